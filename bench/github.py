@@ -25,8 +25,8 @@ from foretell.domain.context import AgentRef
 from foretell.domain.edits import group_edits
 from foretell.domain.plan import (
     AgentId,
+    CommitRef,
     EnvironmentId,
-    GithubRef,
     InvocationId,
     Plan,
     PlanRequest,
@@ -211,7 +211,7 @@ def _make_targets(number: int, share: float) -> list[TargetState]:
 
 
 def _make_plan(rows: World, clock: ManualClock, number: int) -> Plan:
-    github = GithubRef("acme", "shop", f"{number:040x}", number + 1)
+    github = CommitRef("acme", "shop", f"{number:040x}", number + 1)
     request = PlanRequest("v2", github=github, webhook=WebhookContext(neighbours=0))
     return rows.new_plan(at=clock.now(), request=request)
 

@@ -53,7 +53,7 @@ async def _measure() -> Line:
 async def _serve(backend: Backend) -> AsyncIterator[httpx.AsyncClient]:
     """Run the API and a worker as `foretell serve` does, and yield an authenticated client."""
     token = await ensure_first_token(backend.store, backend.clock)
-    queue = backend.queue()
+    queue = backend.make_queue()
     working = asyncio.create_task(queue.run())
     await queue.listening.wait()
     headers = {"Authorization": f"Bearer {token}", "Prefer": "wait=30"}

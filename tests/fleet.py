@@ -20,7 +20,7 @@ from foretell.domain.inventory import (
     PolicyRule,
     Resource,
 )
-from foretell.domain.plan import GithubRef, JsonObject, Plan, PlanRequest, make_page_path
+from foretell.domain.plan import CommitRef, JsonObject, Plan, PlanRequest, make_page_path
 from foretell.domain.result import Done, Kind, KindResult, Outcome
 from foretell.domain.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.engine.fan_out import fan_out
@@ -38,7 +38,7 @@ from foretell.web.app import add_pages
 from tests.fakes import ScriptedValidator
 from tests.integration.api.installation import CANARY, OneAgent, Site, make_site
 
-PULL_REQUEST = GithubRef("acme", "shop", "1a2b3c4d" * 5, 482)
+PULL_REQUEST = CommitRef("acme", "shop", "1a2b3c4d" * 5, 482)
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
 CLUSTERS = {
     "stage-01": "unchanged",

@@ -14,8 +14,8 @@ from foretell.domain.context import AgentRef
 from foretell.domain.override import Override, OverrideTerms
 from foretell.domain.plan import (
     AgentId,
+    CommitRef,
     EnvironmentId,
-    GithubRef,
     InvocationId,
     PlanId,
     PlanReason,
@@ -207,7 +207,7 @@ class Anything:
             completed_at=self.one((None, self.moment())),
             summary=summarize(targets) if targets or self.flag() else None,
             targets=targets,
-            github=self.one((None, GithubRef(self.word(), self.word(), self.word(), self.count()))),
+            github=self.one((None, CommitRef(self.word(), self.word(), self.word(), self.count()))),
             environment_selector=self.one(("", self.text())),
             resource_selector=self.one(("", self.text())),
             push=self.one((None, self.push())),

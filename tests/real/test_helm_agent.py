@@ -15,7 +15,7 @@ from foretell.agents.helm.agent import HelmAgent
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentError, AgentRejected
 from foretell.domain.inventory import CompareSettings, IgnoreEntry
-from foretell.domain.plan import GithubRef, InvocationId, JsonObject
+from foretell.domain.plan import CommitRef, InvocationId, JsonObject
 from foretell.domain.result import Action, Done, KindResult
 from foretell.kit.renders import SharedRenders
 from foretell.ports import AgentTools
@@ -672,7 +672,7 @@ async def test_a_change_names_its_template_in_the_pull_requests_repository(
         chart: JsonObject = {**CONFIG, "repoURL": f"{address}/acme/shop"}
         for repo, file in (("Shop", "charts/web/templates/deployment.yaml"), ("other", "")):
             side = make_side({**chart, "revision": source.revision}, tag="v2")
-            head = GithubRef("acme", repo, source.revision, 7)
+            head = CommitRef("acme", repo, source.revision, 7)
             context = replace(make_context("helm", current=None, proposed=side), head=head)
             outcome = await HelmAgent(tools).plan(context, None)
             assert isinstance(outcome, Done)

@@ -9,7 +9,7 @@ import pytest
 from foretell.agents.gitops.agent import KustomizeAgent
 from foretell.domain.errors import AgentRejected
 from foretell.domain.inventory import CompareSettings, IgnoreEntry
-from foretell.domain.plan import GithubRef
+from foretell.domain.plan import CommitRef
 from foretell.formats.kubernetes import compare
 from foretell.kit.sandbox import Functions
 from foretell.settings import make_settings
@@ -244,6 +244,6 @@ async def test_a_server_plans_two_versions_from_git(planner: Planner, repository
         config = {"path": "base", "repoURL": f"{url}/acme/fleet", "revision": "{{ version.tag }}"}
         current, proposed = (make_side(config, tag=tag) for tag in ("v1", "v2"))
         context = make_context("kustomize", current=current, proposed=proposed)
-        head = GithubRef(owner="acme", repo=repository, sha="a" * 40)
+        head = CommitRef(owner="acme", repo=repository, sha="a" * 40)
         done, _ = await ask(KustomizeAgent(planner.tools), replace(context, head=head))
     assert [change.file for change in done.results[0].resources] == [file]

@@ -15,7 +15,7 @@ from pydantic_core import PydanticCustomError
 
 from foretell.domain.context import Deployed, Version
 from foretell.domain.errors import InvalidRequest, Problem
-from foretell.domain.plan import GithubRef, JsonObject, PlanRequest
+from foretell.domain.plan import CommitRef, JsonObject, PlanRequest
 from foretell.inventory.load.schema import Map, Name, Part, Slug
 from foretell.inventory.validation import describe_field_errors
 
@@ -225,9 +225,9 @@ class GithubBody(Part):
     sha: Sha
     pr_number: int | None = Field(default=None, ge=1)
 
-    def to_domain(self) -> GithubRef:
+    def to_domain(self) -> CommitRef:
         """Convert it to the type of the domain."""
-        return GithubRef(self.owner, self.repo, self.sha, self.pr_number)
+        return CommitRef(self.owner, self.repo, self.sha, self.pr_number)
 
 
 class VersionBody(Part):
@@ -285,7 +285,7 @@ def _make_plan_request(version: VersionBody, metadata: JsonObject, scope: _Scope
     )
 
 
-def _read_github_ref(metadata: JsonObject) -> GithubRef | None:
+def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
     """Return the commit in the labels `github/owner`, `github/repo` and `git/sha`, if all exist.
 
     The pull request comes from `github/pull-request`. Raises InvalidRequest for an invalid label.

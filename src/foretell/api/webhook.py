@@ -85,7 +85,7 @@ async def receive_event(
     if received is None:
         return Response(status_code=204)
     async with services.store.begin() as tx:
-        is_new = await tx.receive(received)
+        is_new = await tx.insert_delivery(received)
         if is_new:
             await tx.enqueue([Job(Step.PULL_REQUEST, received.subject)])
     return Response(status_code=202 if is_new else 204)

@@ -30,7 +30,7 @@ async def run_service(backend: "Backend") -> None:
     """Run jobs and regular sweeps until SIGTERM or SIGINT. Unfinished jobs are requeued."""
     stopping = stop_on_signal()
     _log_broken_agents(backend)
-    queue = backend.queue()
+    queue = backend.make_queue()
     async with asyncio.TaskGroup() as group:
         group.create_task(queue.run())
         group.create_task(_sweep_until(stopping, backend))

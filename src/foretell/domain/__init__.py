@@ -1,1 +1,1 @@
-"""Plans, results, verdicts and how they are summed up. Pure: no I/O, clock or environment."""
+"""Plans, results, verdicts and summaries. Pure: no I/O, clock or environment."""

@@ -1,7 +1,7 @@
 """The frozen input of an agent: merged config, resolved variables and a version.
 
 A context is created once and never changes, so a retry, another worker or a later reader gets the
-same input. Secrets are references in it.
+same input. It contains references to secrets, never their values.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,7 +20,7 @@ from foretell.domain.inventory import (
 )
 from foretell.domain.plan import (
     AgentId,
-    GithubRef,
+    CommitRef,
     InvocationId,
     JsonObject,
     PlanId,
@@ -32,7 +32,7 @@ from foretell.domain.target import Matches, Target
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """A version. In a plan, it may not exist yet."""
+    """A version of a deployment. A planned version may not exist yet."""
 
     tag: str
     name: str = ""
@@ -64,7 +64,7 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Deployed:
-    """What was deployed to a target. Without `variables`, the current ones are used."""
+    """The version deployed to a target. If `variables` is None, the inventory's are used."""
 
     version: Version
     variables: JsonObject | None = None
@@ -107,7 +107,7 @@ class Side:
 
 @dataclass(frozen=True, slots=True)
 class AgentRef:
-    """A job agent in a report."""
+    """The identity of a job agent, as reports show it."""
 
     id: AgentId
     name: str
@@ -132,7 +132,7 @@ class DispatchContext:
     agent: AgentRef
     proposed: Side | None
     current: Side | None
-    head: GithubRef | None = None
+    head: CommitRef | None = None
     attempt: int = 0
     compare: CompareSettings = COMPARE_ALL
 
@@ -141,7 +141,7 @@ class DispatchContext:
         """Return the proposed side, or the current one of a removed target."""
         side = self.proposed or self.current
         if side is None:
-            raise InvalidRequest(f"invocation {self.invocation_id} has neither side")
+            raise InvalidRequest(f"invocation {self.invocation_id} has no side to compare")
         return side
 
 
@@ -171,12 +171,12 @@ def resolve_variables(
     return {
         definition.key: resource.variables[definition.key]
         if definition.key in resource.variables
-        else _resolve(definition, resource, matches)
+        else _resolve_variable(definition, resource, matches)
         for definition in definitions
     }
 
 
-def _resolve(definition: Variable, resource: Resource, matches: Matches) -> Any:
+def _resolve_variable(definition: Variable, resource: Resource, matches: Matches) -> Any:
     scope = {"resource": resource.describe()}
     matching = [value for value in definition.values if matches(value.resource_selector, scope)]
     if matching:

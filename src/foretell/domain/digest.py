@@ -1,6 +1,6 @@
-"""Canonical bytes of a value, and their digest as "scheme:<64 hex>".
+"""Encode values canonically, and compute digests of the form "scheme:<64 hex>".
 
-Two values have the same bytes exactly if they are the same JSON value. The order of keys doesn't
+Two values have the same bytes only if they are the same JSON value. The order of keys doesn't
 matter, and tuples count as lists. 1, 1.0 and true are different, and so are null and a missing key.
 
 Each value is written as a tag, a length and the content, so no text can imitate a boundary:
@@ -44,14 +44,14 @@ def digest_with_key(scheme: str, key: bytes, *parts: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A key for digests and its name; only the name may be shown."""
+    """A secret key for digests. Only its `id` may be shown."""
 
     secret: bytes = field(repr=False)
     id: str = ""
 
 
 def name_key(secret: bytes) -> Key:
-    """Return the key with a name of 16 hex digits, which doesn't reveal it.
+    """Return a `Key` with an id of 16 hex digits, which doesn't reveal the secret.
 
     Raises InvalidRequest for a key of less than 32 bytes.
     """
@@ -59,7 +59,7 @@ def name_key(secret: bytes) -> Key:
 
 
 def derive_named_key(key: bytes, *purpose: str) -> Key:
-    """Return the key of `derive_key` with its name."""
+    """Derive a key as `derive_key` does, and return it with its id."""
     return name_key(derive_key(key, *purpose))
 
 
@@ -83,7 +83,7 @@ def encode_canonically(value: object) -> bytes:
 
 def _encode_message(scheme: str, parts: tuple[object, ...]) -> bytes:
     if not _SCHEME.fullmatch(scheme):
-        raise ValueError(f"a scheme is letters, digits and . _ / -, not {scheme!r}")
+        raise ValueError(f"a scheme may only contain letters, digits and . _ / -, not {scheme!r}")
     return encode_canonically((scheme, *parts))
 
 
@@ -119,7 +119,7 @@ def _encode_scalar(value: object) -> bytes:
         case bytes():
             return _add_length(b"b", value)
         case _:
-            raise TypeError(f"no canonical bytes for a value of type {_describe_type(value)}")
+            raise TypeError(f"cannot encode a value of type {_describe_type(value)}")
 
 
 def _add_length(tag: bytes, payload: bytes) -> bytes:
@@ -134,7 +134,7 @@ def _encode_utf8(text: str) -> bytes:
 def _encode_key(item: tuple[object, object]) -> bytes:
     key = item[0]
     if not isinstance(key, str):
-        raise TypeError(f"no canonical bytes for a mapping's key of type {_describe_type(key)}")
+        raise TypeError(f"cannot encode a mapping key of type {_describe_type(key)}")
     return _encode_utf8(key)
 
 

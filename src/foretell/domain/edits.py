@@ -1,4 +1,4 @@
-"""Group the targets of a plan by what they get, so that 200 targets are a few edits to review."""
+"""Group targets with equal changes, so that reviewers read a few edits instead of 200 targets."""
 
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
@@ -55,7 +55,7 @@ class SharedChange:
 
     @cached_property
     def digest(self) -> str:
-        """Return a digest that is equal in another plan only if the object changes equally.
+        """Return a digest that is equal in another plan only if the change is the same.
 
         If the diff hides something, such as a secret, the digest covers all content of the targets.
         """
@@ -91,8 +91,8 @@ class Edit:
 
     The common edit is the one that changes the most targets.
     `special` are the changes that the common edit doesn't have, and `common` those that it has too.
-    `missing` are its changes of objects that this edit doesn't update. Each has the most dangerous
-    first. In the common edit itself, all changes are `special`.
+    `missing` are its changes of objects that this edit doesn't update. Each is sorted, most
+    dangerous first. In the common edit itself, all changes are `special`.
     """
 
     targets: tuple[TargetRollup, ...]
@@ -108,7 +108,7 @@ class Edit:
 
     @cached_property
     def digest(self) -> str:
-        """Return a digest that is equal in another plan only if the same targets get the same.
+        """Return a digest that is equal in another plan only for the same targets and changes.
 
         It covers the content hashes, and so also masked and suppressed values.
         """
@@ -147,7 +147,7 @@ class Edit:
 def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
     """Return the edits of a plan: the common edit, then the others by danger and size."""
     groups: dict[Hashable, tuple[list[SharedChange], list[TargetRollup]]] = {}
-    for row, changes in zip(targets, _share_changes(targets), strict=True):
+    for row, changes in zip(targets, _deduplicate_changes(targets), strict=True):
         key = _identify_outcome(row), frozenset(changes)
         groups.setdefault(key, (changes, []))[1].append(row)
     by_size = sorted(groups.values(), key=lambda group: -len(group[1]))
@@ -203,13 +203,13 @@ def describe_edits(edits: Sequence[Edit]) -> str:
     return f"Of {sizes.total()} targets, {', '.join(described)}"
 
 
-def _share_changes(targets: Sequence[TargetRollup]) -> Iterator[list[SharedChange]]:
+def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[SharedChange]]:
     """Yield the changes of each target. Equal changes are the same instance."""
     by_key: dict[ChangeKey, SharedChange] = {}
-    normalise = cache(remove_context)
+    normalize = cache(remove_context)
     for row in targets:
         changes = []
-        for key, change in identify_changes(_list_changes(row), normalise):
+        for key, change in identify_changes(_list_changes(row), normalize):
             shared = by_key.get(key) or by_key.setdefault(key, SharedChange(key))
             shared.targets.append(row)
             shared.variants.append(change)
@@ -277,7 +277,7 @@ def _identify_object(shared: SharedChange) -> Hashable:
 
 
 def _identify_outcome(row: TargetRollup) -> tuple[object, ...]:
-    """Return what a reviewer sees of a target besides its changes."""
+    """Return a key for everything that reports show about a target, except for its changes."""
     kinds = tuple((result.kind, result.has_changes) for result in row.results)
     verdicts = tuple(
         (item.policy, item.rule, item.status, item.blocks, *(d.message for d in item.denials))
@@ -287,6 +287,6 @@ def _identify_outcome(row: TargetRollup) -> tuple[object, ...]:
 
 
 def _identify_content(row: TargetRollup) -> tuple[str, ...]:
-    """Return the target and its content hashes. A result without one equals no other result."""
+    """Return a key for the target and its content. A result without a hash gets a unique key."""
     hashes = (result.content_hash or result.id for result in row.results)
     return row.target.environment_name, row.target.resource_identifier, *hashes

@@ -7,7 +7,7 @@ ForetellError
 ├── Conflict              already exists, or was changed meanwhile            HTTP 409
 ├── RateLimited           try again after `retry_after`                       HTTP 429
 ├── Unavailable           a required service doesn't answer; try again        HTTP 503
-│   └── OutcomeUnknown    the changes may be saved or not                     HTTP 504
+│   └── OutcomeUnknown    the changes may have been saved                     HTTP 504
 ├── IllegalTransition     a bug, or two processes changed the same state      HTTP 409
 └── AgentError            one target can't be planned
     ├── AgentUnavailable  timeout, 5xx, lock: retried until the deadline
@@ -83,7 +83,7 @@ class Unavailable(ForetellError):
 
 
 class OutcomeUnknown(Unavailable):
-    """The connection to the database broke during a commit: the changes may be saved or not."""
+    """The connection to the database broke during a commit: the changes may have been saved."""
 
 
 class IllegalTransition(ForetellError):

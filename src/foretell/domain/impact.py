@@ -38,7 +38,7 @@ _HOLDS_DATA = re.compile(
     r"|volume|bigquery_dataset|bigquery_table|bigtable|cosmosdb|docdb|elasticache|filestore|mssql"
     r"|mysql|opensearch_domain|postgresql|rds_cluster|redis|redshift_cluster|spanner)(?:_|$)"
 )
-_IS_ABOUT_DATA = re.compile(
+_CONFIGURES_STORAGE = re.compile(
     r"_(?:acl|alarm|association|attachment|binding|class|group|iam_\w{1,60}|member|notification|policy"
     r"|rule|user|versioning|configuration|grant|role|public_access_block)$"
 )
@@ -48,7 +48,7 @@ _IMAGE = re.compile(r"(?:^|\.)(?:image|ami|image_id|image_uri)$")
 _NEW_IMAGE_LINE = re.compile(r"\n\+[ -]*(?:image|ami)")
 _IMAGE_OPTION = re.compile(r"\n([-+]) *- (--[\w.-]+)=([\w-]+\.[\w.-]+/[\w./-]+:[\w.@:-]+)(?=\n)")
 """An argument that tells an operator which image to run: `--reloader=quay.io/a/reloader:v1`."""
-_VERSION_SHOWN = 30
+_MAX_VERSION_LENGTH = 30
 
 TAG_ATTRIBUTES = (
     "tags",
@@ -81,19 +81,19 @@ _FIELDS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
 )
 """Impacts by the path of a field. The first match counts; without one, the kind decides."""
 _WORD_START = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
-_STEP = re.compile(r'\["?((?:[^"\]\\]|\\.){0,300})"?\]|([^.\[]+)')
-_GENERIC = frozenset(
+_SEGMENT = re.compile(r'\["?((?:[^"\]\\]|\\.){0,300})"?\]|([^.\[]+)')
+_GENERIC_KEYS = frozenset(
     ("annotations", "data", "labels", "metadata", "spec", "stringData", "tags", "template")
 )
 """Parent keys that summaries omit."""
 _ELEMENT_NAME = re.compile(r"\[[^\[\]]*\]\.name$")
-_NAMES_SHOWN = 3
+_MAX_NAMES = 3
 _MAX_FIELDS = 1000
 _MAX_VALUE_LENGTH = 40
-_HIDDEN = ("<", "(", "jsonencode(")
+_PLACEHOLDER_PREFIXES = ("<", "(", "jsonencode(")
 """Prefixes of placeholders, such as `(sensitive value)`."""
 
-DONE = {
+PAST_TENSE = {
     Action.ADD: "added",
     Action.MODIFY: "modified",
     Action.DELETE: "deleted",
@@ -101,7 +101,7 @@ DONE = {
 }
 
 RANKS = {impact: rank for rank, impact in enumerate(Impact)}
-"""Impacts by their place in a report, the worst first."""
+"""The position of each impact in a report, the worst first."""
 DENIAL_RANK = RANKS[Impact.ACCESS] - 0.25
 """Denials and errors come after updates that can't be applied in place, and before access."""
 MINOR_RANK = RANKS[Impact.SCHEMA]
@@ -123,7 +123,9 @@ def describe_change(change: ResourceChange) -> str:
     hook = f" ({change.hook_phases} hook)" if change.hook_phases else ""
     if change.summary:
         return f"{change.name}{hook}: {change.summary}"
-    action = "no longer managed" if KEPT in change.tags else DONE.get(change.action, "unchanged")
+    action = (
+        "no longer managed" if KEPT in change.tags else PAST_TENSE.get(change.action, "unchanged")
+    )
     return f"{change.short_title}{hook} {action}"
 
 
@@ -149,7 +151,7 @@ def assess_change(change: ResourceChange) -> ResourceChange:
 def assess_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> ResourceChange:
     """Return an update with the impact and summary that it would have with only these fields."""
     return replace(
-        change, impact=determine_impact(change, fields), summary=_summarise(change, fields)
+        change, impact=determine_impact(change, fields), summary=_summarize_fields(change, fields)
     )
 
 
@@ -168,14 +170,16 @@ def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
     hunks, rank = split_hunks(change.diff)[1], rank_danger(change)
     if len(hunks) < 2 or rank >= MINOR_RANK:
         return [(rank, hunk) for hunk in hunks]
-    by_kind = _classify_kind(_to_snake_case(change.kind))
+    kind_impact = _classify_kind(_to_snake_case(change.kind))
     immutable = tuple(tag.removeprefix(RECREATE) for tag in change.tags if tag.startswith(RECREATE))
 
     def rank_hunk(hunk: str) -> int:
         fields = list_changed_fields(hunk)
         if "forces replacement" in hunk or any(f.path.startswith(immutable) for f in fields):
             return RANKS[Impact.RECREATION]
-        return min((RANKS[_classify_field(f, by_kind)] for f in fields), default=RANKS[by_kind])
+        return min(
+            (RANKS[_classify_field(f, kind_impact)] for f in fields), default=RANKS[kind_impact]
+        )
 
     return sorted(((rank_hunk(hunk), hunk) for hunk in hunks), key=lambda pair: pair[0])
 
@@ -187,7 +191,7 @@ def describe_outliers(common: Set[str], fields: Mapping[str, Set[str]]) -> str:
     are no such objects, or more than three.
     """
     outliers = {name: paths - common for name, paths in fields.items() if paths > common}
-    if not common or len(outliers) > _NAMES_SHOWN:
+    if not common or len(outliers) > _MAX_NAMES:
         return ""
     return "; ".join(
         f"{name} also changes {join_names(sorted(set(map(_shorten_path, paths))))}"
@@ -197,8 +201,8 @@ def describe_outliers(common: Set[str], fields: Mapping[str, Set[str]]) -> str:
 
 def join_names(names: Sequence[str]) -> str:
     """Return `a, b, c and 2 more`."""
-    omitted = len(names) - _NAMES_SHOWN
-    return ", ".join(names[:_NAMES_SHOWN]) + (f" and {omitted} more" if omitted > 0 else "")
+    omitted = len(names) - _MAX_NAMES
+    return ", ".join(names[:_MAX_NAMES]) + (f" and {omitted} more" if omitted > 0 else "")
 
 
 def list_new_images(change: ResourceChange) -> Iterator[str]:
@@ -230,7 +234,9 @@ def _split_image(image: str) -> tuple[str, str]:
     repository, _, digest = image.partition("@")
     name, _, tag = repository.rpartition("/")[2].partition(":")
     version = tag or digest or "latest"
-    return name, version if len(version) <= _VERSION_SHOWN else f"{version[:_VERSION_SHOWN]}…"
+    return name, version if len(
+        version
+    ) <= _MAX_VERSION_LENGTH else f"{version[:_MAX_VERSION_LENGTH]}…"
 
 
 def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:
@@ -238,7 +244,7 @@ def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ())
     kind = _to_snake_case(change.kind)
     if change.action is Action.NO_OP:
         return Impact.NONE
-    holds_data = _HOLDS_DATA.search(kind) and not _IS_ABOUT_DATA.search(kind)
+    holds_data = _HOLDS_DATA.search(kind) and not _CONFIGURES_STORAGE.search(kind)
     if is_destructive(change):
         return Impact.DATA_LOSS if holds_data else Impact.DELETION
     impact = _classify_content(change, fields)
@@ -251,13 +257,13 @@ def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> 
         return Impact.RECREATION
     if change.kind == "Service" and "\n+  type: LoadBalancer\n" in change.diff:
         return Impact.ACCESS
-    by_kind = (
+    kind_impact = (
         Impact.METADATA
         if change.tags == ("labels",)
         else _classify_kind(_to_snake_case(change.kind))
     )
-    impacts = [_classify_field(field, by_kind) for field in fields]
-    return min(impacts, key=RANKS.__getitem__, default=by_kind)
+    impacts = [_classify_field(field, kind_impact) for field in fields]
+    return min(impacts, key=RANKS.__getitem__, default=kind_impact)
 
 
 @lru_cache(maxsize=1024)
@@ -266,8 +272,8 @@ def _to_snake_case(kind: str) -> str:
     return _WORD_START.sub("_", kind).lower()
 
 
-def _classify_kind(words: str) -> Impact:
-    impacts = (impact for impact, pattern in _KINDS if pattern.search(words))
+def _classify_kind(kind: str) -> Impact:
+    impacts = (impact for impact, pattern in _KINDS if pattern.search(kind))
     return next(impacts, Impact.CONFIGURATION)
 
 
@@ -277,21 +283,21 @@ def is_metadata(path: str) -> bool:
     return _classify_field(FieldChange(path, None, None), Impact.CONFIGURATION) is Impact.METADATA
 
 
-def _classify_field(field: FieldChange, by_kind: Impact) -> Impact:
+def _classify_field(field: FieldChange, kind_impact: Impact) -> Impact:
     if field.path == "spec.type" and "LoadBalancer" in (field.before, field.after):
         return Impact.ACCESS
-    return next((impact for impact, pattern in _FIELDS if pattern.search(field.path)), by_kind)
+    return next((impact for impact, pattern in _FIELDS if pattern.search(field.path)), kind_impact)
 
 
-def _summarise(change: ResourceChange, fields: Sequence[FieldChange]) -> str:
+def _summarize_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> str:
     """Name the most dangerous field and count the others: `image web:1 → web:2 and 2 more`.
 
     Labels and annotations count only if nothing else changes.
     """
     if not fields:
         return ""
-    by_kind = _classify_kind(_to_snake_case(change.kind))
-    ranks = [RANKS[_classify_field(field, by_kind)] for field in fields]
+    kind_impact = _classify_kind(_to_snake_case(change.kind))
+    ranks = [RANKS[_classify_field(field, kind_impact)] for field in fields]
     worst = fields[ranks.index(min(ranks))]
     count = sum(rank < RANKS[Impact.METADATA] for rank in ranks) or len(fields)
     others = f" and {count - 1} more" if count > 1 else ""
@@ -315,11 +321,11 @@ def _format_field(field: FieldChange) -> str:
 
 def _shorten_path(path: str) -> str:
     """Return the last key, with its parent unless that is generic: `limits.memory`."""
-    steps: list[tuple[str, str]] = _STEP.findall(path)
-    *_, (above_element, above), (element, key) = ("", ""), ("", ""), *steps
-    if key == "value" and above_element:
-        return above_element
-    return f"{above}.{key}" if key and above and above not in _GENERIC else element or key
+    segments: list[tuple[str, str]] = _SEGMENT.findall(path)
+    *_, (parent_element, parent), (element, key) = ("", ""), ("", ""), *segments
+    if key == "value" and parent_element:
+        return parent_element
+    return f"{parent}.{key}" if key and parent and parent not in _GENERIC_KEYS else element or key
 
 
 def _shorten_value(value: str | None) -> str | None:
@@ -328,5 +334,7 @@ def _shorten_value(value: str | None) -> str | None:
         return "none"
     text = value.replace('", "', ", ").strip('"') or '""'
     return (
-        None if len(text) > _MAX_VALUE_LENGTH or "\\" in text or text.startswith(_HIDDEN) else text
+        None
+        if len(text) > _MAX_VALUE_LENGTH or "\\" in text or text.startswith(_PLACEHOLDER_PREFIXES)
+        else text
     )

@@ -52,7 +52,7 @@ class CompareSettings:
     """How Kubernetes objects are compared.
 
     `mask_names` and `show_names` are case-insensitive globs for names whose values are masked or
-    shown, whatever the name means. Reports count what is ignored.
+    shown, whether or not they look like secrets. Reports count the ignored changes.
     """
 
     ignore: tuple[IgnoreEntry, ...] = ()
@@ -91,7 +91,7 @@ class Deployment:
         return self.slug
 
     def describe(self) -> dict[str, Any]:
-        """Return what selectors, templates and policies can use."""
+        """Return the fields that selectors, templates and policies can use."""
         return {
             "id": self.id,
             "slug": self.slug,
@@ -114,7 +114,7 @@ class Environment:
         return self.name
 
     def describe(self) -> dict[str, Any]:
-        """Return what selectors, templates and policies can use."""
+        """Return the fields that selectors, templates and policies can use."""
         return {"id": self.id, "name": self.name, "metadata": dict(self.metadata)}
 
 
@@ -136,7 +136,7 @@ class Resource:
         return self.identifier
 
     def describe(self) -> dict[str, Any]:
-        """Return what selectors, templates and policies can use. `variables` aren't included."""
+        """Return the fields for selectors, templates and policies, without `variables`."""
         return {
             "id": self.id,
             "identifier": self.identifier,
@@ -152,7 +152,7 @@ class Resource:
 class AgentSpec:
     """A job agent. `config` contains secret references, never secrets.
 
-    `request_keys` are the keys of the config that a request may set, None: the agent's default.
+    `request_keys` are the config keys that a request may set. None means the agent's default.
     """
 
     id: AgentId
@@ -166,7 +166,7 @@ class AgentSpec:
         return self.name
 
     def describe(self) -> dict[str, Any]:
-        """Return what selectors can use. The config isn't included."""
+        """Return the fields that selectors can use. The config isn't included."""
         return {"id": self.id, "name": self.name, "type": self.type}
 
 
@@ -190,7 +190,7 @@ class Policy:
 
     @property
     def overrides(self) -> OverrideTerms:
-        """Return who can override a denial."""
+        """Return the requirements for overriding a denial."""
         return OverrideTerms(self.overrides_role, self.overrides_count)
 
 

@@ -1,6 +1,6 @@
-"""Overrides of a rule's denial: who may override it, and how many people have to.
+"""Overrides of a rule's denial, and the role and number of people that they require.
 
-An overridden denial no longer blocks, but stays visible, with who overrode it and why. A rule that
+An overridden denial no longer blocks, but stays visible, with the people and reasons. A rule that
 failed to evaluate can't be overridden, because its result is unknown.
 """
 
@@ -13,7 +13,7 @@ from foretell.domain.plan import TargetId
 
 @dataclass(frozen=True, slots=True)
 class OverrideTerms:
-    """Who may override: `count` distinct people with `role`; a `role` of "" means nobody."""
+    """An override requires `count` distinct people with `role`. An empty `role` allows nobody."""
 
     role: str = ""
     count: int = 1
@@ -33,7 +33,7 @@ class Override:
 
 @dataclass(frozen=True, slots=True)
 class PlanOverride:
-    """An override of a policy's rule, on one target or (None) wherever the rule denied."""
+    """An override of a policy's rule on one target, or on all targets if `target_id` is None."""
 
     override: Override
     policy: str

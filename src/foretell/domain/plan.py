@@ -42,8 +42,8 @@ class PlanReason(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class GithubRef:
-    """The commit, and the pull request if there is one, where the plan is shown."""
+class CommitRef:
+    """The commit and optional pull request on which a plan is reported, on GitHub or GitLab."""
 
     owner: str
     repo: str
@@ -53,13 +53,14 @@ class GithubRef:
 
 @dataclass(frozen=True, slots=True)
 class WebhookContext:
-    """Details of a plan with a commit on GitHub that no request can set.
+    """Options for reporting a plan on GitHub. The server sets them; a request can't.
 
-    `neighbours` counts the other deployments that use the repository. None if nobody checked that
-    the repository belongs to the workspace: then nothing is written there. If `is_silent`, a new
-    comment is only created for noteworthy results. That is the case if several deployments are
-    planned and nobody requested this one by name. If `is_untouched`, none of the deployment's files
-    changed.
+    `neighbours` counts the other deployments that use the repository. It's None if the repository
+    wasn't verified to belong to the workspace, and then nothing is reported.
+
+    If `is_silent`, a new comment is only created for noteworthy results. That is the case if
+    several deployments are planned and this one wasn't requested by name. If `is_untouched`, none
+    of the deployment's files changed.
     """
 
     neighbours: int | None = None
@@ -80,7 +81,7 @@ class PlanRequest:
     config: JsonObject = field(default_factory=dict)
     job_agent_config: JsonObject = field(default_factory=dict)
     metadata: JsonObject = field(default_factory=dict)
-    github: GithubRef | None = None
+    github: CommitRef | None = None
     environment_selector: str = ""
     resource_selector: str = ""
     webhook: WebhookContext = WebhookContext()

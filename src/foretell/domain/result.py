@@ -14,7 +14,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
 
 Kind = NewType("Kind", str)
-"""The name of one diff of an invocation, chosen by the agent. "" in old rows."""
+"""The name of one diff of an invocation, chosen by the agent. It's empty in old rows."""
 
 
 class Status(StrEnum):
@@ -27,7 +27,7 @@ class Status(StrEnum):
 
 
 class Action(StrEnum):
-    """What happens to one object. `no-op` is shown but not counted."""
+    """The action on one object. `no-op` is shown but not counted."""
 
     ADD = "add"
     MODIFY = "modify"
@@ -62,7 +62,7 @@ RECREATE = "recreate: "
 HOOK = "hook: "
 """Prefix of a tag with a phase in which a hook runs."""
 KUSTOMIZE_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
-"""Ends the name of a ConfigMap or Secret that kustomize generates. It depends on the content."""
+"""The content hash that kustomize appends to the name of a generated ConfigMap or Secret."""
 
 
 def format_object_title(kind: str, namespace: str, name: str) -> str:
@@ -118,7 +118,7 @@ class ResourceChange:
 
     @property
     def is_regenerated(self) -> bool:
-        """Whether kustomize replaces this ConfigMap or Secret by one with another hash."""
+        """Whether kustomize replaces this ConfigMap or Secret with one that has a new hash."""
         stem = KUSTOMIZE_HASH.sub("", self.name)
         tags = (KUSTOMIZE_HASH.sub("", tag) for tag in self.tags)
         return self.kind in ("ConfigMap", "Secret") and f"renamed to {stem}" in tags
@@ -153,7 +153,7 @@ class KindChanges:
 class KindResult(KindChanges):
     """One kind with its two redacted texts, which are stored and shown as they are.
 
-    `has_changes` None means unknown. With `policy` None, rules read the two texts, parsed.
+    `has_changes` None means unknown. If `policy` is None, rules get the parsed texts.
     """
 
     kind: Kind
@@ -187,7 +187,7 @@ class Done:
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """Not done yet: call `plan` again after `after` with `state`, or with an earlier state."""
+    """An unfinished plan. After a delay, `plan` is called with `state`, or an earlier state."""
 
     state: JsonObject
     after: timedelta
@@ -206,7 +206,7 @@ Outcome = Done | Pending | Unsupported
 
 @dataclass(frozen=True, slots=True)
 class Leftovers:
-    """Objects that ended invocations left on another system.
+    """Objects that finished invocations left on another system.
 
     `removed` counts the deleted ones. `stuck` names those that can't be deleted.
     """
@@ -241,8 +241,8 @@ class Invocation:
 
     def compute_deadline(self, now: datetime) -> datetime:
         """Return the earlier of its own deadline and the plan's. `now` is the default start."""
-        own = (self.started_at or now) + self.timeout
-        return min(own, self.plan_deadline_at) if self.plan_deadline_at else own
+        deadline = (self.started_at or now) + self.timeout
+        return min(deadline, self.plan_deadline_at) if self.plan_deadline_at else deadline
 
 
 def find_kind_problem(results: Sequence[KindResult], reserved: frozenset[str]) -> str | None:

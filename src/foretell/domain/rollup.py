@@ -57,7 +57,7 @@ class KindState(KindChanges):
 
     @classmethod
     def of(cls, id: ResultId, result: KindResult) -> "KindState":
-        """Return the row of a completed result."""
+        """Return the state of a completed result."""
         return cls(
             id=id,
             kind=result.kind,

@@ -12,7 +12,7 @@ from itertools import groupby
 from foretell.domain.diff import remove_context, remove_header
 from foretell.domain.digest import digest
 from foretell.domain.override import list_people
-from foretell.domain.plan import GithubRef, Plan, PlanId, PlanReason, PlanStatus
+from foretell.domain.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
 from foretell.domain.result import KEPT, Action, ResourceChange, Status
 from foretell.domain.rollup import KindState, TargetRollup
 from foretell.domain.verdict import Verdict, VerdictStatus
@@ -23,7 +23,7 @@ _DIGEST_DIGITS = 32
 
 
 class Group(StrEnum):
-    """Which of the summary's counts a target belongs to: exactly one."""
+    """The category in which the summary counts a target. Each target is in exactly one."""
 
     COMPUTING = "computing"
     ERRORED = "errored"
@@ -99,7 +99,7 @@ class Summary:
 class PlannedCommit:
     """The completed plan of a commit, as a digest for each target name.
 
-    Made from redacted texts only, so it may be kept after the plan is deleted.
+    It's computed from redacted texts only, so it may be kept after the plan is deleted.
     """
 
     commit: str
@@ -142,7 +142,7 @@ class PlanReport:
     message: str = ""
     summary: Summary | None = None
     targets: tuple[TargetRollup, ...] = field(default=())
-    github: GithubRef | None = None
+    github: CommitRef | None = None
     environment_selector: str = ""
     resource_selector: str = ""
     push: PushChanges | None = None
@@ -227,11 +227,13 @@ def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
     """Count the objects that are added, modified, deleted, or removed but kept in the cluster."""
     total = ResourceCounts()
     for change in changes:
-        total += _COUNTED[change.action] if KEPT not in change.tags else ResourceCounts(kept=1)
+        total += (
+            _COUNTS_BY_ACTION[change.action] if KEPT not in change.tags else ResourceCounts(kept=1)
+        )
     return total
 
 
-_COUNTED = {
+_COUNTS_BY_ACTION = {
     Action.ADD: ResourceCounts(add=1),
     Action.MODIFY: ResourceCounts(modify=1),
     Action.DELETE: ResourceCounts(delete=1),
@@ -242,8 +244,8 @@ _COUNTED = {
 
 def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
     """Count the same change on several targets once, because it's reviewed once."""
-    normalise = cache(remove_context)
-    changes = dict(pair for row in targets for pair in identify_changes(row.resources, normalise))
+    normalize = cache(remove_context)
+    changes = dict(pair for row in targets for pair in identify_changes(row.resources, normalize))
     return count_changes(changes.values())
 
 
@@ -252,17 +254,17 @@ ChangeKey = tuple[str, str, Action, tuple[str, ...], str, int]
 
 
 def identify_changes(
-    changes: Iterable[ResourceChange], normalise: Callable[[str], str]
+    changes: Iterable[ResourceChange], normalize: Callable[[str], str]
 ) -> Iterator[tuple[ChangeKey, ResourceChange]]:
     """Yield each change of a target with a key that the same change has on every target.
 
     Environments often have a namespace of their own, so the namespace isn't part of the key. If a
-    target has the same change in several namespaces, each of them counts. `normalise` is
+    target has the same change in several namespaces, each of them counts. `normalize` is
     `remove_context` with a cache that all targets share.
     """
     counts: dict[object, int] = {}
     for change in changes:
-        lines = normalise(remove_header(change.diff))
+        lines = normalize(remove_header(change.diff))
         key = (change.kind, change.name, change.action, change.tags, lines)
         counts[key] = number = counts.get(key, 0) + 1
         yield (*key, number), change
@@ -278,13 +280,13 @@ def count_denials(verdict: Verdict) -> int:
 
 def suggest_selector(targets: Sequence[TargetRollup]) -> str | None:
     """Return a CEL expression that matches exactly the changed targets of a plan."""
-    return write_selector(targets, lambda row: bool(row.has_changes))
+    return build_selector(targets, lambda row: bool(row.has_changes))
 
 
-def write_selector(
-    targets: Sequence[TargetRollup], is_chosen: Callable[[TargetRollup], bool]
+def build_selector(
+    targets: Sequence[TargetRollup], is_selected: Callable[[TargetRollup], bool]
 ) -> str | None:
-    """Return a CEL expression that matches exactly the chosen targets of a plan.
+    """Return a CEL expression that matches exactly the selected targets of a plan.
 
     Returns None if it would be too long. `targets` are all targets of one plan, in the order of
     `aggregate_targets`.
@@ -292,7 +294,7 @@ def write_selector(
     terms = [
         term
         for environment, rows in groupby(targets, key=lambda row: row.target.environment_name)
-        if (term := _write_environment_term(environment, list(rows), is_chosen))
+        if (term := _build_environment_term(environment, list(rows), is_selected))
     ]
     selector = " || ".join(terms) if terms else "false"
     try:
@@ -301,16 +303,16 @@ def write_selector(
         return None
 
 
-def _write_environment_term(
-    environment: str, rows: Sequence[TargetRollup], is_chosen: Callable[[TargetRollup], bool]
+def _build_environment_term(
+    environment: str, rows: Sequence[TargetRollup], is_selected: Callable[[TargetRollup], bool]
 ) -> str:
-    chosen = [row.target.resource_identifier for row in rows if is_chosen(row)]
-    if not chosen:
+    selected = [row.target.resource_identifier for row in rows if is_selected(row)]
+    if not selected:
         return ""
-    where = f"environment.name == {_quote_cel(environment)}"
-    if len(chosen) == len(rows):
-        return where
-    return f"({where} && resource.identifier in [{', '.join(map(_quote_cel, chosen))}])"
+    condition = f"environment.name == {_quote_cel(environment)}"
+    if len(selected) == len(rows):
+        return condition
+    return f"({condition} && resource.identifier in [{', '.join(map(_quote_cel, selected))}])"
 
 
 def _quote_cel(value: str) -> str:
@@ -332,7 +334,7 @@ def choose_conclusion(
     if status is PlanStatus.FAILED:
         stopped = reason in (PlanReason.SUPERSEDED, PlanReason.CANCELLED)
         return Conclusion.CANCELLED if stopped else Conclusion.FAILURE
-    if summary is None or _fails(summary):
+    if summary is None or _has_failures(summary):
         return Conclusion.FAILURE
     if summary.total and summary.unsupported == summary.total:
         return Conclusion.SKIPPED
@@ -358,10 +360,10 @@ def is_noteworthy(
     if summary is None:
         return False
     may_change = summary.unknown > 0 and not is_untouched
-    return summary.changed > 0 or may_change or _fails(summary)
+    return summary.changed > 0 or may_change or _has_failures(summary)
 
 
-def _fails(summary: Summary) -> bool:
+def _has_failures(summary: Summary) -> bool:
     return bool(summary.errored or summary.blocking or summary.validation_errors)
 
 
@@ -400,11 +402,11 @@ def describe_changes(target: TargetRollup) -> str:
         return describe_counts(count_changes(target.resources)) or "Changed"
     suppressed = sum(result.suppressed for result in target.results)
     if suppressed and group is Group.UNCHANGED:
-        return f"{_GROUP_WORDS[group]} ({suppressed} suppressed)"
-    return _GROUP_WORDS[group]
+        return f"{_GROUP_LABELS[group]} ({suppressed} suppressed)"
+    return _GROUP_LABELS[group]
 
 
-_GROUP_WORDS = {
+_GROUP_LABELS = {
     Group.COMPUTING: "Computing",
     Group.ERRORED: "Error",
     Group.UNKNOWN: "Unknown",
@@ -436,7 +438,7 @@ def write_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> str
     noun = "target" if summary.total == 1 else "targets"
     line = f"{summary.changed} of {summary.total} {noun} affected"
     resources = _describe_resource_counts(count_distinct_changes(targets))
-    several = summary.validation_errors > 1
+    has_several_errors = summary.validation_errors > 1
     problems = [
         f"{number} {word}"
         for number, word in (
@@ -446,7 +448,7 @@ def write_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> str
             (summary.computing, "computing"),
             (summary.violations, "violations" if summary.violations > 1 else "violation"),
             (summary.overridden, "overridden"),
-            (summary.validation_errors, "rules errored" if several else "rule errored"),
+            (summary.validation_errors, "rules errored" if has_several_errors else "rule errored"),
             (summary.suppressed, "with only suppressed changes"),
         )
         if number
@@ -461,7 +463,7 @@ def _describe_resource_counts(counts: ResourceCounts) -> str:
 
 
 def annotate_denial(verdict: Verdict) -> str:
-    """Return `advisory`, or who overrode the denial, or ""."""
+    """Return the note for a denial: `advisory`, a description of its overrides, or ""."""
     if not verdict.mandatory:
         return "advisory"
     return describe_overrides(verdict) if verdict.overrides else ""
@@ -483,11 +485,11 @@ def name_target(row: TargetRollup) -> str:
 
 def name_targets(targets: Sequence[TargetRollup]) -> list[str]:
     """Return the name of each target. Equal names get the identifier of the resource."""
-    places = [name_target(row) for row in targets]
-    count = Counter(places)
+    names = [name_target(row) for row in targets]
+    count = Counter(names)
     return [
         f"{name} ({row.target.resource_identifier})" if count[name] > 1 else name
-        for name, row in zip(places, targets, strict=True)
+        for name, row in zip(names, targets, strict=True)
     ]
 
 
@@ -496,14 +498,14 @@ def name_targets(targets: Sequence[TargetRollup]) -> list[str]:
 
 def digest_plan(commit: str, targets: Sequence[TargetRollup]) -> PlannedCommit:
     """Digest each target of a completed plan. Equal digests mean that a reviewer sees no change."""
-    places = name_targets(targets)
+    names = name_targets(targets)
     return PlannedCommit(
         commit.lower(),
-        {name: _digest_target(row, commit) for name, row in zip(places, targets, strict=True)},
+        {name: _digest_target(row, commit) for name, row in zip(names, targets, strict=True)},
     )
 
 
-def remember_commit(
+def update_commit_history(
     commits: Sequence[PlannedCommit], latest: PlannedCommit
 ) -> tuple[PlannedCommit, ...]:
     """Return the commits to store: `latest`, and the newest other one."""
@@ -515,18 +517,18 @@ def compare_commits(commits: Sequence[PlannedCommit]) -> PushChanges | None:
     """Compare the plan of the newest commit with the one before. Returns None if there is none."""
     if len(commits) < 2:
         return None
-    now, before = commits[0].digests, commits[1].digests
+    latest, before = commits[0].digests, commits[1].digests
     return PushChanges(
         commit=commits[1].commit,
-        new=tuple(name for name in now if name not in before),
-        gone=tuple(name for name in before if name not in now),
-        altered=tuple(name for name in now if before.get(name, now[name]) != now[name]),
-        same=sum(before.get(name) == value for name, value in now.items()),
+        new=tuple(name for name in latest if name not in before),
+        gone=tuple(name for name in before if name not in latest),
+        altered=tuple(name for name in latest if before.get(name, latest[name]) != latest[name]),
+        same=sum(before.get(name) == value for name, value in latest.items()),
     )
 
 
 def _is_same_commit(left: str, right: str) -> bool:
-    """Commits may be abbreviated."""
+    """Return whether two commit hashes match. Either may be abbreviated."""
     return left.startswith(right) or right.startswith(left)
 
 
@@ -548,6 +550,6 @@ def _digest_target(row: TargetRollup, commit: str) -> str:
 
 
 def _get_kind_content(result: KindState) -> tuple[object, ...]:
-    # The hash may be keyed, and another key doesn't mean another content: prefer the diff.
+    # The hash may be keyed, so it can differ for equal content. Prefer the diff.
     content = result.diff if result.diff is not None else result.content_hash
     return (result.kind, result.has_changes, content)

@@ -24,7 +24,7 @@ class Target:
 
     @property
     def key(self) -> tuple[str, str]:
-        """Return what identifies the target in two revisions of an inventory. Ids may differ."""
+        """Return a key that is stable across revisions of an inventory, unlike the ids."""
         return (self.environment.name, self.resource.identifier)
 
 
@@ -35,9 +35,9 @@ def select_targets(
     request: PlanRequest,
     matches: Matches,
 ) -> tuple[Target, ...]:
-    """Return all targets of the request, by environment name and resource identifier."""
+    """Return all targets of the request, sorted by environment name and resource identifier."""
     description = deployment.describe()
-    # First the selectors that need no environment: they leave fewer pairs.
+    # Filter the resources first, so that there are fewer pairs to check.
     candidates = [
         resource
         for resource in resources
@@ -62,7 +62,7 @@ def select_targets(
 def explain_no_targets(
     deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: Matches
 ) -> str:
-    """Add the selectors one by one, and name the first that leaves no target."""
+    """Explain why a plan has no targets: name the first selector that excludes all of them."""
     unscoped = PlanRequest(request.tag)
     steps = (
         (replace(deployment, resource_selector=""), unscoped, "No environment has a resource."),
@@ -78,9 +78,9 @@ def explain_no_targets(
         ),
         (deployment, request, "The plan's resourceSelector matches none of the remaining targets."),
     )
-    for selecting, scope, explanation in steps:
+    for candidate, scope, explanation in steps:
         if not select_targets(
-            selecting, inventory.environments, inventory.resources, scope, matches
+            candidate, inventory.environments, inventory.resources, scope, matches
         ):
             return explanation
     return "The inventory has changed since. A new plan would have targets."
@@ -106,7 +106,7 @@ def _is_selected(
 def select_agents(
     deployment: Deployment, target: Target, agents: Iterable[AgentSpec], matches: Matches
 ) -> tuple[AgentSpec, ...]:
-    """Return the agents that plan this target, by name. There may be none."""
+    """Return the agents that plan this target, sorted by name. There may be none."""
     scope = {
         "deployment": deployment.describe(),
         "environment": target.environment.describe(),
@@ -122,10 +122,10 @@ def select_agents(
 
 @dataclass(frozen=True, slots=True)
 class AgentPair:
-    """A target's job agent in the proposed inventory, and the agent that it continues.
+    """A target's job agent in the proposed inventory, and its counterpart in the current one.
 
     `current` is None for a new agent, and `proposed` for a removed one. `unpaired` names the agents
-    of both sides if it's unclear which one continues which.
+    of both sides if it's unclear which one replaces which.
     """
 
     proposed: AgentSpec | None
@@ -138,13 +138,15 @@ def pair_agents(
 ) -> tuple[AgentPair, ...]:
     """Match the agents of a target in two revisions of an inventory.
 
-    An agent continues the one with the same name and type, else one with the same type and config,
-    else the only one of its type that is left. So agents can be renamed, split or merged without a
-    change. If agents are left on both sides, none of them counts as new or removed.
+    An agent is paired with the one that has the same name and type, or else the same type and
+    config, or else with the only remaining one of its type. So renaming, splitting or merging
+    agents isn't a change. If agents remain on both sides, none of them counts as new or removed.
     """
-    pairs = [AgentPair(agent, _find_equal(agent, current)) for agent in proposed]
-    continued = [pair.current for pair in pairs if pair.current]
-    removed = [agent for agent in current if not any(_is_equal(agent, old) for old in continued)]
+    pairs = [AgentPair(agent, _find_counterpart(agent, current)) for agent in proposed]
+    paired = [pair.current for pair in pairs if pair.current]
+    removed = [
+        agent for agent in current if not any(_has_same_config(agent, old) for old in paired)
+    ]
     new = [pair.proposed for pair in pairs if pair.proposed and not pair.current]
     for agent in tuple(new):
         same_type = [other for other in removed if other.type == agent.type]
@@ -158,12 +160,12 @@ def pair_agents(
     return tuple(pair if pair.current else replace(pair, unpaired=unpaired) for pair in pairs)
 
 
-def _find_equal(agent: AgentSpec, others: Sequence[AgentSpec]) -> AgentSpec | None:
+def _find_counterpart(agent: AgentSpec, others: Sequence[AgentSpec]) -> AgentSpec | None:
     same_name = (other for other in others if (other.name, other.type) == (agent.name, agent.type))
-    return next(same_name, None) or next((o for o in others if _is_equal(agent, o)), None)
+    return next(same_name, None) or next((o for o in others if _has_same_config(agent, o)), None)
 
 
-def _is_equal(agent: AgentSpec, other: AgentSpec) -> bool:
+def _has_same_config(agent: AgentSpec, other: AgentSpec) -> bool:
     return (agent.type, agent.config) == (other.type, other.config)
 
 

@@ -30,7 +30,7 @@ RESERVED = frozenset(
 
 
 class VerdictStatus(StrEnum):
-    """How one rule ended for one invocation."""
+    """The outcome of one rule for one invocation."""
 
     PASSED = "passed"
     DENIED = "denied"
@@ -41,7 +41,7 @@ class VerdictStatus(StrEnum):
 class Rule:
     """A rule of a policy. A denial of a `mandatory` rule fails the check.
 
-    `terms` say who may override a denial. `error` says why the rule can't be evaluated.
+    `terms` are the requirements for an override. `error` says why the rule can't be evaluated.
     """
 
     policy: str
@@ -55,7 +55,7 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Denial:
-    """One reason for a denial; `details` are the fields that the rule returned beside `msg`."""
+    """One reason for a denial; `details` are the fields that the rule returned besides `msg`."""
 
     message: str
     details: JsonObject = field(default_factory=dict)
@@ -63,9 +63,9 @@ class Denial:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """How a rule ended; `message` says why it failed to evaluate.
+    """The result of a rule. If it failed to evaluate, `message` says why.
 
-    `overrides` are all that exist, also if the `terms` need more people.
+    `overrides` has all recorded overrides, even if the `terms` require more people.
     """
 
     policy: str
@@ -152,7 +152,7 @@ class KindDocument:
 
 
 def build_rule_input(context: DispatchContext, kinds: Mapping[str, KindDocument]) -> dict[str, Any]:
-    """Return the input of policy rules. It has a key for each kind beside the reserved ones."""
+    """Return the input of policy rules. It has a key for each kind besides the reserved ones."""
     side = context.side
     return {
         **{kind: _describe_kind(document) for kind, document in kinds.items()},

@@ -95,7 +95,7 @@ def _changes_selector(hunk: str) -> bool:
 
 
 def _read_swap(old_line: str, new_line: str) -> VersionSwap | None:
-    """Return the one version in which two lines differ, or None if they differ otherwise."""
+    """Return the version swap between two lines, or None if it isn't their only difference."""
     old, new = _VERSION.split(old_line), _VERSION.split(new_line)
     if old[::2] != new[::2]:
         return None

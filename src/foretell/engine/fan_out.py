@@ -59,7 +59,7 @@ NO_AGENT = AgentRef(AgentId(""), "", "")
 async def fan_out(
     store: Store, agents: Agents, selectors: Selectors, clock: Clock, ids: Ids, plan_id: PlanId
 ) -> None:
-    """Save the plan's targets and enqueue what comes next. Does nothing for a fanned-out plan.
+    """Save the plan's targets and enqueue the next jobs. Does nothing if it has targets.
 
     An invalid selector fails the plan: trying again would give the same error.
     """
@@ -69,7 +69,7 @@ async def fan_out(
             return
         basis = await tx.get_basis(plan)
         try:
-            # In a thread: selectors of thousands of resources take a while.
+            # Use a thread, because evaluating selectors on thousands of resources is slow.
             targets = await asyncio.to_thread(
                 build_targets, plan, basis, agents, selectors.make_matcher(), ids
             )
@@ -114,7 +114,7 @@ def build_targets(
 
 @dataclass(frozen=True, slots=True)
 class _Revision:
-    """A deployment and the inventory around it at one revision."""
+    """A deployment and its inventory at one revision."""
 
     scope: Scope
     inventory: Inventory
@@ -140,7 +140,7 @@ class _Revision:
 class _TargetBuilder:
     """Builds the targets of one plan.
 
-    The proposed side comes from the inventory's *head*. The current side is what was recorded at
+    The proposed side comes from the inventory's *head*. The current side is the record of
     the last deployment. If the plan compares two revisions of an inventory, it comes from the
     *base*, and a target can be in only one of them.
     """
@@ -228,7 +228,7 @@ class _TargetBuilder:
                 proposed=self._build_proposed_side(pair.proposed, head),
                 current=self._build_current_side(pair.current, head, base),
                 head=self._plan.request.github,
-                # The base's settings, so that a change can't hide itself.
+                # Use the base's settings, so that a change can't hide itself.
                 compare=(self._base or self._head).scope.deployment.plan.compare,
             )
         except ForetellError as error:

@@ -20,7 +20,7 @@ from foretell.engine.fan_out import build_targets
 from foretell.engine.invoke import Answer, AskAgain, abandon_invocation, ask_agent, needs_rules
 from foretell.engine.submit import Submission, make_plan
 from foretell.engine.sweep import LEFTOVER_AGE, sweep_agents
-from foretell.engine.validate import judge_invocation, select_rules
+from foretell.engine.validate import evaluate_invocation, select_rules
 from foretell.inventory.identity import make_workspace_id
 from foretell.ports import (
     Agents,
@@ -37,11 +37,11 @@ from foretell.ports import (
 )
 
 ProgressCallback = Callable[[int, int, str], None]
-"""Called with the number of settled invocations, the number of all, and the reason for waiting."""
+"""Called with the number of settled invocations, their total, and the reason for waiting."""
 
 _ABANDON_TIMEOUT = timedelta(seconds=15)
 _STALLED_AFTER = timedelta(seconds=10)
-_JUDGE_ATTEMPTS = 3
+_EVALUATION_ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ class PlanRunner:
     ) -> FinishedPlan:
         """Plan every target and return the finished plan. `workspace` is a slug.
 
-        If cancelled, abandons what the agents began, for at most 15 seconds.
+        If cancelled, gives the agents up to 15 seconds to clean up.
         """
         submission = Submission(make_workspace_id(workspace), basis.deployment.id, request)
         plan = make_plan(submission, PlanId(self.ids.new()), self.clock.now(), self.limits)
@@ -108,12 +108,12 @@ class PlanRunner:
         return FinishedPlan(report, run.invocations, run.results)
 
     async def sweep(self, specs: Sequence[AgentSpec]) -> None:
-        """Let the agents remove what an earlier run left on other systems when it was killed."""
+        """Let the agents delete the objects that a killed run left on other systems."""
         await sweep_agents(self.agents, self.secrets, specs, frozenset(), self.plan_ttl)
 
 
 class _Run:
-    """The invocations of one plan while they are settled."""
+    """The state of one running plan."""
 
     def __init__(
         self,
@@ -134,10 +134,10 @@ class _Run:
         self.results: dict[ResultId, KindResult] = {}
 
     async def settle(self, target: PlannedTarget, planned: PlannedInvocation) -> InvocationState:
-        """Return how the invocation ended."""
+        """Run the invocation and return its final state."""
         if planned.context is None:
-            end = Settled(planned.status, planned.reason, planned.message)
-            state = _make_invocation_state(planned, end)
+            settled = Settled(planned.status, planned.reason, planned.message)
+            state = _make_invocation_state(planned, settled)
         else:
             invocation = Invocation(
                 id=planned.id,
@@ -148,14 +148,14 @@ class _Run:
                 plan_deadline_at=self._plan.deadline_at,
                 has_policies=bool(self._policies),
             )
-            invocation, answer = await self._ask(invocation)
-            state = await self._conclude(planned, invocation, answer)
+            invocation, answer = await self._poll_agent(invocation)
+            state = await self._record_answer(planned, invocation, answer)
         self._settled += 1
         self._settled_at = self._runner.clock.now()
         self._show_progress()
         return state
 
-    async def _ask(self, invocation: Invocation) -> tuple[Invocation, Done | Settled]:
+    async def _poll_agent(self, invocation: Invocation) -> tuple[Invocation, Done | Settled]:
         """Ask the agent until it answers; abandon the invocation if cancelled."""
         runner = self._runner
         try:
@@ -180,7 +180,7 @@ class _Run:
                         await abandon_invocation(runner.agents, invocation)
             raise
 
-    async def _conclude(
+    async def _record_answer(
         self, planned: PlannedInvocation, invocation: Invocation, answer: Done | Settled
     ) -> InvocationState:
         if isinstance(answer, Settled):
@@ -188,40 +188,42 @@ class _Run:
         invocation = replace(invocation, results=answer.results)
         verdicts: tuple[Verdict, ...] = ()
         if needs_rules(invocation, answer):
-            verdicts = await self._judge(invocation)
+            verdicts = await self._evaluate_rules(invocation)
         self.invocations[invocation.id] = invocation
         kinds = []
-        for place, result in enumerate(answer.results):
-            id = ResultId(self._runner.ids.new() if place else invocation.id)
+        for index, result in enumerate(answer.results):
+            id = ResultId(self._runner.ids.new() if index else invocation.id)
             self.results[id] = result
             kinds.append(KindState.of(id, result))
         state = _make_invocation_state(planned, Settled.of(answer))
         return replace(state, phases=answer.phases, results=tuple(kinds), verdicts=verdicts)
 
-    async def _judge(self, invocation: Invocation) -> tuple[Verdict, ...]:
-        """Return the verdicts; errored ones if the rule engine fails several times."""
+    async def _evaluate_rules(self, invocation: Invocation) -> tuple[Verdict, ...]:
+        """Return the verdicts. They're errored if the rule engine fails several times."""
         runner = self._runner
         assert runner.validator is not None, "plans with policies need a rule engine"
         rules = select_rules(runner.selectors, self._policies, invocation)
-        for attempt in range(1, _JUDGE_ATTEMPTS + 1):
+        for attempt in range(1, _EVALUATION_ATTEMPTS + 1):
             try:
-                return await judge_invocation(runner.validator, rules, invocation)
+                return await evaluate_invocation(runner.validator, rules, invocation)
             except Exception as error:
-                if attempt == _JUDGE_ATTEMPTS:
+                if attempt == _EVALUATION_ATTEMPTS:
                     message = f"the rule engine failed {attempt} times: {type(error).__name__}"
                     return make_errored_verdicts(rules, message)
                 await runner.sleep(attempt)
         raise AssertionError("the last attempt returns")
 
     def _show_progress(self, message: str = "") -> None:
-        """`message` is shown only if nothing was settled for a while."""
+        """Report progress. `message` is only included if nothing has settled for a while."""
         if self._on_progress:
             is_stalled = self._runner.clock.now() - self._settled_at >= _STALLED_AFTER
             self._on_progress(self._settled, self._total, message if is_stalled else "")
 
 
-def _make_invocation_state(planned: PlannedInvocation, end: Settled) -> InvocationState:
-    return InvocationState(planned.id, planned.agent, end.status, end.reason, end.message)
+def _make_invocation_state(planned: PlannedInvocation, settled: Settled) -> InvocationState:
+    return InvocationState(
+        planned.id, planned.agent, settled.status, settled.reason, settled.message
+    )
 
 
 def _make_target_state(

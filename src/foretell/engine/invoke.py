@@ -1,4 +1,4 @@
-"""Step 3: ask one job agent about one target, again and again until it answers or times out."""
+"""Step 3: call one job agent for one target, repeatedly until it answers or times out."""
 
 import asyncio
 from contextlib import suppress
@@ -38,13 +38,13 @@ async def invoke(store: Store, agents: Agents, clock: Clock, invocation_id: Invo
     if invocation is None:
         return
     answer = await ask_agent(agents, clock, invocation)
-    if not await _save(store, clock, invocation, answer):
+    if not await _save_answer(store, clock, invocation, answer):
         # The plan was stopped during the call, so this call has to clean up.
         await abandon_invocation(agents, invocation)
 
 
-async def _save(store: Store, clock: Clock, invocation: Invocation, answer: Answer) -> bool:
-    """Return False if the invocation was settled meanwhile."""
+async def _save_answer(store: Store, clock: Clock, invocation: Invocation, answer: Answer) -> bool:
+    """Save the answer and enqueue the next job. Returns False if the invocation is settled."""
     next_job = Job(Step.SETTLE, invocation.plan_id)
     async with store.begin() as tx:
         match answer:
@@ -55,9 +55,11 @@ async def _save(store: Store, clock: Clock, invocation: Invocation, answer: Answ
                 saved = await tx.save_message(invocation.id, answer.message)
                 next_job = Job(Step.INVOKE, invocation.id, answer.after)
             case Done():
-                judged = needs_rules(invocation, answer)
-                saved = await tx.save_done(invocation, answer, clock.now(), settled=not judged)
-                if judged:
+                needs_validation = needs_rules(invocation, answer)
+                saved = await tx.save_done(
+                    invocation, answer, clock.now(), settled=not needs_validation
+                )
+                if needs_validation:
                     next_job = Job(Step.VALIDATE, invocation.id)
             case Settled():
                 saved = await tx.save_settled(invocation.id, answer, clock.now())
@@ -67,12 +69,12 @@ async def _save(store: Store, clock: Clock, invocation: Invocation, answer: Answ
 
 
 def needs_rules(invocation: Invocation, done: Done) -> bool:
-    """Return whether policy rules judge this answer before the invocation is settled."""
+    """Return whether policy rules must be evaluated before the invocation is settled."""
     return invocation.has_policies and not done.failure
 
 
 async def ask_agent(agents: Agents, clock: Clock, invocation: Invocation) -> Answer:
-    """Ask the invocation's agent once. Never raises what the agent raises.
+    """Call the invocation's agent once. Its exceptions are converted to answers.
 
     Abandons the invocation if its plan was stopped or its deadline has passed.
     """
@@ -90,36 +92,36 @@ async def ask_agent(agents: Agents, clock: Clock, invocation: Invocation) -> Ans
     deadline = asyncio.timeout(_compute_time_left(invocation, clock).total_seconds())
     try:
         async with deadline:
-            return await _ask(agent, clock, invocation)
+            return await _call_agent(agent, clock, invocation)
     except AgentUnavailable as error:
-        return _retry(invocation, clock, error)
+        return _schedule_retry(invocation, clock, error)
     except AgentRejected as error:
         return Settled(Status.ERRORED, error.reason, error.message)
     except Exception as error:
         if deadline.expired():
             await abandon_invocation(agents, invocation)
             return _make_timeout(invocation)
-        # Only the type: the error's text may contain secrets.
-        message = f"the agent failed with {type(error).__name__}, which is a bug of the agent"
+        # Report only the type, because the error's text may contain secrets.
+        message = f"the agent failed with {type(error).__name__}, which is a bug in the agent"
         return Settled(Status.ERRORED, "internal", message)
 
 
 async def abandon_invocation(agents: Agents, invocation: Invocation) -> None:
-    """Let the agent remove what the invocation left on other systems.
+    """Let the agent delete the objects that the invocation left on other systems.
 
-    Ignores errors, also those of a broken plug-in: the sweep removes the rest later.
+    Ignores errors, even those of a broken plug-in: the sweep removes the rest later.
     """
     if agent := agents.find(invocation.context.agent.type):
         with suppress(Exception):
-            await agent.abandon(_add_attempt(invocation), invocation.state)
+            await agent.abandon(_make_attempt_context(invocation), invocation.state)
 
 
-def _add_attempt(invocation: Invocation) -> DispatchContext:
+def _make_attempt_context(invocation: Invocation) -> DispatchContext:
     return replace(invocation.context, attempt=invocation.attempts)
 
 
 def _check_ended(invocation: Invocation, now: datetime) -> Settled | None:
-    """Return how the invocation ended without an answer, or None if it's still open."""
+    """Return an errored status if the plan was stopped or the deadline has passed, else None."""
     if invocation.plan_status is not PlanStatus.COMPUTING:
         reason = invocation.plan_reason or PlanReason.CANCELLED
         return Settled(Status.ERRORED, reason, f"the plan was {reason} before the agent answered")
@@ -132,12 +134,14 @@ def _check_ended(invocation: Invocation, now: datetime) -> Settled | None:
 def _make_timeout(invocation: Invocation) -> Settled:
     seconds = int(invocation.timeout.total_seconds())
     attempts = f"{invocation.attempts} attempt{'' if invocation.attempts == 1 else 's'}"
-    last = f". Last error: {invocation.message}" if invocation.message else ""
-    return Settled(Status.ERRORED, "timeout", f"timed out after {seconds} s ({attempts}){last}")
+    last_error = f". Last error: {invocation.message}" if invocation.message else ""
+    return Settled(
+        Status.ERRORED, "timeout", f"timed out after {seconds} s ({attempts}){last_error}"
+    )
 
 
-async def _ask(agent: Agent, clock: Clock, invocation: Invocation) -> Answer:
-    outcome: object = await agent.plan(_add_attempt(invocation), invocation.state)
+async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Answer:
+    outcome: object = await agent.plan(_make_attempt_context(invocation), invocation.state)
     match outcome:
         case Pending():
             after = min(outcome.after, _compute_time_left(invocation, clock))
@@ -152,7 +156,7 @@ async def _ask(agent: Agent, clock: Clock, invocation: Invocation) -> Answer:
             raise TypeError
 
 
-def _retry(invocation: Invocation, clock: Clock, error: AgentUnavailable) -> AskAgain:
+def _schedule_retry(invocation: Invocation, clock: Clock, error: AgentUnavailable) -> AskAgain:
     """Back off for 1 s, 2 s, 4 s … 60 s, or for as long as the other system asks."""
     delay = min(timedelta(seconds=2 ** min(invocation.attempts - 1, 6)), _MAX_RETRY_DELAY)
     after = min(error.retry_after or delay, _compute_time_left(invocation, clock))

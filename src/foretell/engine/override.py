@@ -30,16 +30,20 @@ class OverrideRequest:
 
 @dataclass(frozen=True, slots=True)
 class Person:
-    """The person who overrides. `may` returns whether they have a role."""
+    """The person who overrides. `has_role` returns whether they have a role."""
 
     name: str
     token_id: str
-    may: Callable[[str], bool]
+    has_role: Callable[[str], bool]
 
 
 @dataclass(frozen=True, slots=True)
 class Overridden:
-    """The result of an override: `given` of `needed` people, and whether the rule still blocks."""
+    """The result of an override.
+
+    `given` people have overridden the denial so far, of the `needed` number. `blocks` says whether
+    the rule still fails the check.
+    """
 
     record: OverrideRecord
     given: int
@@ -65,7 +69,7 @@ async def override(
     """Save the override, and update the plan's report in the same transaction.
 
     Raises InvalidRequest if the plan doesn't have the rule, policy or target, Conflict if there is
-    nothing to override, and Forbidden if this person may not.
+    nothing to override, and Forbidden if the person lacks the required role.
     """
     async with store.begin() as tx:
         plan, report = await _read_completed_plan(tx, request.plan_id)
@@ -89,11 +93,11 @@ async def override(
         assert updated is not None, "the plan was locked in this transaction"
         await tx.save_overridden_plan(plan, encode_report(updated))
         await tx.enqueue([Job(Step.REPORT, plan.id)])
-    return _summarize(record, updated, {denial.row.target.id for denial in denials})
+    return _summarize_override(record, updated, {denial.row.target.id for denial in denials})
 
 
 async def _read_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanReport]:
-    # Locked, so that of two overrides at once the second report has both.
+    # Lock the plan, so that the report includes both of two concurrent overrides.
     plan = await tx.get_plan(plan_id, lock=True)
     report = await tx.get_report(plan_id) if plan else None
     if plan is None or report is None:
@@ -158,7 +162,7 @@ def _check_permission(denials: Sequence[_TargetVerdict], person: Person) -> None
                 f"nobody can override rule {verdict.rule!r}: policy {verdict.policy!r} "
                 "has no role in `overrides`"
             )
-        if not person.may(verdict.terms.role):
+        if not person.has_role(verdict.terms.role):
             raise Forbidden(
                 f"you need the role {verdict.terms.role} to override rule {verdict.rule!r} of "
                 f"policy {verdict.policy!r}"
@@ -174,15 +178,17 @@ def _describe_denials(report: PlanReport, denials: Sequence[_TargetVerdict]) -> 
             {
                 "environment": denial.row.target.environment_name,
                 "resource": denial.row.target.resource_identifier,
-                "messages": [message.message for message in denial.verdict.denials],
+                "messages": [reason.message for reason in denial.verdict.denials],
             }
             for denial in denials
         ],
     }
 
 
-def _summarize(record: OverrideRecord, report: PlanReport, target_ids: set[TargetId]) -> Overridden:
-    """Return the state of the denials. The counts are of the one that needs the most people."""
+def _summarize_override(
+    record: OverrideRecord, report: PlanReport, target_ids: set[TargetId]
+) -> Overridden:
+    """Summarize the override. The counts are for the denial that still needs the most people."""
     rule = (record.plan_override.policy, record.plan_override.rule)
     verdicts = [
         verdict
@@ -191,13 +197,13 @@ def _summarize(record: OverrideRecord, report: PlanReport, target_ids: set[Targe
         if row.target.id in target_ids and (verdict.policy, verdict.rule) == rule
         if _TargetVerdict(row, verdict).can_be_overridden
     ]
-    slowest = max(
+    least_overridden = max(
         verdicts, key=lambda verdict: verdict.terms.count - len(list_people(verdict.overrides))
     )
     return Overridden(
         record=record,
-        given=len(list_people(slowest.overrides)),
-        needed=slowest.terms.count,
+        given=len(list_people(least_overridden.overrides)),
+        needed=least_overridden.terms.count,
         blocks=any(verdict.blocks for verdict in verdicts),
     )
 

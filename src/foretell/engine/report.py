@@ -29,8 +29,8 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
     for reporter in reporters:
         try:
             await reporter.report(plan, plan_report)
-        except RateLimited as limited:
-            delays.append(limited.retry_after)
+        except RateLimited as error:
+            delays.append(error.retry_after)
         except Exception as error:
             errors.append(error)
     if delays:

@@ -41,8 +41,8 @@ _log = structlog.get_logger()
 class RepositoryDeployments:
     """Finds the deployments of repositories.
 
-    `owners` are the slugs of workspaces by `OWNER/NAME` or `OWNER/*`, in lower case. A repository
-    that isn't in there has no workspace. If `owners` is empty, a repository belongs to the
+    `owners` maps `OWNER/NAME` or `OWNER/*`, in lowercase, to a workspace's slug. A repository
+    that isn't listed has no workspace. If `owners` is empty, a repository belongs to the
     workspace whose inventory refers to it, or to none if there are several.
 
     Without `templates`, URLs with templates refer to no repository.
@@ -52,25 +52,25 @@ class RepositoryDeployments:
     templates: Templates | None = None
     owners: Mapping[str, str] = field(default_factory=dict)
 
-    async def find(self, tx: Tx, target: Repository) -> Deployments:
+    async def find(self, tx: Tx, repository: Repository) -> Deployments:
         """Return the deployments that refer to the repository and can be planned.
 
         All are in the workspace that the repository belongs to.
         """
-        owner = self.owners.get(f"{target.owner}/{target.name}")
-        owner = owner or self.owners.get(f"{target.owner}/*")
+        owner = self.owners.get(f"{repository.owner}/{repository.name}")
+        owner = owner or self.owners.get(f"{repository.owner}/*")
         if self.owners and owner is None:
             return []
         workspace = await tx.find_workspace(owner) if owner else None
         deployments: list[tuple[WorkspaceId, Deployment]] = []
-        for id, named in (await tx.find_items_with_word(target.name)).items():
+        for id, candidate_ids in (await tx.find_items_with_word(repository.name)).items():
             if owner is None or (workspace is not None and workspace.id == id):
-                deployments += await self._find_in(tx, id, named, target)
+                deployments += await self._find_in_workspace(tx, id, candidate_ids, repository)
         workspaces = {id for id, _ in deployments}
         if len(workspaces) > 1:
             _log.warning(
                 "repository.ambiguous",
-                repository=f"{target.owner}/{target.name}",
+                repository=f"{repository.owner}/{repository.name}",
                 workspaces=sorted(workspaces),
                 hint="set its workspace in FORETELL_GITHUB_REPOSITORIES",
             )
@@ -96,9 +96,9 @@ class RepositoryDeployments:
         deployments = await self.find(tx, make_repository(host, owner, name))
         if workspace not in {id for id, _ in deployments}:
             message = (
-                f"this workspace can't write to the repository {owner}/{name}: a deployment in its "
-                "inventory has to name it, and no other workspace's. If there are several, an "
-                "admin of the server decides with FORETELL_GITHUB_REPOSITORIES"
+                f"this workspace can't write to the repository {owner}/{name}: it must be the only "
+                "workspace with a deployment that refers to it. If there are several, a server "
+                "admin can choose one with FORETELL_GITHUB_REPOSITORIES"
             )
             raise InvalidRequest(message, [Problem("body", "github", message)])
         if deployment not in {other.id for _, other in deployments}:
@@ -110,39 +110,42 @@ class RepositoryDeployments:
             raise InvalidRequest(message, [Problem("body", "github", message)])
         return replace(request, webhook=WebhookContext(len(deployments) - 1))
 
-    async def _find_in(
-        self, tx: Tx, workspace: WorkspaceId, named: Container[str], target: Repository
+    async def _find_in_workspace(
+        self, tx: Tx, workspace: WorkspaceId, candidate_ids: Container[str], repository: Repository
     ) -> Deployments:
         inventory = await tx.get_inventory(workspace)
         matches = self.selectors.make_matcher()
-        direct = {item.id for item in find_referring(inventory, named, target, matches)}
-        templated = _TemplatedAddresses(self.templates, inventory, named, matches)
+        direct = {
+            item.id
+            for item in find_referring_deployments(inventory, candidate_ids, repository, matches)
+        }
+        templated = _TemplatedAddresses(self.templates, inventory, candidate_ids, matches)
         return [
             (workspace, deployment)
             for deployment in inventory.deployments
-            if deployment.id in direct or await templated.refers_to(deployment, target)
+            if deployment.id in direct or await templated.refers_to(deployment, repository)
         ]
 
 
-def find_referring(
-    inventory: Inventory, named: Container[str], target: Repository, matches: Matches
+def find_referring_deployments(
+    inventory: Inventory, candidate_ids: Container[str], repository: Repository, matches: Matches
 ) -> Iterator[Deployment]:
     """Yield the deployments of an inventory that refer to the repository without templates.
 
-    `named` has the ids of the items that contain the repository's name; others can't refer to it.
+    `candidate_ids` identifies the items that contain the repository's name. No others can match.
     """
-    named_agents = [agent for agent in inventory.agents if agent.id in named]
+    candidate_agents = [agent for agent in inventory.agents if agent.id in candidate_ids]
     for deployment in inventory.deployments:
-        is_named = deployment.id in named
-        if deployment.plan.enabled is False or not (is_named or named_agents):
+        is_candidate = deployment.id in candidate_ids
+        if deployment.plan.enabled is False or not (is_candidate or candidate_agents):
             continue
-        agents = inventory.agents if is_named else named_agents
-        if (is_named and _refers_directly(deployment, target)) or _uses_any(
+        agents = inventory.agents if is_candidate else candidate_agents
+        if (is_candidate and _refers_directly(deployment, repository)) or _uses_any_agent(
             deployment,
             [
                 agent
                 for agent in agents
-                if refers_to(_merge_shared_config(agent, deployment), target)
+                if refers_to(_merge_shared_config(agent, deployment), repository)
             ],
             inventory,
             matches,
@@ -150,32 +153,37 @@ def find_referring(
             yield deployment
 
 
-def _refers_directly(deployment: Deployment, target: Repository) -> bool:
+def _refers_directly(deployment: Deployment, repository: Repository) -> bool:
     owner, repo = (str(deployment.metadata.get(key, "")) for key in (OWNER_LABEL, REPO_LABEL))
-    has_labels = (owner.lower(), repo.lower()) == (target.owner, target.name)
-    return has_labels or refers_to(deployment.job_agent_config, target)
+    has_labels = (owner.lower(), repo.lower()) == (repository.owner, repository.name)
+    return has_labels or refers_to(deployment.job_agent_config, repository)
 
 
 def _merge_shared_config(agent: AgentSpec, deployment: Deployment) -> dict[str, Any]:
     """Merge the deployment's values into an agent's config, for keys that the agent has."""
-    own, pair = deployment.job_agent_config, ("owner", "repo")
+    deployment_config, repository_keys = deployment.job_agent_config, ("owner", "repo")
     return merge_config(
-        agent.config, {key: own[key] for key in own if key in agent.config or key in pair}
+        agent.config,
+        {
+            key: deployment_config[key]
+            for key in deployment_config
+            if key in agent.config or key in repository_keys
+        },
     )
 
 
-def _uses_any(
+def _uses_any_agent(
     deployment: Deployment, agents: Sequence[AgentSpec], inventory: Inventory, matches: Matches
 ) -> bool:
     """Return whether one of the agents plans the deployment or one of its targets."""
     try:
-        return any(_selects(deployment, agent, matches) for agent in agents)
+        return any(_selects_agent(deployment, agent, matches) for agent in agents)
     except InvalidRequest:
         # The selector needs an environment or a resource, or it is invalid.
         return _plans_target(deployment, agents, inventory, matches)
 
 
-def _selects(deployment: Deployment, agent: AgentSpec, matches: Matches) -> bool:
+def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: Matches) -> bool:
     scope = {"deployment": deployment.describe(), "jobAgent": agent.describe()}
     return matches(deployment.job_agent_selector, scope)
 
@@ -198,41 +206,41 @@ def _plans_target(
 class _TemplatedAddresses:
     """Renders the repository URLs of an inventory that are templates.
 
-    `named` has the ids of the items that contain the repository's name. Templates without any of
-    them can't render to it.
+    `candidate_ids` identifies the items that contain the repository's name. A template can only
+    render to that name if it uses one of them.
     """
 
     templates: Templates | None
     inventory: Inventory
-    named: Container[str]
+    candidate_ids: Container[str]
     matches: Matches
 
-    async def refers_to(self, deployment: Deployment, target: Repository) -> bool:
+    async def refers_to(self, deployment: Deployment, repository: Repository) -> bool:
         """Return whether a URL of one of the deployment's targets renders to the repository.
 
         A URL that can't be rendered doesn't refer to it; labels on the deployment still can.
         """
         if self.templates is None or deployment.plan.enabled is False:
             return False
-        own = deployment.job_agent_config
+        deployment_config = deployment.job_agent_config
         agents = [
             agent
             for agent in self.inventory.agents
-            if find_templated_addresses(merge_config(agent.config, own))
+            if find_templated_addresses(merge_config(agent.config, deployment_config))
         ]
         try:
             for side in self._build_sides(deployment, agents):
-                if await self._renders_to(self.templates, side, target):
+                if await self._renders_to(self.templates, side, repository):
                     return True
         except InvalidRequest:  # an invalid selector, or a variable without a value
             return False
         return False
 
-    async def _renders_to(self, templates: Templates, side: Side, target: Repository) -> bool:
+    async def _renders_to(self, templates: Templates, side: Side, repository: Repository) -> bool:
         for address in find_templated_addresses(side.agent_config):
             try:
                 if refers_to(
-                    await templates.render(address, side.build_template_variables()), target
+                    await templates.render(address, side.build_template_variables()), repository
                 ):
                     return True
             except AgentRejected:
@@ -248,9 +256,9 @@ class _TemplatedAddresses:
             deployment, environments, resources, _ANY_TARGET, self.matches
         ):
             for agent in select_agents(deployment, target, agents, self.matches):
-                if self._is_named(deployment, target) or agent.id in self.named:
+                if self._is_candidate(deployment, target) or agent.id in self.candidate_ids:
                     yield scope.build_side(target, agent, _ANY_VERSION)
 
-    def _is_named(self, deployment: Deployment, target: Target) -> bool:
+    def _is_candidate(self, deployment: Deployment, target: Target) -> bool:
         ids = (deployment.id, target.environment.id, target.resource.id)
-        return any(id in self.named for id in ids)
+        return any(id in self.candidate_ids for id in ids)

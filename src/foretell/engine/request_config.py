@@ -17,10 +17,10 @@ def check_request_config(config: JsonObject, spec: AgentSpec, agents: Agents) ->
     agent = agents.find(spec.type)
     if agent is None:
         return
-    possible = agent.request_keys | agent.optional_request_keys
-    allowed = agent.request_keys if spec.request_keys is None else possible & {*spec.request_keys}
+    supported = agent.request_keys | agent.optional_request_keys
+    allowed = agent.request_keys if spec.request_keys is None else supported & {*spec.request_keys}
     problems = [
-        Problem("body", f"jobAgentConfig.{key}", _explain_refusal(key, key in possible, spec))
+        Problem("body", f"jobAgentConfig.{key}", _explain_refusal(key, key in supported, spec))
         for key in config
         if key not in allowed
     ]
@@ -29,8 +29,8 @@ def check_request_config(config: JsonObject, spec: AgentSpec, agents: Agents) ->
         raise InvalidRequest(details, problems)
 
 
-def _explain_refusal(key: str, is_possible: bool, spec: AgentSpec) -> str:
-    if is_possible:
+def _explain_refusal(key: str, is_supported: bool, spec: AgentSpec) -> str:
+    if is_supported:
         return (
             f"a request can't set this for job agent {spec.name!r}. To allow it, add {key!r} to "
             "the agent's requestKeys in the inventory"
@@ -41,7 +41,7 @@ def _explain_refusal(key: str, is_possible: bool, spec: AgentSpec) -> str:
 def find_agents(
     deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: Matches
 ) -> list[AgentSpec]:
-    """Return every job agent that plans a target of the request, by name.
+    """Return every job agent that plans a target of the request, sorted by name.
 
     Raises InvalidRequest for a selector that can't be evaluated.
     """

@@ -13,7 +13,7 @@ from foretell.domain.summary import (
     PushChanges,
     compare_commits,
     digest_plan,
-    remember_commit,
+    update_commit_history,
 )
 from foretell.engine.progress import make_progress_job
 from foretell.formats.document import encode_report
@@ -29,11 +29,11 @@ async def settle(store: Store, clock: Clock, plan_id: PlanId) -> None:
         if await tx.count_open_invocations(plan_id):
             await tx.enqueue(make_progress_job(plan, clock.now()))
             return
-        if await _complete(tx, plan.complete(clock.now())):
+        if await _save_completed_plan(tx, plan.complete(clock.now())):
             await tx.enqueue([Job(Step.REPORT, plan_id)])
 
 
-async def _complete(tx: Tx, plan: Plan) -> bool:
+async def _save_completed_plan(tx: Tx, plan: Plan) -> bool:
     """Save the completed plan with its JSON, which readers get unchanged."""
     report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
@@ -48,6 +48,6 @@ async def _compare_push(tx: Tx, plan: Plan, report: PlanReport) -> PushChanges |
     if key is None or plan.request.github is None:
         return None
     commit = digest_plan(plan.request.github.sha, report.targets)
-    commits = remember_commit(await tx.list_planned_commits(key), commit)
+    commits = update_commit_history(await tx.list_planned_commits(key), commit)
     await tx.save_planned_commits(key, plan.deployment_id, commits)
     return compare_commits(commits)

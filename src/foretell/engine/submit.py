@@ -34,7 +34,7 @@ _ATTEMPTS = 3
 
 @dataclass(frozen=True, slots=True)
 class Submission:
-    """What to plan."""
+    """A request to plan one deployment."""
 
     workspace_id: WorkspaceId
     deployment_id: DeploymentId
@@ -117,7 +117,7 @@ def make_plan(submission: Submission, id: PlanId, now: datetime, limits: PlanLim
 
 
 def _digest_body(request: PlanRequest) -> str:
-    """Return a digest of what the caller chose. The inventory decides about `webhook`."""
+    """Return a digest of the caller's input, without `webhook`, which the server sets."""
     return digest("body1", asdict(replace(request, webhook=WebhookContext())))
 
 

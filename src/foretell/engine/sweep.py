@@ -23,8 +23,8 @@ async def sweep(
     """Clean up once. Whatever fails is retried in the next sweep."""
     now = clock.now()
     async with store.begin() as tx:
-        await _stop_overdue(tx, now)
-        await tx.wake_stalled()
+        await _stop_overdue_plans(tx, now)
+        await tx.enqueue_missing_jobs()
         await tx.delete_expired(now)
     async with store.begin() as tx:
         live = await tx.list_live_invocations()
@@ -32,13 +32,13 @@ async def sweep(
     return await sweep_agents(agents, secrets, specs, live, plan_ttl)
 
 
-async def _stop_overdue(tx: Tx, now: datetime) -> None:
+async def _stop_overdue_plans(tx: Tx, now: datetime) -> None:
     """Fail plans without targets; let the open invocations of the others time out."""
     for plan in await tx.list_overdue_plans(now):
         if plan.fanned_out_at is None:
             await tx.stop_plan(plan.fail(PlanReason.DEADLINE, now))
         else:
-            await tx.wake_open(plan.id)
+            await tx.enqueue_open_invocations(plan.id)
 
 
 async def sweep_agents(
@@ -48,7 +48,7 @@ async def sweep_agents(
     live: frozenset[InvocationId],
     plan_ttl: timedelta,
 ) -> Leftovers:
-    """Let every agent delete leftovers of ended invocations on other systems.
+    """Let every agent delete leftovers of finished invocations on other systems.
 
     An agent that fails doesn't stop the others.
     """
@@ -61,7 +61,7 @@ async def sweep_agents(
             leftovers = await agent.sweep(secrets.reveal(spec.config).value, plan_ttl, live)
         except ForetellError as error:
             stuck.append(f"{spec.name}: {error.message}")
-        except Exception as error:  # a bug of a plug-in
+        except Exception as error:  # a bug in a plug-in
             stuck.append(f"{spec.name}: the agent failed with {type(error).__name__}")
         else:
             removed += leftovers.removed

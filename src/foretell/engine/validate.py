@@ -29,7 +29,7 @@ async def validate(
 ) -> None:
     """Save one verdict per rule and settle the invocation.
 
-    Raises what the rule engine raises, so that the queue tries again. After the plan's deadline,
+    Errors of the rule engine propagate, so that the queue retries. After the plan's deadline,
     every rule is errored instead.
     """
     async with store.begin() as tx:
@@ -39,7 +39,7 @@ async def validate(
         policies = await tx.list_policies(invocation.context.workspace_id)
     rules = select_rules(selectors, policies, invocation)
     try:
-        verdicts = await judge_invocation(validator, rules, invocation, isolation)
+        verdicts = await evaluate_invocation(validator, rules, invocation, isolation)
     except Exception as error:
         if invocation.plan_deadline_at is None or clock.now() < invocation.plan_deadline_at:
             raise
@@ -63,13 +63,13 @@ def select_rules(
     return find_rules(policies, scope, selectors.make_matcher(absent=True))
 
 
-async def judge_invocation(
+async def evaluate_invocation(
     validator: Validator,
     rules: Sequence[Rule],
     invocation: Invocation,
     isolation: Isolation | None = None,
 ) -> tuple[Verdict, ...]:
-    """Return the verdicts on the results of `invocation`, as `judge` does.
+    """Return the verdicts on the results of `invocation`, as `evaluate_rules` does.
 
     Parsing large manifests takes seconds, so it runs in `isolation`, or else in a thread.
     """
@@ -80,16 +80,16 @@ async def judge_invocation(
         document = await run(make_policy_input, invocation.context, invocation.results)
     except ForetellError as error:
         failing_rules = [replace(rule, error=rule.error or error.message) for rule in rules]
-        return await judge(validator, failing_rules, {})
-    return await judge(validator, rules, document)
+        return await evaluate_rules(validator, failing_rules, {})
+    return await evaluate_rules(validator, rules, document)
 
 
-async def judge(
+async def evaluate_rules(
     validator: Validator, rules: Sequence[Rule], document: JsonObject
 ) -> tuple[Verdict, ...]:
     """Return a verdict for each rule, in order. Rules with an `error` aren't evaluated.
 
-    Raises what the rule engine raises.
+    Errors of the rule engine propagate.
     """
     valid_rules = [rule for rule in rules if not rule.error]
     verdicts = iter(await _evaluate(validator, valid_rules, document) if valid_rules else ())
@@ -103,8 +103,8 @@ async def _evaluate(
     validator: Validator, rules: Sequence[Rule], document: JsonObject
 ) -> tuple[Verdict, ...]:
     verdicts = tuple(await validator.evaluate(rules, document))
-    judged = [(verdict.policy, verdict.rule) for verdict in verdicts]
-    if judged != [(rule.policy, rule.name) for rule in rules]:
+    evaluated = [(verdict.policy, verdict.rule) for verdict in verdicts]
+    if evaluated != [(rule.policy, rule.name) for rule in rules]:
         return make_errored_verdicts(
             rules, "the rule engine did not return a verdict for each rule"
         )

@@ -10,8 +10,8 @@ from foretell.domain.diff import remove_context, remove_header, split_hunks
 from foretell.domain.edits import MANY_TARGETS, Edit, SharedChange, is_blocked, list_shared_changes
 from foretell.domain.impact import (
     DENIAL_RANK,
-    DONE,
     MINOR_RANK,
+    PAST_TENSE,
     classify_impact,
     describe_outliers,
     list_changed_fields,
@@ -169,7 +169,7 @@ def _write_title(shared: SharedChange, ambiguous: set[str]) -> str:
     words = (
         change.title if has_one_namespace else change.short_title,
         f"({change.api_version})" if change.title in ambiguous else "",
-        DONE.get(change.action) if change.kind and KEPT not in change.tags else "",
+        PAST_TENSE.get(change.action) if change.kind and KEPT not in change.tags else "",
         f"({', '.join(change.tags)})" if change.tags else "",
         "(context of the first)" if any(v.diff != change.diff for v in shared.variants) else "",
     )

@@ -18,8 +18,8 @@ from foretell.domain.errors import InvalidRequest
 from foretell.domain.impact import classify_impact, describe_change
 from foretell.domain.override import NOBODY, Override, OverrideTerms
 from foretell.domain.plan import (
+    CommitRef,
     EnvironmentId,
-    GithubRef,
     InvocationId,
     Plan,
     PlanId,
@@ -408,7 +408,7 @@ def make_entry_document(plan: Plan) -> PlanEntryDocument:
     )
 
 
-def _make_github_document(ref: GithubRef | None) -> GithubDocument | None:
+def _make_github_document(ref: CommitRef | None) -> GithubDocument | None:
     if ref is None:
         return None
     return GithubDocument(owner=ref.owner, repo=ref.repo, sha=ref.sha, pr_number=ref.pr_number)
@@ -592,7 +592,7 @@ def read_report(answer: Mapping[str, Any]) -> PlanReport:
         message=document.message,
         summary=msgspec.convert(document.summary, Summary | None, from_attributes=True),
         targets=aggregate_targets([_read_target(target) for target in document.targets]),
-        github=GithubRef(github.owner, github.repo, github.sha, github.pr_number)
+        github=CommitRef(github.owner, github.repo, github.sha, github.pr_number)
         if github
         else None,
         environment_selector=document.environment_selector,

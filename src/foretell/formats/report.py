@@ -12,7 +12,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 from foretell.domain.diff import remove_context, remove_header
 from foretell.domain.edits import Edit, count_images, list_shared_changes
-from foretell.domain.impact import DONE, classify_impact, is_destructive, rank_danger
+from foretell.domain.impact import PAST_TENSE, classify_impact, is_destructive, rank_danger
 from foretell.domain.result import KEPT, RECREATE, Action, Impact, ResourceChange, Status
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import (
@@ -196,7 +196,7 @@ def describe_action(change: ResourceChange) -> str:
         return "removed, kept in the cluster"
     if change.action is Action.NO_OP:
         return "only suppressed changes" if "suppressed" in change.tags else "no change"
-    return DONE[change.action]
+    return PAST_TENSE[change.action]
 
 
 def count_violations(row: TargetRollup) -> int:

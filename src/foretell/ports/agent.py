@@ -56,12 +56,12 @@ class Agent(ABC):
     async def abandon(  # noqa: B027 (most agents leave nothing to abandon)
         self, context: DispatchContext, state: JsonObject | None
     ) -> None:
-        """Stop and remove what this invocation left on other systems. Idempotent."""
+        """Stop this invocation's work on other systems and delete its objects. Idempotent."""
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Remove what invocations left on other systems, except for the `live` ones."""
+        """Delete the objects that invocations left on other systems, except for `live` ones."""
         return Leftovers()
 
     async def close(self) -> None:  # noqa: B027 (most agents hold nothing)
@@ -81,7 +81,10 @@ class Agents(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class HiddenSecret:
-    """A secret that a renderer doesn't get. `other_placeholder` has the form of its placeholder."""
+    """A secret that is replaced with a placeholder before rendering.
+
+    `other_placeholder` is a second placeholder in the same format.
+    """
 
     value: str = field(repr=False)
     other_placeholder: str
@@ -91,7 +94,7 @@ class HiddenSecret:
 class Revealed:
     """A value with resolved references, and the secrets that it now contains.
 
-    `hidden` has the secret for each placeholder that the value may contain instead.
+    `hidden` maps each placeholder that the value may contain to the secret that it replaces.
     """
 
     value: Any
@@ -110,7 +113,7 @@ class Templates(Protocol):
     """Renders templates in a sandboxed child process."""
 
     async def render(self, value: Any, variables: JsonObject) -> Any:
-        """Return `value` with rendered strings. Raises AgentRejected with the failing one."""
+        """Return `value` with rendered strings. Raises AgentRejected if a template fails."""
 
 
 class Renders(Protocol):
@@ -123,10 +126,10 @@ class Renders(Protocol):
 
 
 class Isolation(Protocol):
-    """Runs functions that read what others wrote, such as charts and plans.
+    """Runs functions that parse untrusted content, such as charts and plans.
 
     On a server, they run in child processes with limits on time, memory and output. So a function
-    has to be defined at the top of its module, and its arguments and result are copies.
+    has to be defined at module level, and its arguments and result are copies.
     """
 
     async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:

@@ -1,4 +1,4 @@
-"""What the pages store and read: browser sessions, reviewed edits and lists of plans."""
+"""Storage for the web pages: browser sessions, reviewed edits and lists of plans."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -29,7 +29,7 @@ class DeploymentPlan:
 
 
 class PageTx(Protocol):
-    """Statements for the pages."""
+    """Database operations for the web pages."""
 
     async def insert_session(self, session: BrowserSession) -> None:
         """Save a session, and delete the expired ones."""
@@ -46,7 +46,7 @@ class PageTx(Protocol):
         """Set or remove a mark, and delete the deployment's marks that are over 90 days old."""
 
     async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
-        """Return all deployments by slug, each with its newest plan that isn't a retry."""
+        """Return all deployments in slug order, each with its newest plan that isn't a retry."""
 
     async def list_newest_plans_of_pull_request(
         self, workspace_id: WorkspaceId, owner: str, repo: str, number: int

@@ -98,21 +98,21 @@ class PullRequestFilters:
 
 
 class PullRequestTx(Protocol):
-    """Statements on pull requests within one transaction."""
+    """Database operations on pull requests within one transaction."""
 
-    async def receive(self, delivery: Delivery) -> bool:
-        """Save the event. Returns False if its id or its digest is known."""
+    async def insert_delivery(self, delivery: Delivery) -> bool:
+        """Save the event. Returns False if its id or its digest is already stored."""
 
     async def lock_subject(self, subject: str) -> bool:
-        """Lock the subject until the end of the transaction. Returns False if it's locked."""
+        """Lock the subject for this transaction. Returns False if it's already locked."""
 
-    async def list_pending(self, subject: str) -> Sequence[Delivery]:
+    async def list_pending_deliveries(self, subject: str) -> Sequence[Delivery]:
         """Return the unfinished events, oldest first."""
 
-    async def finish(self, deliveries: Sequence[Delivery]) -> None:
-        """Mark the events as finished. Their ids and digests stay known."""
+    async def finish_deliveries(self, deliveries: Sequence[Delivery]) -> None:
+        """Mark the events as finished. Their ids and digests are kept."""
 
-    async def forget(self, before: datetime) -> None:
+    async def prune_pull_requests(self, before: datetime) -> None:
         """Delete events and states that are older than `before`."""
 
     async def get_pull_request_state(self, subject: str) -> PullRequestState | None: ...

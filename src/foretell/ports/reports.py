@@ -1,6 +1,6 @@
 """Reporters, and the stored state of comments and checks.
 
-It's stored apart from the plans, because a comment is kept longer than its plans.
+This state is stored separately from the plans, because a comment is kept longer than its plans.
 """
 
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ class Reporter(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Thread:
-    """Where a deployment's plans are shown: a pull request, or a commit without one.
+    """The pull request or commit on which a deployment's plans are reported.
 
     `owner` and `repo` ignore case. `commit` is the planned head. It identifies the thread only
     if there is no pull request.
@@ -39,14 +39,14 @@ class Lease:
 
     `is_newest` is False if a newer plan owns the comment. `comment_digest` is that of the last
     text, "" if there was none. If it's set without `comment_id`, a comment may exist whose creation
-    wasn't confirmed. `has_namesake` says whether the workspace has another deployment with the same
-    name.
+    wasn't confirmed. `has_duplicate_name` says whether the workspace has another deployment with
+    the same name.
     """
 
     is_newest: bool
     comment_id: int | None = None
     comment_digest: str = ""
-    has_namesake: bool = False
+    has_duplicate_name: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,16 +66,16 @@ class ShownCheck:
 
 
 class ReportTx(Protocol):
-    """Statements on shown reports within one transaction.
+    """Database operations on published comments and checks, within one transaction.
 
-    One reporter at a time may write to a thread, by a lease that expires. Only the newest plan may
-    write the comment.
+    A reporter needs an expiring lease to write to a thread. Only the newest plan may write the
+    comment.
     """
 
     async def acquire_lease(
         self, thread: Thread, plan: Plan, holder: str, hold_for: timedelta
     ) -> Lease | None:
-        """Take the lease, or return None if another reporter has it. Registers the plan anyway."""
+        """Register the plan and acquire the lease. Returns None if another reporter holds it."""
 
     async def get_shown_head(self, plan: Plan) -> str:
         """Return the head of the pull request when the plan first got the lease.
@@ -100,7 +100,10 @@ class ReportTx(Protocol):
     async def list_outdated_checks(
         self, thread: Thread, plan: Plan, *, own: bool
     ) -> Sequence[ShownCheck]:
-        """Return open checks by name: of this plan (`own`), or of older plans for other commits."""
+        """Return the open checks of older plans for other commits, sorted by name.
+
+        If `own`, return the open checks of this plan instead.
+        """
 
     async def list_dropped_checks(self, thread: Thread, plan: Plan) -> Sequence[ShownCheck]:
-        """Return the checks of the thread's commit that only older plans have, by name."""
+        """Return the checks of the thread's commit that only older plans have, sorted by name."""

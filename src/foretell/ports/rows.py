@@ -57,7 +57,7 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class Workspace:
-    """A tenant. Nothing of it is visible from another workspace."""
+    """A tenant. Its data isn't visible from other workspaces."""
 
     id: WorkspaceId
     slug: str
@@ -125,7 +125,7 @@ class PlanUsage:
 
 @dataclass(frozen=True, slots=True)
 class PlanLimits:
-    """How many plans are allowed, how long they may take, and how long they are kept."""
+    """Limits on the number of plans, their duration and their retention."""
 
     deployment_per_minute: int = 30
     deployment_computing: int = 10
@@ -155,7 +155,7 @@ class OverrideRecord:
 
 @dataclass(frozen=True, slots=True)
 class Settled:
-    """How an invocation ended."""
+    """The final status of an invocation."""
 
     status: Status
     reason: str = ""
@@ -163,7 +163,7 @@ class Settled:
 
     @classmethod
     def of(cls, done: Done) -> "Settled":
-        """Return how an invocation ends with this answer. A `failure` makes it errored."""
+        """Return the final status for an agent's answer. A `failure` makes it errored."""
         message = "; ".join(filter(None, (done.failure, done.message)))
         if done.failure:
             return cls(Status.ERRORED, AgentRejected.reason, message)
@@ -184,7 +184,7 @@ InventoryItem = Deployment | Environment | Resource | AgentSpec | Policy
 
 
 class Role(StrEnum):
-    """What a token may do in its workspace. Each role includes the previous one."""
+    """The permissions of a token in its workspace. Each role includes the previous one."""
 
     VIEWER = "viewer"
     PLANNER = "planner"

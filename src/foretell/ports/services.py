@@ -11,7 +11,7 @@ from foretell.domain.verdict import Rule, Verdict
 
 
 class Clock(Protocol):
-    """Returns the time in UTC, which never goes back."""
+    """Returns the time in UTC, which never runs backward."""
 
     def now(self) -> datetime: ...
 
@@ -26,21 +26,21 @@ class Budget(Protocol):
     """Limits the rate of calls to a server, for all workers together."""
 
     async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
-        """Wait until one more call is allowed, in the order of the callers.
+        """Wait until the rate limit allows one more call. Callers are served in order.
 
         Allows `per_second` calls, and `burst` calls at once after a pause. Raises Unavailable if
         the limit can't be checked.
         """
 
     async def hold(self, name: str, wait_for: timedelta) -> None:
-        """Allow no further call before `wait_for` has passed, because the server asked for that."""
+        """Block all calls for the duration `wait_for`, because the server requested a delay."""
 
 
 class Selectors(Protocol):
     """Evaluates selectors."""
 
     def check(self, text: str) -> None:
-        """Raise InvalidRequest for an invalid selector, with the place and the reason."""
+        """Raise InvalidRequest for an invalid selector, with the position and the reason."""
 
     def make_matcher(self, *, absent: bool = False) -> Matches:
         """Return a function that evaluates selectors and raises as `check` does.

@@ -48,7 +48,7 @@ from foretell.ports.services import Budget, Clock
 
 
 class PlanTx(Protocol):
-    """Statements on plans within one transaction. Enqueued jobs commit together with the rows.
+    """Database operations on plans within one transaction. Enqueued jobs commit with the rows.
 
     A settled invocation can't be overwritten: the methods that save return False instead.
     """
@@ -58,7 +58,7 @@ class PlanTx(Protocol):
     async def count_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, since: datetime
     ) -> PlanUsage:
-        """Count the plans, and lock the count until the end of the transaction."""
+        """Count the plans. Other callers in the workspace wait until the transaction ends."""
 
     async def find_plan_by_key(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, key: str
@@ -86,7 +86,7 @@ class PlanTx(Protocol):
         """
 
     async def retire_plan(self, plan_id: PlanId, expires_at: datetime) -> None:
-        """Let a superseded plan expire at `expires_at`, if that is earlier than before."""
+        """Make a superseded plan expire at `expires_at`, unless it already expires earlier."""
 
     async def get_basis(self, plan: Plan) -> PlanBasis: ...
 
@@ -96,7 +96,7 @@ class PlanTx(Protocol):
         """Save targets and invocations, and set `fanned_out_at`."""
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
-        """Count an attempt and return the invocation, None if it needs no answer any more.
+        """Count an attempt and return the invocation, or None if it no longer needs an answer.
 
         Sets `started_at` at the first attempt. Committed at once if it's the first statement of its
         block.
@@ -105,12 +105,12 @@ class PlanTx(Protocol):
     async def save_pending(self, invocation_id: InvocationId, pending: Pending) -> bool: ...
 
     async def save_message(self, invocation_id: InvocationId, message: str) -> bool:
-        """Save why an open invocation has no answer yet."""
+        """Save the reason why an open invocation has no answer yet."""
 
     async def save_done(
         self, invocation: Invocation, done: Done, at: datetime, *, settled: bool
     ) -> bool:
-        """Save the results. If not `settled`, policy rules judge them first."""
+        """Save the results. If not `settled`, the policy rules still have to be evaluated."""
 
     async def save_settled(
         self, invocation_id: InvocationId, settled: Settled, at: datetime
@@ -142,7 +142,7 @@ class PlanTx(Protocol):
         """Save a completed plan and its JSON. Returns False if it was no longer computing."""
 
     async def list_planned_commits(self, key: str) -> Sequence[PlannedCommit]:
-        """Return what was last saved for a key of `supersedes_key`, newest first."""
+        """Return the commits saved under a key from `make_supersede_key`, newest first."""
 
     async def save_planned_commits(
         self, key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
@@ -151,13 +151,13 @@ class PlanTx(Protocol):
     async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:
         """Return the computing plans whose deadline has passed, oldest first."""
 
-    async def wake_open(self, plan_id: PlanId) -> None:
+    async def enqueue_open_invocations(self, plan_id: PlanId) -> None:
         """Enqueue all open invocations of the plan."""
 
-    async def wake_stalled(self) -> int:
+    async def enqueue_missing_jobs(self) -> int:
         """Enqueue the missing jobs of unfinished work and return their number.
 
-        These are invocations, plans and events of pull requests.
+        This covers invocations, plans and pull request events.
         """
 
     async def delete_expired(self, now: datetime) -> int: ...
@@ -184,10 +184,10 @@ class PlanTx(Protocol):
 
 
 class InventoryTx(Protocol):
-    """Statements on inventories. A `ref` is a UUID, a slug, an identifier or a name."""
+    """Database operations on inventories. A `ref` is a UUID, a slug, an identifier or a name."""
 
     async def list_workspaces(self) -> Sequence[Workspace]:
-        """Return all workspaces, by slug."""
+        """Return all workspaces, sorted by slug."""
 
     async def find_workspace(self, ref: str) -> Workspace | None: ...
 
@@ -217,12 +217,12 @@ class InventoryTx(Protocol):
 
 
 class OverrideTx(Protocol):
-    """Statements on overrides. They are never changed, and outlive their plan."""
+    """Database operations on overrides. They are never changed, and outlive their plan."""
 
     async def insert_override(self, record: OverrideRecord) -> None: ...
 
     async def list_overrides(self, plan_id: PlanId) -> Sequence[PlanOverride]:
-        """Return the overrides of a plan, oldest first. `targets` and `report` include them."""
+        """Return the overrides of a plan, oldest first. Targets and reports include them."""
 
     async def save_overridden_plan(self, plan: Plan, document: bytes) -> bool:
         """Replace the JSON of a completed plan and increment its `overrides`."""
@@ -234,7 +234,7 @@ class OverrideTx(Protocol):
 
 
 class TokenTx(Protocol):
-    """Statements on tokens."""
+    """Database operations on tokens."""
 
     async def insert_token(self, token: Token) -> None: ...
 
@@ -249,7 +249,7 @@ class TokenTx(Protocol):
         *,
         is_session: bool = False,
     ) -> RequestContext:
-        """Return everything that a request names, in one query.
+        """Return the token, workspace, deployment and plan of a request, in one query.
 
         `digest` is the token's, or with `is_session` that of a browser session. Then the returned
         token expires with the session.
@@ -262,7 +262,7 @@ class TokenTx(Protocol):
 
 
 class InstallationTx(Protocol):
-    """Statements on the installation."""
+    """Database operations on the installation."""
 
     async def get_installation_key_id(self, key_id: str) -> str:
         """Return the id of the key that all workers share. The first call sets it."""
@@ -281,7 +281,7 @@ class Tx(
     PageTx,
     Protocol,
 ):
-    """All statements of one transaction."""
+    """All database operations of one transaction."""
 
 
 class Store(Protocol):

@@ -23,13 +23,13 @@ def make_external_id(report: PlanReport, row: TargetRollup | None, request: Plan
     return f"{report.deployment_id}?{scope}" if scope else report.deployment_id
 
 
-def choose_deployment_name(report: PlanReport, *, has_namesake: bool) -> str:
+def choose_deployment_name(report: PlanReport, *, has_duplicate_name: bool) -> str:
     """Return the deployment's name, with its workspace if another one has the same name.
 
     Of two checks with the same name, GitHub shows only the newer one.
     """
     name = report.deployment_name
-    return f"{name} ({report.workspace}/{report.deployment_slug})" if has_namesake else name
+    return f"{name} ({report.workspace}/{report.deployment_slug})" if has_duplicate_name else name
 
 
 def name_target_checks(

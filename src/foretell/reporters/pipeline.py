@@ -12,7 +12,7 @@ from functools import partial
 from typing import Protocol, TypeVar
 
 from foretell.domain.errors import ForetellError, InvalidRequest, RateLimited, Unavailable
-from foretell.domain.plan import DeploymentId, GithubRef, PlanRequest
+from foretell.domain.plan import CommitRef, DeploymentId, PlanRequest
 from foretell.domain.summary import PlanReport, is_noteworthy
 from foretell.formats.markdown import MARKER_LENGTH, Check, make_plan_check, write_comment
 from foretell.ports.reports import Thread
@@ -29,7 +29,7 @@ T = TypeVar("T")
 class CiJob:
     """The pull request that a CI job runs for."""
 
-    ref: GithubRef
+    ref: CommitRef
     """The pull request, and its head when the job was triggered."""
     target: str
     """A git revision of the branch to merge into."""
@@ -101,7 +101,9 @@ def _list_writes(
     for report in reports:
         creates = len(reports) == 1 or is_noteworthy(report.status, report.reason, report.summary)
         yield partial(_write_comment, client, report, creates=creates)
-        deployment = choose_deployment_name(report, has_namesake=names[report.deployment_name] > 1)
+        deployment = choose_deployment_name(
+            report, has_duplicate_name=names[report.deployment_name] > 1
+        )
         name = name_plan_check(client.check_prefix, deployment, PlanRequest(report.tag))
         yield partial(client.write_check, report.deployment_id, name, make_plan_check(report))
     yield partial(client.write_result, passed=passed)

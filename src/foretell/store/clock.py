@@ -7,9 +7,9 @@ from typing import Any
 import psycopg
 
 _MAX_DRIFT = timedelta(seconds=1)
-"""Smaller differences come from the network, and would let the time go back."""
+"""Smaller differences are network latency. Correcting them could move the time backward."""
 _TIMER = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""Also counts while the machine sleeps."""
+"""A timer that keeps counting while the machine sleeps."""
 
 
 class DatabaseClock:
@@ -27,7 +27,7 @@ class DatabaseClock:
         return self._started_at + _measure_elapsed()
 
     async def adjust(self, connection: psycopg.AsyncConnection[Any]) -> None:
-        """Read the time of the database."""
+        """Synchronize this clock with the database's."""
         before = _measure_elapsed()
         database_time = await read_time(connection)
         after = _measure_elapsed()

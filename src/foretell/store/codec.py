@@ -1,4 +1,4 @@
-"""Convert domain values to JSON text and back, exactly.
+"""Convert domain values to JSON text and back, without loss.
 
 The dataclasses are the schema, with their field names as keys. A missing key takes the field's
 default, since an older version wrote the row; an unknown key is ignored, since a newer one did.
@@ -31,7 +31,7 @@ def escape_text(text: str) -> str:
 
 
 def unescape_text(text: str) -> str:
-    """Return the text that `escape_text` was called with."""
+    """Reverse `escape_text`."""
     if MARK not in text:
         return text
     return _MARKED.sub(lambda match: chr(int(match[1], 16)), text)
@@ -83,12 +83,12 @@ def _has_mark(text: bytes | str) -> bool:
 
 
 def _convert_to_plain(value: Any) -> Any:
-    """Convert what orjson can't."""
+    """Convert the types that orjson doesn't support."""
     if isinstance(value, timedelta):
         return msgspec.to_builtins(value)
     if isinstance(value, Mapping):
         return dict(value)
-    raise TypeError(f"{type(value).__name__} is not a value of JSON")
+    raise TypeError(f"{type(value).__name__} is not JSON serializable")
 
 
 def _escape(value: Any) -> Any:

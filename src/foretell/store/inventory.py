@@ -1,4 +1,4 @@
-"""Statements on inventories, tokens and the installation's key."""
+"""Database operations on inventories, tokens and the installation's key."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -43,7 +43,7 @@ _PARTS = (
 
 
 class Inventories(Session):
-    """Statements on inventories."""
+    """Database operations on inventories."""
 
     async def list_workspaces(self) -> Sequence[Workspace]:
         return [Workspace(*row) for row in await self.fetch_rows("workspaces", {})]
@@ -53,7 +53,7 @@ class Inventories(Session):
         return Workspace(*row) if row else None
 
     async def put_workspace(self, workspace: Workspace) -> None:
-        """Raise Conflict if another workspace has the slug."""
+        """Save the workspace. Raises Conflict if another workspace has its slug."""
         await self.send("put_workspace", asdict(workspace))
 
     async def get_inventory(self, workspace_id: WorkspaceId) -> Inventory:
@@ -81,9 +81,9 @@ class Inventories(Session):
         for part in _PARTS:
             chosen = [item for item in all_items if isinstance(item, part.type)]
             if chosen:
-                await self._put(workspace_id, part, chosen)
+                await self._upsert_items(workspace_id, part, chosen)
 
-    async def _put(
+    async def _upsert_items(
         self, workspace_id: WorkspaceId, part: _Part, items: Sequence[InventoryItem]
     ) -> None:
         rows = await self.fetch_rows(
@@ -116,7 +116,7 @@ class Inventories(Session):
         deployed: Deployed,
         at: datetime,
     ) -> None:
-        """Save what was deployed, unless a newer record exists."""
+        """Save the deployed version, unless a newer record exists."""
         await self.send(
             "record_deployed",
             {
@@ -148,7 +148,7 @@ def read_inventory(rows: Iterable[Row]) -> Inventory:
 
 
 def read_basis(rows: Sequence[Row], deployment_id: DeploymentId) -> PlanBasis:
-    """Return the stored inventory and what is deployed. Raises NotFound."""
+    """Return the stored inventory and the deployed versions. Raises NotFound."""
     inventory = read_inventory(rows)
     deployments = {deployment.id: deployment for deployment in inventory.deployments}
     if deployment_id not in deployments:
@@ -165,10 +165,10 @@ def read_basis(rows: Sequence[Row], deployment_id: DeploymentId) -> PlanBasis:
 
 
 class Tokens(Session):
-    """Statements on tokens."""
+    """Database operations on tokens."""
 
     async def insert_token(self, token: Token) -> None:
-        """Raise Conflict if a token has the same digest."""
+        """Insert the token. Raises Conflict if another token has the same digest."""
         await self.send("insert_token", asdict(token))
 
     async def find_token(self, digest: str) -> Token | None:
@@ -196,7 +196,7 @@ class Tokens(Session):
                 "plan_id": parse_uuid(plan),
             },
         )
-        assert row is not None, "the statement has one row, whatever exists"
+        assert row is not None, "the statement always returns one row"
         token, workspace_row, slug, plan_row = row[:8], row[8:11], row[11], row[12:]
         return RequestContext(
             token=read_token(token) if token[0] else None,
@@ -214,7 +214,7 @@ class Tokens(Session):
 
 
 class Installation(Session):
-    """Statements on what exists once per installation."""
+    """Database operations on installation-wide values."""
 
     async def get_installation_key_id(self, key_id: str) -> str:
         return str(await self.fetch_value("installation_key_id", {"key_id": key_id}))

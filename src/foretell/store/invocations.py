@@ -1,4 +1,4 @@
-"""Statements on invocations. Each write is one statement and settles an invocation only once."""
+"""Database operations on invocations. Each write is one statement, and never settles one twice."""
 
 from collections.abc import Sequence
 from dataclasses import asdict
@@ -22,21 +22,21 @@ from foretell.store.session import Json, Row, Session
 
 
 class Invocations(Session):
-    """Statements on invocations."""
+    """Database operations on invocations."""
 
     async def insert_targets(
         self, plan: Plan, targets: Sequence[PlannedTarget], at: datetime
     ) -> None:
-        """Raise IllegalTransition if the plan has targets already or has ended."""
+        """Save the targets. Raises IllegalTransition if the plan already has some, or has ended."""
         if not await self.has_row("set_fanned_out", {"plan_id": plan.id, "at": at}):
             raise IllegalTransition(f"plan {plan.id} is not waiting to be fanned out")
         await self.copy("copy_targets", (_make_target_row(plan, target) for target in targets))
         await self.copy(
             "copy_invocations",
             (
-                _make_invocation_row(plan, target, place, invocation, at)
+                _make_invocation_row(plan, target, position, invocation, at)
                 for target in targets
-                for place, invocation in enumerate(target.invocations)
+                for position, invocation in enumerate(target.invocations)
             ),
         )
 
@@ -65,15 +65,15 @@ class Invocations(Session):
     ) -> bool:
         """Save the results, of which there is at least one."""
         first, *others = done.results
-        end = Settled.of(done)
+        outcome = Settled.of(done)
         values = {
             "invocation_id": invocation.id,
-            "status": end.status if settled else Status.COMPUTING,
-            "reason": end.reason,
+            "status": outcome.status if settled else Status.COMPUTING,
+            "reason": outcome.reason,
             "settled": settled,
             "at": at,
             "completed_at": at if settled else None,
-            "message": end.message,
+            "message": outcome.message,
             "phases": Json(dump(done.phases)),
             **_list_kind_values(first),
         }
@@ -143,14 +143,14 @@ def _make_target_row(plan: Plan, planned: PlannedTarget) -> Row:
 
 
 def _make_invocation_row(
-    plan: Plan, target: PlannedTarget, place: int, planned: PlannedInvocation, at: datetime
+    plan: Plan, target: PlannedTarget, position: int, planned: PlannedInvocation, at: datetime
 ) -> Row:
     return (
         planned.id,
         planned.id,
         target.id,
         plan.id,
-        place,
+        position,
         planned.agent.id,
         planned.agent.name,
         planned.agent.type,
@@ -184,4 +184,4 @@ def _list_kind_values(result: KindResult) -> dict[str, Any]:
 def _list_other_kind_values(results: Sequence[KindResult]) -> dict[str, list[Any]]:
     """Return the columns of the other kinds, each as an array."""
     parts = [_list_kind_values(result) for result in results]
-    return {f"more_{name}": [part[name] for part in parts] for name in parts[0]}
+    return {f"other_{name}": [part[name] for part in parts] for name in parts[0]}

@@ -1,6 +1,6 @@
 """Migrate a database to the schema of this version.
 
-Errors never repeat any part of its address, which has a password.
+Errors never quote the database's URL, which can contain a password.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ LOCK = 0x666F726574656C6C
 
 
 def migrate(dsn: str, revision: str = "head") -> None:
-    """Apply the migrations up to `revision`. Safe to run several times and at the same time.
+    """Apply the migrations up to `revision`. Safe to run repeatedly and concurrently.
 
     `dsn` is a libpq URI or keyword string. Raises InvalidRequest if it's neither, and Unavailable
     if the server can't be reached.
@@ -63,8 +63,8 @@ _ADVICE = (
 def check_dsn(dsn: str) -> None:
     """Raise InvalidRequest if `dsn` is neither a libpq URI nor a list of `key=value`.
 
-    Also if a special character in the password splits it: libpq would look for a host that is named
-    like the end of the password, and print this name.
+    It's also invalid if the password has an unescaped separator. libpq would treat the rest of the
+    password as a host name, and print it.
     """
     try:
         options = conninfo_to_dict(dsn)

@@ -1,4 +1,4 @@
-"""Statements for the pages: browser sessions, reviewed edits and lists of plans."""
+"""Database operations for the web pages: browser sessions, reviewed edits and lists of plans."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
@@ -8,7 +8,7 @@ from foretell.domain.summary import Summary
 from foretell.formats.document import read_summary
 from foretell.ports.pages import BrowserSession, DeploymentPlan
 from foretell.store.codec import load
-from foretell.store.plans import PUSHES_KEPT_FOR
+from foretell.store.plans import PUSH_RETENTION
 from foretell.store.rows import read_plan
 from foretell.store.session import Row, Session
 
@@ -31,7 +31,7 @@ class Pages(Session):
         self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
     ) -> None:
         values = {"deployment_id": deployment_id, "person": person, "digest": digest}
-        await self.send("delete_review", {**values, "kept_for": PUSHES_KEPT_FOR})
+        await self.send("delete_review", {**values, "kept_for": PUSH_RETENTION})
         if is_reviewed:
             await self.send("insert_review", values)
 

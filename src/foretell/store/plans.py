@@ -1,4 +1,4 @@
-"""Statements on plans and on overrides of their denials."""
+"""Database operations on plans and on overrides of their denials."""
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
@@ -19,7 +19,7 @@ from foretell.store.session import Json, Row, Session
 
 
 class Overrides(Session):
-    """Statements on overrides, which are never changed."""
+    """Database operations on overrides, which are never changed."""
 
     async def insert_override(self, record: OverrideRecord) -> None:
         override = record.plan_override
@@ -81,13 +81,13 @@ def _read_record(workspace_id: WorkspaceId, row: Row) -> OverrideRecord:
 
 
 LARGE_BYTES = 1_000_000
-"""After a larger document, the connection is replaced."""
-PUSHES_KEPT_FOR = timedelta(days=90)
+"""A connection that has transferred a larger document is closed, to free its buffers."""
+PUSH_RETENTION = timedelta(days=90)
 """How long the last push is kept for the comparison with the next one."""
 
 
 class Plans(Overrides):
-    """Statements on plans."""
+    """Database operations on plans."""
 
     async def enqueue(self, jobs: Sequence[Job]) -> None:
         """Insert the jobs at the end of the block, together with its COMMIT."""
@@ -96,7 +96,7 @@ class Plans(Overrides):
     async def count_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, since: datetime
     ) -> PlanUsage:
-        # Locked first, so that the later of two simultaneous requests counts the earlier one.
+        # Lock first, so that the later of two simultaneous requests counts the earlier one.
         await self.send("lock_key", {"key": f"usage {workspace_id}"})
         row = await self.fetch_first(
             "usage",
@@ -116,7 +116,7 @@ class Plans(Overrides):
     async def insert_plan(
         self, plan: Plan, *, idempotency_key: str | None = None, body_digest: str = ""
     ) -> None:
-        """Raise Conflict if the idempotency key already has a plan."""
+        """Insert the plan. Raises Conflict if the idempotency key already has a plan."""
         await self.send(
             "insert_plan",
             {
@@ -142,12 +142,12 @@ class Plans(Overrides):
         return read_plan(row) if row else None
 
     async def list_plans_to_supersede(self, key: str) -> Sequence[Plan]:
-        # Two statements, so that the later of two simultaneous plans sees the earlier one.
+        # Lock separately, so that the later of two simultaneous plans sees the earlier one.
         await self.send("lock_key", {"key": key})
         return [read_plan(row) for row in await self.fetch_rows("plans_to_supersede", {"key": key})]
 
     async def stop_plan(self, plan: Plan) -> None:
-        """Raise IllegalTransition if the plan is no longer computing."""
+        """Save a failed plan. Raises IllegalTransition if it is no longer computing."""
         values = {
             "plan_id": plan.id,
             "status": plan.status,
@@ -157,14 +157,14 @@ class Plans(Overrides):
         }
         if not await self.has_row("stop_plan", values):
             raise IllegalTransition(f"plan {plan.id} is no longer computing and cannot be stopped")
-        await self.wake_open(plan.id)
+        await self.enqueue_open_invocations(plan.id)
         await self.enqueue([Job(Step.REPORT, plan.id)])
 
     async def retire_plan(self, plan_id: PlanId, expires_at: datetime) -> None:
         await self.send("retire_plan", {"plan_id": plan_id, "expires_at": expires_at})
 
     async def get_basis(self, plan: Plan) -> PlanBasis:
-        """Raise NotFound if the deployment was deleted."""
+        """Return the plan's inventory. Raises NotFound if the deployment was deleted."""
         rows = await self.fetch_rows(
             "basis", {"deployment_id": plan.deployment_id, "workspace_id": plan.workspace_id}
         )
@@ -173,7 +173,7 @@ class Plans(Overrides):
     async def complete_plan(
         self, plan: Plan, document: bytes, push: PushChanges | None = None
     ) -> bool:
-        self._note_size(document)
+        self._track_buffer_size(document)
         # Parsing the targets too would take many times the size of the document.
         members = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
         summary = msgspec.json.decode(members.get("summary", b"null"))
@@ -196,17 +196,17 @@ class Plans(Overrides):
     async def save_planned_commits(
         self, key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
     ) -> None:
-        await self.send("forget_planned_commits", {"kept_for": PUSHES_KEPT_FOR})
+        await self.send("delete_old_planned_commits", {"kept_for": PUSH_RETENTION})
         values = {"key": key, "deployment_id": deployment_id, "commits": Json(dump(commits))}
         await self.send("save_planned_commits", values)
 
     async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:
         return [read_plan(row) for row in await self.fetch_rows("overdue", {"now": now})]
 
-    async def wake_open(self, plan_id: PlanId) -> None:
+    async def enqueue_open_invocations(self, plan_id: PlanId) -> None:
         await self.enqueue(await self._fetch_jobs("open_jobs", {"plan_id": plan_id}))
 
-    async def wake_stalled(self) -> int:
+    async def enqueue_missing_jobs(self) -> int:
         # The statement reads the queue, so the jobs of this transaction must be in it.
         await self.write_jobs()
         jobs = await self._fetch_jobs("stalled_jobs", {})
@@ -234,10 +234,10 @@ class Plans(Overrides):
         document = await self.fetch_value("document", {"plan_id": plan_id})
         if document is None:
             return None
-        self._note_size(document)
+        self._track_buffer_size(document)
         return bytes(document)
 
-    def _note_size(self, document: bytes) -> None:
+    def _track_buffer_size(self, document: bytes) -> None:
         self.has_large_buffers |= len(document) > LARGE_BYTES
 
     async def get_targets(self, plan_id: PlanId) -> Sequence[TargetState]:
@@ -247,6 +247,6 @@ class Plans(Overrides):
         return add_overrides(targets, await self.list_overrides(plan_id))
 
     async def get_report(self, plan_id: PlanId) -> PlanReport | None:
-        # The plan first: the targets of a completed plan no longer change.
+        # Read the plan first: the targets of a completed plan no longer change.
         row = await self.fetch_first("report", {"plan_id": plan_id})
         return read_report(row, aggregate_targets(await self.get_targets(plan_id))) if row else None

@@ -37,36 +37,36 @@ class PostgresBudget:
     async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
         """Wait until the rate limit allows one call, without holding a connection."""
         interval = timedelta(seconds=1 / per_second)
-        values = {"name": name, "interval": interval, "saved": (burst - 1) * interval}
+        values = {"name": name, "interval": interval, "burst_window": (burst - 1) * interval}
         async with translate_errors(), self._pool.connection() as connection:
             session = Session(connection)
-            wait_for: timedelta = await session.fetch_value("take_turn", values)
+            wait_for: timedelta = await session.fetch_value("reserve_call", values)
             await session.commit()
         if wait_for > timedelta():
             await self._sleep(wait_for.total_seconds())
 
     async def hold(self, name: str, wait_for: timedelta) -> None:
-        """Allow no call before `wait_for` has passed."""
+        """Block all calls for the duration `wait_for`."""
         async with translate_errors(), self._pool.connection() as connection:
             session = Session(connection)
-            await session.send("hold_turns", {"name": name, "wait_for": wait_for})
+            await session.send("block_calls", {"name": name, "wait_for": wait_for})
             await session.commit()
 
 
 CHANNEL = "foretell_plan"
-SAFETY = timedelta(seconds=2)
+POLL_INTERVAL = timedelta(seconds=2)
 """How often watchers wake without a notification, which can be lost with its connection."""
 RECONNECT_SECONDS = 0.5
 
 
 class Watchers:
-    """Wakes all who wait for plans in this process, with one LISTEN connection."""
+    """Wakes the tasks that wait for plans in this process, with one LISTEN connection."""
 
     def __init__(
-        self, connect: Callable[[], Awaitable[Connection]], safety: timedelta = SAFETY
+        self, connect: Callable[[], Awaitable[Connection]], poll_interval: timedelta = POLL_INTERVAL
     ) -> None:
         self._connect = connect
-        self._safety_seconds = safety.total_seconds()
+        self._poll_seconds = poll_interval.total_seconds()
         self._waiting: defaultdict[str, set[asyncio.Event]] = defaultdict(set)
         self._listening: asyncio.Task[None] | None = None
 
@@ -75,13 +75,13 @@ class Watchers:
         """Yield an iterator that wakes at once, and then whenever the plan changes."""
         if self._listening is None:
             self._listening = asyncio.create_task(self._listen())
-        woken = asyncio.Event()
-        woken.set()
-        self._waiting[plan_id].add(woken)
+        event = asyncio.Event()
+        event.set()
+        self._waiting[plan_id].add(event)
         try:
-            yield self._wait_for_wakes(woken)
+            yield self._yield_on_change(event)
         finally:
-            self._waiting[plan_id].discard(woken)
+            self._waiting[plan_id].discard(event)
             if not self._waiting[plan_id]:
                 del self._waiting[plan_id]
 
@@ -93,13 +93,13 @@ class Watchers:
                 await self._listening
             self._listening = None
 
-    async def _wait_for_wakes(self, woken: asyncio.Event) -> AsyncIterator[None]:
+    async def _yield_on_change(self, event: asyncio.Event) -> AsyncIterator[None]:
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(self._safety_seconds):
-                    await woken.wait()
-            # Cleared first: a change while the caller reads the plan wakes it again.
-            woken.clear()
+                async with asyncio.timeout(self._poll_seconds):
+                    await event.wait()
+            # Clear it first, so that a change while the caller reads the plan wakes it again.
+            event.clear()
             yield
 
     async def _listen(self) -> None:
@@ -109,20 +109,20 @@ class Watchers:
                     await connection.execute(f"LISTEN {CHANNEL}".encode())
                     # Plans may have changed while there was no connection.
                     self._wake_all()
-                    async for note in connection.notifies():
-                        self._wake(note.payload)
+                    async for notification in connection.notifies():
+                        self._wake(notification.payload)
             await asyncio.sleep(RECONNECT_SECONDS)
 
     def _wake(self, plan_id: str) -> None:
-        for woken in self._waiting.get(plan_id, ()):
-            woken.set()
+        for event in self._waiting.get(plan_id, ()):
+            event.set()
 
     def _wake_all(self) -> None:
         for plan_id in self._waiting:
             self._wake(plan_id)
 
 
-WAIT = timedelta(seconds=30)
+CONNECT_TIMEOUT = timedelta(seconds=30)
 """How long to wait for the server at the start, and later for a free connection."""
 CHECK_TIMEOUT = timedelta(seconds=5)
 """How long `close` waits while connections are checked."""
@@ -137,7 +137,7 @@ OPTIONS: dict[str, Any] = {
 class PostgresTx(
     Plans, Invocations, Inventories, Tokens, PullRequests, Installation, Reports, Pages
 ):
-    """All statements of one transaction."""
+    """All database operations of one transaction."""
 
 
 class PostgresStore:
@@ -174,13 +174,15 @@ class PostgresStore:
     async def close(self) -> None:
         """Close all connections and roll back the open transactions."""
         if self._checking is not None:
-            # Not cancelled: the pool would open new connections.
+            # Don't cancel the check: the pool would open new connections.
             await asyncio.wait({self._checking}, timeout=CHECK_TIMEOUT.total_seconds())
         await self._watchers.close()
         await self._pool.close()
 
 
-async def open_store(dsn: str, *, size: int = 10, wait_for: timedelta = WAIT) -> PostgresStore:
+async def open_store(
+    dsn: str, *, size: int = 10, wait_for: timedelta = CONNECT_TIMEOUT
+) -> PostgresStore:
     """Return a store with `size` connections to the migrated database at `dsn`.
 
     Waits for a server that is starting. Raises Unavailable if it doesn't answer in time.

@@ -1,4 +1,4 @@
-"""Statements on pull requests, their events, and what was shown on GitHub."""
+"""Database operations on pull requests, their events, and published comments and checks."""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -21,38 +21,38 @@ from foretell.store.session import Json, Row, Session
 
 
 @dataclass(frozen=True, slots=True)
-class _Stored:
-    """One event by its type, since JSON doesn't know the type."""
+class _StoredEvent:
+    """An event in the field for its type, because JSON doesn't record types."""
 
     pull_request: PullRequestEvent | None = None
     plan_comment: PlanComment | None = None
     check_rerequested: CheckRerequested | None = None
 
 
-def _make_stored_event(event: Event) -> _Stored:
+def _make_stored_event(event: Event) -> _StoredEvent:
     match event:
         case PullRequestEvent():
-            return _Stored(pull_request=event)
+            return _StoredEvent(pull_request=event)
         case PlanComment():
-            return _Stored(plan_comment=event)
+            return _StoredEvent(plan_comment=event)
         case CheckRerequested():
-            return _Stored(check_rerequested=event)
+            return _StoredEvent(check_rerequested=event)
 
 
 def _read_delivery(row: Row) -> Delivery:
     id, digest, subject, body, received_at = row
-    stored = decode(_Stored, body)
+    stored = decode(_StoredEvent, body)
     event = stored.pull_request or stored.plan_comment or stored.check_rerequested
     assert event is not None, f"the delivery {id} has no event"
     return Delivery(id, digest, subject, event, received_at)
 
 
 class PullRequests(Session):
-    """Statements on pull requests and their events."""
+    """Database operations on pull requests and their events."""
 
-    async def receive(self, delivery: Delivery) -> bool:
+    async def insert_delivery(self, delivery: Delivery) -> bool:
         return await self.has_row(
-            "receive",
+            "insert_delivery",
             {
                 "id": delivery.id,
                 "digest": delivery.digest,
@@ -65,19 +65,20 @@ class PullRequests(Session):
     async def lock_subject(self, subject: str) -> bool:
         # Outside a transaction, the lock would be released at once.
         await self.begin_transaction()
-        return bool(await self.fetch_value("hold", {"subject": subject}))
+        return bool(await self.fetch_value("lock_subject", {"subject": subject}))
 
-    async def list_pending(self, subject: str) -> Sequence[Delivery]:
+    async def list_pending_deliveries(self, subject: str) -> Sequence[Delivery]:
         return [
-            _read_delivery(row) for row in await self.fetch_rows("pending", {"subject": subject})
+            _read_delivery(row)
+            for row in await self.fetch_rows("pending_deliveries", {"subject": subject})
         ]
 
-    async def finish(self, deliveries: Sequence[Delivery]) -> None:
-        await self.send("finish", {"ids": [delivery.id for delivery in deliveries]})
+    async def finish_deliveries(self, deliveries: Sequence[Delivery]) -> None:
+        await self.send("finish_deliveries", {"ids": [delivery.id for delivery in deliveries]})
 
-    async def forget(self, before: datetime) -> None:
-        await self.send("forget_deliveries", {"before": before})
-        await self.send("forget_pull_requests", {"before": before})
+    async def prune_pull_requests(self, before: datetime) -> None:
+        await self.send("delete_old_deliveries", {"before": before})
+        await self.send("delete_old_pull_requests", {"before": before})
 
     async def get_pull_request_state(self, subject: str) -> PullRequestState | None:
         body = await self.fetch_value("pull_request_state", {"subject": subject})
@@ -91,7 +92,7 @@ class PullRequests(Session):
 
     async def find_items_with_word(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         items: dict[WorkspaceId, set[str]] = defaultdict(set)
-        for workspace, id in await self.fetch_rows("items_naming", {"word": word}):
+        for workspace, id in await self.fetch_rows("items_with_word", {"word": word}):
             items[workspace].add(id)
         return {workspace: frozenset(ids) for workspace, ids in items.items()}
 
@@ -106,22 +107,24 @@ class PullRequests(Session):
         return [read_plan(row) for row in await self.fetch_rows("plans_of_commit", values)]
 
 
-KEPT_FOR = timedelta(days=90)
+THREAD_RETENTION = timedelta(days=90)
 """How long a pull request is remembered after its last plan."""
 
 
 class Reports(Session):
-    """Statements on what was shown where."""
+    """Database operations on published comments and checks."""
 
     async def acquire_lease(
         self, thread: Thread, plan: Plan, holder: str, hold_for: timedelta
     ) -> Lease | None:
-        await self.send("forget_threads", {"kept_for": KEPT_FOR})
-        await self.send("forget_checks", {"kept_for": KEPT_FOR})
+        await self.send("delete_old_threads", {"kept_for": THREAD_RETENTION})
+        await self.send("delete_old_checks", {"kept_for": THREAD_RETENTION})
         values = {**_make_thread_values(thread), **_make_plan_values(plan), "commit": thread.commit}
         row = await self.fetch_first("find_thread", values)
         assert row is not None, "the statement inserts the thread if it is missing"
-        if not await self.has_row("hold_thread", _make_lease_values(thread, holder, hold_for)):
+        if not await self.has_row(
+            "acquire_thread_lease", _make_lease_values(thread, holder, hold_for)
+        ):
             return None
         newest, *columns = row
         return Lease(newest == plan.id, *columns)
@@ -139,7 +142,9 @@ class Reports(Session):
     async def renew_lease(
         self, thread: Thread, plan_id: PlanId, holder: str, hold_for: timedelta
     ) -> bool:
-        newest = await self.fetch_value("hold_thread", _make_lease_values(thread, holder, hold_for))
+        newest = await self.fetch_value(
+            "acquire_thread_lease", _make_lease_values(thread, holder, hold_for)
+        )
         return bool(newest == plan_id)
 
     async def release_lease(self, thread: Thread, holder: str) -> None:

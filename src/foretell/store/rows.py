@@ -35,7 +35,7 @@ INVOCATION_WIDTH = 14
 def read_plan(row: Row) -> Plan:
     """Return the plan of a row that begins with the plan's columns."""
     (id, workspace, deployment, request, created, deadline, expires, *state) = row[:PLAN_WIDTH]
-    status, reason, fanned, ended, message, overrides = state
+    status, reason, fanned_out, ended, message, overrides = state
     return Plan(
         id=id,
         workspace_id=workspace,
@@ -46,7 +46,7 @@ def read_plan(row: Row) -> Plan:
         expires_at=expires,
         status=PlanStatus(status),
         reason=read_reason(reason),
-        fanned_out_at=fanned,
+        fanned_out_at=fanned_out,
         completed_at=ended,
         message=message,
         overrides=overrides,
@@ -61,7 +61,7 @@ def read_reason(text: str | None) -> PlanReason | None:
 def read_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocation:
     """Return the invocation of a row that begins with the invocation's columns."""
     (id, plan, target, context, timeout, status, state, message, *details) = row[:INVOCATION_WIDTH]
-    started, attempts, plan_status, plan_reason, plan_deadline, governed = details
+    started, attempts, plan_status, plan_reason, plan_deadline, has_policies = details
     return Invocation(
         id=id,
         plan_id=plan,
@@ -77,7 +77,7 @@ def read_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocatio
         plan_reason=read_reason(plan_reason),
         plan_deadline_at=plan_deadline,
         results=results,
-        has_policies=governed,
+        has_policies=has_policies,
     )
 
 
@@ -153,7 +153,7 @@ def read_targets(rows: Iterable[Row]) -> tuple[TargetState, ...]:
 
 
 def _read_invocations(rows: Iterable[Row]) -> tuple[InvocationState, ...]:
-    """Return the invocations of one target. Without any, its row has no invocation id."""
+    """Return the invocations of one target. If it has none, its row has no invocation id."""
     return tuple(
         _read_invocation_state(list(parts))
         for id, parts in groupby(rows, key=itemgetter(FIRST_INVOCATION_COLUMN))

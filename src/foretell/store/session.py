@@ -19,9 +19,9 @@ from foretell.ports import Job
 from foretell.store.codec import escape_text, unescape_text
 from foretell.store.queue import enqueue
 
-_NAME = re.compile(r"^-- name: (\w+)( alone)?\n", re.MULTILINE)
+_NAME = re.compile(r"^-- name: (\w+)( autocommit)?\n", re.MULTILINE)
 _COLUMNS = re.compile(r"^-- columns: (\w+)\n(.+?)\n\n", re.MULTILINE | re.DOTALL)
-_CHANGES = re.compile(r"\b(INSERT|UPDATE|DELETE|COPY|pg_advisory_xact_lock)\b")
+_WRITE_KEYWORDS = re.compile(r"\b(INSERT|UPDATE|DELETE|COPY|pg_advisory_xact_lock)\b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +37,8 @@ def load_queries() -> dict[str, Statement]:
     """Return the statements by name. Raises ValueError for a duplicate name.
 
     A statement follows a line `-- name: NAME`. It needs a transaction if it writes or locks, unless
-    `alone` follows the name. `-- columns: NAME` defines a list of columns that statements can use
-    as `@NAME`. The text of a statement is constant, so that connections prepare it once.
+    `autocommit` follows the name. `-- columns: NAME` defines a list of columns that statements can
+    use as `@NAME`. The text of a statement is constant, so that connections prepare it once.
     """
     statements: dict[str, Statement] = {}
     folder = files("foretell.store").joinpath("sql")
@@ -46,11 +46,11 @@ def load_queries() -> dict[str, Statement]:
     columns = {f"@{name}": text for sql in texts.values() for name, text in _COLUMNS.findall(sql)}
     for file, content in sorted(texts.items()):
         _, *parts = _NAME.split(_COLUMNS.sub("", _insert_columns(columns, content)))
-        for name, alone, text in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
+        for name, autocommit, text in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
             if name in statements:
                 raise ValueError(f"{file}: there are two statements with the name {name}")
-            changes = _CHANGES.search(text) is not None
-            statements[name] = Statement(text.strip().encode(), changes and not alone)
+            writes = _WRITE_KEYWORDS.search(text) is not None
+            statements[name] = Statement(text.strip().encode(), writes and not autocommit)
     return statements
 
 
@@ -98,7 +98,7 @@ class _PlainLoader(Loader):
 
 
 def register_types(connection: Connection) -> None:
-    """Load ids and JSON as text, and store any text."""
+    """Register adapters that load ids and JSON as text, and escape unsupported characters."""
     adapters = connection.adapters
     adapters.register_dumper(Json, _JsonDumper)
     adapters.register_dumper(str, _TextDumper)
@@ -196,7 +196,7 @@ async def translate_errors() -> AsyncIterator[None]:
     except (errors.UniqueViolation, errors.ForeignKeyViolation, errors.DataError) as error:
         raise _translate(error) from error
     except (psycopg.OperationalError, psycopg.InterfaceError) as error:
-        # Also deadlocks: trying again helps there, too.
+        # This includes deadlocks, which a retry also resolves.
         raise Unavailable(f"the database is not available: {error}") from error
 
 

@@ -21,7 +21,7 @@ from foretell.domain.impact import DENIAL_RANK, is_destructive, rank_danger
 from foretell.domain.plan import PlanStatus
 from foretell.domain.result import KindChanges, ResourceChange
 from foretell.domain.rollup import TargetRollup
-from foretell.domain.summary import Group, LineCounts, PlanReport, name_targets, write_selector
+from foretell.domain.summary import Group, LineCounts, PlanReport, build_selector, name_targets
 from foretell.domain.versions import VersionSwap, find_version_swaps, fold_versions
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.report import (
@@ -257,10 +257,10 @@ class PlanView:
             entry.counts.update(row.environment for row in counted[key])
         return list(objects.values())
 
-    def write_selector(self, rows: Iterable[TargetRow]) -> str | None:
+    def build_selector(self, rows: Iterable[TargetRow]) -> str | None:
         """Return a selector for exactly these targets, or None if it would be too long."""
         ids = {row.id for row in rows}
-        selector = write_selector(self.report.targets, lambda row: row.target.id in ids)
+        selector = build_selector(self.report.targets, lambda row: row.target.id in ids)
         scope = self.report.resource_selector
         return f"({scope}) && ({selector})" if scope and selector else selector
 

@@ -1,4 +1,4 @@
-"""What a plan in memory needs: agents with their tools, and the rule engine. No database."""
+"""Set up the agents, their tools and the rule engine for in-memory plans, without a database."""
 
 import asyncio
 import os
@@ -31,7 +31,7 @@ def make_tools(
     clock: Clock | None = None,
     isolation: Isolation | None = None,
 ) -> AgentTools:
-    """Return what agents are made with, by default with the clock of this machine.
+    """Return the tools for agents, by default with the clock of this machine.
 
     Without `isolation`, agents are trusted as on a command line: they may read the caller's own
     files and environment, and content is read in this process.
@@ -50,7 +50,7 @@ def make_tools(
 
 
 def find_installed_agents(settings: Settings) -> Agents:
-    """Return the agents without starting anything, to ask which are installed."""
+    """Return the registry of installed agents, without starting anything."""
     key = bytes(MIN_KEY_BYTES)
     return Registry(make_tools(settings, Templates(), ProcessBudget(), key))
 

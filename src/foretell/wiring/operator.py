@@ -1,4 +1,4 @@
-"""Put the Kubernetes operator together."""
+"""Set up and run the Kubernetes operator."""
 
 import asyncio
 import socket

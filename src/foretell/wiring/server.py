@@ -1,4 +1,4 @@
-"""What a server and its workers need, connected to each other."""
+"""Set up the store, the agents and the API for a server and its workers."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -23,13 +23,13 @@ from foretell.settings import Settings
 from foretell.store.postgres import open_database, open_store
 from foretell.store.queue.link import QueueDatabase
 from foretell.wiring.local import make_tools
-from foretell.worker.queue import Pace, Queue
+from foretell.worker.queue import Queue, QueueOptions
 from foretell.worker.tasks import Tasks
 
-REPORTS_AT_ONCE = 4
+MAX_CONCURRENT_REPORTS = 4
 """The limit across all workers, so that rate-limited reports leave slots free for planning."""
 API_CONNECTIONS = 10
-"""The API has its own, so that it answers while all connections of the workers are in use."""
+"""The API has its own pool, so that it responds even if the workers use all their connections."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,10 +44,12 @@ class Backend:
     ids: Ids
     tasks: Tasks
 
-    def queue(self) -> Queue:
+    def make_queue(self) -> Queue:
         """Return a worker for this process, without starting it."""
-        pace = Pace(self.settings.worker_concurrency, {Step.REPORT: REPORTS_AT_ONCE})
-        return Queue(QueueDatabase(self.dsn), self.tasks.by_step(), pace)
+        options = QueueOptions(
+            self.settings.worker_concurrency, {Step.REPORT: MAX_CONCURRENT_REPORTS}
+        )
+        return Queue(QueueDatabase(self.dsn), self.tasks.get_handlers(), options)
 
 
 @asynccontextmanager

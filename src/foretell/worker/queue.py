@@ -1,7 +1,7 @@
-"""The worker's loop: take jobs and run their steps.
+"""The worker's loop: dequeue jobs and run their steps.
 
-A job leaves the queue only when its step has returned. After an error it's tried again later, after
-an interruption at once, and the jobs of a killed worker are taken over by others.
+A job leaves the queue only when its step has returned. A failed job is retried later, and an
+interrupted one at once. Other workers take over the jobs of a killed worker.
 """
 
 import asyncio
@@ -23,36 +23,38 @@ from foretell.ports import Step
 
 Handler = Callable[[str], Awaitable[None]]
 
-BATCH = 10
-NOW = timedelta(0)
-MAX_CLOCK_ERROR = timedelta(seconds=5)
+BATCH_SIZE = 10
+NO_DELAY = timedelta(0)
+MAX_CLOCK_SKEW = timedelta(seconds=5)
 """A worker whose clock differs more from the database's takes no jobs."""
 _log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
-    """Concurrency and retries.
+class QueueOptions:
+    """Concurrency, retries and timeouts of a worker.
 
-    `concurrency` (at least 2) is the number of jobs at a time in this worker, `limits` those of a
-    step in all workers. A worker without a heartbeat for `stale_after` is considered dead, and its
-    jobs are requeued. After an error, a step is tried again after `retry_after`, doubled each time
-    up to `retry_at_most`. The steps themselves give up at their deadline. On `stop`, running steps
-    have `grace` to finish. The machine's clock is checked every `check_clock_every`.
+    `concurrency` (at least 2) limits the running jobs of this worker. `limits` does so for each
+    step, across all workers. A worker without a heartbeat for `stale_after` is considered dead, and
+    its jobs are requeued.
+
+    A failed step is retried after `retry_after`, which doubles each time up to `max_retry_delay`.
+    The steps themselves give up at their deadline. After `stop`, running steps have the `grace`
+    period to finish. `check_clock_every` is the interval for checking the machine's clock.
     """
 
-    concurrency: int = 2 * BATCH
+    concurrency: int = 2 * BATCH_SIZE
     limits: Mapping[Step, int] = field(default_factory=dict)
     stale_after: timedelta = timedelta(seconds=30)
     retry_after: timedelta = timedelta(seconds=1)
-    retry_at_most: timedelta = timedelta(minutes=1)
+    max_retry_delay: timedelta = timedelta(minutes=1)
     grace: timedelta = timedelta(seconds=10)
     check_clock_every: timedelta = timedelta(seconds=15)
 
     def retry_delay(self, attempts: int) -> timedelta:
         """Return the delay before the next attempt, after `attempts` failures."""
         factor: int = 2 ** min(attempts, 20)
-        return min(self.retry_after * factor, self.retry_at_most)
+        return min(self.retry_after * factor, self.max_retry_delay)
 
 
 class Link(Protocol):
@@ -62,7 +64,7 @@ class Link(Protocol):
 
     def queries(self) -> RepositoryPort: ...
 
-    async def measure_clock_error(self) -> timedelta:
+    async def measure_clock_skew(self) -> timedelta:
         """Return how far this machine's clock is ahead of the database's."""
 
     async def requeue(
@@ -81,13 +83,16 @@ class Queue:
     MAX_RECONNECT_DELAY = timedelta(seconds=5)
 
     def __init__(
-        self, database: QueueDatabase, handlers: Mapping[Step, Handler], pace: Pace | None = None
+        self,
+        database: QueueDatabase,
+        handlers: Mapping[Step, Handler],
+        options: QueueOptions | None = None,
     ) -> None:
         self._database = database
         self._handlers = handlers
-        self._pace = pace or Pace()
-        # The same name after a reconnect, to find its own jobs again.
-        self._name = uuid4()
+        self._options = options or QueueOptions()
+        # The id stays the same after a reconnect, so that the worker can requeue its own jobs.
+        self._worker_id = uuid4()
         self._stopping = asyncio.Event()
         self._ended = asyncio.Event()
         self._reconnect_after = self.RECONNECT_AFTER
@@ -98,13 +103,13 @@ class Queue:
         try:
             while not self._stopping.is_set():
                 try:
-                    await self._serve()
-                except Exception as error:  # a worker must not end
+                    await self._run_session()
+                except Exception as error:  # the worker must keep running
                     if (task := asyncio.current_task()) and task.cancelling():
                         # An error while closing the connections has replaced the cancellation.
                         raise asyncio.CancelledError from error
                     _log.warning("queue.lost", error=f"{type(error).__name__}: {error}")
-                    await self._pause()
+                    await self._back_off()
         finally:
             self._ended.set()
 
@@ -113,14 +118,14 @@ class Queue:
         self._stopping.set()
         await self._ended.wait()
 
-    async def _serve(self) -> None:
+    async def _run_session(self) -> None:
         async with self._database.open() as link:
-            if abs(error := await link.measure_clock_error()) > MAX_CLOCK_ERROR:
+            if abs(error := await link.measure_clock_skew()) > MAX_CLOCK_SKEW:
                 _log_wrong_clock(error)
-                await self._wait_for_stop(self._pace.check_clock_every)
+                await self._wait_for_stop(self._options.check_clock_every)
                 return
-            await link.requeue(self._name, after=NOW, failures=0)
-            session = _Session(link, self._handlers, self._pace, self._name)
+            await link.requeue(self._worker_id, after=NO_DELAY, failures=0)
+            session = _Session(link, self._handlers, self._options, self._worker_id)
             session.start()
             self.listening.set()
             self._reconnect_after = self.RECONNECT_AFTER
@@ -128,7 +133,7 @@ class Queue:
             try:
                 await _wait_for_first(self._stopping, link.lost, tasks={session.running, clock})
                 if self._stopping.is_set():
-                    await session.finish_within(self._pace.grace)
+                    await session.finish_within(self._options.grace)
             finally:
                 clock.cancel()
                 self.listening.clear()
@@ -137,16 +142,16 @@ class Queue:
     async def _wait_for_wrong_clock(self, link: Link) -> None:
         # After an error, the worker reconnects and checks again.
         with suppress(Exception):
-            while abs(await link.measure_clock_error()) <= MAX_CLOCK_ERROR:
-                await asyncio.sleep(self._pace.check_clock_every.total_seconds())
+            while abs(await link.measure_clock_skew()) <= MAX_CLOCK_SKEW:
+                await asyncio.sleep(self._options.check_clock_every.total_seconds())
 
-    async def _pause(self) -> None:
+    async def _back_off(self) -> None:
         await self._wait_for_stop(self._reconnect_after)
         self._reconnect_after = min(self._reconnect_after * 2, self.MAX_RECONNECT_DELAY)
 
-    async def _wait_for_stop(self, at_most: timedelta) -> None:
+    async def _wait_for_stop(self, timeout: timedelta) -> None:
         with suppress(TimeoutError):
-            await asyncio.wait_for(self._stopping.wait(), at_most.total_seconds())
+            await asyncio.wait_for(self._stopping.wait(), timeout.total_seconds())
 
 
 def _log_wrong_clock(error: timedelta) -> None:
@@ -163,37 +168,37 @@ class _Session:
     """Runs jobs for the lifetime of one connection."""
 
     def __init__(
-        self, link: Link, handlers: Mapping[Step, Handler], pace: Pace, worker: UUID
+        self, link: Link, handlers: Mapping[Step, Handler], options: QueueOptions, worker: UUID
     ) -> None:
         self._link = link
-        self._pace = pace
+        self._options = options
         self._worker = worker
-        self._work: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
         self._is_closing = False
         queries = link.queries()
         self._manager = QueueManager(queries, channel=queries.qbe.settings.channel)
         self._manager.queue_manager_id = QueueManagerId(worker)
         for step, handler in handlers.items():
-            # By default, the library deletes a failed job. `_run` requeues it before that.
+            # By default, the library deletes a failed job. `_run_job` requeues it before that.
             register = self._manager.entrypoint(
                 step,
-                concurrency_limit=pace.limits.get(step, 0),
+                concurrency_limit=options.limits.get(step, 0),
                 accepts_context=False,
                 on_failure="hold",
             )
-            register(partial(self._run, handler))
+            register(partial(self._run_job, handler))
 
     def start(self) -> None:
-        batch = max(1, min(BATCH, self._pace.concurrency // 2))
+        batch = max(1, min(BATCH_SIZE, self._options.concurrency // 2))
         self.running = asyncio.create_task(
             self._manager.run(
                 # Also how often to look for jobs of dead workers.
-                dequeue_timeout=self._pace.stale_after / 3,
+                dequeue_timeout=self._options.stale_after / 3,
                 batch_size=batch,
-                max_concurrent_tasks=max(self._pace.concurrency, 2 * batch),
-                heartbeat_timeout=self._pace.stale_after,
+                max_concurrent_tasks=max(self._options.concurrency, 2 * batch),
+                heartbeat_timeout=self._options.stale_after,
                 shutdown_on_listener_failure=True,
-                log_aggregation_interval=NOW,
+                log_aggregation_interval=NO_DELAY,
             )
         )
 
@@ -209,31 +214,31 @@ class _Session:
         """
         self._is_closing = True
         self._manager.shutdown.set()
-        for work in self._work:
-            work.cancel()
+        for task in self._tasks:
+            task.cancel()
         await _wait_until_done(self.running)
         if not self._link.lost.is_set():
-            await self._link.requeue(self._worker, after=NOW, failures=0)
+            await self._link.requeue(self._worker, after=NO_DELAY, failures=0)
         self.running.result()
 
-    async def _run(self, handler: Handler, job: PickedJob) -> None:
+    async def _run_job(self, handler: Handler, job: PickedJob) -> None:
         """Run one job in its own task, because the library deletes the job of a cancelled task."""
         if self._is_closing:
-            await self._link.requeue(self._worker, job.id, after=NOW, failures=0)
+            await self._link.requeue(self._worker, job.id, after=NO_DELAY, failures=0)
             return
-        work = asyncio.ensure_future(handler((job.payload or b"").decode()))
-        self._work.add(work)
+        task = asyncio.ensure_future(handler((job.payload or b"").decode()))
+        self._tasks.add(task)
         try:
-            await asyncio.wait({work})
+            await asyncio.wait({task})
         finally:
-            self._work.discard(work)
-        await self._requeue_if_unfinished(work, job)
+            self._tasks.discard(task)
+        await self._requeue_if_unfinished(task, job)
 
-    async def _requeue_if_unfinished(self, work: asyncio.Future[None], job: PickedJob) -> None:
-        if work.cancelled() and self._is_closing:
-            await self._link.requeue(self._worker, job.id, after=NOW, failures=0)
-        elif error := asyncio.CancelledError() if work.cancelled() else work.exception():
-            delay = self._pace.retry_delay(job.attempts)
+    async def _requeue_if_unfinished(self, task: asyncio.Future[None], job: PickedJob) -> None:
+        if task.cancelled() and self._is_closing:
+            await self._link.requeue(self._worker, job.id, after=NO_DELAY, failures=0)
+        elif error := asyncio.CancelledError() if task.cancelled() else task.exception():
+            delay = self._options.retry_delay(job.attempts)
             _log.warning(
                 "job.failed",
                 step=job.entrypoint,
@@ -256,7 +261,7 @@ async def _wait_for_first(*events: asyncio.Event, tasks: Set[asyncio.Task[None]]
 
 
 async def _wait_until_done(task: asyncio.Task[None]) -> None:
-    """Wait for the end of `task`, and raise a cancellation only afterwards."""
+    """Wait until `task` is done. A cancellation is deferred until then."""
     cancelled: asyncio.CancelledError | None = None
     while not task.done():
         try:

@@ -64,10 +64,10 @@ class Tasks:
 
     @property
     def repositories(self) -> RepositoryDeployments:
-        """Return what finds the deployments of a repository."""
+        """Return the service that finds the deployments of a repository."""
         return RepositoryDeployments(self.selectors, self.templates, self.repository_owners)
 
-    def by_step(self) -> Mapping[Step, Task]:
+    def get_handlers(self) -> Mapping[Step, Task]:
         """Return the function that runs the jobs of each step."""
         return {
             Step.FAN_OUT: self.fan_out,
@@ -79,39 +79,39 @@ class Tasks:
         }
 
     async def submit(self, submission: Submission) -> Plan:
-        """See `engine/submit.py`. Called by requests, not by the queue."""
+        """Create a plan. Called by requests, not by the queue."""
         return await submit(
             self.store, self.selectors, self.clock, self.ids, self.limits, submission
         )
 
     async def fan_out(self, id: str) -> None:
-        """See `engine/fan_out.py`."""
+        """Create the targets and invocations of a plan."""
         await fan_out(self.store, self.agents, self.selectors, self.clock, self.ids, PlanId(id))
 
     async def invoke(self, id: str) -> None:
-        """See `engine/invoke.py`."""
+        """Call the agent of an invocation."""
         await invoke(self.store, self.agents, self.clock, InvocationId(id))
 
     async def validate(self, id: str) -> None:
-        """See `engine/validate.py`."""
+        """Evaluate the policy rules on an invocation's results."""
         await validate(
             self.store, self.validator, self.selectors, self.clock, InvocationId(id), self.isolation
         )
 
     async def settle(self, id: str) -> None:
-        """See `engine/settle.py`."""
+        """Complete a plan if all its invocations are settled."""
         await settle(self.store, self.clock, PlanId(id))
 
     async def report(self, id: str) -> None:
-        """See `engine/report.py`."""
+        """Publish the current state of a plan."""
         await report(self.store, self.reporters, PlanId(id))
 
     async def sweep(self) -> None:
-        """See `engine/sweep.py`. Called regularly, not by the queue."""
+        """Clean up overdue and expired plans. Called regularly, not by the queue."""
         await sweep(self.store, self.agents, self.secrets, self.clock, self.plan_ttl)
 
     async def pull_request(self, id: str) -> None:
-        """See `engine/pull_request/step.py`. The id is the subject of an event."""
+        """Handle the pending webhook events whose subject is `id`."""
         services = Services(
             store=self.store,
             forge=self.forge,

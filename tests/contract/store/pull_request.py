@@ -3,7 +3,7 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from foretell.domain.plan import GithubRef, Plan, PlanReason, PlanRequest
+from foretell.domain.plan import CommitRef, Plan, PlanReason, PlanRequest
 from foretell.formats.pull_request.event import (
     CheckRerequested,
     Event,
@@ -35,22 +35,22 @@ class PullRequestTests(StoreTests):
         other = delivery(subject="github.com/org/app#8")
         for received in (*deliveries[:1], other, *deliveries[1:]):
             async with world.store.begin() as tx:
-                assert await tx.receive(received)
+                assert await tx.insert_delivery(received)
         async with world.store.begin() as tx:
-            assert list(await tx.list_pending(SUBJECT)) == deliveries
-            await tx.finish(deliveries[:2])
-            assert list(await tx.list_pending(SUBJECT)) == deliveries[2:]
-            assert list(await tx.list_pending(other.subject)) == [other]
+            assert list(await tx.list_pending_deliveries(SUBJECT)) == deliveries
+            await tx.finish_deliveries(deliveries[:2])
+            assert list(await tx.list_pending_deliveries(SUBJECT)) == deliveries[2:]
+            assert list(await tx.list_pending_deliveries(other.subject)) == [other]
 
     async def test_a_delivery_with_a_known_id_or_body_is_ignored(self, world: World) -> None:
         first, second = delivery(), delivery()
         async with world.store.begin() as tx:
-            assert await tx.receive(first)
-            assert not await tx.receive(replace(second, id=first.id))
-            assert not await tx.receive(replace(second, digest=first.digest))
-            await tx.finish([first])
-            assert not await tx.receive(first)
-            assert await tx.receive(second)
+            assert await tx.insert_delivery(first)
+            assert not await tx.insert_delivery(replace(second, id=first.id))
+            assert not await tx.insert_delivery(replace(second, digest=first.digest))
+            await tx.finish_deliveries([first])
+            assert not await tx.insert_delivery(first)
+            assert await tx.insert_delivery(second)
 
     async def test_a_delivery_and_its_job_are_saved_together(
         self, world: World, queued: Queued
@@ -58,14 +58,14 @@ class PullRequestTests(StoreTests):
         new_delivery = delivery()
         try:
             async with world.store.begin() as tx:
-                await tx.receive(new_delivery)
+                await tx.insert_delivery(new_delivery)
                 await tx.enqueue([Job(Step.PULL_REQUEST, SUBJECT)])
                 raise InterruptedError
         except InterruptedError:
             pass
         assert (Step.PULL_REQUEST, SUBJECT) not in await queued()
         async with world.store.begin() as tx:
-            assert await tx.receive(new_delivery)
+            assert await tx.insert_delivery(new_delivery)
             await tx.enqueue([Job(Step.PULL_REQUEST, SUBJECT)])
         assert (Step.PULL_REQUEST, SUBJECT) in await queued()
 
@@ -74,24 +74,24 @@ class PullRequestTests(StoreTests):
     ) -> None:
         waiting, finished = delivery(), delivery(subject="github.com/org/app#8")
         async with world.store.begin() as tx:
-            await tx.receive(waiting)
-            await tx.receive(finished)
-            await tx.finish([finished])
-            assert await tx.wake_stalled() == 1
+            await tx.insert_delivery(waiting)
+            await tx.insert_delivery(finished)
+            await tx.finish_deliveries([finished])
+            assert await tx.enqueue_missing_jobs() == 1
         assert list(await queued()) == [(Step.PULL_REQUEST, SUBJECT)]
         async with world.store.begin() as tx:
-            assert await tx.wake_stalled() == 0
+            assert await tx.enqueue_missing_jobs() == 0
 
     async def test_only_old_deliveries_are_deleted(self, world: World) -> None:
         old, young = delivery(), replace(delivery(), received_at=NOW + MINUTE)
         async with world.store.begin() as tx:
             for received in (old, young):
-                await tx.receive(received)
+                await tx.insert_delivery(received)
             await tx.save_pull_request_state("old", STATE, NOW)
             await tx.save_pull_request_state("young", STATE, NOW + MINUTE)
-            await tx.forget(NOW + timedelta(seconds=1))
-            assert list(await tx.list_pending(SUBJECT)) == [young]
-            assert await tx.receive(old)
+            await tx.prune_pull_requests(NOW + timedelta(seconds=1))
+            assert list(await tx.list_pending_deliveries(SUBJECT)) == [young]
+            assert await tx.insert_delivery(old)
             assert await tx.get_pull_request_state("old") is None
             assert await tx.get_pull_request_state("young") == STATE
 
@@ -149,7 +149,7 @@ class PullRequestTests(StoreTests):
 
     async def test_a_commit_has_the_newest_plan_of_each_scope(self, world: World) -> None:
         def plan(later: int, sha: str = "s1", pr: int | None = 7, scope: str = "") -> Plan:
-            github = GithubRef("Org", "app", sha, pr)
+            github = CommitRef("Org", "app", sha, pr)
             request = PlanRequest("v2", github=github, environment_selector=scope)
             return world.new_plan(at=NOW + later * MINUTE, request=request)
 
@@ -166,7 +166,7 @@ class PullRequestTests(StoreTests):
         assert sorted(plan.id for plan in plans) == sorted([second.id, scoped.id, bare.id])
 
     async def test_a_plan_is_found_by_the_commit_that_has_its_check(self, world: World) -> None:
-        plan = world.new_plan(request=PlanRequest("v2", github=GithubRef("Org", "app", "merge", 7)))
+        plan = world.new_plan(request=PlanRequest("v2", github=CommitRef("Org", "app", "merge", 7)))
         async with world.store.begin() as tx:
             await tx.insert_plan(plan)
             await tx.claim_check(Thread(plan.deployment_id, "Org", "app", 7, "head"), plan, "x")

@@ -74,8 +74,8 @@ class QueueTests(StoreTests):
         await world.answer(first, SMALL)
         await world.answer(second, SMALL, settled=False)
         async with world.store.begin() as tx:
-            assert await tx.wake_stalled() == 3
-            assert await tx.wake_stalled() == 0
+            assert await tx.enqueue_missing_jobs() == 3
+            assert await tx.enqueue_missing_jobs() == 0
         assert (await queued()).keys() == {
             (Step.FAN_OUT, unplanned.id),
             (Step.VALIDATE, second),
@@ -93,5 +93,5 @@ class QueueTests(StoreTests):
         for target in targets:
             await world.answer(target.invocations[0].id, SMALL)
         async with world.store.begin() as tx:
-            assert await tx.wake_stalled() == 1
+            assert await tx.enqueue_missing_jobs() == 1
         assert (await queued()).keys() == {(Step.SETTLE, plan.id)}

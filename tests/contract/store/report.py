@@ -97,13 +97,13 @@ class ReportTests(StoreTests):
         plan, thread = world.new_plan(pr=7), thread_of(world)
         name = world.deployment.name
         await World(world.store, deployment=Deployment(DeploymentId(new_id()), "x", name)).write()
-        for other_name, has_namesake in ((f"not {name}", False), (name, True)):
-            other = Deployment(DeploymentId(new_id()), f"other-{has_namesake}", other_name)
+        for other_name, has_duplicate_name in ((f"not {name}", False), (name, True)):
+            other = Deployment(DeploymentId(new_id()), f"other-{has_duplicate_name}", other_name)
             async with world.store.begin() as tx:
                 await tx.put_items(world.workspace.id, [other])
                 turn = await tx.acquire_lease(thread, plan, "a", HELD)
             assert turn is not None
-            assert turn.has_namesake is has_namesake
+            assert turn.has_duplicate_name is has_duplicate_name
 
     async def test_the_newest_plan_owns_a_check(self, world: World) -> None:
         older, thread = world.new_plan(pr=7), thread_of(world)

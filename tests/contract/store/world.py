@@ -19,9 +19,9 @@ from foretell.domain.inventory import (
 )
 from foretell.domain.plan import (
     AgentId,
+    CommitRef,
     DeploymentId,
     EnvironmentId,
-    GithubRef,
     InvocationId,
     Plan,
     PlanId,
@@ -100,7 +100,7 @@ class World:
     def new_plan(
         self, *, pr: int | None = None, at: datetime = NOW, request: PlanRequest | None = None
     ) -> Plan:
-        github = GithubRef("org", "app", "abc123", pr) if pr is not None else None
+        github = CommitRef("org", "app", "abc123", pr) if pr is not None else None
         return Plan(
             id=PlanId(new_id()),
             workspace_id=self.workspace.id,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from foretell.domain.plan import GithubRef
+from foretell.domain.plan import CommitRef
 from foretell.domain.result import Done
 from foretell.testing.agents import ask
 from tests.integration.agents.argocd_world import (
@@ -69,7 +69,7 @@ async def of_pull_request(
     assert context.proposed is not None
     version = replace(context.proposed.version, metadata=metadata)
     proposed = replace(context.proposed, version=version)
-    head = GithubRef("git.example.test", repo, sha, 12)
+    head = CommitRef("git.example.test", repo, sha, 12)
     outcome, _ = await ask(world.agent, replace(context, proposed=proposed, head=head))
     return outcome
 

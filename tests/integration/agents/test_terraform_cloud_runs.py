@@ -20,7 +20,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.digest import Key
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.domain.inventory import CompareSettings
-from foretell.domain.plan import GithubRef, PlanId
+from foretell.domain.plan import CommitRef, PlanId
 from foretell.domain.result import Action, Done, Leftovers, Pending, Unsupported
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import to_result
@@ -198,7 +198,7 @@ async def test_the_commit_of_the_pull_request_is_planned(world: World) -> None:
     (world.repository / "main.tf").write_text("# newer\n")
     commit(world.repository)
     name = world.repository.parent.name
-    head = GithubRef(name, "repository", world.sha, 7)
+    head = CommitRef(name, "repository", world.sha, 7)
     context = world.question(repository={"url": str(world.repository)})
     side = context.proposed
     assert side is not None

@@ -20,7 +20,7 @@ from foretell.agents.terraform.agent import TerraformAgent
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.domain.inventory import CompareSettings
-from foretell.domain.plan import GithubRef, InvocationId
+from foretell.domain.plan import CommitRef, InvocationId
 from foretell.domain.result import Done
 from foretell.kit.scratch import OWNER
 from foretell.kit.terraform.settings import TerraformRepositorySettings
@@ -378,7 +378,7 @@ async def test_a_server_plans_no_commit_of_a_fork(tmp_path: Path) -> None:
     config = {"repository": {"url": str(ours)}}
     async with agent_tools(settings) as tools:
         agent = TerraformAgent(tools)
-        head = GithubRef("acme", "infra", fork)
+        head = CommitRef("acme", "infra", fork)
         context = make_context("terraform", current=None, proposed=make_side(config))
         with pytest.raises(AgentRejected, match="not on a branch or tag"):
             await agent.plan(replace(context, head=head), None)

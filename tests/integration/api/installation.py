@@ -40,7 +40,7 @@ from foretell.kit.clock import RandomIds, SystemClock
 from foretell.ports import Agent, InventoryItem, PlanLimits, Role, Workspace
 from foretell.store.postgres import PostgresStore
 from foretell.store.queue.link import QueueDatabase
-from foretell.worker.queue import Pace, Queue
+from foretell.worker.queue import Queue, QueueOptions
 from foretell.worker.tasks import Tasks
 from tests.fakes import ScriptedValidator
 
@@ -251,7 +251,7 @@ async def working(site: Site, **ports: Any) -> AsyncIterator[None]:
         site.ids,
         **ports,
     )
-    queue = Queue(QueueDatabase(site.dsn), tasks.by_step(), Pace())
+    queue = Queue(QueueDatabase(site.dsn), tasks.get_handlers(), QueueOptions())
     running = asyncio.create_task(queue.run())
     async with asyncio.timeout(TIMEOUT):
         await queue.listening.wait()

@@ -141,7 +141,7 @@ async def installed(
         github_drafts=True,
     )
     async with open_backend(settings) as backend, serve_api(backend) as address:
-        queue = backend.queue()
+        queue = backend.make_queue()
         working = asyncio.create_task(queue.run())
         async with httpx.AsyncClient(base_url=address, timeout=TIMEOUT) as client:
             yield backend, client

@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 
 from foretell.domain.errors import Forbidden, Unavailable
 from foretell.domain.inventory import PlanSettings, Resource
-from foretell.domain.plan import DeploymentId, GithubRef, PlanId, PlanRequest, ResourceId
+from foretell.domain.plan import CommitRef, DeploymentId, PlanId, PlanRequest, ResourceId
 from foretell.engine.submit import Submission, submit
 from foretell.inventory.template import Templates
 from foretell.ports import Forks, PlanLimits, PullRequestFilters, Reaction
@@ -38,7 +38,7 @@ async def test_an_opened_pull_request_is_planned_with_its_head_as_the_tag(desk: 
     assert await desk.plan_states() == [("front", short(0), "computing")]
     (plan,) = await desk.plans()
     assert plan.request.tag == desk.pull.sha
-    assert plan.request.github == GithubRef("acme", "shop", desk.pull.sha, 7)
+    assert plan.request.github == CommitRef("acme", "shop", desk.pull.sha, 7)
     assert plan.request.metadata["git/sha"] == desk.pull.sha
     assert await desk.plan_states("rival") == []
 
@@ -212,7 +212,7 @@ async def by_pipeline(desk: Desk, sha: str, scope: str = "") -> str:
     request = PlanRequest(
         "v9",
         config={"a": 1},
-        github=GithubRef("acme", "shop", sha, 7),
+        github=CommitRef("acme", "shop", sha, 7),
         environment_selector=scope,
     )
     plan = await submit(
@@ -536,7 +536,7 @@ async def test_rerunning_the_check_of_a_merge_commit_plans_its_head(desk: Desk) 
     await desk.process(desk.pull.check(f"{FRONT}/prod/eu-1"), "check_run")
     newest, older = await desk.plans()
     assert (older.id, newest.request.tag) == (first, older.request.tag)
-    assert newest.request.github == GithubRef("acme", "shop", desk.pull.sha, 7)
+    assert newest.request.github == CommitRef("acme", "shop", desk.pull.sha, 7)
 
 
 async def test_rerunning_a_check_of_another_app_plans_nothing(desk: Desk) -> None:
@@ -622,7 +622,7 @@ async def test_a_pull_request_is_processed_by_one_worker_at_a_time(desk: Desk) -
 
 
 async def test_continuous_pushes_delay_a_plan_up_to_a_limit(desk: Desk) -> None:
-    desk.quiet_for = 2 * SECOND
+    desk.debounce_delay = 2 * SECOND
     for number in range(1, 7):
         await desk.deliver(desk.pull.push(number))
         await desk.run_step()

@@ -30,7 +30,7 @@ class Desk:
     forge: FakeForge | None
     filters: PullRequestFilters = field(default_factory=PullRequestFilters)
     limits: PlanLimits = field(default_factory=PlanLimits)
-    quiet_for: timedelta = NO_WAIT
+    debounce_delay: timedelta = NO_WAIT
     templates: Templates | None = None
     owners: Mapping[str, str] = field(default_factory=dict)
 
@@ -65,7 +65,7 @@ class Desk:
             clock=site.clock,
             submit_plan=self._submitted,
             filters=self.filters,
-            quiet_for=self.quiet_for,
+            debounce_delay=self.debounce_delay,
         )
 
     async def _submitted(

@@ -206,7 +206,7 @@ class World:
         """Run each waiting job of the step, and return their number."""
         jobs = await self.take(step)
         for job in jobs:
-            await self.tasks.by_step()[job.step](job.id)
+            await self.tasks.get_handlers()[job.step](job.id)
         return len(jobs)
 
     async def drain(self, *, rounds: int = 50) -> None:
@@ -218,7 +218,7 @@ class World:
             soonest = min(job.after_seconds for job in jobs)
             self.clock.advance(timedelta(seconds=max(soonest, 0)))
             for job in await self.take():
-                await self.tasks.by_step()[job.step](job.id)
+                await self.tasks.get_handlers()[job.step](job.id)
         raise AssertionError(f"jobs wait after {rounds} rounds: {await self.queued()}")
 
     async def completed(self, request: PlanRequest | None = None) -> tuple[Plan, PlanReport]:

@@ -16,12 +16,14 @@ from foretell.domain.result import Pending
 from foretell.domain.summary import PlanReport
 from foretell.store.queue.link import QueueDatabase
 from foretell.testing.scripted import CHANGED, ScriptedAgent
-from foretell.worker.queue import Pace, Queue
+from foretell.worker.queue import Queue, QueueOptions
 from tests.fakes import FakeAgents
 from tests.integration.engine.engine_world import World, open_world
 from tests.integration.engine.faulty_store import FaultyStore
 
-PACE = Pace(stale_after=timedelta(milliseconds=300), retry_after=timedelta(milliseconds=10))
+OPTIONS = QueueOptions(
+    stale_after=timedelta(milliseconds=300), retry_after=timedelta(milliseconds=10)
+)
 
 
 class Signalling:
@@ -48,7 +50,7 @@ async def work(world: World, reporter: Signalling, hook: Callable[[], None]) -> 
     world.reporters = [reporter]
     store = FaultyStore(world.store, hook)
     world.store = store
-    queue = Queue(QueueDatabase(world.dsn), world.tasks.by_step(), PACE)
+    queue = Queue(QueueDatabase(world.dsn), world.tasks.get_handlers(), OPTIONS)
     running = asyncio.create_task(queue.run())
     await reporter.all_told.wait()
     await queue.stop()

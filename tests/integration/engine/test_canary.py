@@ -90,7 +90,7 @@ async def test_the_worker_logs_no_secret(world: World, capfd: pytest.CaptureFixt
             is_cancelled.set()
 
     world.reporters = [Telling()]
-    queue = Queue(QueueDatabase(world.dsn), world.tasks.by_step())
+    queue = Queue(QueueDatabase(world.dsn), world.tasks.get_handlers())
     running = asyncio.create_task(queue.run())
     async with asyncio.timeout(20):
         await is_cancelled.wait()

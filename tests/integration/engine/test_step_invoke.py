@@ -8,7 +8,7 @@ import pytest
 
 from foretell.domain.context import DispatchContext
 from foretell.domain.errors import AgentRejected, AgentUnavailable
-from foretell.domain.plan import GithubRef, JsonObject, Plan, PlanRequest, PlanStatus
+from foretell.domain.plan import CommitRef, JsonObject, Plan, PlanRequest, PlanStatus
 from foretell.domain.result import Done, Outcome, Pending, Status, Unsupported
 from foretell.domain.verdict import RESERVED
 from foretell.ports import Step
@@ -261,7 +261,7 @@ async def test_a_failing_agent_does_not_stop_the_other_one(world: World) -> None
     assert (row.status, row.has_changes, row.message) == (Status.ERRORED, None, "no")
 
 
-PULL = PlanRequest("v2", github=GithubRef("acme", "shop", "abc", 7))
+PULL = PlanRequest("v2", github=CommitRef("acme", "shop", "abc", 7))
 
 
 async def stop_by(world: World, how: str, plan: Plan) -> None:

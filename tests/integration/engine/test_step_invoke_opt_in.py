@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from foretell.domain.inventory import PlanSettings
-from foretell.domain.plan import GithubRef, PlanRequest, PlanStatus
+from foretell.domain.plan import CommitRef, PlanRequest, PlanStatus
 from foretell.domain.result import Done, Pending, Status
 from foretell.testing.scripted import CHANGED, ScriptedAgent, make_result
 from tests.fakes import FakeAgents
@@ -61,7 +61,7 @@ async def test_an_agent_gets_the_number_of_the_attempt(world: World) -> None:
 async def test_the_agent_gets_the_requested_head(world: World) -> None:
     agent = ScriptedAgent(CHANGED)
     world.agents = FakeAgents(agent)
-    head = GithubRef("acme", "infra", "a" * 40, 7)
+    head = CommitRef("acme", "infra", "a" * 40, 7)
     await world.write()
     await world.completed(PlanRequest("v2", github=head))
     assert [context.head for context in agent.contexts] == [head]

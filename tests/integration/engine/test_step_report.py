@@ -6,14 +6,14 @@ import pytest
 from structlog.testing import capture_logs
 
 from foretell.domain.errors import RateLimited, Unavailable
-from foretell.domain.plan import GithubRef, PlanRequest, PlanStatus
+from foretell.domain.plan import CommitRef, PlanRequest, PlanStatus
 from foretell.domain.result import Pending
 from foretell.ports import Step
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.fakes import RecordingReporter
 from tests.integration.engine.engine_world import Queued, World, some_resources, with_agents
 
-FOR_GITHUB = PlanRequest("v2", github=GithubRef("acme", "shop", "abc123", 7))
+FOR_GITHUB = PlanRequest("v2", github=CommitRef("acme", "shop", "abc123", 7))
 POLLS_AT_MAX_DELAY = Pending({}, timedelta(minutes=1))
 
 

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from foretell.domain.plan import GithubRef, PlanReason, PlanRequest, PlanStatus
+from foretell.domain.plan import CommitRef, PlanReason, PlanRequest, PlanStatus
 from foretell.domain.result import Status
 from foretell.formats.document import encode_report, read_report
 from foretell.ports import Step
@@ -138,7 +138,7 @@ async def test_a_push_is_compared_with_the_last_one_of_the_same_scope(world: Wor
     await world.write()
     plans = []
     for sha, selector in (("a" * 40, ""), ("b" * 40, "false"), ("c" * 40, ""), ("d" * 40, "")):
-        github = GithubRef("acme", "shop", sha, 7)
+        github = CommitRef("acme", "shop", sha, 7)
         request = PlanRequest("v2", github=github, environment_selector=selector)
         plan = await world.fanned_out(request)
         await world.run(Step.INVOKE)
@@ -155,7 +155,7 @@ async def test_a_push_is_compared_with_the_last_one_of_the_same_scope(world: Wor
 async def test_without_a_pull_request_there_is_no_previous_push(world: World) -> None:
     await world.write()
     for sha in ("a" * 40, "b" * 40):
-        plan = await world.fanned_out(PlanRequest("v2", github=GithubRef("acme", "shop", sha)))
+        plan = await world.fanned_out(PlanRequest("v2", github=CommitRef("acme", "shop", sha)))
         await world.run(Step.INVOKE)
         await world.run(Step.SETTLE)
         assert (await world.report(plan)).push is None

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from foretell.domain.errors import InvalidRequest, OutcomeUnknown, RateLimited, Unavailable
-from foretell.domain.plan import GithubRef, Plan, PlanReason, PlanRequest, PlanStatus
+from foretell.domain.plan import CommitRef, Plan, PlanReason, PlanRequest, PlanStatus
 from foretell.ports import PlanLimits, Step
 from tests.integration.engine.engine_world import MINUTE, World, at_once
 from tests.integration.engine.faulty_store import FaultyStore
 
-PULL = GithubRef("acme", "shop", "abc", 7)
+PULL = CommitRef("acme", "shop", "abc", 7)
 REQUEST = PlanRequest("v2", github=PULL)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.domain.inventory import PlanSettings
-from foretell.domain.plan import GithubRef, PlanRequest, PlanStatus
+from foretell.domain.plan import CommitRef, PlanRequest, PlanStatus
 from foretell.domain.result import Status
 from foretell.ports import Step
 from tests.fakes import FakeAgents
@@ -61,7 +61,7 @@ async def test_every_target_is_planned_without_listing_runs(world: World, cloud:
 @pytest.mark.parametrize("how", ["cancelled", "superseded"])
 async def test_a_stopped_plan_cancels_its_runs(world: World, cloud: Cloud, how: str) -> None:
     await planned_by(world, cloud, targets=2)
-    pull = PlanRequest("v2", github=GithubRef("acme", "infra", "1" * 40, 7))
+    pull = PlanRequest("v2", github=CommitRef("acme", "infra", "1" * 40, 7))
     plan = await world.fanned_out(pull)
     await world.run(Step.INVOKE)
     assert cloud.fake.runs == []
@@ -70,7 +70,7 @@ async def test_a_stopped_plan_cancels_its_runs(world: World, cloud: Cloud, how: 
     if how == "cancelled":
         await world.cancel(plan)
     else:
-        await world.submit(replace(pull, github=GithubRef("acme", "infra", "2" * 40, 7)))
+        await world.submit(replace(pull, github=CommitRef("acme", "infra", "2" * 40, 7)))
     await world.drain()
     assert (await world.plan(plan.id)).reason == how
     assert [run.ended_as for run in cloud.fake.runs[:2]] == ["canceled", "canceled"]

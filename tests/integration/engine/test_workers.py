@@ -22,7 +22,7 @@ from foretell.kit.clock import SystemClock
 from foretell.ports import PlanLimits, Step
 from foretell.store.queue.link import QueueDatabase
 from foretell.testing.scripted import ScriptedAgent, make_result
-from foretell.worker.queue import Pace, Queue
+from foretell.worker.queue import Queue, QueueOptions
 from tests.fakes import FakeAgents
 from tests.integration.engine.engine_world import World, a_policy, some_resources
 from tests.integration.engine.faulty_store import FaultyStore
@@ -40,10 +40,10 @@ def _quiet() -> Iterator[None]:
         yield
 
 
-BRISK = Pace(
+BRISK = QueueOptions(
     stale_after=timedelta(seconds=1),
     retry_after=timedelta(milliseconds=5),
-    retry_at_most=timedelta(milliseconds=40),
+    max_retry_delay=timedelta(milliseconds=40),
     grace=timedelta(0),
 )
 SOON = timedelta(milliseconds=1)
@@ -96,7 +96,7 @@ async def two_workers(world: World, trouble: Trouble) -> AsyncIterator[None]:
     """Run two workers. One of them is interrupted and replaced all the time."""
 
     def queue() -> Queue:
-        return Queue(QueueDatabase(world.dsn), world.tasks.by_step(), BRISK)
+        return Queue(QueueDatabase(world.dsn), world.tasks.get_handlers(), BRISK)
 
     async def one_after_the_other() -> None:
         while True:

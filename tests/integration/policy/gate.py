@@ -110,7 +110,7 @@ class Gate:
         await tasks.fan_out(plan.id)
         for step in (Step.INVOKE, Step.VALIDATE):
             for invocation in await self.computing(plan):
-                await tasks.by_step()[step](invocation)
+                await tasks.get_handlers()[step](invocation)
         await tasks.settle(plan.id)
         async with self.store.begin() as tx:
             report = await tx.get_report(plan.id)

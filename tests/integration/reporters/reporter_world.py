@@ -12,9 +12,9 @@ from foretell.domain.errors import RateLimited
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import (
     AgentId,
+    CommitRef,
     DeploymentId,
     EnvironmentId,
-    GithubRef,
     InvocationId,
     Plan,
     PlanReason,
@@ -117,7 +117,7 @@ class ReporterWorld:
     ) -> Plan:
         """Return a plan for a repository of the workspace."""
         self.clock.advance(timedelta(seconds=1))
-        github = GithubRef("acme", "shop", sha, pr)
+        github = CommitRef("acme", "shop", sha, pr)
         webhook = replace(webhook, neighbours=webhook.neighbours or 0)
         plan_request = PlanRequest("v2", github=github, webhook=webhook, **request)
         return self.rows.new_plan(at=self.clock.now(), request=plan_request)

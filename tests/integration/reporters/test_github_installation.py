@@ -19,9 +19,9 @@ from foretell.cli.app import run
 from foretell.domain.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.domain.plan import (
     AgentId,
+    CommitRef,
     DeploymentId,
     EnvironmentId,
-    GithubRef,
     Plan,
     PlanRequest,
     ResourceId,
@@ -95,7 +95,7 @@ async def installed(database: str, folder: Path) -> AsyncIterator[Installation]:
                 new_installation.called.set()
 
             fake.pause = notice
-            queue = backend.queue()
+            queue = backend.make_queue()
             working = asyncio.create_task(queue.run())
             yield new_installation
             await queue.stop()
@@ -137,7 +137,7 @@ async def test_a_plan_for_a_pull_request_ends_in_one_comment_and_its_checks(
     database: str, tmp_path: Path
 ) -> None:
     async with installed(database, tmp_path) as installation:
-        await installation.submit(PlanRequest("v2", github=GithubRef("acme", "shop", SHA, 7)))
+        await installation.submit(PlanRequest("v2", github=CommitRef("acme", "shop", SHA, 7)))
         await installation.until(installation.is_shown)
     (comment,) = installation.fake.comments.values()
     assert comment.author == "foretell[bot]"
@@ -203,7 +203,7 @@ async def test_the_command_prints_the_text_of_the_comment(
             installation.fake.push("acme/shop", 7, sha)
             request = PlanRequest(
                 "v2",
-                github=GithubRef("acme", "shop", sha, 7),
+                github=CommitRef("acme", "shop", sha, 7),
                 environment_selector="environment.name == 'production'",
             )
             plan = await installation.submit(request)

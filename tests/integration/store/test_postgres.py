@@ -135,7 +135,7 @@ async def test_a_fan_out_takes_the_same_statements_for_any_number_of_targets(
     sent = _count(monkeypatch)
     async with world.store.begin() as tx:
         await tx.insert_targets(plan, world.planned(plan, agents=50), NOW)
-        await tx.wake_open(plan.id)
+        await tx.enqueue_open_invocations(plan.id)
     # Beside them two COPYs: the targets and the invocations.
     assert sent == ["BEGIN", "UPDATE", "SELECT", "--", "COMMIT"]
 

@@ -26,9 +26,9 @@ from foretell.ports import Job, Step
 from foretell.store.embedded import EmbeddedPostgres
 from foretell.store.queue import enqueue, install_sql
 from foretell.store.queue.link import Link, QueueDatabase
-from foretell.worker.queue import Handler, Pace, Queue
+from foretell.worker.queue import Handler, Queue, QueueOptions
 
-QUICK = Pace(
+QUICK = QueueOptions(
     stale_after=timedelta(seconds=1),
     retry_after=timedelta(milliseconds=50),
     grace=timedelta(milliseconds=200),
@@ -68,9 +68,9 @@ async def rows(dsn: str, columns: str = "entrypoint, convert_from(payload, 'UTF8
 
 @asynccontextmanager
 async def working(
-    dsn: str, handlers: Mapping[Step, Handler], pace: Pace = QUICK
+    dsn: str, handlers: Mapping[Step, Handler], options: QueueOptions = QUICK
 ) -> AsyncIterator[Queue]:
-    queue = Queue(QueueDatabase(dsn), handlers, pace)
+    queue = Queue(QueueDatabase(dsn), handlers, options)
     running = asyncio.create_task(queue.run())
     try:
         async with asyncio.timeout(TIMEOUT):
@@ -256,8 +256,8 @@ class TestTraps:
 
         calls = Calls(fail_first)
         # One at a time: else the second run may be over before the first has failed.
-        pace = Pace(retry_after=timedelta(hours=1), limits={Step.INVOKE: 1})
-        async with working(dsn, {Step.INVOKE: calls}, pace):
+        options = QueueOptions(retry_after=timedelta(hours=1), limits={Step.INVOKE: 1})
+        async with working(dsn, {Step.INVOKE: calls}, options):
             await put(dsn, Job(Step.INVOKE, "i"))
             await until_empty(dsn)
         assert calls.seen == ["i", "i"]
@@ -414,17 +414,17 @@ class TestPace:
             await asyncio.sleep(0.02)
             now -= 1
 
-        pace = Pace(limits={Step.INVOKE: 3})
+        options = QueueOptions(limits={Step.INVOKE: 3})
         handlers = {Step.INVOKE: count}
         await put(dsn, *(Job(Step.INVOKE, str(n)) for n in range(30)))
-        async with working(dsn, handlers, pace), working(dsn, handlers, pace):
+        async with working(dsn, handlers, options), working(dsn, handlers, options):
             await until_empty(dsn)
         assert most == 3
 
     async def test_a_worker_takes_no_more_than_its_concurrency(self, dsn: str) -> None:
         calls = Calls(lambda _: _wait(go_on))
         go_on = asyncio.Event()
-        async with working(dsn, {Step.INVOKE: calls}, Pace(concurrency=4)):
+        async with working(dsn, {Step.INVOKE: calls}, QueueOptions(concurrency=4)):
             await put(dsn, *(Job(Step.INVOKE, str(n)) for n in range(30)))
             await calls.reach(4)
             statuses = await rows(dsn, "status::text")
@@ -433,8 +433,10 @@ class TestPace:
         assert statuses.count(("picked",)) == 4
 
     def test_the_delay_before_a_retry_doubles_up_to_its_limit(self) -> None:
-        pace = Pace(retry_after=timedelta(seconds=1), retry_at_most=timedelta(seconds=5))
-        assert [pace.retry_delay(n).total_seconds() for n in (0, 1, 2, 3, 99)] == [1, 2, 4, 5, 5]
+        options = QueueOptions(
+            retry_after=timedelta(seconds=1), max_retry_delay=timedelta(seconds=5)
+        )
+        assert [options.retry_delay(n).total_seconds() for n in (0, 1, 2, 3, 99)] == [1, 2, 4, 5, 5]
 
 
 class TestTables:
@@ -488,8 +490,8 @@ class TestWrongClock:
             return time.time() + offset
 
         await put(dsn, Job(Step.INVOKE, "i"))
-        pace = replace(QUICK, check_clock_every=timedelta(milliseconds=10))
-        queue = Queue(QueueDatabase(dsn, machine_time), {Step.INVOKE: calls}, pace)
+        options = replace(QUICK, check_clock_every=timedelta(milliseconds=10))
+        queue = Queue(QueueDatabase(dsn, machine_time), {Step.INVOKE: calls}, options)
         with capture_logs() as lines:
             running = asyncio.create_task(queue.run())
             async with asyncio.timeout(TIMEOUT):

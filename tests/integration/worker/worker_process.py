@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from foretell.ports import Step
 from foretell.store.queue.link import QueueDatabase
-from foretell.worker.queue import Pace, Queue
+from foretell.worker.queue import Queue, QueueOptions
 
 
 async def never_ends(id_: str) -> None:
@@ -15,8 +15,8 @@ async def never_ends(id_: str) -> None:
 
 
 async def main() -> None:
-    pace = Pace(stale_after=timedelta(seconds=1))
-    await Queue(QueueDatabase(sys.argv[1]), {Step.INVOKE: never_ends}, pace).run()
+    options = QueueOptions(stale_after=timedelta(seconds=1))
+    await Queue(QueueDatabase(sys.argv[1]), {Step.INVOKE: never_ends}, options).run()
 
 
 asyncio.run(main())

@@ -4,7 +4,7 @@ import pytest
 
 from foretell.cli.plan.remote import RemotePlan, make_github_ref
 from foretell.domain.errors import InvalidRequest
-from foretell.domain.plan import GithubRef
+from foretell.domain.plan import CommitRef
 
 
 def test_the_request_names_the_pull_request() -> None:
@@ -14,7 +14,7 @@ def test_the_request_names_the_pull_request() -> None:
 
 
 def test_a_plan_needs_neither_a_commit_nor_a_pull_request() -> None:
-    assert make_github_ref("shop/platform", "3f9c1d2", None) == GithubRef(
+    assert make_github_ref("shop/platform", "3f9c1d2", None) == CommitRef(
         "shop", "platform", "3f9c1d2"
     )
     assert make_github_ref("", "", None) is None

@@ -178,7 +178,7 @@ def test_a_value_without_canonical_bytes_is_named_by_type(value: object, name: s
 
 @pytest.mark.parametrize("scheme", ["", "a:b", "a b", "a\n", "-a"])
 def test_a_scheme_with_other_characters_is_refused(scheme: str) -> None:
-    with pytest.raises(ValueError, match="a scheme is"):
+    with pytest.raises(ValueError, match="a scheme may only"):
         digest(scheme, "x")
 
 

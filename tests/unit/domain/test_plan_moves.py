@@ -8,8 +8,8 @@ import pytest
 
 from foretell.domain.errors import IllegalTransition
 from foretell.domain.plan import (
+    CommitRef,
     DeploymentId,
-    GithubRef,
     Plan,
     PlanId,
     PlanReason,
@@ -60,7 +60,7 @@ def test_a_plan_fails_once_for_one_reason(reason: PlanReason) -> None:
         FANNED_OUT.complete(NOW).fail(reason, NOW)
 
 
-PULL = GithubRef("Acme", "shop", "abc", 7)
+PULL = CommitRef("Acme", "shop", "abc", 7)
 REQUEST = PlanRequest("v1", github=PULL)
 D = DeploymentId("d")
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from foretell.domain.result import Status
 from foretell.domain.rollup import TargetState, aggregate_targets
 from foretell.domain.summary import PlannedCommit, PushChanges, compare_commits, digest_plan
-from foretell.domain.summary import remember_commit as after
+from foretell.domain.summary import update_commit_history as after
 from tests.random_reports import Anything
 
 FIRST, SECOND, THIRD = "a" * 40, "b" * 40, "c" * 40

@@ -11,8 +11,8 @@ from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
 from foretell.domain.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
 from foretell.engine.pull_request.services import matches_any_file, may_plan_automatically
-from foretell.engine.pull_request.state import is_newer, keep_closed, update_state
-from foretell.engine.repository_deployments import find_referring
+from foretell.engine.pull_request.state import is_newer, update_state, update_unless_closed
+from foretell.engine.repository_deployments import find_referring_deployments
 from foretell.formats.pull_request.event import PullRequest, PullRequestEvent
 from foretell.formats.pull_request.repository import make_repository
 from foretell.ports import Forks, PullRequestFilters, PullRequestState
@@ -61,8 +61,8 @@ def test_a_state_keeps_the_head_before_it_until_the_head_moves() -> None:
 
 def test_if_the_order_is_unknown_a_closed_pull_request_stays_closed() -> None:
     closed = known("a", is_open=False)
-    assert keep_closed(closed, moved("a")) == closed
-    assert not keep_closed(known("a"), moved("a", is_open=False)).pull_request.is_open
+    assert update_unless_closed(closed, moved("a")) == closed
+    assert not update_unless_closed(known("a"), moved("a", is_open=False)).pull_request.is_open
 
 
 @pytest.mark.parametrize(
@@ -146,7 +146,7 @@ def is_referring(deployment: Deployment, *agents: AgentSpec) -> bool:
     )
     items: tuple[Deployment | AgentSpec, ...] = (deployment, *agents)
     named = {item.id for item in items if "shop" in repr(item).lower()}
-    return list(find_referring(inventory, named, SHOP, matches)) == [deployment]
+    return list(find_referring_deployments(inventory, named, SHOP, matches)) == [deployment]
 
 
 def test_a_repository_is_named_by_the_deployment_its_agents_or_both() -> None:

@@ -8,8 +8,8 @@ from foretell.domain.context import AgentRef
 from foretell.domain.diff import diff_texts
 from foretell.domain.plan import (
     AgentId,
+    CommitRef,
     EnvironmentId,
-    GithubRef,
     InvocationId,
     PlanId,
     PlanReason,
@@ -68,7 +68,7 @@ class Scenario:
             expires_at=NOW,
             summary=summarize(targets) if self.has_summary else None,
             targets=targets,
-            github=GithubRef("acme", "shop", self.sha, 7) if self.sha else None,
+            github=CommitRef("acme", "shop", self.sha, 7) if self.sha else None,
             environment_selector=self.environment_selector,
             push=self.push,
         )

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.domain.context import Side, Source
 from foretell.domain.errors import AgentRejected
-from foretell.domain.plan import GithubRef, PlanId
+from foretell.domain.plan import CommitRef, PlanId
 from foretell.formats.address import Address, parse_address
 from foretell.kit.git import Checkouts
 from foretell.kit.renders import SharedRenders
@@ -26,7 +26,7 @@ def _repositories(
 
 
 async def _refused(
-    allowed: list[str] | None, url: str, side: Side, cache: Path, head: GithubRef | None = None
+    allowed: list[str] | None, url: str, side: Side, cache: Path, head: CommitRef | None = None
 ) -> str:
     with pytest.raises(AgentRejected) as caught:
         await _repositories(cache, allowed).find(Place(url), PLAN, side, head)
@@ -107,7 +107,7 @@ async def test_the_head_counts_only_for_its_own_repository(
     deployed, proposed = commit_again(repository), commit_again(repository)
     side = make_side({}, tag=deployed)
     for name, sha in (("infra", proposed), ("web", deployed)):
-        head = GithubRef("acme", name, proposed, 7)
+        head = CommitRef("acme", name, proposed, 7)
         commit = await _repositories(tmp_path).find(Place(str(repository)), PLAN, side, head)
         assert commit.sha == sha
 

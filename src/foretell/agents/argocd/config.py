@@ -12,7 +12,7 @@ from pydantic_core import PydanticCustomError
 from foretell.agents.argocd.injection import has_same_structure, remove_yaml_syntax
 from foretell.domain.context import Side
 from foretell.domain.errors import AgentRejected, InvalidRequest
-from foretell.domain.plan import GithubRef, JsonObject, WorkspaceId
+from foretell.domain.plan import CommitRef, JsonObject, WorkspaceId
 from foretell.formats.address import parse_server
 from foretell.formats.argo_inventory.application import is_hydrated, list_sources
 from foretell.formats.argo_inventory.inventory import BASE_BRANCH
@@ -180,7 +180,7 @@ async def configure_side(
     side: Side,
     tools: AgentTools,
     workspace_id: WorkspaceId,
-    head: GithubRef | None = None,
+    head: CommitRef | None = None,
     *,
     is_former: bool = False,
 ) -> ConfiguredSide:
@@ -241,7 +241,7 @@ async def _read_untrusted_text(
     return document
 
 
-def _make_proposed_commit(side: Side, head: GithubRef) -> ProposedCommit:
+def _make_proposed_commit(side: Side, head: CommitRef) -> ProposedCommit:
     branch = side.version.metadata.get(BASE_BRANCH)
     return ProposedCommit(
         repository=f"{head.owner}/{head.repo}", commit=head.sha, branch=str(branch or "")

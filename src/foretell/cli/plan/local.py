@@ -19,7 +19,7 @@ from foretell.cli.progress import ProgressCallback
 from foretell.domain.context import Source, merge_config
 from foretell.domain.errors import AgentRejected, ForetellError, InvalidRequest
 from foretell.domain.inventory import Deployment, Inventory, Policy
-from foretell.domain.plan import GithubRef, PlanRequest
+from foretell.domain.plan import CommitRef, PlanRequest
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import list_rules
 from foretell.engine.in_memory import FinishedPlan, PlanRunner
@@ -164,7 +164,7 @@ class LocalPlan:
     tag: str = ""
     context: int | None = None
     policy_input: Path | None = None
-    pull_request: GithubRef | None = None
+    pull_request: CommitRef | None = None
 
 
 async def plan_locally(

@@ -8,7 +8,7 @@ from foretell.cli.client import Client, DeploymentAddress, open_client
 from foretell.cli.options import Server
 from foretell.cli.progress import ProgressCallback
 from foretell.domain.errors import InvalidRequest
-from foretell.domain.plan import GithubRef, PlanId, PlanStatus
+from foretell.domain.plan import CommitRef, PlanId, PlanStatus
 from foretell.domain.summary import PlanReport
 from foretell.formats.recontext import change_context, find_results_to_read
 
@@ -25,7 +25,7 @@ class RemotePlan:
     tag: str
     wait: bool = True
     context: int | None = None
-    github: GithubRef | None = None
+    github: CommitRef | None = None
 
     def make_body(self) -> dict[str, Any]:
         """Return the body of the API request."""
@@ -88,7 +88,7 @@ async def show_remotely(
         return await _change_context(client, where, report, context)
 
 
-def make_github_ref(repo: str, sha: str, pr: int | None) -> GithubRef | None:
+def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:
     """Return the commit at which the plan is shown, None without a repository.
 
     Raises InvalidRequest for an invalid repository, or one without a commit.
@@ -102,4 +102,4 @@ def make_github_ref(repo: str, sha: str, pr: int | None) -> GithubRef | None:
         raise InvalidRequest(f"--repo: expected OWNER/NAME, found {repo!r}")
     if not sha:
         raise InvalidRequest("--repo needs the commit that is planned: --sha")
-    return GithubRef(owner, name, sha, pr)
+    return CommitRef(owner, name, sha, pr)

@@ -36,7 +36,7 @@ from foretell.domain.verdict import (
     list_rules,
     make_errored_verdicts,
 )
-from foretell.engine.validate import judge
+from foretell.engine.validate import evaluate_rules
 from foretell.formats.invisible import escape_invisible
 from foretell.inventory.load import has_inventory, load_inventory, make_policy_scope
 from foretell.inventory.selectors import CelSelectors
@@ -218,7 +218,7 @@ async def _judge(opa: Opa, policies: Sequence[Policy], plan_input: PlanInput) ->
     rules = find_rules(policies, plan_input.scope, CelSelectors().make_matcher(absent=True))
     if plan_input.error:
         return make_errored_verdicts(rules, plan_input.error)
-    return await judge(opa, rules, plan_input.document)
+    return await evaluate_rules(opa, rules, plan_input.document)
 
 
 def _choose_exit_code(verdict: Verdict) -> int:

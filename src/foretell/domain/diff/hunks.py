@@ -9,7 +9,7 @@ _SIGNS = ("+", "-", "\\")
 
 
 def split_hunks(diff: str) -> tuple[str, list[str]]:
-    """Return the text before the first hunk, and the hunks. Joined, they are `diff` again."""
+    """Split a diff into its header and its hunks. Joining them restores the diff."""
     header, *hunks = diff.split("\n@@ ")
     if not hunks:
         return diff, []
@@ -22,7 +22,7 @@ def remove_header(diff: str) -> str:
 
 
 def remove_context(hunks: str) -> str:
-    """Return a text that is equal for hunks that change the same fields in the same way.
+    """Normalize hunks, so that equal changes to the same fields have equal text.
 
     Text that doesn't start with a hunk is returned unchanged.
     """
@@ -32,16 +32,16 @@ def remove_context(hunks: str) -> str:
 
 
 def _remove_hunk_context(hunk: str) -> str:
-    head, *lines = hunk.split("\n")
+    header_line, *lines = hunk.split("\n")
     changed = [index for index, line in enumerate(lines) if line.startswith(_SIGNS)]
     if not changed:
         return hunk
     lines = lines[changed[0] : changed[-1] + 1]
     # In a list without names, only the position says which element changes.
-    if "[]" in head or _UNNAMED_INSERTION.match(lines[0]):
-        head += f" {changed[0]}"
+    if "[]" in header_line or _UNNAMED_INSERTION.match(lines[0]):
+        header_line += f" {changed[0]}"
     else:
-        head = _RANGES.sub("", head, count=1)
-    # The head locates only the first change. The keys between changes locate the others.
+        header_line = _RANGES.sub("", header_line, count=1)
+    # The header locates only the first change. The keys between changes locate the others.
     body = (line if line.startswith(_SIGNS) else _CONTEXT_VALUE.sub("", line) for line in lines)
-    return "\n".join([head, *body])
+    return "\n".join([header_line, *body])

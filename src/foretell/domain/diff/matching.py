@@ -1,4 +1,4 @@
-"""Find the lines that two texts have in common, in order and as many as possible.
+"""Find the longest common subsequence of the lines of two texts.
 
 The exact search is slow for large texts with few unique lines. Above a limit, a faster search is
 used, which may miss some of the common lines.
@@ -21,7 +21,8 @@ class DiffLimits:
     - `max_bytes`, `max_lines`: for both texts together. Above them there is no diff, only a note
       that the texts differ. 16 MiB of empty lines are 16 million lines.
     - `max_cells`: for the exact search, which compares each line of one side with each line of the
-      other, without common ends and unique lines. The default takes 0.25 seconds and 128 MiB.
+      other, except for a common prefix or suffix and lines that only one side has. The default
+      takes 0.25 seconds and 128 MiB.
     - `block_lines`: above `max_cells`, texts are compared in blocks of this size. One block takes
       15 ms and 8 MiB.
     """
@@ -39,7 +40,7 @@ Run = tuple[int, int, int]
 def find_equal_runs(
     old: Sequence[str], new: Sequence[str], limits: DiffLimits
 ) -> tuple[list[Run], bool]:
-    """Return the common lines in order, and whether there may be more of them.
+    """Return the runs of common lines in order, and whether the search was approximate.
 
     The last run ends both texts, and may be empty.
     """
@@ -78,7 +79,7 @@ def _find_exact(old: Sequence[int], new: Sequence[int], max_cells: int) -> list[
     if not pairs:
         return []
     if pairs * _CELLS_PER_PAIR < cells:
-        return [(i, j, 1) for i, j in _find_longest_rising(_find_equal_pairs(old, new))]
+        return [(i, j, 1) for i, j in _find_longest_increasing(_find_equal_pairs(old, new))]
     from rapidfuzz.distance import Indel  # slow to import
 
     opcodes = Indel.opcodes([old[i] for i in old_shared], [new[j] for j in new_shared])
@@ -96,17 +97,17 @@ def _find_equal_pairs(old: Sequence[int], new: Sequence[int]) -> Iterator[tuple[
     For each old line, the new indexes are descending, so that an increasing sequence can contain
     only one of them.
     """
-    places: dict[int, list[int]] = {}
+    indexes: dict[int, list[int]] = {}
     for j in reversed(range(len(new))):
-        places.setdefault(new[j], []).append(j)
-    return ((i, j) for i, line in enumerate(old) for j in places.get(line, ()))
+        indexes.setdefault(new[j], []).append(j)
+    return ((i, j) for i, line in enumerate(old) for j in indexes.get(line, ()))
 
 
 _Link = tuple[int, int, "_Link | None"]
 """A pair and the link to the pair before it."""
 
 
-def _find_longest_rising(pairs: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+def _find_longest_increasing(pairs: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     """Return the longest sequence whose indexes increase on both sides.
 
     This is the algorithm of Hunt and Szymanski, 1977.
@@ -133,10 +134,12 @@ def _find_longest_rising(pairs: Iterable[tuple[int, int]]) -> list[tuple[int, in
 
 
 def _find_approximate(old: Sequence[int], new: Sequence[int], block_lines: int) -> Iterator[Run]:
-    """Match the lines that each side has once, and then the blocks between them."""
+    """Match the lines that occur once on each side, and then the blocks between them."""
     old_counts, new_counts = Counter(old), Counter(new)
     unique = {line for line, count in old_counts.items() if count == 1 == new_counts[line]}
-    anchors = _find_longest_rising(_find_equal_pairs([x if x in unique else -1 for x in old], new))
+    anchors = _find_longest_increasing(
+        _find_equal_pairs([x if x in unique else -1 for x in old], new)
+    )
     i, j = 0, 0
     for stop_i, stop_j in [*anchors, (len(old), len(new))]:
         for start_i, start_j, length in _match_blocks(old[i:stop_i], new[j:stop_j], block_lines):
@@ -146,7 +149,7 @@ def _find_approximate(old: Sequence[int], new: Sequence[int], block_lines: int) 
 
 
 def _match_blocks(old: Sequence[int], new: Sequence[int], block_lines: int) -> Iterator[Run]:
-    """Cut both sides into equally many blocks, and search each pair of blocks exactly."""
+    """Split both sides into the same number of blocks, and search each pair exactly."""
     if set(old).isdisjoint(new):
         return
     count = -(-max(len(old), len(new)) // block_lines)
@@ -198,7 +201,7 @@ def _find_best_shift(lines: Sequence[str], block: range, max_up: int, max_down: 
 
 
 def _rank_start(line: str) -> int:
-    """Rank a line as the start of a change: `---` is best, then little indentation."""
+    """Rank a line as the start of a change: `---` is best, then the least indented."""
     if line.startswith("---"):
         return 1
     indentation = len(line) - len(line.lstrip(" "))

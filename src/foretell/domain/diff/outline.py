@@ -1,4 +1,4 @@
-"""Find out by indentation where a line of YAML or HCL is, and which fields a diff changes."""
+"""Use indentation to find the path of a YAML or HCL line, and the fields that a diff changes."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -11,26 +11,26 @@ _LINE = re.compile(
     re.DOTALL,
 )
 _HUNK = re.compile(r"@@ -[0-9,]+ \+[0-9,]+ @@ ?(.*)")
-_STEP = re.compile(r'(\["(?:[^"\\]|\\.)*"\]|[^.\[]+)|(\[[^\]]{0,300}\])')
+_SEGMENT = re.compile(r'(\["(?:[^"\\]|\\.)*"\]|[^.\[]+)|(\[[^\]]{0,300}\])')
 _PLAIN_KEY = re.compile(r"[\w$@-]+")
 _QUOTE = '"'
 _BRACKETS = re.compile(r"|[|>][-+0-9]*|<<-EOT|(?:jsonencode\()?[\[{]|[\]}]\)?,?|EOT")
-"""Values that only open or close something."""
+"""Values that only open or close a block."""
 _EMPTY = ("{}", "[]")
-_NAMES = frozenset(("name", "id", "key"))
-"""Members that name an element of a list."""
+_NAME_KEYS = frozenset(("name", "id", "key"))
+"""Keys whose value is the name of a list element."""
 _MAX_LENGTH = 120
-_START = 40
+_PREFIX_LENGTH = 40
 """Characters of a long path that are kept before the ellipsis."""
 _ELEMENT_LINES = 60
-"""Lines of an element in which its name is searched."""
+"""The number of lines to search for an element's name."""
 
 
 class FieldChange(NamedTuple):
     """A field with its text before and after, None on a side that doesn't have it.
 
     Elements of lists are in brackets: `spec.containers[web].image`. If `is_partial`, the texts are
-    only the changed lines of a list or a text. They're equal if these lines move.
+    only the changed lines of a list or a string. They're equal if these lines move.
     """
 
     path: str
@@ -43,8 +43,8 @@ _Lines = list[tuple[str, str]]
 """The changed lines of a field, each with its value."""
 
 
-class _Step(NamedTuple):
-    """A key or an element of a list as it is in a path. `line`: where an element starts.
+class _Segment(NamedTuple):
+    """One key or list element of a path. `line` is the index of an element's first line.
 
     The name of an element is only read if it's needed.
     """
@@ -56,29 +56,31 @@ class _Step(NamedTuple):
 
 
 def find_parents(lines: Sequence[str], indexes: Iterable[int]) -> Iterator[str]:
-    """Yield the path of the keys around each line, "" at the top. `indexes` are in order."""
-    steps: list[_Step] = []
-    done = 0
+    """Yield the path of each line's parent keys, "" at the top level. `indexes` must be sorted."""
+    segments: list[_Segment] = []
+    position = 0
     for index in indexes:
-        for number in range(done, index):
-            _enter(steps, lines, number)
-        done = index
+        for number in range(position, index):
+            _advance_path(segments, lines, number)
+        position = index
         path = _format_path(
-            _find_steps_around(steps, lines[index] if index < len(lines) else ""), lines
+            _find_enclosing_segments(segments, lines[index] if index < len(lines) else ""), lines
         )
         yield (
-            path if len(path) <= _MAX_LENGTH else f"{path[:_START]}…{path[_START - _MAX_LENGTH :]}"
+            path
+            if len(path) <= _MAX_LENGTH
+            else f"{path[:_PREFIX_LENGTH]}…{path[_PREFIX_LENGTH - _MAX_LENGTH :]}"
         )
 
 
 def find_changed_fields(diff: str) -> Iterator[FieldChange]:
     """Yield the fields whose lines a unified diff adds or removes.
 
-    A text, and a list of plain values, is one field with the lines that change.
+    A multiline string or a list of scalars counts as one field, whose value is the changed lines.
     """
     for parents, lines in _split_hunks(diff):
-        steps = _read_steps(parents, lines)
-        before, after = (_read_fields([*steps], lines, sign) for sign in ("-", "+"))
+        segments = _parse_parents(parents, lines)
+        before, after = (_read_fields([*segments], lines, sign) for sign in ("-", "+"))
         for path in filter(None, before | after):
             old, new = before.get(path, []), after.get(path, [])
             texts = _join_values(old, path, after), _join_values(new, path, before)
@@ -109,74 +111,80 @@ def _split_hunks(diff: str) -> Iterator[tuple[str, list[str]]]:
         yield hunk
 
 
-def _read_fields(steps: list[_Step], lines: Sequence[str], sign: str) -> dict[str, _Lines]:
+def _read_fields(segments: list[_Segment], lines: Sequence[str], sign: str) -> dict[str, _Lines]:
     """Return the lines with `sign`, by their paths."""
     side = [line for line in lines if line[0] in (" ", sign)]
     texts = [line[1:] for line in side]
     values: dict[str, _Lines] = {}
     for index, line in enumerate(side):
-        value = _enter(steps, texts, index)
+        value = _advance_path(segments, texts, index)
         if line[0] == sign and not _BRACKETS.fullmatch(value):
-            values.setdefault(_format_path(steps, texts), []).append((texts[index], value))
+            values.setdefault(_format_path(segments, texts), []).append((texts[index], value))
     return values
 
 
-def _read_steps(parents: str, lines: Sequence[str]) -> list[_Step]:
-    """Return the steps of a hunk's head, with columns that fit the first change."""
+def _parse_parents(parents: str, lines: Sequence[str]) -> list[_Segment]:
+    """Parse the path in a hunk's header. Columns are inferred from the first changed line."""
     if not (parents and lines):
         return []
     first = lines[0][1:]
     column = _measure_indent(first) + (2 if first.lstrip(" ").startswith("- ") else 0)
     is_hcl = any(match and match["sign"] == " =" for match in map(_LINE.match, lines))
-    steps: list[_Step] = []
-    for key, element in reversed(_STEP.findall(parents)):
-        steps.append(_Step(column - 2, key or element, is_element=bool(element)))
+    segments: list[_Segment] = []
+    for key, element in reversed(_SEGMENT.findall(parents)):
+        segments.append(_Segment(column - 2, key or element, is_element=bool(element)))
         column -= 2 if key or is_hcl else 0  # YAML has the dash at the column of the key
-    return steps[::-1]
+    return segments[::-1]
 
 
 def _measure_indent(line: str) -> int:
     return len(line) - len(line.lstrip(" "))
 
 
-def _find_steps_around(steps: list[_Step], line: str) -> list[_Step]:
-    """Return those of the steps that are around the next line."""
+def _find_enclosing_segments(segments: list[_Segment], line: str) -> list[_Segment]:
+    """Return the segments that are parents of `line`."""
     column = _measure_indent(line)
     # A list may start at the column of its key.
     is_element = line.startswith("- ", column)
-    return [step for step in steps if (step.column, step.is_element) < (column, is_element)]
+    return [
+        segment
+        for segment in segments
+        if (segment.column, segment.is_element) < (column, is_element)
+    ]
 
 
-def _enter(steps: list[_Step], lines: Sequence[str], index: int) -> str:
-    """Change `steps` to those of the next line, and return its value."""
+def _advance_path(segments: list[_Segment], lines: Sequence[str], index: int) -> str:
+    """Update `segments` to the path of the line at `index`, and return that line's value."""
     match = _LINE.match(lines[index])
     if match is None or not lines[index].strip():
         return ""
-    steps[:] = _find_steps_around(steps, lines[index])
+    segments[:] = _find_enclosing_segments(segments, lines[index])
     column, key, value = len(match["indent"]), match["key"], match["value"]
     if (match["dashes"] and key) or (value == "{" and not key):
-        steps.append(_Step(column, "", is_element=True, line=index))
+        segments.append(_Segment(column, "", is_element=True, line=index))
     if key:
         text = key if _PLAIN_KEY.fullmatch(key) else f'["{key.strip(_QUOTE)}"]'
-        steps.append(_Step(column + len(match["dashes"]), text))
+        segments.append(_Segment(column + len(match["dashes"]), text))
     return value.removesuffix(",")
 
 
-def _format_path(steps: Sequence[_Step], lines: Sequence[str]) -> str:
+def _format_path(segments: Sequence[_Segment], lines: Sequence[str]) -> str:
     path = ""
-    for step in steps:
-        text = step.text if step.line is None else f"[{_name_element(lines, step.line)}]"
+    for segment in segments:
+        text = (
+            segment.text if segment.line is None else f"[{_find_element_name(lines, segment.line)}]"
+        )
         path += f".{text}" if path and not text.startswith("[") else text
     return path
 
 
-def _name_element(lines: Sequence[str], start: int) -> str:
+def _find_element_name(lines: Sequence[str], start: int) -> str:
     """Return the name of the element that starts at a line, "" if it has none."""
     column = _measure_indent(lines[start])
     for number, line in enumerate(islice(lines, start, start + _ELEMENT_LINES)):
         match = _LINE.match(line)
         if match is None or (number and _measure_indent(line) <= column):
             return ""
-        if len(match["indent"] + match["dashes"]) == column + 2 and match["key"] in _NAMES:
+        if len(match["indent"] + match["dashes"]) == column + 2 and match["key"] in _NAME_KEYS:
             return match["value"].strip('"')
     return ""

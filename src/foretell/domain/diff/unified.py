@@ -1,7 +1,7 @@
 """Write the difference between two texts as a unified diff.
 
 The format is that of GNU diffutils ("Detailed Description of Unified Format"). Lines end with "\\n"
-only. As for git and `patch`, "\\r" and U+2028 are content.
+only. As in git and `patch`, "\\r" and U+2028 are content.
 """
 
 from collections import Counter
@@ -22,7 +22,7 @@ class TextDiff:
     """A unified diff, "" for equal texts, and its numbers of added and removed lines.
 
     If `approximate`, a smaller diff may exist. For texts over the limits, `text` only says that
-    they differ, and the numbers are the minimum.
+    they differ, and the numbers are lower bounds.
     """
 
     text: str
@@ -33,7 +33,7 @@ class TextDiff:
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """Lines of both sides by their indexes: equal ones, or old lines that new ones replace.
+    """A range of lines on each side. They're equal, or the proposed lines replace the current.
 
     An insertion has no current lines, and a deletion has no proposed ones.
     """
@@ -54,8 +54,8 @@ def diff_texts(
 ) -> TextDiff:
     """Return the smallest diff that turns `current` into `proposed`.
 
-    `context` is the number of equal lines around each change. The head of a hunk has the keys
-    around its first change, as in `@@ -12,7 +12,7 @@ spec.template.spec`. Raises InvalidRequest if
+    `context` is the number of equal lines around each change. A hunk's header has the parents
+    of its first change, as in `@@ -12,7 +12,7 @@ spec.template.spec`. Raises InvalidRequest if
     `context` is negative.
     """
     if context < 0:
@@ -65,7 +65,7 @@ def diff_texts(
     header = f"--- {_escape_newlines(current_name)}\n+++ {_escape_newlines(proposed_name)}\n"
     old, new = split_lines(current), split_lines(proposed)
     if note := _explain_too_large(current, proposed, limits):
-        return _count_only(header + note, old, new)
+        return _estimate_diff(header + note, old, new)
     runs, is_approximate = find_equal_runs(old, new, limits)
     equal_count = sum(length for _, _, length in runs)
     hunks = [*group_blocks(_make_blocks(runs), context)]
@@ -136,7 +136,7 @@ def _keep_last_lines(block: Block, count: int) -> Block:
 def _find_parents(
     hunks: Sequence[Sequence[Block]], old: Sequence[str], new: Sequence[str]
 ) -> Iterator[str]:
-    """Yield the path of the keys around the first change of each hunk."""
+    """Yield the path of the parent keys of the first change of each hunk."""
     changes = [next(block for block in blocks if not block.equal) for blocks in hunks]
     in_old = find_parents(old, (change.current.start for change in changes if change.current))
     in_new = find_parents(new, (change.proposed.start for change in changes if not change.current))
@@ -184,7 +184,7 @@ def _explain_too_large(current: str, proposed: str, limits: DiffLimits) -> str:
     )
 
 
-def _count_only(text: str, old: Sequence[str], new: Sequence[str]) -> TextDiff:
+def _estimate_diff(text: str, old: Sequence[str], new: Sequence[str]) -> TextDiff:
     """Count the lines that only one side has. A real diff has at least as many."""
     old_counts, new_counts = Counter(old), Counter(new)
     additions = (new_counts - old_counts).total()

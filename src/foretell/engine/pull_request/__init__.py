@@ -1,4 +1,4 @@
-"""The step `pull_request`: webhook events become plans."""
+"""The `pull_request` step, which turns webhook events into plans."""
 
 from foretell.engine.pull_request.services import Services
 from foretell.engine.pull_request.step import DELIVERY_RETENTION, pull_request

@@ -1,6 +1,6 @@
-"""The services of the step `pull_request`: requests to GitHub, and the filters of the settings.
+"""Helpers for the `pull_request` step: requests to GitHub, and the configured filters.
 
-If GitHub refuses a request, people count as not permitted, and changed files as unknown.
+If GitHub refuses a request, a person is treated as unauthorized, and changed files as unknown.
 """
 
 import re
@@ -34,9 +34,9 @@ _log = structlog.get_logger()
 class Services:
     """The services and settings of the step.
 
-    Without `forge`, nothing is planned that needs an answer from GitHub. `retention` is how long
-    plans are kept after their pull request is closed. A head is planned `quiet_for` after the last
-    push, or at the latest `quiet_at_most` after the first one.
+    Without `forge`, events that require a request to GitHub start no plans. `retention` is how long
+    plans are kept after their pull request is closed. A head is planned `debounce_delay` after the
+    last push, but no later than `max_debounce_delay` after the first one.
     """
 
     store: Store
@@ -46,8 +46,8 @@ class Services:
     submit_plan: SubmitPlan
     filters: PullRequestFilters
     retention: timedelta = timedelta(hours=1)
-    quiet_for: timedelta = timedelta(seconds=2)
-    quiet_at_most: timedelta = timedelta(seconds=10)
+    debounce_delay: timedelta = timedelta(seconds=2)
+    max_debounce_delay: timedelta = timedelta(seconds=10)
 
 
 async def may_write(services: Services, owner: str, repo: str, login: str) -> bool:
@@ -88,7 +88,7 @@ async def fetch_changed_files(
         return None
 
 
-async def react(services: Services, comment: PlanComment, reaction: Reaction) -> None:
+async def add_reaction(services: Services, comment: PlanComment, reaction: Reaction) -> None:
     """Add a reaction to a comment. A failure is only logged."""
     if services.forge is None:
         return

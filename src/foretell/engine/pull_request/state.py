@@ -9,10 +9,10 @@ import structlog
 
 from foretell.engine.pull_request.services import (
     Services,
+    add_reaction,
     fetch_pull_request,
     has_label,
     may_write,
-    react,
 )
 from foretell.formats.pull_request.event import PlanComment, PullRequestEvent
 from foretell.ports import Forks, PullRequestState, Reaction
@@ -22,7 +22,7 @@ _log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class PullRequestUpdate:
-    """The state after some events, and the comments that request plans and are permitted to."""
+    """The state after some events, and the authorized comments that request plans."""
 
     state: PullRequestState | None
     comments: tuple[PlanComment, ...] = ()
@@ -52,7 +52,7 @@ async def _apply_pull_request(
     current = await fetch_pull_request(services, pull.owner, pull.repo, pull.number)
     if current:
         return update_state(state, PullRequestEvent(current))
-    return keep_closed(state, event)
+    return update_unless_closed(state, event)
 
 
 async def _apply_label(
@@ -73,7 +73,7 @@ async def _apply_comment(
         _log.info("comment.ignored", comment=comment.comment_id)
         return update
     if not comment.is_understood:
-        await react(services, comment, Reaction.CONFUSED)
+        await add_reaction(services, comment, Reaction.CONFUSED)
         return update
     state = await _find_state_at_comment(services, update.state, comment)
     return PullRequestUpdate(state, (*update.comments, comment)) if state else update
@@ -116,7 +116,7 @@ def is_newer(state: PullRequestState, event: PullRequestEvent) -> bool | None:
         return True
     follows = bool(event.before) and event.before == stored.sha
     precedes = bool(state.before) and state.before == new.sha
-    # Both are true after a push there and back within one second.
+    # Both are true if the branch was pushed and reset within one second.
     return follows if follows != precedes else None
 
 
@@ -127,11 +127,11 @@ def update_state(state: PullRequestState | None, event: PullRequestEvent) -> Pul
         return PullRequestState(new, event.before)
     stored = state.pull_request
     before = event.before if new.sha != stored.sha else state.before
-    # The same head can change something else in another base branch.
+    # The same head can have different changes against another base branch.
     planned_sha = state.planned_sha if new.base == stored.base else ""
     return replace(state, pull_request=new, before=before, planned_sha=planned_sha)
 
 
-def keep_closed(state: PullRequestState, event: PullRequestEvent) -> PullRequestState:
+def update_unless_closed(state: PullRequestState, event: PullRequestEvent) -> PullRequestState:
     """Apply an event that may be old: a closed pull request stays closed."""
     return update_state(state, event) if state.pull_request.is_open else state

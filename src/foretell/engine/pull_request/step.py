@@ -11,8 +11,8 @@ from foretell.domain.digest import digest
 from foretell.domain.errors import InvalidRequest, NotFound, RateLimited, Unavailable
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import (
+    CommitRef,
     DeploymentId,
-    GithubRef,
     Plan,
     PlanReason,
     PlanRequest,
@@ -22,11 +22,11 @@ from foretell.domain.plan import (
 )
 from foretell.engine.pull_request.services import (
     Services,
+    add_reaction,
     fetch_changed_files,
     matches_any_file,
     may_plan_automatically,
     may_plan_fork,
-    react,
 )
 from foretell.engine.pull_request.state import PullRequestUpdate, apply_event
 from foretell.engine.repository_deployments import Deployments
@@ -58,37 +58,36 @@ class _PlanToSubmit:
 
 
 async def pull_request(services: Services, subject: str) -> None:
-    """Handle all open deliveries about `subject` in order. Only one worker at a time does.
+    """Handle all pending deliveries for `subject` in order, in one worker at a time.
 
-    Idempotent: repeated deliveries submit the same plans until their commit. Raises Unavailable if
-    the queue has to try again.
+    Idempotent: a retry submits the same plans. Raises Unavailable if the queue has to retry.
     """
     now = services.clock.now()
     async with services.store.begin() as tx:
         if not await tx.lock_subject(subject):
             await tx.enqueue([Job(Step.PULL_REQUEST, subject, _RETRY_DELAY)])
             return
-        deliveries = await tx.list_pending(subject)
+        deliveries = await tx.list_pending_deliveries(subject)
         if not deliveries:
             return
         if delay := _compute_push_delay(services, deliveries, now):
             await tx.enqueue([Job(Step.PULL_REQUEST, subject, delay)])
             return
         try:
-            if not await _handle(services, tx, subject, deliveries):
+            if not await _handle_deliveries(services, tx, subject, deliveries):
                 await tx.enqueue([Job(Step.PULL_REQUEST, subject, _RETRY_DELAY)])
                 return
         except (RateLimited, Unavailable) as error:
             if now - deliveries[0].received_at < GIVE_UP_AFTER:
-                await _try_again(tx, subject, error)
+                await _schedule_retry(tx, subject, error)
                 return
             _log.error("webhook.given_up", subject=subject, error=error.message)
-        await tx.finish(deliveries)
-        await tx.forget(now - DELIVERY_RETENTION)
+        await tx.finish_deliveries(deliveries)
+        await tx.prune_pull_requests(now - DELIVERY_RETENTION)
 
 
-async def _try_again(tx: Tx, subject: str, error: RateLimited | Unavailable) -> None:
-    """Enqueue the step for when a rate limit ends. Raise Unavailable: the queue handles it."""
+async def _schedule_retry(tx: Tx, subject: str, error: RateLimited | Unavailable) -> None:
+    """Enqueue the step for the end of a rate limit. Reraise Unavailable for the queue to retry."""
     if isinstance(error, Unavailable):
         raise error
     delay = max(error.retry_after, _RETRY_DELAY)
@@ -103,19 +102,25 @@ def _compute_push_delay(
         return _NO_DELAY
     oldest, newest = now - deliveries[0].received_at, now - deliveries[-1].received_at
     # A negative age means that another machine's clock is ahead.
-    if newest < _NO_DELAY or newest >= services.quiet_for or oldest >= services.quiet_at_most:
+    if (
+        newest < _NO_DELAY
+        or newest >= services.debounce_delay
+        or oldest >= services.max_debounce_delay
+    ):
         return _NO_DELAY
-    return services.quiet_for - newest
+    return services.debounce_delay - newest
 
 
-async def _handle(services: Services, tx: Tx, subject: str, deliveries: Sequence[Delivery]) -> bool:
-    """Handle events, which are all about one pull request or one commit. False: try again later."""
+async def _handle_deliveries(
+    services: Services, tx: Tx, subject: str, deliveries: Sequence[Delivery]
+) -> bool:
+    """Handle the events of one pull request or commit. Returns False if a retry is needed."""
     checks = [item.event for item in deliveries if isinstance(item.event, CheckRerequested)]
     if len(checks) < len(deliveries):
         await _update_pull_request(services, tx, subject, deliveries)
     for event in checks:
-        # All events get the same cause, so that several clicks make one plan.
-        if not await _plan_again(services, tx, event, deliveries[0].id):
+        # All events get the same delivery id, so that several clicks make one plan.
+        if not await _repeat_plans(services, tx, event, deliveries[0].id):
             return False
     return True
 
@@ -131,8 +136,8 @@ async def _update_pull_request(
     if update.state is None:
         return
     if update.state.pull_request.is_open:
-        cause = deliveries[0].id
-        state = await _plan_head(services, tx, update.state, update.comments, cause)
+        delivery_id = deliveries[0].id
+        state = await _plan_head(services, tx, update.state, update.comments, delivery_id)
         await _supersede_older_heads(services, tx, state.pull_request)
     else:
         state = replace(update.state, planned_sha="", asked_sha="")
@@ -142,7 +147,11 @@ async def _update_pull_request(
 
 
 async def _plan_head(
-    services: Services, tx: Tx, state: PullRequestState, comments: Sequence[PlanComment], cause: str
+    services: Services,
+    tx: Tx,
+    state: PullRequestState,
+    comments: Sequence[PlanComment],
+    delivery_id: str,
 ) -> PullRequestState:
     """Submit the plans of a new head and of comments; return the state with the planned head."""
     pull_request, filters = state.pull_request, services.filters
@@ -150,11 +159,11 @@ async def _plan_head(
     allowed_comments = comments if may_plan_fork(filters, state) else ()
     if not is_due and not allowed_comments:
         return state
-    target = make_repository(pull_request.host, pull_request.owner, pull_request.repo)
-    deployments = await services.repositories.find(tx, target)
+    repository = make_repository(pull_request.host, pull_request.owner, pull_request.repo)
+    deployments = await services.repositories.find(tx, repository)
     files = await find_changed_files(services, pull_request, deployments)
     due = await _find_due_deployments(services, pull_request, deployments, files) if is_due else []
-    named = [find_named(comment, deployments) for comment in allowed_comments]
+    named = [find_named_deployments(comment, deployments) for comment in allowed_comments]
     plans = _list_head_plans(
         make_plan_request(pull_request),
         [pair for pair in deployments if pair in due or any(pair in group for group in named)],
@@ -164,8 +173,8 @@ async def _plan_head(
             if comment.deployments
             for pair in group
         ],
-        untouched=find_untouched(deployments, files),
-        neighbours=len(deployments) - 1,
+        untouched=find_untouched_deployments(deployments, files),
+        neighbors=len(deployments) - 1,
     )
     # Also logged if no deployment refers to the repository.
     _log.info(
@@ -175,9 +184,9 @@ async def _plan_head(
         deployments=len(deployments),
         planned=len(plans),
     )
-    await _submit_plans(services, plans, cause)
+    await _submit_plans(services, plans, delivery_id)
     for comment, group in zip(allowed_comments, named, strict=True):
-        await react(services, comment, Reaction.SEEN if group else Reaction.CONFUSED)
+        await add_reaction(services, comment, Reaction.SEEN if group else Reaction.CONFUSED)
     is_complete = is_due or deployments in named
     return replace(state, planned_sha=pull_request.sha) if is_complete else state
 
@@ -192,8 +201,8 @@ async def _find_due_deployments(
 
     If a push reverts the change, the comment of the earlier plan must be updated.
     """
-    changed = select_changed(services.filters, deployments, files)
-    # A separate transaction, because reading locks the plans, and submitting new ones needs them.
+    changed = select_changed_deployments(services.filters, deployments, files)
+    # Use a separate transaction: reading locks the plans, which would block submitting new ones.
     async with services.store.begin() as tx:
         planned = {
             plan.deployment_id for plan in await _list_current_plans(tx, pull_request, _KEY_PREFIX)
@@ -207,7 +216,7 @@ def _list_head_plans(
     *,
     by_name: Deployments,
     untouched: Deployments,
-    neighbours: int,
+    neighbors: int,
 ) -> Sequence[_PlanToSubmit]:
     """Return a plan for each deployment, with the untouched ones last.
 
@@ -217,7 +226,7 @@ def _list_head_plans(
     for workspace, deployment in sorted(deployments, key=untouched.__contains__):
         pair = (workspace, deployment)
         webhook = WebhookContext(
-            neighbours,
+            neighbors,
             len(deployments) > 1 and pair not in by_name,
             is_untouched=pair in untouched,
         )
@@ -225,15 +234,17 @@ def _list_head_plans(
     return plans
 
 
-async def _submit_plans(services: Services, plans: Sequence[_PlanToSubmit], cause: str) -> None:
-    """Submit all plans, even if some fail. `cause` is the id of the event that requests them.
+async def _submit_plans(
+    services: Services, plans: Sequence[_PlanToSubmit], delivery_id: str
+) -> None:
+    """Submit all plans, even if some fail. `delivery_id` identifies the triggering event.
 
     Raises the last Unavailable or RateLimited. The caller can then submit all plans again: the
     idempotency keys prevent duplicates.
     """
     failure: RateLimited | Unavailable | None = None
     for plan in plans:
-        key = _KEY_PREFIX + digest("webhook1", [cause, asdict(plan.request)])
+        key = _KEY_PREFIX + digest("webhook1", [delivery_id, asdict(plan.request)])
         try:
             await services.submit_plan(plan.workspace_id, plan.deployment_id, plan.request, key)
         except (RateLimited, Unavailable) as error:
@@ -271,7 +282,9 @@ async def _end_plan(
     await tx.retire_plan(plan.id, now + services.retention)
 
 
-async def _plan_again(services: Services, tx: Tx, event: CheckRerequested, cause: str) -> bool:
+async def _repeat_plans(
+    services: Services, tx: Tx, event: CheckRerequested, delivery_id: str
+) -> bool:
     """Repeat the newest plans of a commit with the same tag, config and scope.
 
     Plans of closed pull requests aren't repeated. Returns False if another worker handles one of
@@ -288,8 +301,8 @@ async def _plan_again(services: Services, tx: Tx, event: CheckRerequested, cause
         if not await tx.lock_subject(subject):
             return False
     closed = {number for number, subject in subjects.items() if await _is_closed(tx, subject)}
-    target = make_repository(event.host, event.owner, event.repo)
-    owners = {workspace for workspace, _ in await services.repositories.find(tx, target)}
+    repository = make_repository(event.host, event.owner, event.repo)
+    owners = {workspace for workspace, _ in await services.repositories.find(tx, repository)}
     repeated = [
         _PlanToSubmit(
             plan.workspace_id, plan.deployment_id, _move_to_commit(plan.request, event.sha)
@@ -300,7 +313,7 @@ async def _plan_again(services: Services, tx: Tx, event: CheckRerequested, cause
         and plan.request.github.pr_number not in closed
         and plan.workspace_id in owners
     ]
-    await _submit_plans(services, repeated, cause)
+    await _submit_plans(services, repeated, delivery_id)
     return True
 
 
@@ -313,7 +326,7 @@ def _move_to_commit(request: PlanRequest, sha: str) -> PlanRequest:
 
 
 async def _list_check_plans(tx: Tx, event: CheckRerequested) -> Sequence[Plan]:
-    """Return the commit's plans; those of one deployment if the event is about one check run."""
+    """Return the commit's plans, limited to one deployment if the event is for one check run."""
     plans = await tx.list_plans_of_commit(event.owner, event.repo, event.sha)
     return [
         plan for plan in plans if not event.external_id or plan.deployment_id in event.external_id
@@ -337,13 +350,13 @@ def make_plan_request(pull_request: PullRequest) -> PlanRequest:
             "git/sha": pull_request.sha,
             "git/branch": pull_request.branch,
         },
-        github=GithubRef(
+        github=CommitRef(
             pull_request.owner, pull_request.repo, pull_request.sha, pull_request.number
         ),
     )
 
 
-def find_named(comment: PlanComment, deployments: Deployments) -> Deployments:
+def find_named_deployments(comment: PlanComment, deployments: Deployments) -> Deployments:
     """Return the deployments that a comment names, or none if one of the names is unknown."""
     if not comment.deployments:
         return deployments
@@ -368,7 +381,7 @@ async def find_changed_files(
     return await fetch_changed_files(services, pull_request) if uses_files else None
 
 
-def select_changed(
+def select_changed_deployments(
     filters: PullRequestFilters, deployments: Deployments, files: frozenset[str] | None
 ) -> Deployments:
     """Return the deployments whose patterns match a changed file; all if files are unknown."""
@@ -382,12 +395,14 @@ def select_changed(
     ]
 
 
-def find_untouched(deployments: Deployments, files: frozenset[str] | None) -> Deployments:
+def find_untouched_deployments(
+    deployments: Deployments, files: frozenset[str] | None
+) -> Deployments:
     """Return the deployments that list their source files, if none of those changed."""
     if files is None:
         return []
     paths = map(PurePosixPath, files)
-    changed = frozenset(place for path in paths for place in (path, *path.parents))
+    changed = frozenset(prefix for path in paths for prefix in (path, *path.parents))
     return [
         (workspace, deployment)
         for workspace, deployment in deployments
@@ -402,7 +417,7 @@ def _get_path_patterns(filters: PullRequestFilters, deployment: Deployment) -> S
 
 
 def _read_list(deployment: Deployment, label: str) -> Sequence[str]:
-    """Return a metadata value that is a list or a string with commas."""
+    """Return a metadata value that is a list or a comma-separated string."""
     value = deployment.metadata.get(label)
     items = (
         value.split(",")

@@ -14,7 +14,7 @@ from enum import StrEnum
 from typing import Any
 
 from foretell.domain.edits import MANY_TARGETS, Edit, group_edits
-from foretell.domain.impact import DONE
+from foretell.domain.impact import PAST_TENSE
 from foretell.domain.plan import PlanStatus
 from foretell.domain.result import Action, Status
 from foretell.domain.rollup import AgentRollup, KindState, TargetRollup
@@ -367,7 +367,7 @@ def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
     for row in targets:
         for change in row.resources:
             if change.action is not Action.NO_OP and (path := _read_path(change.file)):
-                title = f"{change.title} {DONE[change.action]}"
+                title = f"{change.title} {PAST_TENSE[change.action]}"
                 annotation = Annotation(path, 1, 1, Level.NOTICE, title, title)
                 places.setdefault(annotation, []).append(name_target(row))
     return tuple(_add_places(*item) for item in list(places.items())[:ANNOTATIONS_LIMIT])

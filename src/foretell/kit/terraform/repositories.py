@@ -8,7 +8,7 @@ from typing import Final
 from foretell.domain.context import Side, Source, Version
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
-from foretell.domain.plan import GithubRef, PlanId
+from foretell.domain.plan import CommitRef, PlanId
 from foretell.formats.address import Address, Url, parse_address
 from foretell.kit.git import Checkouts
 from foretell.kit.network import Network
@@ -81,7 +81,7 @@ class Repositories:
         )
         return cls(checkouts, allowed, tools.renders)
 
-    async def find(self, place: Place, plan: PlanId, side: Side, head: GithubRef | None) -> Commit:
+    async def find(self, place: Place, plan: PlanId, side: Side, head: CommitRef | None) -> Commit:
         """Return the commit to plan for `side`. `head` is the head of the plan's pull request.
 
         All targets of a plan get the same commit, even if a branch moves. Raises AgentRejected if
@@ -103,7 +103,7 @@ class Repositories:
             return commit.repository
         return await self.checkouts.check_out(commit.repository, commit.sha)
 
-    async def _find(self, place: Place, side: Side, head: GithubRef | None) -> Commit:
+    async def _find(self, place: Place, side: Side, head: CommitRef | None) -> Commit:
         url, _, revision = place.url.partition(_REVISION)
         source = _match_source(url, side.source)
         if source is None and url == OWN:
@@ -158,7 +158,7 @@ def _match_source(url: str, source: Source | None) -> Source | None:
     return source if is_same else None
 
 
-def _choose_revision(repository: Address, version: Version, head: GithubRef | None) -> str:
+def _choose_revision(repository: Address, version: Version, head: CommitRef | None) -> str:
     """Return the commit to plan. Never guess a branch: another one may be deployed."""
     named = _find_head(repository, head) or version.metadata.get(COMMIT)
     if isinstance(named, str) and named:
@@ -172,7 +172,7 @@ def _choose_revision(repository: Address, version: Version, head: GithubRef | No
     )
 
 
-def _find_head(repository: Address, head: GithubRef | None) -> str:
+def _find_head(repository: Address, head: CommitRef | None) -> str:
     """Return the head commit if the pull request belongs to this repository."""
     if head is None:
         return ""

@@ -11,7 +11,7 @@ from pathlib import Path
 from pydantic import SecretStr
 
 from foretell.domain.errors import InvalidRequest
-from foretell.domain.plan import GithubRef
+from foretell.domain.plan import CommitRef
 from foretell.formats.markdown import Check
 from foretell.ports.reports import ShownCheck
 from foretell.reporters.comment import Comments
@@ -40,7 +40,7 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
     owner, _, name = repository.partition("/")
     is_fork = (pull["head"]["repo"] or {}).get("full_name") != repository
     return CiJob(
-        ref=GithubRef(owner, name, pull["head"]["sha"], pull["number"]),
+        ref=CommitRef(owner, name, pull["head"]["sha"], pull["number"]),
         target=f"refs/remotes/origin/{pull['base']['ref']}",
         url=f"{variable('GITHUB_SERVER_URL')}/{repository}/actions/runs/{variable('GITHUB_RUN_ID')}",
         is_read_only=is_fork and event != "pull_request_target",

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from foretell.domain.errors import NotFound
-from foretell.domain.plan import GithubRef
+from foretell.domain.plan import CommitRef
 from foretell.formats.pull_request.event import PullRequest, read_pull_request
 from foretell.ports.pull_requests import Reaction
 from foretell.reporters.github.auth import Repository
@@ -72,7 +72,7 @@ class Head:
     has_moved: bool = False
 
 
-async def find_head(github: Github, ref: GithubRef, shown_sha: str = "") -> Head:
+async def find_head(github: Github, ref: CommitRef, shown_sha: str = "") -> Head:
     """Return the head commit and pull request that a plan belongs to.
 
     Without a number, the newest open pull request with this head is used. Nothing is shown on other

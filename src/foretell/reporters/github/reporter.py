@@ -222,7 +222,7 @@ class _PlanWriter:
     def _make_checks(self, report: PlanReport, lease: Lease) -> list[tuple[str, str, Check]]:
         request, prefix = self.plan.request, self.style.prefix
         limit = self.style.checks_limit
-        deployment = choose_deployment_name(report, has_namesake=lease.has_namesake)
+        deployment = choose_deployment_name(report, has_duplicate_name=lease.has_duplicate_name)
         neighbours = request.webhook.neighbours or 0
         if not 0 < len(report.targets) <= limit or neighbours >= limit:
             name = name_plan_check(prefix, deployment, request)

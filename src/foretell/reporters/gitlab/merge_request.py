@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from foretell.domain.errors import InvalidRequest
-from foretell.domain.plan import GithubRef
+from foretell.domain.plan import CommitRef
 from foretell.domain.summary import Conclusion
 from foretell.formats.markdown import Check
 from foretell.kit.http import Http, Options
@@ -104,7 +104,7 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
     head = environ.get("CI_MERGE_REQUEST_SOURCE_BRANCH_SHA") or commit
     target = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_SHA")
     return CiJob(
-        ref=GithubRef(namespace, name, head, int(variable("CI_MERGE_REQUEST_IID"))),
+        ref=CommitRef(namespace, name, head, int(variable("CI_MERGE_REQUEST_IID"))),
         target=target or variable("CI_MERGE_REQUEST_DIFF_BASE_SHA"),
         url=variable("CI_JOB_URL"),
         pipeline_sha=commit,

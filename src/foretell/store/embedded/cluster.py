@@ -1,8 +1,8 @@
 """Start and stop one PostgreSQL cluster in one folder, which several processes share.
 
-Two locks on files of the folder decide who may do what. The kernel frees both when their holder
-dies. The process that starts or stops the server holds `turn.lock`. All processes that use it share
-the `users` lock. Hold `turn.lock` when you call `create`, `ensure_running` or `halt`.
+Two file locks coordinate the processes. The kernel releases both when their holder dies. Every
+process that uses the server holds a shared lock on `users.lock`. Hold `control.lock` when you call
+`create`, `ensure_running` or `stop`.
 
 Sources: PostgreSQL 18, "Database File Layout", and `src/include/utils/pidfile.h` for the lines of
 `postmaster.pid`.
@@ -27,9 +27,9 @@ from foretell.store.embedded.keeper import is_server
 from foretell.store.embedded.programs import (
     ROLE,
     choose_initdb_account,
+    format_hba,
+    format_ident,
     suggest_fix,
-    write_hba,
-    write_ident,
 )
 
 POLL_SECONDS = 0.01
@@ -38,7 +38,7 @@ POLL_SECONDS = 0.01
 @asynccontextmanager
 async def lock_cluster(home: Path) -> AsyncIterator[None]:
     """Lock the server against other processes that start or stop it."""
-    lock = _open(home / "turn.lock")
+    lock = _open_lock_file(home / "control.lock")
     try:
         while not _try_lock(lock, fcntl.LOCK_EX):
             await asyncio.sleep(POLL_SECONDS)
@@ -75,10 +75,10 @@ class UsageLock:
 
 def open_users_lock(home: Path) -> int:
     """Open the users' lock without acquiring it."""
-    return _open(home / "users.lock")
+    return _open_lock_file(home / "users.lock")
 
 
-def _open(path: Path) -> int:
+def _open_lock_file(path: Path) -> int:
     return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
 
 
@@ -92,7 +92,6 @@ def _try_lock(lock: int, kind: int) -> bool:
 
 T = TypeVar("T")
 
-POLL_SECONDS = 0.01
 # Replaying the log after a crash takes longest.
 START_SECONDS = 300.0
 STOP_SECONDS = 60.0
@@ -101,7 +100,7 @@ LOG_LIMIT_BYTES = 10_000_000
 
 QUIET = ("listen_addresses=", "log_checkpoints=off")
 SOCKET = ("unix_socket_directories=.", "unix_socket_permissions=0700")
-# The tests' cluster needn't survive a power cut.
+# The tests' cluster doesn't have to survive a power outage.
 EPHEMERAL = ("fsync=off", "full_page_writes=off")
 
 
@@ -119,7 +118,7 @@ class Cluster:
         return self.home / "data"
 
     async def create(self) -> None:
-        """Create the cluster. An interrupted attempt is deleted."""
+        """Create the cluster. Deletes the files of an interrupted attempt first."""
         unfinished = self.home / "unfinished"
         shutil.rmtree(unfinished, ignore_errors=True)
         unfinished.mkdir(mode=0o700)
@@ -137,7 +136,7 @@ class Cluster:
         unfinished.rename(self.data)
 
     async def ensure_running(self) -> None:
-        """Start the server unless it runs, and wait until it accepts connections."""
+        """Start the server unless it's running, and wait until it accepts connections."""
         try:
             async with asyncio.timeout(START_SECONDS):
                 while not self._is_ready():
@@ -148,8 +147,8 @@ class Cluster:
             problem = f"it was not ready after {START_SECONDS:g} seconds"
             raise self._make_error("start", problem) from error
 
-    async def halt(self) -> None:
-        """Stop the server and wait until it has written its checkpoint and ended."""
+    async def stop(self) -> None:
+        """Stop the server and wait until it has written its checkpoint and exited."""
         pid = self.read_server_pid()
         if pid is None:
             return
@@ -159,7 +158,7 @@ class Cluster:
         except ProcessLookupError:
             return
         except TimeoutError as error:
-            problem = f"it still ran after {STOP_SECONDS:g} seconds"
+            problem = f"it was still running after {STOP_SECONDS:g} seconds"
             raise self._make_error("stop", problem) from error
 
     def read_server_pid(self) -> int | None:
@@ -169,8 +168,8 @@ class Cluster:
         return pid if pid and is_server(pid, self.data) else None
 
     async def _launch(self) -> None:
-        """Start the server once. It may still recover, or find that an old one is still ending."""
-        self._write_rules()
+        """Try to start the server. Returns without an error if an old one is still exiting."""
+        self._write_access_rules()
         self._replace_stale_pid()
         options = [
             argument
@@ -184,7 +183,7 @@ class Cluster:
             for argument in ("-c", setting)
         ]
         argv = [self.programs / "postgres", "-D", self.data, *options]
-        child = self._spawn(argv, self._log(), self.account)
+        child = self._spawn(argv, self._rotate_log(), self.account)
         await wait_until(
             lambda: self._is_ready() or child.read_exit_code() is not None or None, START_SECONDS
         )
@@ -192,13 +191,13 @@ class Cluster:
             self._start_keeper(child.pid)
         elif STILL_IN_USE not in (output := child.read_log_tail()):
             raise self._make_error(
-                "start", output or f"it ended with code {child.read_exit_code()}"
+                "start", output or f"it exited with code {child.read_exit_code()}"
             )
 
     def _start_keeper(self, pid: int) -> None:
         """Start the process that stops the server if all its users are killed.
 
-        If that fails, the server goes on running, and the next start joins it.
+        If that fails, the server keeps running, and the next process reuses it.
         """
         lock = open_users_lock(self.home)
         try:
@@ -213,7 +212,7 @@ class Cluster:
         finally:
             os.close(lock)
 
-    def _log(self) -> Path:
+    def _rotate_log(self) -> Path:
         log = self.home / "server.log"
         if log.exists() and log.stat().st_size > LOG_LIMIT_BYTES:
             log.replace(self.home / "server.log.old")
@@ -244,12 +243,12 @@ class Cluster:
         lines = self._read_pid_file()
         if lines:
             text = "\n".join([str(os.getpid()), *lines[1:]])
-            _write(self.data / "postmaster.pid", text, os.O_TRUNC)
+            _write_file(self.data / "postmaster.pid", text, os.O_TRUNC)
 
-    def _write_rules(self) -> None:
-        """Write who may connect, next to the data: the server's user owns the data folder."""
-        for name, text in (("pg_hba.conf", write_hba()), ("pg_ident.conf", write_ident())):
-            _write(self.home / name, text, os.O_TRUNC | os.O_CREAT)
+    def _write_access_rules(self) -> None:
+        """Write the access rules outside the data folder, which the server's user owns."""
+        for name, text in (("pg_hba.conf", format_hba()), ("pg_ident.conf", format_ident())):
+            _write_file(self.home / name, text, os.O_TRUNC | os.O_CREAT)
             _change_owner(self.home / name, self.account)
 
     def _make_error(self, action: str, output: str) -> Unavailable:
@@ -259,24 +258,24 @@ class Cluster:
         )
 
 
-async def wait_until(ask: Callable[[], T | None], seconds: float) -> T:
-    """Call `ask` until it returns a value. Raises TimeoutError after `seconds`."""
+async def wait_until(probe: Callable[[], T | None], seconds: float) -> T:
+    """Call `probe` until it returns a value. Raises TimeoutError after `seconds`."""
     async with asyncio.timeout(seconds):
-        while (answer := ask()) is None:
+        while (result := probe()) is None:
             await asyncio.sleep(POLL_SECONDS)
-        return answer
+        return result
 
 
-def _write(path: Path, text: str, flags: int) -> None:
+def _write_file(path: Path, text: str, flags: int) -> None:
     """Write without following links: the folder may belong to another user."""
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_NOFOLLOW | flags, 0o600), "w") as file:
         file.write(text)
 
 
-def _change_owner(path: Path, to: Account | None) -> None:
-    if to is None:
+def _change_owner(path: Path, owner: Account | None) -> None:
+    if owner is None:
         return
-    os.chown(path, to.uid, to.gid)
+    os.chown(path, owner.uid, owner.gid)
     for folder, folders, files in os.walk(path):
         for name in (*folders, *files):
-            os.chown(Path(folder) / name, to.uid, to.gid, follow_symlinks=False)
+            os.chown(Path(folder) / name, owner.uid, owner.gid, follow_symlinks=False)

@@ -1,4 +1,4 @@
-"""Stop the embedded server after all its users were killed. A program of its own:
+"""Stop the embedded server after all its users were killed. Runs as a separate program:
 
     python keeper.py PID DATA < users.lock
 
@@ -26,8 +26,8 @@ def is_server(pid: int, data: Path) -> bool:
         return not Path("/proc/self").exists() and _is_alive(pid)
 
 
-def keep(lock: int, pid: int, data: Path) -> None:
-    """Wait for the exclusive lock, then stop the server and hold the lock until it has ended."""
+def stop_when_unused(lock: int, pid: int, data: Path) -> None:
+    """Wait for the exclusive lock, then stop the server and hold the lock until it exits."""
     fcntl.flock(lock, fcntl.LOCK_EX)
     if is_server(pid, data):
         os.kill(pid, signal.SIGINT)
@@ -44,4 +44,4 @@ def _is_alive(pid: int) -> bool:
 
 
 if __name__ == "__main__":
-    keep(sys.stdin.fileno(), int(sys.argv[1]), Path(sys.argv[2]))
+    stop_when_unused(sys.stdin.fileno(), int(sys.argv[1]), Path(sys.argv[2]))

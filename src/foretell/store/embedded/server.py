@@ -22,16 +22,16 @@ from foretell.store.embedded.cluster import (
 )
 from foretell.store.embedded.programs import (
     DATABASE,
-    ELSEWHERE,
     ROLE,
+    USE_EXTERNAL_DATABASE,
     choose_server_account,
     suggest_fix,
 )
 
-# `sun_path` of unix(7) with its final zero, less on macOS (104).
+# The size of `sun_path` in unix(7) on macOS, where it's smallest, minus the terminating NUL.
 SOCKET_PATH_BYTES = 103
 SOCKET_NAME = ".s.PGSQL.5432"
-GUARD_SECONDS = 0.5
+WATCHDOG_SECONDS = 0.5
 TRANSIENT_ERROR = re.compile(r"starting up|shutting down|recovery|terminating connection")
 
 _log = structlog.get_logger()
@@ -52,12 +52,12 @@ class EmbeddedPostgres:
         self._home = data_dir.absolute() / "postgres"
         self._usage_lock: UsageLock | None = None
         self._cluster: Cluster | None = None
-        self._short: tempfile.TemporaryDirectory[str] | None = None
-        self._guard: asyncio.Task[None] | None = None
+        self._symlink_folder: tempfile.TemporaryDirectory[str] | None = None
+        self._watchdog: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> str:
         dsn = await self.start()
-        self._guard = asyncio.create_task(self._restart_when_gone())
+        self._watchdog = asyncio.create_task(self._restart_when_gone())
         return dsn
 
     async def __aexit__(
@@ -66,16 +66,16 @@ class EmbeddedPostgres:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        if self._guard is not None:
-            self._guard.cancel()
-            await asyncio.wait({self._guard})
+        if self._watchdog is not None:
+            self._watchdog.cancel()
+            await asyncio.wait({self._watchdog})
         await self.stop()
 
     async def start(self) -> str:
-        """Create, start or join the server and return the DSN of its database. Idempotent."""
+        """Create, start or reuse the server and return the DSN of its database. Idempotent."""
         if self._usage_lock is None:
             try:
-                await self._join()
+                await self._start_or_attach()
             except OSError as error:
                 raise Unavailable(
                     f"The embedded database in {self._home} could not start: {error}\n"
@@ -84,24 +84,24 @@ class EmbeddedPostgres:
         return self._make_dsn()
 
     async def stop(self) -> None:
-        """Stop using the server. The last process stops it and waits for its end. Idempotent."""
+        """Stop using the server. The last process stops it and waits until it exits. Idempotent."""
         usage_lock, cluster = self._usage_lock, self._cluster
         if usage_lock is None or cluster is None:
             return
         try:
             async with lock_cluster(self._home):
                 if usage_lock.is_last():
-                    await cluster.halt()
+                    await cluster.stop()
                 usage_lock.release()
         finally:
             self._usage_lock = None
-            if self._short:
-                self._short.cleanup()
-                self._short = None
+            if self._symlink_folder:
+                self._symlink_folder.cleanup()
+                self._symlink_folder = None
 
-    async def _join(self) -> None:
+    async def _start_or_attach(self) -> None:
         binaries = programs.find_programs()
-        _prepare(self._data_dir, self._home)
+        _create_folders(self._data_dir, self._home)
         account = choose_server_account()
         async with lock_cluster(self._home):
             readable = programs.make_readable(binaries, self._home, account)
@@ -120,7 +120,7 @@ class EmbeddedPostgres:
     async def _restart_when_gone(self) -> None:
         """Start the server again if it was killed, for example for lack of memory."""
         while self._cluster is not None:
-            await asyncio.sleep(GUARD_SECONDS)
+            await asyncio.sleep(WATCHDOG_SECONDS)
             if self._cluster.read_server_pid() is not None:
                 continue
             _log.warning("database.gone", folder=str(self._home))
@@ -161,15 +161,15 @@ class EmbeddedPostgres:
         data = self._home / "data"
         if len(os.fsencode(data / SOCKET_NAME)) <= SOCKET_PATH_BYTES and "," not in str(data):
             return data
-        if self._short is None:
-            self._short = tempfile.TemporaryDirectory(
+        if self._symlink_folder is None:
+            self._symlink_folder = tempfile.TemporaryDirectory(
                 prefix="foretell-", ignore_cleanup_errors=True
             )
-            (Path(self._short.name) / "s").symlink_to(data)
-        return Path(self._short.name) / "s"
+            (Path(self._symlink_folder.name) / "s").symlink_to(data)
+        return Path(self._symlink_folder.name) / "s"
 
 
-def _prepare(data_dir: Path, home: Path) -> None:
+def _create_folders(data_dir: Path, home: Path) -> None:
     """Create the private folders. The server's account can pass through, but not list them."""
     account = choose_server_account()
     for folder in (data_dir, home):
@@ -178,12 +178,12 @@ def _prepare(data_dir: Path, home: Path) -> None:
         if account and is_private:
             os.chown(folder, -1, account.gid)
             folder.chmod(0o710)
-    closed = account and programs.find_closed_folder(home, account)
-    if closed:
+    blocked = account and programs.find_inaccessible_folder(home, account)
+    if blocked:
         raise Unavailable(
-            f"The embedded database can't run as root, and its own user can't access {closed}, "
+            f"The embedded database can't run as root, and its own user can't access {blocked}, "
             f"a parent folder of {home}. Choose a data folder that other users can access, "
-            f"such as /var/lib/foretell; or {ELSEWHERE}."
+            f"such as /var/lib/foretell; or {USE_EXTERNAL_DATABASE}."
         )
 
 
@@ -195,5 +195,5 @@ def _check_version(cluster: Cluster) -> None:
         raise Unavailable(
             f"The embedded database in {cluster.home} was created by PostgreSQL {cluster_version}, "
             f"but this installation has {installed_version}. Dump it with the old version and "
-            f"restore it into an empty folder; or {ELSEWHERE}."
+            f"restore it into an empty folder; or {USE_EXTERNAL_DATABASE}."
         )

@@ -26,8 +26,8 @@ _ENQUEUE = read_statement("enqueue")
 async def enqueue(connection: psycopg.AsyncConnection[Any], jobs: Sequence[Job]) -> None:
     """Insert `jobs` in the caller's transaction, with one statement.
 
-    The same step and id are queued at most once, besides a running job. Of two times, the earlier
-    one wins. No worker starts the jobs before the caller commits, even if they were queued before.
+    The same step and id are queued at most once, besides a running job. The earlier start time
+    wins. No worker starts the jobs before the caller commits, even if they were queued before.
     """
     if not jobs:
         return
@@ -48,9 +48,9 @@ def install_sql() -> str:
 
 
 def make_queue_settings() -> "DBSettings":
-    """Return pgqueuer's names for its tables, all of them.
+    """Return pgqueuer's settings, with every name set explicitly.
 
-    It would read missing ones from environment variables such as `CHANNEL` and `FUNCTION`.
+    Otherwise it would read names from environment variables such as `CHANNEL` and `FUNCTION`.
     """
     # Imported here, because it takes half a second and `enqueue` doesn't need it.
     from pgqueuer.domain.settings import DBSettings, Durability

@@ -43,22 +43,22 @@ KEEPALIVE: dict[str, Any] = {
 class Link(PsycopgDriver):
     """pgqueuer's driver on two connections. `lost` is set as soon as one of them is closed.
 
-    `listening` must already listen. The library tests its connection with a notification, which
-    could otherwise arrive before LISTEN: then it considers the connection broken.
+    `listen_connection` must already be listening. pgqueuer tests the connection with a
+    notification, and considers it broken if that arrives before LISTEN.
     """
 
     def __init__(
         self,
         query_connection: psycopg.AsyncConnection[Any],
-        listening: psycopg.AsyncConnection[Any],
+        listen_connection: psycopg.AsyncConnection[Any],
         machine_time: Callable[[], float],
     ) -> None:
         super().__init__(query_connection)
         self._machine_time = machine_time
-        self._listening = listening
+        self._listen_connection = listen_connection
         self._listen_tasks: list[asyncio.Task[None]] = []
         self.lost = asyncio.Event()
-        self.knows_of_change = False
+        self.is_notified = False
         """Whether the library was notified of a change since it last looked for jobs."""
 
     def queries(self) -> Queries:
@@ -82,7 +82,7 @@ class Link(PsycopgDriver):
     async def add_listener(self, channel: str, callback: NotifyCallback) -> None:
         """Call `callback` with the payloads of the queue's channel.
 
-        Of several changes between two polls, it gets only the first. The library keeps one
+        Only the first change between two polls is passed on. The library keeps one
         notification for each job that it runs, so those of other workers' jobs would pile up.
         """
         self._listen_tasks.append(asyncio.create_task(self._listen(channel, callback)))
@@ -96,14 +96,14 @@ class Link(PsycopgDriver):
                 _REQUEUE, {"worker": worker, "job": job, "after": after, "failures": failures}
             )
 
-    async def measure_clock_error(self) -> timedelta:
-        """Return how far this machine's clock is ahead of the database's, at least."""
+    async def measure_clock_skew(self) -> timedelta:
+        """Return a conservative estimate of how far this clock is ahead of the database's."""
         before = self._machine_time()
         with self._detect_loss():
             database_time = (await read_time(self._connection)).timestamp()
-        ahead, still_ahead = self._machine_time() - database_time, before - database_time
+        max_skew, min_skew = self._machine_time() - database_time, before - database_time
         # The database read its clock at some time between the two.
-        return timedelta(seconds=max(still_ahead, min(ahead, 0)))
+        return timedelta(seconds=max(min_skew, min(max_skew, 0)))
 
     async def __aenter__(self) -> Self:
         await super().__aenter__()
@@ -117,14 +117,14 @@ class Link(PsycopgDriver):
 
     async def _listen(self, channel: str, callback: NotifyCallback) -> None:
         try:
-            async for note in self._listening.notifies():
-                if note.channel != channel:
+            async for notification in self._listen_connection.notifies():
+                if notification.channel != channel:
                     continue
-                if _CHANGE in note.payload:
-                    if self.knows_of_change:
+                if _CHANGE in notification.payload:
+                    if self.is_notified:
                         continue
-                    self.knows_of_change = True
-                callback(note.payload)
+                    self.is_notified = True
+                callback(notification.payload)
         except psycopg.OperationalError:
             self.lost.set()
 
@@ -142,9 +142,9 @@ class _Queries(Queries):
     """pgqueuer's statements on a `Link`."""
 
     async def dequeue(self, *args: Any, **options: Any) -> list[Job]:
-        """Take jobs. Changes from now on may be missing, so they lead to a notification again."""
+        """Dequeue jobs, and let the next change trigger a notification again."""
         assert isinstance(self.driver, Link)
-        self.driver.knows_of_change = False
+        self.driver.is_notified = False
         return await super().dequeue(*args, **options)
 
 
@@ -161,10 +161,12 @@ class QueueDatabase:
         try:
             async with (
                 await self._connect() as query_connection,
-                await self._connect() as listening,
+                await self._connect() as listen_connection,
             ):
-                await listening.execute(f'LISTEN "{make_queue_settings().channel}"'.encode())
-                yield Link(query_connection, listening, self._machine_time)
+                await listen_connection.execute(
+                    f'LISTEN "{make_queue_settings().channel}"'.encode()
+                )
+                yield Link(query_connection, listen_connection, self._machine_time)
         except psycopg.OperationalError as error:
             raise Unavailable(f"The queue's database is not available: {error}") from error
 

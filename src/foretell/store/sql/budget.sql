@@ -2,15 +2,15 @@
 -- is the time of the next call. Unused calls accumulate up to the burst size. Each statement reads
 -- the current time, because it may have waited for the row's lock since BEGIN.
 
--- name: take_turn
+-- name: reserve_call
 INSERT INTO rate_budget AS budget (name, next_at)
-VALUES (%(name)s, clock_timestamp() - %(saved)s::interval + %(interval)s::interval)
+VALUES (%(name)s, clock_timestamp() - %(burst_window)s::interval + %(interval)s::interval)
 ON CONFLICT (name) DO UPDATE
-SET next_at = GREATEST(budget.next_at, budget.held_until, clock_timestamp() - %(saved)s::interval)
+SET next_at = GREATEST(budget.next_at, budget.held_until, clock_timestamp() - %(burst_window)s::interval)
     + %(interval)s::interval
 RETURNING budget.next_at - %(interval)s::interval - clock_timestamp()
 
--- name: hold_turns
+-- name: block_calls
 INSERT INTO rate_budget AS budget (name, next_at, held_until)
 VALUES (%(name)s, clock_timestamp(), clock_timestamp() + %(wait_for)s::interval)
 ON CONFLICT (name) DO UPDATE

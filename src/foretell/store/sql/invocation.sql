@@ -1,4 +1,4 @@
--- Invocations: anchor rows of deployment_plan_target_result and the rows that join them.
+-- Invocations: rows of deployment_plan_target_result. Further kinds refer to the first row.
 --
 -- Invocations commit asynchronously. A database crash can lose their last writes, together with the
 -- jobs. The agent is then called with an earlier state, which its contract allows. The commit that
@@ -17,7 +17,7 @@ COPY deployment_plan_target_result (
 ) FROM STDIN
 
 -- Commits at once outside a transaction, so that an attempt counts even if it fails.
--- name: start_attempt alone
+-- name: start_attempt autocommit
 UPDATE deployment_plan_target_result AS anchor
 SET started_at = COALESCE(anchor.started_at, %(at)s), attempts = anchor.attempts + 1
 FROM deployment_plan AS plan
@@ -120,11 +120,11 @@ more AS (
         part.current, part.proposed, part.diff, part.additions, part.deletions, part.suppressed,
         part.resources, part.resource_texts, part.policy_sides
     FROM anchor, unnest(
-        %(more_kind)s::text[], %(more_has_changes)s::boolean[], %(more_content_hash)s::text[],
-        %(more_plan_key_id)s::text[], %(more_current)s::text[], %(more_proposed)s::text[], %(more_diff)s::text[],
-        %(more_additions)s::bigint[], %(more_deletions)s::bigint[], %(more_suppressed)s::bigint[],
-        %(more_resources)s::json[], %(more_resource_texts)s::json[],
-        %(more_policy_sides)s::json[]
+        %(other_kind)s::text[], %(other_has_changes)s::boolean[], %(other_content_hash)s::text[],
+        %(other_plan_key_id)s::text[], %(other_current)s::text[], %(other_proposed)s::text[], %(other_diff)s::text[],
+        %(other_additions)s::bigint[], %(other_deletions)s::bigint[], %(other_suppressed)s::bigint[],
+        %(other_resources)s::json[], %(other_resource_texts)s::json[],
+        %(other_policy_sides)s::json[]
     ) WITH ORDINALITY AS part (
         kind, has_changes, content_hash, plan_key_id, current, proposed, diff, additions,
         deletions, suppressed, resources, resource_texts, policy_sides, position

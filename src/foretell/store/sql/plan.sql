@@ -145,5 +145,5 @@ INSERT INTO planned_push (supersedes_key, deployment_id, commits)
 VALUES (%(key)s, %(deployment_id)s, %(commits)s)
 ON CONFLICT (supersedes_key) DO UPDATE SET commits = EXCLUDED.commits, saved_at = now()
 
--- name: forget_planned_commits
+-- name: delete_old_planned_commits
 DELETE FROM planned_push WHERE saved_at < now() - %(kept_for)s::interval

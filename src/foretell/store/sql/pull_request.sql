@@ -1,28 +1,28 @@
 -- Pull requests and their webhook events.
 
--- name: receive
+-- name: insert_delivery
 INSERT INTO github_delivery (id, digest, subject, event, received_at)
 VALUES (%(id)s, %(digest)s, %(subject)s, %(event)s, %(received_at)s)
 ON CONFLICT DO NOTHING
 RETURNING id
 
 -- Don't wait for the lock: that would occupy a connection, and the caller can retry.
--- name: hold
+-- name: lock_subject
 SELECT pg_try_advisory_xact_lock(hashtextextended(%(subject)s, 1))
 
--- name: pending
+-- name: pending_deliveries
 SELECT id, digest, subject, event, received_at
 FROM github_delivery
 WHERE subject = %(subject)s AND event IS NOT NULL
 ORDER BY position
 
--- name: finish
+-- name: finish_deliveries
 UPDATE github_delivery SET event = NULL WHERE id = ANY(%(ids)s)
 
--- name: forget_deliveries
+-- name: delete_old_deliveries
 DELETE FROM github_delivery WHERE received_at < %(before)s
 
--- name: forget_pull_requests
+-- name: delete_old_pull_requests
 DELETE FROM pull_request WHERE saved_at < %(before)s
 
 -- name: pull_request_state
@@ -32,7 +32,7 @@ SELECT body FROM pull_request WHERE subject = %(subject)s
 INSERT INTO pull_request (subject, body, saved_at) VALUES (%(subject)s, %(body)s, %(at)s)
 ON CONFLICT (subject) DO UPDATE SET body = EXCLUDED.body, saved_at = EXCLUDED.saved_at
 
--- name: items_naming
+-- name: items_with_word
 SELECT workspace_id, id FROM deployment WHERE position(lower(%(word)s) IN lower(body::text)) > 0
 UNION ALL
 SELECT workspace_id, id FROM job_agent WHERE position(lower(%(word)s) IN lower(body::text)) > 0

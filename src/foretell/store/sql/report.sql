@@ -37,7 +37,7 @@ SELECT head FROM github_thread
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND pr_number = %(pr_number)s AND plan_id = %(plan_id)s
 
--- name: hold_thread
+-- name: acquire_thread_lease
 UPDATE github_thread
 SET held_by = %(holder)s, held_until = clock_timestamp() + %(hold_for)s::interval
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
@@ -97,8 +97,8 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
     AND plan_id <> %(plan_id)s AND plan_created_at <= %(plan_created_at)s
 ORDER BY name, external_id
 
--- name: forget_threads
+-- name: delete_old_threads
 DELETE FROM github_thread WHERE touched_at < now() - %(kept_for)s::interval
 
--- name: forget_checks
+-- name: delete_old_checks
 DELETE FROM github_check WHERE touched_at < now() - %(kept_for)s::interval

@@ -11,7 +11,7 @@ VALUES (
 SELECT id, name, role, digest, workspace_id, created_at, expires_at, revoked_at
 FROM token WHERE digest = %(digest)s
 
--- What a request names: its token, workspace, deployment and plan, in one round trip.
+-- Read a request's token, workspace, deployment and plan in one round trip.
 -- name: request_context
 SELECT t.*, w.*, d.slug, p.*
 FROM (VALUES (1)) AS request

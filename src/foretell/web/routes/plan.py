@@ -113,7 +113,7 @@ async def plan_again(request: Request) -> Response:
     errored = [row for row in rows if Tone.ERRORED in row.filters]
     if not errored:
         raise Conflict("none of these targets has an error")
-    selector = view.write_selector(errored)
+    selector = view.build_selector(errored)
     if selector is None:
         raise Conflict("these are too many targets for a selector. Request the whole plan again")
     retry = replace(plan.request, resource_selector=selector, retry_of=plan.id)
@@ -148,7 +148,7 @@ async def _show(request: Request, template: str) -> Response:
         return render(
             template,
             visitor=caller,
-            may=read_person(caller).may,
+            may=read_person(caller).has_role,
             plan=view,
             path=path,
             query=query,
