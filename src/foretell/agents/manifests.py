@@ -150,7 +150,7 @@ def compare_renders(
         async with open_compare_options(terms.settings) as (options, rules):
             # In a thread, because a rule with jq waits for this loop.
             diff = await asyncio.to_thread(_diff, current, proposed, terms, options, key)
-            rule_warnings = map(Secrets(values=terms.placeholders).text, rules.warnings)
+            rule_warnings = map(Secrets(values=terms.placeholders).mask_text, rules.warnings)
             return replace(diff, warnings=(*diff.warnings, *rule_warnings))
 
     if terms.settings.ignore:
@@ -187,7 +187,7 @@ def _diff(
     try:
         comparison = compare(before.text, after.text, options, secrets)
     except InvalidRequest as error:
-        message = secrets.text(f"cannot read what {terms.renderer} renders: {error}")
+        message = secrets.mask_text(f"cannot read what {terms.renderer} renders: {error}")
         raise AgentRejected(message) from error
     if current is not None:
         comparison = terms.adjust(comparison, before.text, after.text)
@@ -198,7 +198,7 @@ def _diff(
     if comparison.incomparable:
         # Two Secrets with hidden values may differ, so they must not have the same hash.
         result = replace(result, content_hash="", plan_key_id="")
-    warnings = map(secrets.text, collect_warnings(comparison, terms.renderer))
+    warnings = map(secrets.mask_text, collect_warnings(comparison, terms.renderer))
     return ManifestDiff(result, (*warnings, *_describe_deleted_crds(result)))
 
 

@@ -31,7 +31,7 @@ def start_log(settings: Settings) -> None:
     def clean_texts(_logger: object, _level: str, event: EventDict) -> EventDict:
         # Anyone can send control characters, in the path of a request.
         return {
-            key: escape_invisible(secrets.text(value)) if isinstance(value, str) else value
+            key: escape_invisible(secrets.mask_text(value)) if isinstance(value, str) else value
             for key, value in event.items()
         }
 

@@ -27,7 +27,7 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
     resource = document["resource"]
     if "config" in resource:  # it may have a password in place of a reference
         names = Names(context.compare.mask_names, context.compare.show_names)
-        resource["config"] = Secrets(names).value(resource["config"])
+        resource["config"] = Secrets(names).mask_value(resource["config"])
     return document
 
 

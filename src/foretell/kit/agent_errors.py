@@ -55,7 +55,7 @@ def mask_values(message: str, values: object, names: Names) -> str:
     """Mask the secrets among a renderer's values. A template may quote one when it fails."""
     secrets = Secrets(names)
     secrets.collect(values)
-    return secrets.text(message)
+    return secrets.mask_text(message)
 
 
 @contextmanager
@@ -64,7 +64,7 @@ def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]
     try:
         yield
     except AgentUnavailable as error:
-        message = prefix + Secrets(values=secrets).text(error.message)
+        message = prefix + Secrets(values=secrets).mask_text(error.message)
         raise AgentUnavailable(
             message, reason=error.reason, retry_after=error.retry_after
         ) from None
@@ -72,7 +72,7 @@ def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]
         raise RendererError(prefix + error.message, reason=error.reason) from None
     except ForetellError as error:
         reason = error.reason if isinstance(error, AgentError) else None
-        message = prefix + Secrets(values=secrets).text(str(error))
+        message = prefix + Secrets(values=secrets).mask_text(str(error))
         raise AgentRejected(message, reason=reason) from None
     except OSError as error:
         message = f"{prefix}{error.strerror or type(error).__name__} on this machine"

@@ -74,7 +74,7 @@ class Masker:
 
     def mask_address(self, address: str) -> str:
         """Return the address of a resource without secrets."""
-        return self._secrets.text(address).replace(MASK, SENSITIVE)
+        return self._secrets.mask_text(address).replace(MASK, SENSITIVE)
 
     def mask_errors(self, output: str) -> str:
         """Return the errors in the runtime's output, without secrets and source excerpts."""
@@ -87,7 +87,7 @@ class Masker:
         patterns = tuple(r"\s+".join(map(re.escape, value.split())) for value in values)
         rules = replace(self.rules, secrets=values, patterns=self.rules.patterns + patterns)
         secrets = collect_secrets(*self._plans, rules=rules)
-        masked = _SOURCE_EXCERPT.sub("", secrets.text(output))
+        masked = _SOURCE_EXCERPT.sub("", secrets.mask_text(output))
         return read_diagnostics(masked).replace(MASK, SENSITIVE)
 
 

@@ -48,12 +48,12 @@ def repeated(*prefixes: str) -> list[str]:
 def mask_value(text: str) -> object:
     secrets = Secrets()
     secrets.collect(text)
-    return secrets.value(text)
+    return secrets.mask_value(text)
 
 
 def find_known_secrets(text: str) -> object:
     """Search for secrets that all begin like the text."""
-    return Secrets(values=[text[:length] + "!" for length in range(8, 2000)]).text(text)
+    return Secrets(values=[text[:length] + "!" for length in range(8, 2000)]).mask_text(text)
 
 
 FUNCTIONS: dict[str, tuple[Callable[[str], object], list[str]]] = {

@@ -29,7 +29,7 @@ def decode(text: str) -> str:
 def mask_pair(secrets: Secrets, before, after, old=None, new=None):
     """Mask both sides of a change."""
     old, new = share_marks(before, after, old, new)
-    was, now = secrets.value(before, old), secrets.value(after, new)
+    was, now = secrets.mask_value(before, old), secrets.mask_value(after, new)
     return was, secrets.note_changes(before, after, was, now)
 
 
@@ -63,7 +63,7 @@ def b64(text: str) -> str:
     ],
 )
 def test_a_secret_is_masked_in_every_encoding(secret: str, form) -> None:
-    masked = Secrets(values=[secret]).text(f"before {form(secret)} after")
+    masked = Secrets(values=[secret]).mask_text(f"before {form(secret)} after")
     assert "***" in masked
     for part in (secret.strip(), form(secret).strip(), b64(secret)[4:-4], quote(secret, safe="")):
         assert part not in masked
@@ -72,8 +72,8 @@ def test_a_secret_is_masked_in_every_encoding(secret: str, form) -> None:
 
 
 def test_each_line_of_a_secret_is_masked() -> None:
-    assert Secrets(values=[MULTILINE]).text("x MIIBVwIBADANBgkqhkiG y") == "x *** y"
-    assert Secrets(values=[MULTILINE]).text("-----BEGIN X-----") == "-----BEGIN X-----"
+    assert Secrets(values=[MULTILINE]).mask_text("x MIIBVwIBADANBgkqhkiG y") == "x *** y"
+    assert Secrets(values=[MULTILINE]).mask_text("-----BEGIN X-----") == "-----BEGIN X-----"
 
 
 @pytest.mark.parametrize(
@@ -81,12 +81,12 @@ def test_each_line_of_a_secret_is_masked() -> None:
 )
 def test_ordinary_values_are_not_masked(ordinary: str) -> None:
     text = f"a abc true false null port 8080 id 12345 {ordinary} xabcx"
-    assert Secrets(values=[ordinary]).text(text) == text
+    assert Secrets(values=[ordinary]).mask_text(text) == text
 
 
 def test_overlapping_secrets_have_one_mask() -> None:
-    assert Secrets(values=["secret-one", "secret-one-two"]).text("secret-one-two") == "***"
-    assert Secrets(values=["abcd-fgh", "-fghijkl"]).text("x abcd-fghijkl y") == "x *** y"
+    assert Secrets(values=["secret-one", "secret-one-two"]).mask_text("secret-one-two") == "***"
+    assert Secrets(values=["abcd-fgh", "-fghijkl"]).mask_text("x abcd-fghijkl y") == "x *** y"
 
 
 @given(
@@ -95,7 +95,7 @@ def test_overlapping_secrets_have_one_mask() -> None:
 )
 def test_known_secrets_are_masked_in_any_text(texts, around) -> None:
     searched = [text for text in texts if not is_common(text.strip())]
-    masked = Secrets(values=texts).text("|".join(f"{a}{s}" for s in searched for a in around))
+    masked = Secrets(values=texts).mask_text("|".join(f"{a}{s}" for s in searched for a in around))
     assert not any(text.strip() in masked for text in searched if "*" not in text)
 
 
@@ -155,20 +155,20 @@ def test_an_annotation_can_name_a_secret_of_the_cluster(value: str, hides: bool)
     expected = (
         {"nginx.ingress.kubernetes.io/auth-secret": "(sensitive value)"} if hides else annotation
     )
-    assert secrets.value(annotation) == expected
+    assert secrets.mask_value(annotation) == expected
     assert mask_pair(secrets, annotation, annotation) == (expected, expected)
 
 
 def test_random_values_below_a_secret_name_are_masked() -> None:
     token = {"token": {"id": "Zk7qP2vX9mW4tR8s", "path": "/etc/token", "user": "web"}}
-    masked = Secrets().value(token)["token"]
+    masked = Secrets().mask_value(token)["token"]
     assert masked == {"id": "(sensitive value)", "path": "/etc/token", "user": "web"}
 
 
 def test_a_value_next_to_a_secret_name_is_masked() -> None:
     rules = Secrets()
     env = [{"name": "SOME_API_KEY", "value": "x1"}, {"name": "MODE", "value": "fast"}]
-    assert rules.value(env) == [
+    assert rules.mask_value(env) == [
         {"name": "SOME_API_KEY", "value": "(sensitive value)"},
         {"name": "MODE", "value": "fast"},
     ]
@@ -183,7 +183,7 @@ def test_a_value_next_to_a_secret_name_is_masked() -> None:
     ],
 )
 def test_the_name_of_a_variable_decides_whether_its_value_is_masked(name: str, hides: bool) -> None:
-    masked = Secrets().value({"name": name, "value": "plain"})
+    masked = Secrets().mask_value({"name": name, "value": "plain"})
     assert (masked["value"] != "plain") is hides
 
 
@@ -200,7 +200,7 @@ def test_the_name_of_a_variable_decides_whether_its_value_is_masked(name: str, h
 )
 def test_switches_and_paths_of_secrets_are_readable(text: str) -> None:
     secrets = Secrets()
-    assert secrets.value({"password": text}) == {"password": text}
+    assert secrets.mask_value({"password": text}) == {"password": text}
     assert mask_pair(secrets, {"token": text}, {"token": "x"}) == (
         {"token": text},
         {"token": "(sensitive value)"},
@@ -219,10 +219,10 @@ def test_switches_and_paths_of_secrets_are_readable(text: str) -> None:
 )
 def test_references_to_a_containers_secret_are_readable(references) -> None:
     secrets = Secrets()
-    assert secrets.value(references) == references
+    assert secrets.mask_value(references) == references
     assert mask_pair(secrets, references, references) == (references, references)
     container = {"secrets": [{"name": "DB_PASSWORD", "value": "x"}]}
-    assert secrets.value(container)["secrets"][0]["value"] == "(sensitive value)"
+    assert secrets.mask_value(container)["secrets"][0]["value"] == "(sensitive value)"
 
 
 def test_settings_below_a_secret_name_are_readable() -> None:
@@ -230,56 +230,56 @@ def test_settings_below_a_secret_name_are_readable() -> None:
     secrets = Secrets()
     token = {"rotation_type": "rotating", "token_lifetime": 86400, "leeway": 0, "x": "plain"}
     masked = {**token, "x": "(sensitive value)"}
-    assert secrets.value({"refresh_token": [token]}) == {"refresh_token": [masked]}
+    assert secrets.mask_value({"refresh_token": [token]}) == {"refresh_token": [masked]}
     assert mask_pair(secrets, {"token": token}, {"token": token})[1] == {"token": masked}
     text = "secrets:\n  provider: aws\n  path: /run/x\n  any: {}\nlog: 1\n"
-    assert secrets.value(text.format("plain")) == text.format("***")
+    assert secrets.mask_value(text.format("plain")) == text.format("***")
     whole = "secret: |\n  path: {0}\n  type: {0}\n"
-    assert secrets.value(whole.format("plain")) == "secret: ***\n"
+    assert secrets.mask_value(whole.format("plain")) == "secret: ***\n"
 
 
 def test_a_variable_from_a_secret_store_shows_the_secrets_name() -> None:
     stored = {"name": "NPM_TOKEN", "type": "PARAMETER_STORE", "value": "ci-npm"}
-    assert Secrets().value(stored) == stored
-    masked = Secrets().value({**stored, "type": "PLAINTEXT"})
+    assert Secrets().mask_value(stored) == stored
+    masked = Secrets().mask_value({**stored, "type": "PLAINTEXT"})
     assert masked["value"] == "(sensitive value)"
 
 
 def test_the_default_of_a_variable_is_a_secret() -> None:
     for text in ("${DB_PASSWORD:changeme}", "${DB_PASSWORD:-changeme}"):
-        assert Secrets().value({"password": text}) == {"password": "(sensitive value)"}
-        assert Secrets().value(f"password: {text}\n") == "password: ***\n"
+        assert Secrets().mask_value({"password": text}) == {"password": "(sensitive value)"}
+        assert Secrets().mask_value(f"password: {text}\n") == "password: ***\n"
 
 
 @pytest.mark.parametrize("text", ["aB3/xY/q", "scott/tiger", "/hunter2", "$ecret", "{x}"])
 def test_values_that_only_look_like_references_are_masked(text: str) -> None:
-    assert Secrets().value({"password": text}) == {"password": "(sensitive value)"}
+    assert Secrets().mask_value({"password": text}) == {"password": "(sensitive value)"}
 
 
 def test_random_text_is_not_the_name_of_a_secret() -> None:
-    masked = Secrets().value({"secret": "a3f9c17be2", "version": 2})
+    masked = Secrets().mask_value({"secret": "a3f9c17be2", "version": 2})
     assert masked == {"secret": "(sensitive value)", "version": 2}
     text = "- secretKey: {}\n  remoteRef:\n    key: db\n"
-    assert Secrets().value(text.format("a3f9c17be2")) == text.format("***")
+    assert Secrets().mask_value(text.format("a3f9c17be2")) == text.format("***")
 
 
 def test_the_location_of_a_secret_is_not_masked_elsewhere() -> None:
     secrets, place = Secrets(), "@Microsoft.KeyVault(SecretUri=https://kv1.vault.azure.net/s/db/)"
     secrets.collect({"password": place})
-    assert secrets.text(place) == place
+    assert secrets.mask_text(place) == place
 
 
 def test_booleans_and_null_with_a_secret_name_are_readable() -> None:
     value = {"password": None, "token": True, "secret": "", "api_key": 123456}
-    assert Secrets().value(value) == {**value, "api_key": "(sensitive value)"}
+    assert Secrets().mask_value(value) == {**value, "api_key": "(sensitive value)"}
 
 
 def test_names_count_in_json_text() -> None:
-    masked = Secrets().value({"policy": '{"password": "x1y2", "a": 1.50}'})
+    masked = Secrets().mask_value({"policy": '{"password": "x1y2", "a": 1.50}'})
     assert json.loads(masked["policy"]) == {"password": "(sensitive value)", "a": 1.5}
     assert "1.50" in masked["policy"]
     untouched = {"policy": '{ "a" : 1 }'}
-    assert Secrets().value(untouched) is untouched
+    assert Secrets().mask_value(untouched) is untouched
 
 
 def test_a_value_without_secrets_is_returned_unchanged() -> None:
@@ -287,7 +287,7 @@ def test_a_value_without_secrets_is_returned_unchanged() -> None:
     secrets = Secrets()
     for _ in range(2):
         value = json.loads('{"msg": "as it was", "inner": "{\\"a\\":  \\"as it was\\"}"}')
-        assert secrets.value(value) is value
+        assert secrets.mask_value(value) is value
 
 
 def test_a_mark_on_one_side_masks_both() -> None:
@@ -325,21 +325,21 @@ def test_a_change_of_a_masked_value_is_noted() -> None:
 
 
 def test_secrets_in_keys_are_masked_and_keys_stay_different() -> None:
-    masked = Secrets(values=["first-canary", "second-canary"]).value(
+    masked = Secrets(values=["first-canary", "second-canary"]).mask_value(
         {"first-canary": 1, "second-canary": 2}
     )
     assert masked == {"***": 1, "*** (2)": 2}
 
 
 def test_random_letters_in_names_are_masked() -> None:
-    assert Secrets(values=["qIEjiWTFldz"]).value({"qIEjiWTFldz": 1}) == {"***": 1}
+    assert Secrets(values=["qIEjiWTFldz"]).mask_value({"qIEjiWTFldz": 1}) == {"***": 1}
 
 
 def test_patterns_are_applied_last_and_an_invalid_one_is_named() -> None:
     secrets = Secrets(patterns=(r"acct-\d+", r"47\d\d"))
-    masked = secrets.value({"t": "acct-12 x", "acct-12": 1, "n": 4711, "m": 1})
+    masked = secrets.mask_value({"t": "acct-12 x", "acct-12": 1, "n": 4711, "m": 1})
     assert masked == {"t": "*** x", "***": 1, "n": "(sensitive value)", "m": 1}
-    assert secrets.value("module.acct-12.x.a") == "module.***.x.a"
+    assert secrets.mask_value("module.acct-12.x.a") == "module.***.x.a"
     with pytest.raises(InvalidRequest, match="mask pattern"):
         Secrets(patterns=("(",))
 
@@ -362,7 +362,7 @@ def test_marks_of_a_schema_apply_to_nested_blocks() -> None:
         },
     }
     value = {"id": "i", "pin": 1234, "cfg": [{"k": "v"}], "auth": [{"pw": "v", "u": "n"}]}
-    masked = Secrets().value(value, read_schema_marks(block))
+    masked = Secrets().mask_value(value, read_schema_marks(block))
     hidden = "(sensitive value)"
     assert masked == {
         "id": "i",
@@ -375,7 +375,7 @@ def test_marks_of_a_schema_apply_to_nested_blocks() -> None:
 def test_path_rules_apply_to_lists() -> None:
     kind, mark = parse_path_rule("run.env[*].value")
     assert kind == "run"
-    masked = Secrets().value({"env": [{"name": "A", "value": "v"}]}, mark)
+    masked = Secrets().mask_value({"env": [{"name": "A", "value": "v"}]}, mark)
     assert masked == {"env": [{"name": "A", "value": "(sensitive value)"}]}
 
 
@@ -392,9 +392,9 @@ def test_path_rules_apply_to_lists() -> None:
 def test_parts_of_a_marked_text_are_secrets(text: str) -> None:
     secrets = Secrets()
     secrets.collect({"v": text}, True)
-    assert secrets.value({"copy": f"x {SECRET}"}) == {"copy": "x ***"}
+    assert secrets.mask_value({"copy": f"x {SECRET}"}) == {"copy": "x ***"}
     plain = {"host": "db-1.example.com", "role": "admin"}
-    assert secrets.value(plain) == plain
+    assert secrets.mask_value(plain) == plain
 
 
 def test_names_and_hosts_in_a_marked_object_are_not_masked_elsewhere() -> None:
@@ -407,8 +407,8 @@ def test_names_and_hosts_in_a_marked_object_are_not_masked_elsewhere() -> None:
         "host": "db.acme.io",
     }
     secrets.collect({"secret": [{**plain, "value": "sun-flower", "any": SECRET}]}, {"secret": True})
-    assert secrets.value(plain) == plain
-    assert secrets.text(f"sun-flower {SECRET}") == "*** ***"
+    assert secrets.mask_value(plain) == plain
+    assert secrets.mask_text(f"sun-flower {SECRET}") == "*** ***"
 
 
 @pytest.mark.parametrize("text", ["vpc-0a1b2c3d4e5f60718", "arn:aws:iam::1:role/ops"])
@@ -416,7 +416,7 @@ def test_identifiers_of_a_cloud_are_not_masked_elsewhere(text: str) -> None:
     """A parameter store marks all its values."""
     secrets = Secrets()
     secrets.collect(text, True)
-    assert secrets.text(f"id {text}") == f"id {text}"
+    assert secrets.mask_text(f"id {text}") == f"id {text}"
 
 
 @pytest.mark.parametrize(
@@ -476,7 +476,7 @@ MANIFEST = "kind: Secret\nmetadata:\n  name: x\nstringData:\n  any: {0}\ntype: O
     ],
 )
 def test_a_secret_name_in_text_masks_only_its_value(text: str) -> None:
-    (masked,) = Secrets().value({"values": [text.format("plain-words")]})["values"]
+    (masked,) = Secrets().mask_value({"values": [text.format("plain-words")]})["values"]
     assert "plain-words" not in masked
     assert "***" in masked
     others = (
@@ -503,7 +503,7 @@ def test_a_secret_name_in_text_masks_only_its_value(text: str) -> None:
     ],
 )
 def test_references_switches_and_sentences_in_text_are_readable(text: str) -> None:
-    assert Secrets().value(text) == text
+    assert Secrets().mask_value(text) == text
 
 
 def test_a_masked_change_in_text_adds_no_line() -> None:
@@ -516,18 +516,20 @@ def test_a_secret_found_in_text_is_masked_elsewhere() -> None:
     for text in (f"a: 1\nadminPassword: {SECRET}\n", f"A=1\nTOKEN='{SECRET}'"):
         secrets = Secrets()
         secrets.collect({"x": text})
-        assert secrets.text(SECRET) == "***"
+        assert secrets.mask_text(SECRET) == "***"
 
 
 def test_the_data_of_a_secret_manifest_is_masked() -> None:
     manifest = {"kind": "Secret", "metadata": {"name": "x"}, "data": {"any": "cGxhaW4="}}
-    masked = Secrets().value(manifest)
+    masked = Secrets().mask_value(manifest)
     assert masked == {**manifest, "data": {"any": "(sensitive value)"}}
 
 
 def test_a_long_secret_is_masked() -> None:
     long = "".join(f"{number:x}+" for number in range(1000))
-    assert Secrets(values=[long, f"{long}x"]).text(f"before {long}x after") == "before *** after"
+    assert (
+        Secrets(values=[long, f"{long}x"]).mask_text(f"before {long}x after") == "before *** after"
+    )
 
 
 @pytest.mark.parametrize(
@@ -548,7 +550,7 @@ def test_a_long_secret_is_masked() -> None:
     ],
 )
 def test_only_the_secret_in_a_command_or_statement_is_masked(text: str) -> None:
-    masked = Secrets().value(text.format("Canary1"))
+    masked = Secrets().mask_value(text.format("Canary1"))
     assert "Canary1" not in masked
     assert masked.split("***")[0].rstrip("'\"") == text.split("{}")[0].rstrip("'\"")
     assert masked.count("***") == 1
@@ -572,14 +574,14 @@ def test_only_the_secret_in_a_command_or_statement_is_masked(text: str) -> None:
     ],
 )
 def test_a_command_without_a_secret_stays_readable(text: str) -> None:
-    assert Secrets().value(text) == text
+    assert Secrets().mask_value(text) == text
 
 
 def test_the_argument_after_a_secret_flag_is_masked() -> None:
     secrets = Secrets()
     items = ["run", "--api-token", "plain", "--port", "80"]
     hidden = ["run", "--api-token", "(sensitive value)", "--port", "80"]
-    assert secrets.value(items) == hidden
+    assert secrets.mask_value(items) == hidden
     assert mask_pair(secrets, items, [*items, "-v"]) == (hidden, [*hidden, "-v"])
 
 
@@ -587,18 +589,18 @@ def test_base64_is_masked_if_its_content_would_be() -> None:
     secrets = Secrets()
     script = "#!/bin/sh\nexport DB_PASSWORD=Canary1\n"
     for text in (b64(b64(script)), b64('{"token": "Canary1"}')):
-        assert "Canary1" not in str(decode(secrets.value(text)))
-    assert decode(secrets.value(b64(script))) == "#!/bin/sh\nexport DB_PASSWORD=***\n"
+        assert "Canary1" not in str(decode(secrets.mask_value(text)))
+    assert decode(secrets.mask_value(b64(script))) == "#!/bin/sh\nexport DB_PASSWORD=***\n"
     secrets.collect(b64("me:Canary1"))
-    assert secrets.value(b64("me:Canary1")) == "(sensitive value)"
+    assert secrets.mask_value(b64("me:Canary1")) == "(sensitive value)"
     for text in (b64("#!/bin/sh\necho hello\n"), "e3b0c44298fc1c14", "plainwordswithoutanything"):
-        assert secrets.value({"data": text}) == {"data": text}
+        assert secrets.mask_value({"data": text}) == {"data": text}
 
 
 @pytest.mark.parametrize("block", ["|\n  {0}\n  {0}", "|\r\n  {0}\r", ">-\n\n    {0}"])
 def test_masks_a_block_of_yaml(block: str) -> None:
     text = f"password: {block.format('plain-words')}\nlog: 1\n"
-    assert Secrets().value(text).replace("\r", "") == "password: ***\nlog: 1\n"
+    assert Secrets().mask_value(text).replace("\r", "") == "password: ***\nlog: 1\n"
 
 
 @pytest.mark.parametrize(
@@ -615,5 +617,7 @@ def test_masks_a_block_of_yaml(block: str) -> None:
     ],
 )
 def test_shows_which_secret_an_object_uses(references) -> None:
-    assert Secrets().value(references) == references
-    assert Secrets().value({"clientSecret": "blue-horse"}) == {"clientSecret": "(sensitive value)"}
+    assert Secrets().mask_value(references) == references
+    assert Secrets().mask_value({"clientSecret": "blue-horse"}) == {
+        "clientSecret": "(sensitive value)"
+    }

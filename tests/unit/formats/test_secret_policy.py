@@ -160,7 +160,7 @@ def test_masks_a_secret_that_nothing_marks_and_its_copy(value: Any) -> None:
 @pytest.mark.parametrize(("script", "is_masked"), [(f"run {TOKEN}", True), ("run", False)])
 def test_masks_compressed_text_with_a_secret(script: str, is_masked: bool) -> None:
     packed = b64encode(gzip.compress(script.encode())).decode()
-    assert Secrets(values=[TOKEN]).value(packed) == (HIDDEN if is_masked else packed)
+    assert Secrets(values=[TOKEN]).mask_value(packed) == (HIDDEN if is_masked else packed)
 
 
 @pytest.mark.parametrize(
@@ -173,7 +173,7 @@ def test_masks_compressed_text_with_a_secret(script: str, is_masked: bool) -> No
     ],
 )
 def test_shows_settings_about_secrets(values: Any) -> None:
-    assert Secrets().value(values) == values
+    assert Secrets().mask_value(values) == values
 
 
 @pytest.mark.parametrize("attribute", ["bucket", "function_name", "cluster_identifier"])
@@ -191,7 +191,7 @@ def test_a_marked_tag_hides_no_name(attribute: str, tags: dict[str, str]) -> Non
 
 def test_configured_names_count_whatever_the_value_looks_like() -> None:
     secrets = Secrets(Names(mask=("tlsSecret",), show=("site",)))
-    masked = secrets.value({"tlsSecret": "web-tls", "tokens": {"site": TOKEN}})
+    masked = secrets.mask_value({"tlsSecret": "web-tls", "tokens": {"site": TOKEN}})
     assert masked == {"tlsSecret": HIDDEN, "tokens": {"site": TOKEN}}
 
 

@@ -347,7 +347,7 @@ def test_can_omit_sections_that_only_rules_read() -> None:
 def test_masks_messages_of_a_plan() -> None:
     parsed = parse(json.dumps(document(COPY, variables={"tok": {"value": SECRET}}, **FLAGGED)))
     secrets = collect_secrets(parsed)
-    assert secrets.text(f"bad pw {SECRET}") == "bad pw ***"
+    assert secrets.mask_text(f"bad pw {SECRET}") == "bad pw ***"
 
 
 def test_keeps_ordinary_values_readable() -> None:

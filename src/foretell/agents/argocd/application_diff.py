@@ -71,4 +71,4 @@ def _normalise(document: JsonMap) -> JsonMap:
 
 def has_readable_secrets(document: JsonMap) -> bool:
     """Return whether the Application has a secret, such as a password, as plain text."""
-    return Secrets().value(document) is not document
+    return Secrets().mask_value(document) is not document

@@ -109,7 +109,7 @@ class Planner:
                 conditions = target.original.status.conditions
                 if not target.is_removed and not any(item.is_error for item in conditions):
                     raise
-                message = Secrets(values=target.side.secrets).text(error.message)
+                message = Secrets(values=target.side.secrets).mask_text(error.message)
                 return RenderedApplication("", error=message)
 
     async def _render_proposed(

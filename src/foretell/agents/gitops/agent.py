@@ -163,7 +163,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
                 for warning in answer.warnings
                 if not (is_partial and warning.startswith(self.renderer))
             )
-        hide = Secrets(choose_names(context.compare), placeholders).text
+        hide = Secrets(choose_names(context.compare), placeholders).mask_text
         result = _merge([_tag(results[cluster], hide(cluster)) for cluster in clusters])
         answer = Answer((result,), tuple(dict.fromkeys(warnings)))
         errors = {gap for gap in proposed.tree.gaps if gap.is_error} if proposed else set()

@@ -91,4 +91,4 @@ def _read_error(output: bytes, folder: Path, build: Build) -> str:
     secrets = Secrets()
     for content in build.files.values():
         collect_secrets(content.decode("utf-8", "replace"), secrets)
-    return tail(secrets.text(re.sub(r"(?<=[ '\"])files/", "", text)), 1500)
+    return tail(secrets.mask_text(re.sub(r"(?<=[ '\"])files/", "", text)), 1500)

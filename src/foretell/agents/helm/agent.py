@@ -129,7 +129,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             message = await self.tools.isolation.run(
                 mask_values, error.message, inputs.computed_values, names
             )
-            message = Secrets(values=side.hidden).text(message)
+            message = Secrets(values=side.hidden).mask_text(message)
             if MASK in message and any(name in str(inputs.values) for name in side.hidden):
                 message += f"\n{_PLACEHOLDER_HINT}"
             raise RendererError(message, reason=error.reason) from None
@@ -189,7 +189,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         after = await self._remove(moves.leaving, proposed)
         answer = await super().answer(before, after, context, placeholders)
         results, warnings = tuple(map(moves.mark, answer.results)), list(answer.warnings)
-        hide = Secrets(values=placeholders).text
+        hide = Secrets(values=placeholders).mask_text
         warnings.extend(map(hide, moves.make_warnings()))
         if renamed := _describe_renamed_release(current, proposed):
             results = tuple(replace(result, has_changes=True) for result in results)

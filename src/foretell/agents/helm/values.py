@@ -25,7 +25,7 @@ def compare_values(
     """
     for side in (current, proposed):
         secrets.collect(side)
-    masked_current, masked_proposed = secrets.value(current), secrets.value(proposed)
+    masked_current, masked_proposed = secrets.mask_value(current), secrets.mask_value(proposed)
     before, after = (
         _write(masked_current),
         _write(secrets.note_changes(current, proposed, masked_current, masked_proposed)),

@@ -92,7 +92,7 @@ class _Prepared:
 
     def mask(self, text: str) -> str:
         """Return `text` with the secrets masked."""
-        return KnownSecrets(values=self.secrets).text(text)
+        return KnownSecrets(values=self.secrets).mask_text(text)
 
 
 class TerraformAgent(Agent):

@@ -136,7 +136,7 @@ class Commands:
             return error
         document = await self._run("show", "-no-color", "-json", str(self.folder.plan_file))
         try:
-            hide = collect_secrets(parse(document.stdout)).text
+            hide = collect_secrets(parse(document.stdout)).mask_text
         except InvalidRequest:
             return error
         return replace(self, hide=lambda text: hide(self.hide(text)))._explain_failure(

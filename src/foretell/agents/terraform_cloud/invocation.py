@@ -119,7 +119,7 @@ class InvocationSecrets:
 
     def mask(self, text: str) -> str:
         """Return `text` with the known secrets masked."""
-        return masking.Secrets(values=self.values).text(text)
+        return masking.Secrets(values=self.values).mask_text(text)
 
 
 class CreatedRuns:

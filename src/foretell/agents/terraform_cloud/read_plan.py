@@ -375,7 +375,7 @@ async def _find_reason(invocation: Invocation, plan: RunPlan | None) -> str:
 
 
 def _mask_secrets(text: str, document: bytes) -> str:
-    return collect_secrets(parse(document)).text(text)
+    return collect_secrets(parse(document)).mask_text(text)
 
 
 async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan) -> PlanResult:

@@ -109,7 +109,7 @@ class Differ:
         )
 
     def _mask(self, before: Value | None, after: Value | None) -> _MaskedPair:
-        old_value, new_value = self._secrets.value(before), self._secrets.value(after)
+        old_value, new_value = self._secrets.mask_value(before), self._secrets.mask_value(after)
         has_leak = new_value is not after and not is_secret_manifest(after)
         return _MaskedPair(
             old_value, self._secrets.note_changes(before, after, old_value, new_value), has_leak

@@ -297,7 +297,7 @@ def _mark_random_words(text: str, others: Sequence[Any], secrets: Secrets | None
 
     Numbers and days in the same line are marked too: they may be a part of the time.
     """
-    for start, end in reversed(secrets.find(text) if secrets else []):
+    for start, end in reversed(secrets.find_spans(text) if secrets else []):
         text = text[:start] + _MARK + text[end:]
     texts = [other for other in others if isinstance(other, str)]
     if not texts:

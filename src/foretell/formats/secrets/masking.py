@@ -15,7 +15,11 @@ from foretell.formats.secrets.marks import PUBLIC, Mark, get_member_mark, get_me
 from foretell.formats.secrets.names import DEFAULT_NAMES, Inside, Names, is_descriptive
 from foretell.formats.secrets.search import KnownSecrets, Span
 from foretell.formats.secrets.structure import parse_members
-from foretell.formats.secrets.text import find_credentials, find_named_values, find_secret_arguments
+from foretell.formats.secrets.text import (
+    find_credentials,
+    find_named_values,
+    find_secret_arguments,
+)
 from foretell.formats.secrets.values import (
     MIN_SECRET_LENGTH,
     find_random_words,
@@ -214,7 +218,7 @@ class Secrets:
     def _known_secrets(self) -> KnownSecrets:
         return KnownSecrets(self._known)
 
-    def text(self, text: str) -> str:
+    def mask_text(self, text: str) -> str:
         """Return a message with `***` in place of each known secret, token and URL's password.
 
         Names don't count: `token: expected a text` contains no secret.
@@ -226,7 +230,7 @@ class Secrets:
         spans = _merge(self._search(text))
         return _mask_spans(text, [span for span in spans if not is_object_name(text[slice(*span)])])
 
-    def find(self, text: str) -> list[Span]:
+    def find_spans(self, text: str) -> list[Span]:
         """Return where secrets are, in order and without overlaps."""
         return _merge([*self._find(text), *self._search(text)])
 
@@ -244,7 +248,7 @@ class Secrets:
             self._spans_by_text[text] = spans
         return spans
 
-    def value(self, value: Any, mark: Mark = None, *, inside: Inside = Inside.NOTHING) -> Any:
+    def mask_value(self, value: Any, mark: Mark = None, *, inside: Inside = Inside.NOTHING) -> Any:
         """Return a document with all secrets masked. It's the same object if it has none."""
         if value is None or mark is PUBLIC:
             return value
@@ -257,7 +261,7 @@ class Secrets:
         if type(value) is list:
             arguments = find_secret_arguments(value, self.names)
             items = [
-                self.value(
+                self.mask_value(
                     item,
                     get_member_mark(mark, index) if mark else mark,
                     inside=Inside.NAMED if index in arguments else inside,
@@ -273,13 +277,13 @@ class Secrets:
         changed = {}
         for key, item in holder.items():
             if key in marks or key in secret:
-                new = self.value(item, marks.get(key), inside=secret.get(key, Inside.NOTHING))
+                new = self.mask_value(item, marks.get(key), inside=secret.get(key, Inside.NOTHING))
             elif type(item) is str:
                 new = self._mask_string(item, Inside.NOTHING)
             elif type(item) in _PLAIN and not self._patterns:
                 continue
             else:
-                new = self.value(item)
+                new = self.mask_value(item)
             if new is not item:
                 changed[key] = new
         keys = tuple(holder)
@@ -330,16 +334,16 @@ class Secrets:
 
     def _mask_content(self, text: str) -> str:
         if (inner := parse_embedded(text)) is not None:
-            masked = self.value(inner)
+            masked = self.mask_value(inner)
             return text if masked is inner else dumps(masked)
         if (encoded := decode_text(text)) is not None:
             plain = self._mask_string(encoded.text, Inside.NOTHING)
             if plain is not encoded.text:
                 is_hidden = plain == HIDDEN or not _is_document(plain)
                 return HIDDEN if is_hidden else encoded.encode(plain)
-        if (unpacked := unpack_text(text)) and self.find(unpacked):
+        if (unpacked := unpack_text(text)) and self.find_spans(unpacked):
             return HIDDEN
-        masked = _mask_spans(text, self.find(text))
+        masked = _mask_spans(text, self.find_spans(text))
         return HIDDEN if masked == MASK else masked
 
     # Show that a secret changed
@@ -397,7 +401,10 @@ class Secrets:
         ]
         if len(encoded) == 4:
             return encoded[-1].encode(self._note_text_changes(*(side.text for side in encoded)))
-        lines = _mask_lines(before, self.find(before)), _mask_lines(after, self.find(after))
+        lines = (
+            _mask_lines(before, self.find_spans(before)),
+            _mask_lines(after, self.find_spans(after)),
+        )
         return "\n".join(_note_lines(*lines))
 
 

@@ -52,7 +52,7 @@ def compare(first: Plan, second: Plan, rules: Rules = DEFAULT_RULES) -> tuple[Di
     ]
     if not differences:
         return ()
-    hide = collect_secrets(first, second, rules=rules).text
+    hide = collect_secrets(first, second, rules=rules).mask_text
     return tuple(
         Difference(hide(item.address), item.description, tuple(map(hide, item.paths)))
         for item in sorted(differences, key=_make_address_key)

@@ -42,7 +42,7 @@ class Fingerprint:
 
 def make_fingerprint(plan: Plan, key: bytes, rules: Rules = DEFAULT_RULES) -> Fingerprint:
     """Return the fingerprint. Raises InvalidRequest for a short key and for a redacted plan."""
-    hash_, mask = hash_plan(plan, key), collect_secrets(plan, rules=rules).text
+    hash_, mask = hash_plan(plan, key), collect_secrets(plan, rules=rules).mask_text
     changes = {
         _digest(key, change.address, change.deposed): _describe_change(change, key, mask)
         for change in select_hashed_changes(plan)

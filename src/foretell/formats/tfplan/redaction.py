@@ -82,7 +82,7 @@ def redact(plan: Plan, rules: Rules = DEFAULT_RULES, *, for_rules: bool = True) 
     secrets = _collect([(plan.document, mark)], rules)
     left_out = _NEVER if for_rules else _NEVER | _ONLY_RULES
     document = {name: part for name, part in plan.document.items() if name not in left_out}
-    masked = secrets.value(document, mark)
+    masked = secrets.mask_value(document, mark)
     changes: dict[str, Any] = {
         name: _note_changes(secrets, document[name], masked[name], mark[name])
         for name in _CHANGES
@@ -165,8 +165,8 @@ def _note_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
     return {
         **masked,
         "after": secrets.note_changes(*sides),
-        "after_unknown": secrets.value(remove_marked_keys(value.get("after_unknown"), marked)),
-        "replace_paths": secrets.value([cut_path_at_mark(path, marked) for path in paths]),
+        "after_unknown": secrets.mask_value(remove_marked_keys(value.get("after_unknown"), marked)),
+        "replace_paths": secrets.mask_value([cut_path_at_mark(path, marked) for path in paths]),
     }
 
 
