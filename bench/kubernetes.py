@@ -1,7 +1,7 @@
 """Measure the Kubernetes diff: time, memory, and how rename detection scales.
 
 The baseline is parsing both sides with PyYAML's C loader. The fastest of several calls counts.
-Memory is the peak of a separate process. Needs Linux or macOS (getrusage).
+Memory is the peak of a separate process. Needs Linux or macOS.
 """
 
 import json
@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import yaml
 from yaml.cyaml import CSafeLoader
@@ -148,8 +149,11 @@ def _measure_memory() -> Line:
 
 
 def _read_peak_mb() -> float:
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    return peak / 1e6 if sys.platform == "darwin" else peak / 1e3
+    if sys.platform == "darwin":
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1e6
+    # On Linux, `ru_maxrss` starts at the peak of the parent process.
+    kibibytes = Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0]
+    return int(kibibytes) * 1024 / 1e6
 
 
 def _measure_growth() -> Line:
