@@ -44,7 +44,6 @@ from tests.fakes import FakeAgents, ScriptedValidator
 from tests.integration.engine.engine_world import MINUTE, World, new_id
 from tests.unit.formats.golden_plans import SCENARIOS, Scenario
 
-SMALL = sorted(SCENARIOS.keys() - {"eight_hundred", "distinct_hundred"})
 UNIQUE = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}|\d{4}-\d\d-\d\dT[0-9:.]+Z")
 """What differs from plan to plan."""
 
@@ -126,7 +125,7 @@ def without_unique_values(report: PlanReport) -> Any:
     return normalise(json.loads(encode_report(report)))
 
 
-@pytest.fixture(params=SMALL)
+@pytest.fixture(params=sorted(SCENARIOS))
 def scenario(request: pytest.FixtureRequest) -> Scenario:
     return SCENARIOS[request.param]()
 
