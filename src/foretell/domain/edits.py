@@ -32,6 +32,8 @@ MANY_TARGETS = 20
 
 _HIDDEN_VALUES = ("(sensitive", "***", "(known after apply)")
 _INPUT_KIND = "values"
+_MAX_COMPARED_LENGTH = 32_000
+"""Longer differences keep the summary of the whole change: parsing them for each edit is slow."""
 
 
 @dataclass(eq=False)
@@ -71,9 +73,11 @@ class SharedChange:
         """Return the change with only the hunks, summary and impact that `baseline` lacks."""
         if self.baseline is None:
             return self.change
-        diff = _subtract_hunks(self.change.diff, self.baseline.change.diff)
-        fields = list_changed_fields(diff)
-        common = list_changed_fields(_subtract_hunks(self.baseline.change.diff, self.change.diff))
+        diff = self._subtract_hunks(self.baseline)
+        common_diff = self.baseline._subtract_hunks(self)
+        if max(len(diff), len(common_diff)) > _MAX_COMPARED_LENGTH:
+            return replace(self.change, diff=diff) if diff != self._hunks[0] else self.change
+        fields, common = list_changed_fields(diff), list_changed_fields(common_diff)
         shared = set(fields).intersection(common)
         special = [item for item in fields if item not in shared]
         paths = {item.path for item in fields}
@@ -83,6 +87,17 @@ class SharedChange:
             return change
         without = f"without {assess_fields(self.change, missing).summary}"
         return replace(change, summary=f"{change.summary}, {without}" if special else without)
+
+    @cached_property
+    def _hunks(self) -> tuple[str, list[tuple[str, str]]]:
+        """Return the header, and each hunk without and with its context."""
+        header, hunks = split_hunks(self.change.diff)
+        return header, [(remove_context(hunk), hunk) for hunk in hunks]
+
+    def _subtract_hunks(self, other: "SharedChange") -> str:
+        header, hunks = self._hunks
+        other_hunks = dict(other._hunks[1])
+        return header + "".join(hunk for key, hunk in hunks if key not in other_hunks)
 
 
 @dataclass(frozen=True)
@@ -264,12 +279,6 @@ def _make_edit(
 
 def _rank_difference(shared: SharedChange) -> float:
     return rank_danger(shared.difference)
-
-
-def _subtract_hunks(diff: str, other: str) -> str:
-    header, hunks = split_hunks(diff)
-    other_hunks = set(map(remove_context, split_hunks(other)[1]))
-    return header + "".join(hunk for hunk in hunks if remove_context(hunk) not in other_hunks)
 
 
 def _identify_object(shared: SharedChange) -> Hashable:

@@ -189,7 +189,9 @@ def _write_notes(entries: Sequence[_Entry], singles: Sequence[_Entry]) -> Iterat
         yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
         yield from _name_outliers(first, singles)
     yield from describe_swaps(lines)
-    if hunks := first.shared.change.diff.count("\n@@ ") - first.change.diff.count("\n@@ "):
+    whole, part = first.shared.change.diff, first.change.diff
+    if whole != part:
+        hunks = whole.count("\n@@ ") - part.count("\n@@ ")
         yield f"{format_count(hunks, 'more hunk')} as in the common edit."
 
 

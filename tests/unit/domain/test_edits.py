@@ -146,3 +146,10 @@ def test_a_variant_names_both_its_own_field_and_the_missing_one() -> None:
     release = update("web", IMAGE)
     _, edit = group(get("a", release), get("b", release), get("c", update("web", MEMORY)))
     assert edit.title == "web: limits.memory 768Mi → none, without image web:1 → web:2"
+
+
+def test_a_huge_variant_keeps_the_summary_of_its_whole_change() -> None:
+    release = update("web", IMAGE)
+    variant = update("web", (IMAGE[0], f"{IMAGE[1]}text: {'x' * 40_000}\n"))
+    _, edit = group(get("eu-1", release), get("eu-2", release), get("us-1", variant))
+    assert edit.special[0].difference == variant

@@ -161,7 +161,8 @@ def test_updates_that_a_cluster_refuses_are_listed() -> None:
 def test_an_errored_row_shows_the_error_and_no_objects() -> None:
     proposed = kind("plan", change(Action.ADD, "x//a", "", "v: 1\n"))
     stopped = answered(proposed, status=Status.ERRORED, message="a policy stopped it")
-    text = write_target_table(aggregate_targets([target("production", "eu", stopped)]), 2_000)
+    rows = aggregate_targets([target("production", "eu", stopped)])
+    text = write_target_table(rows, group_edits(rows), 2_000)
     assert text.endswith("| production | eu | Error | a policy stopped it |")
 
 

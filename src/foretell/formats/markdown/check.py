@@ -100,7 +100,7 @@ def make_target_check(report: PlanReport, row: TargetRollup, limit: int = CHECK_
     summary = summarize([row])
     return Check(
         title=write_check_title(row, summary),
-        summary=_write_summary(report, [row], [_write_message(row)], limit),
+        summary=_write_summary(report, [row], group_edits([row]), [_write_message(row)], limit),
         text=_write_sections([_Section((), agent) for agent in row.agents], limit),
         conclusion=_choose_conclusion(report, summary, settled=row.settled),
         annotations=make_annotations([row]),
@@ -114,13 +114,14 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
     summary = report.summary
     conclusion = _choose_conclusion(report, summary, settled=is_finished)
     title = _write_plan_title(report.targets, summary, conclusion) if summary else "Computing"
-    rows = write_target_table(report.targets, limit // 3) if report.targets else ""
+    edits = group_edits(report.targets)
+    rows = write_target_table(report.targets, edits, limit // 3) if report.targets else ""
     failed = f"**Failed:** {escape_inline(describe_failure(report))}"
     parts = [failed if report.status is PlanStatus.FAILED else "", rows]
     return Check(
         title=shorten(title, NAME_LIMIT),
-        summary=_write_summary(report, report.targets, parts, limit),
-        text=_write_sections([*_list_sections(report.targets)], limit),
+        summary=_write_summary(report, report.targets, edits, parts, limit),
+        text=_write_sections([*_list_sections(edits)], limit),
         conclusion=conclusion,
         annotations=make_annotations(report.targets),
         url=report.url,
@@ -173,27 +174,32 @@ def _write_message(row: TargetRollup) -> str:
 
 
 def _write_summary(
-    report: PlanReport, targets: Sequence[TargetRollup], parts: Sequence[str], limit: int
+    report: PlanReport,
+    targets: Sequence[TargetRollup],
+    edits: Sequence[Edit],
+    parts: Sequence[str],
+    limit: int,
 ) -> str:
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
     named = f"**Deployment:** {name} **Version:** {tag}"
     line = write_summary_line(targets, summarize(targets)) if report.summary else "computing"
-    highlights = write_highlights(group_edits(targets), limit // 8)
+    highlights = write_highlights(edits, limit // 8)
     head = [named, f"**Summary:** {line}", *filter(None, [highlights, *parts])]
     remaining = limit - len("\n\n".join(head)) - 2
     return cut("\n\n".join([*head, *write_finding_lists(find_findings(targets), remaining)]), limit)
 
 
-def _list_sections(targets: Sequence[TargetRollup]) -> Iterator["_Section"]:
+def _list_sections(edits: Sequence[Edit]) -> Iterator["_Section"]:
     """Yield a section for each agent of the targets with the same edit, agents and messages.
 
     With many targets, only the common edit is complete. The others show how they differ.
     """
-    for edit in group_edits(targets):
+    total = sum(len(edit.targets) for edit in edits)
+    for edit in edits:
         groups: dict[tuple[object, ...], list[TargetRollup]] = {}
         for row in edit.targets:
             groups.setdefault(tuple(map(_get_answer, row.agents)), []).append(row)
-        is_variant = len(targets) > MANY_TARGETS and (
+        is_variant = total > MANY_TARGETS and (
             edit.common or any(shared.baseline for shared in edit.special)
         )
         note = (
@@ -203,7 +209,7 @@ def _list_sections(targets: Sequence[TargetRollup]) -> Iterator["_Section"]:
         )
         for rows in groups.values():
             for number, agent in enumerate(rows[0].agents):
-                heads = tuple(rows) if number == 0 and len(targets) > 1 else ()
+                heads = tuple(rows) if number == 0 and total > 1 else ()
                 yield _Section(heads, _subtract_common(agent, edit) if is_variant else agent, note)
 
 

@@ -83,7 +83,7 @@ def write_comment(
     folds = [_make_fold(group) for group in group_diffs(edits)]
     # The first diffs are worth more than the last rows.
     reserved = min(sum(fold.measure() for fold in folds[:FOLDS_BEFORE_ROWS]), remaining // 4)
-    rows = write_target_table(report.targets, remaining - 2, reserved) if report.targets else ""
+    rows = write_target_table(report.targets, edits, remaining - 2, reserved) if edits else ""
     head = "\n\n".join(part for part in [*opening, rows, *closing[:-1], *findings] if part)
     return fit_folds(head, folds, limit, footer)
 

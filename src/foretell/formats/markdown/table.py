@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import TypeVar
 
-from foretell.domain.edits import MANY_TARGETS, Edit, describe_edits, group_edits
+from foretell.domain.edits import MANY_TARGETS, Edit, describe_edits
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import Group, classify_target
 from foretell.formats.markdown.escape import escape_inline, format_code
@@ -79,7 +79,9 @@ def write_highlights(edits: Sequence[Edit], budget: int) -> str:
     return text if len(text) <= budget else ""
 
 
-def write_target_table(targets: Sequence[TargetRollup], budget: int, reserved: int = 0) -> str:
+def write_target_table(
+    targets: Sequence[TargetRollup], edits: Sequence[Edit], budget: int, reserved: int = 0
+) -> str:
     """Return the table of targets in at most `budget` characters. Many targets are folded.
 
     Above them is then a table with a row for each edit. If not all rows fit, the least urgent are
@@ -88,7 +90,7 @@ def write_target_table(targets: Sequence[TargetRollup], budget: int, reserved: i
     """
     above, below = "", ""
     if len(targets) > MANY_TARGETS:
-        above = _write_edit_table(targets, budget // 2) + _OPENING.format(len(targets))
+        above = _write_edit_table(edits, budget // 2) + _OPENING.format(len(targets))
         below = _CLOSING
         budget -= len(above) + len(below)
     by_urgency = sorted(range(len(targets)), key=lambda number: _rank_urgency(targets[number]))
@@ -101,9 +103,8 @@ def write_target_table(targets: Sequence[TargetRollup], budget: int, reserved: i
     return f"{above}{table}{below}" if table else ""
 
 
-def _write_edit_table(targets: Sequence[TargetRollup], budget: int) -> str:
+def _write_edit_table(edits: Sequence[Edit], budget: int) -> str:
     """Return how many targets get the same, and a row for each edit."""
-    edits = group_edits(targets)
     rows = {at: write_table_row(EDIT_COLUMNS, edit) for at, edit in enumerate(edits[:EDITS_SHOWN])}
 
     def write_omission(number: int) -> str:
