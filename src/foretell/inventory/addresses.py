@@ -1,18 +1,21 @@
 """Detect a template that lets a request choose an address.
 
-The fields with addresses are rendered once more, with another version and with the variables of the
-inventory. The result must be the same.
+The fields with addresses are rendered once more, with an unknown version and with the variables of
+the inventory. The result must be the same. No part of the request's version gets into that render,
+so each field has only one acceptable value.
 """
 
 import re
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
-from dataclasses import asdict, replace
+from dataclasses import replace
 from typing import Any, Final
 
 from foretell.domain.context import Side, Version
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import JsonObject
 
+UNKNOWN_VERSION: Final = Version("")
+"""For this instance, templates get a random text in place of every value."""
 _REQUEST_VARIABLES: Final = re.compile(r"\b(?:version|release|variables)\b")
 _REVISION: Final = "?ref="
 """What follows this in the URL of a repository is what to plan, and not a part of the address."""
@@ -34,10 +37,10 @@ async def check_addresses(
         return
     other_side = replace(
         side,
-        version=Version(**_change_values(asdict(side.version))),
+        version=UNKNOWN_VERSION,
         variables=side.variables if side.inventory_variables is None else side.inventory_variables,
         agent_config=templates,
-        request_config={},
+        request_config=_select_fields(side.request_config, fields),
     )
     try:
         other_config = await render(other_side)
@@ -84,27 +87,3 @@ def _flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
             yield from _flatten(item, f"{path}[{index}]")
     else:
         yield path, value
-
-
-def _change_values(value: Any) -> Any:
-    """Change every number, digit and letter. Separators stay, because templates split at them."""
-    match value:
-        case Mapping():
-            return {key: _change_values(item) for key, item in value.items()}
-        case list() | tuple():
-            return [_change_values(item) for item in value]
-        case bool() | None:
-            return value
-        case str():
-            changed = value.translate({ord(old): _change_character(old) for old in set(value)})
-            return changed if changed != value else f"{value}a"
-        case _:
-            return 2 if 1 <= value < 2 else 1
-
-
-def _change_character(character: str) -> str:
-    if character.isdigit():
-        return "2" if character == "1" else "1"
-    if character.isalpha() or not character.isascii():
-        return "b" if character in "aA" else "a"
-    return character

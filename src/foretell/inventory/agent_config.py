@@ -20,7 +20,7 @@ from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.plan import JsonObject, WorkspaceId
 from foretell.domain.secret_reference import read_secret_reference
 from foretell.formats.address import parse_address
-from foretell.inventory.addresses import check_addresses
+from foretell.inventory.addresses import UNKNOWN_VERSION, check_addresses
 from foretell.inventory.placeholders import Placeholders
 from foretell.inventory.validation import FieldError, describe_field_errors
 from foretell.ports import AgentTools, Revealed
@@ -236,7 +236,7 @@ class _SideConfig:
         return value
 
     def _make_variables(
-        self, version: JsonObject, variables: JsonObject, placeholders: Placeholders
+        self, version: JsonObject | None, variables: JsonObject, placeholders: Placeholders
     ) -> JsonObject:
         """Return what templates can use. References in the version stay: a request wrote it."""
         side = self._side
@@ -248,6 +248,8 @@ class _SideConfig:
                 "variables": variables,
             }
         )
+        if side.version is UNKNOWN_VERSION:
+            version = None
         release = {"version": version, "variables": inventory["variables"]}
         return {**inventory, "version": version, "release": release}
 

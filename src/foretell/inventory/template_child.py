@@ -4,6 +4,7 @@
 """
 
 import json
+import os
 from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
 from itertools import islice
@@ -70,6 +71,21 @@ def _list_names(names: Any) -> str:
     return ", ".join(ordered[:_NAMES_SHOWN]) + ending if ordered else "nothing"
 
 
+class _Unknown(str):
+    """A text that is also each of its own keys, items and method results. It's empty in loops."""
+
+    __slots__ = ()
+
+    def __getitem__(self, _: object) -> "_Unknown":
+        return self
+
+    def __call__(self, *_: object, **__: object) -> "_Unknown":
+        return self
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(())
+
+
 class _GoPaths(Extension):
     """Reads `{{ .release.name }}` as `{{ release.name }}`."""
 
@@ -89,7 +105,7 @@ class _Environment(ImmutableSandboxedEnvironment):
     """Looks for keys of a map before its methods: `config.items` is the key `items`."""
 
     def getattr(self, obj: Any, attribute: str) -> Any:
-        if isinstance(obj, dict) and attribute in obj:
+        if isinstance(obj, _Unknown) or (isinstance(obj, dict) and attribute in obj):
             return obj[attribute]
         return super().getattr(obj, attribute)
 
@@ -167,8 +183,15 @@ _remembered: Final = lru_cache(maxsize=512)(_compile)
 
 
 def render(request: Mapping[str, Any]) -> list[Any]:
-    """Return a value for each of the `texts`, which are pairs of path and text."""
+    """Return a value for each of the `texts`, which are pairs of path and text.
+
+    If the variable `version` is null, all of its values are the same random text.
+    """
     variables = request["variables"]
+    if variables.get("version", {}) is None:
+        version = _Unknown(f"unknown-{os.urandom(16).hex()}")
+        release = {**variables["release"], "version": version}
+        variables = {**variables, "version": version, "release": release}
     _Missing.names = tuple(variables)
     return [_render_text(path, text, variables) for path, text in request["texts"]]
 

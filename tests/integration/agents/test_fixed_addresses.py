@@ -20,7 +20,7 @@ from foretell.testing.agents import agent_tools, make_side
 
 WORKSPACE = WorkspaceId("w-1")
 TAG = "{{ version.tag }}"
-VALUES = {"port": 81, "up": "..", "map": {"workspace": "other"}}
+VALUES = {"port": 81, "live": False, "up": "..", "map": {"workspace": "other"}}
 APPLICATION = {
     "apiVersion": "argoproj.io/v1alpha1",
     "kind": "Application",
@@ -36,6 +36,15 @@ APPLICATION = {
         (ARGO_CD, {"apiKey": "{{ variables.tokens[version.tag] }}"}),
         (HELM, {"repoURL": "git@{{ .release.version.tag[:4] | upper }}:shop"}),
         (HELM, {"chart": f"oci://{TAG}/web"}),
+        (HELM, {"chart": f"charts/{TAG}"}),
+        (HELM, {"releaseName": TAG}),
+        (HELM, {"namespace": TAG}),
+        (HELM, {"valuesFiles": [f"{TAG}.yaml"]}),
+        (make_config_reader("manifests"), {"path": f"apps/{TAG}"}),
+        (TERRAFORM, {"varFiles": [TAG]}),
+        (TERRAFORM, {"repository": {"path": "{{ version.config.map | join }}"}}),
+        (TERRAFORM, {"repository": {"path": "{{ 'a' if version.config.live else 'b' }}"}}),
+        (TERRAFORM, {"workspace": "web-{{ version.tag | length }}"}),
         (make_config_reader("kustomize"), {"allowedSources": [f"git@{TAG}:shop"]}),
         (TERRAFORM, {"backendConfig": {"key": "{{ version.tag.split('.')[1] }}"}}),
         (TERRAFORM, {"repository": {"url": "https://git.test:{{ version.config.port }}/a?ref=b"}}),
@@ -75,6 +84,8 @@ async def test_a_version_can_choose_the_revision_and_variables() -> None:
     ("field", "change"),
     [
         ("metadata.name", {"metadata": {"name": TAG}}),
+        ("spec.source.path", {"spec": {"source": {"path": TAG}}}),
+        ("spec.destination.namespace", {"spec": {"destination": {"namespace": TAG}}}),
         ("spec.project", {"spec": {"project": TAG}}),
         ("spec.destination.name", {"spec": {"destination": {"name": TAG}}}),
         ("spec.source.repoURL", {"spec": {"source": {"repoURL": "{{ variables.url }}"}}}),
@@ -92,3 +103,27 @@ async def test_a_request_cannot_choose_what_argo_cd_reads(
         with pytest.raises(AgentRejected) as caught:
             await configure_side(replace(side, inventory_variables={"url": "a"}), tools, WORKSPACE)
     assert caught.value.message.startswith(f"template.{field}: on a server")
+
+
+async def test_a_request_sets_the_namespace_if_the_inventory_allows_that_key() -> None:
+    side = make_side({"chart": "{{ variables.chart }}"}, variables={"chart": "web"})
+    side = replace(side, request_config={"namespace": "preview"})
+    async with agent_tools() as tools:
+        revealed = await HELM.reveal(side, tools, WORKSPACE)
+    assert revealed.value == {"chart": "web", "namespace": "preview"}
+
+
+@pytest.mark.parametrize(
+    "revision",
+    [
+        "{{ version.tag.split('-')[1][:7] | lower }}",
+        "{{ version.config['refs'].web | default('main') }}",
+        "{% for name, ref in version.config.refs.items() %}{{ ref }}{% endfor %}",
+    ],
+)
+async def test_a_revision_can_be_computed_from_the_version(revision: str) -> None:
+    config = {"repository": {"url": f"https://git.test/infra?ref={revision}"}}
+    side = make_side(config, tag="v1-ABC", version_config={"refs": {"web": "abc"}})
+    async with agent_tools() as tools:
+        revealed = await TERRAFORM.reveal(side, tools, WORKSPACE)
+    assert revealed.value["repository"]["url"] == "https://git.test/infra?ref=abc"

@@ -35,11 +35,14 @@ _ADDRESSES: Final = (
     "template.spec.project",
     "template.spec.destination.name",
     "template.spec.destination.server",
-    "template.spec.source.repoURL",
-    "template.spec.sources.repoURL",
-    "template.spec.sourceHydrator.drySource.repoURL",
+    "template.spec.destination.namespace",
+    *(
+        f"template.spec.{source}.{name}"
+        for source in ("source", "sources", "sourceHydrator.drySource")
+        for name in ("repoURL", "path", "chart", "helm.releaseName", "helm.valueFiles")
+    ),
 )
-"""The fields that decide which Application, cluster and repositories Argo CD reads."""
+"""The fields that decide which Application, cluster, repositories and files Argo CD reads."""
 
 JsonMap = dict[str, Any]
 

@@ -65,7 +65,7 @@ CONFIG: Final = ConfigReader(
     HelmConfig,
     secrets=(("kubeconfig",),),
     version_keys=("revision", "values"),
-    addresses=("repoURL",),
+    addresses=("chart", "namespace", "releaseName", "repoURL", "valuesFiles"),
     connection_keys=("chart", "repoURL", "revision"),
 )
 

@@ -38,6 +38,6 @@ def make_config_reader(agent: str) -> ConfigReader[FolderConfig]:
         agent,
         FolderConfig,
         version_keys=("revision", "images"),
-        addresses=("allowedSources", "repoAliases", "repoURL"),
+        addresses=("allowedSources", "namespace", "path", "repoAliases", "repoURL"),
         connection_keys=("repoURL", "revision", "allowedSources"),
     )

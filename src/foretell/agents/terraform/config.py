@@ -72,6 +72,6 @@ CONFIG: Final = ConfigReader(
     TerraformConfig,
     secrets=(("planKey",), ("repository", "token")),
     version_keys=("repository",),
-    addresses=("backendConfig", "env", "repository", "workspace"),
+    addresses=("backendConfig", "env", "repository", "varFiles", "workspace"),
     connection_keys=("backendConfig", "repository", "workspace"),
 )
