@@ -53,6 +53,10 @@ class _Hunk(NamedTuple):
         head = self.text.partition("\n")[0]
         return " -0,0 " in head or " +0,0 " in head
 
+    def estimate_minimum(self) -> int:
+        """Return how many characters it takes even if space is short, with its frame."""
+        return self.frame + (0 if self.is_whole_object else min(len(self.text), _WHOLE_HUNK // 2))
+
 
 def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
     """Return excerpts of the first diffs, in `budget` characters including their frames.
@@ -62,19 +66,19 @@ def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
     """
     excerpts: list[Excerpt] = []
     hunks: list[_Hunk] = []
-    frames = 0
+    needed = 0
     for diff, ranks, frame in diffs:
-        if frames > budget:
+        if needed > budget:
             break
         text = (shorten_lines(diff) if len(diff) > _WHOLE_HUNK else diff).removesuffix("\n") + "\n"
         header, parts = (
             split_hunks(text) if text.startswith("--- ") and "\n@@ " in text else ("", [text])
         )
         excerpts.append(Excerpt(header, sum(part.count("\n") for part in parts)))
-        frames += frame + len(header)
         for index, part in enumerate(parts):
             rank = ranks[min(index, len(ranks) - 1)]
             hunks.append(_Hunk(excerpts[-1], rank, part, 0 if index else frame + len(header)))
+        needed += hunks[-len(parts)].estimate_minimum()
     hunks.sort(key=lambda hunk: hunk.rank)
     budget = _add_hunks([hunk for hunk in hunks if hunk.rank < MINOR_RANK], budget)
     _add_hunks([hunk for hunk in hunks if hunk.rank >= MINOR_RANK], budget)
