@@ -5,7 +5,7 @@ error or anything about the database: the log has that, under the response's id.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from hashlib import blake2b
 from http import HTTPStatus
 from typing import Any, Literal
@@ -157,6 +157,8 @@ class OverridePageDocument(Document, kw_only=True):
 
 
 RETRY_SECONDS = 5
+MAX_PROBLEMS = 100
+_MAX_MESSAGE_LENGTH = 1_000
 _PROBLEM_JSON = "application/problem+json"
 _log = structlog.get_logger()
 _STATUSES: Mapping[type[ForetellError], tuple[int, str]] = {
@@ -182,16 +184,28 @@ def make_problem_response(
     id: str = "",
     headers: Mapping[str, str] | None = None,
 ) -> Response:
-    """Return a response with a problem document. `id` is that of the request in the log."""
+    """Return a response with a problem document. `id` is that of the request in the log.
+
+    Messages can quote a request, so their number and length are limited.
+    """
+    detail = _shorten(detail)
+    if len(errors) > MAX_PROBLEMS:
+        detail += f" (only the first {MAX_PROBLEMS} problems are listed)"
     document = ProblemDocument(
         type=f"urn:foretell:problem:{kind}",
         title=HTTPStatus(status).phrase,
         status=status,
         detail=detail,
-        errors=tuple(errors),
+        errors=tuple(Problem(*map(_shorten, astuple(error))) for error in errors[:MAX_PROBLEMS]),
         id=id,
     )
     return Response(encode(document), status, headers, _PROBLEM_JSON)
+
+
+def _shorten(text: str) -> str:
+    """Cut the middle of a long text. The end of a message says what to do."""
+    half = _MAX_MESSAGE_LENGTH // 2
+    return text if len(text) <= _MAX_MESSAGE_LENGTH else f"{text[: half - 1]}…{text[-half:]}"
 
 
 def add_error_handlers(app: FastAPI) -> None:

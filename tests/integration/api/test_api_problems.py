@@ -205,3 +205,13 @@ async def test_an_internal_error_has_an_id_that_is_in_the_log(quiet_site: Site) 
     (failed,) = [line for line in lines if line["event"] == "request.failed"]
     assert failed["error"] == "RuntimeError"
     assert any("dependencies.py" in frame for frame in failed["frames"])
+
+
+async def test_a_problem_document_has_a_size_limit(quiet_site: Site) -> None:
+    config = {f"{number}{'k' * 1_500}": 1 for number in range(1_000)}
+    async with quiet_site.client("planner") as client:
+        response = await client.post(PLAN, json={"tag": "v2", "jobAgentConfig": config})
+    document = problem(response, 422)
+    assert len(document["errors"]) == 100
+    assert document["detail"].endswith("(only the first 100 problems are listed)")
+    assert len(response.content) < 150_000
