@@ -165,6 +165,17 @@ async def test_a_fork_keeps_the_exit_code_of_its_plan(github, branches, tmp_path
     assert await plan("-d", "broken") == 1
 
 
+async def test_a_fork_is_not_planned_in_a_job_with_secrets(
+    github, branches, tmp_path, monkeypatch, capsys
+) -> None:
+    monkeypatch.setenv("GITHUB_EVENT_NAME", "pull_request_target")
+    write_event(tmp_path / "event.json", branches.head, source="someone/shop")
+    assert await plan("-d", "web") == 1
+    output = capsys.readouterr()
+    assert "cannot plan a fork" in output.err
+    assert not output.out
+
+
 async def test_a_wrong_workflow_is_explained(github, tmp_path, monkeypatch, capsys) -> None:
     monkeypatch.delenv("GITHUB_TOKEN")
     assert await plan() == 1

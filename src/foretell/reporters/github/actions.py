@@ -24,7 +24,10 @@ from foretell.settings import Settings
 
 
 def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
-    """Return the running job. Raises InvalidRequest if its event has no pull request."""
+    """Return the running job.
+
+    Raises InvalidRequest if its event has no pull request, or gives secrets to a fork.
+    """
     variable = partial(require_variable, environ)
     path, event = variable("GITHUB_EVENT_PATH"), variable("GITHUB_EVENT_NAME")
     try:
@@ -39,11 +42,16 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
     repository = variable("GITHUB_REPOSITORY")
     owner, _, name = repository.partition("/")
     is_fork = (pull["head"]["repo"] or {}).get("full_name") != repository
+    if is_fork and event == "pull_request_target":
+        raise InvalidRequest(
+            "cannot plan a fork on pull_request_target: its inventory and its Terraform code could"
+            " read the job's secrets. Use `on: pull_request`"
+        )
     return CiJob(
         ref=CommitRef(owner, name, pull["head"]["sha"], pull["number"]),
         target=f"refs/remotes/origin/{pull['base']['ref']}",
         url=f"{variable('GITHUB_SERVER_URL')}/{repository}/actions/runs/{variable('GITHUB_RUN_ID')}",
-        is_read_only=is_fork and event != "pull_request_target",
+        is_read_only=is_fork,
     )
 
 
