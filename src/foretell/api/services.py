@@ -20,6 +20,7 @@ from foretell.formats.document import DiffMode, encode_report
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load import LoadedInventory
 from foretell.kit.sandbox import InThread
+from foretell.kit.shared_reads import SharedReads
 from foretell.ports import (
     Agents,
     Clock,
@@ -91,6 +92,7 @@ class Services:
     webhook_secret: bytes | None = field(default=None, repr=False)
     isolation: Isolation = field(default_factory=InThread)
     documents: DocumentCache = field(default_factory=DocumentCache)
+    reads: SharedReads = field(default_factory=SharedReads)
 
 
 def get_services(request: Request) -> Services:

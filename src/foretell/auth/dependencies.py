@@ -1,17 +1,18 @@
 """FastAPI dependencies that authenticate the caller and check its role."""
 
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
 import structlog
 from fastapi import HTTPException, Path, Request, Security
 from fastapi.security import HTTPAuthorizationCredentials, HTTPBearer
+from fastapi.security.base import SecurityBase
 
 from foretell.auth.oidc import InvalidToken, Oidc, OidcCaller, is_jwt
 from foretell.auth.tokens import Caller, check_role, check_workspace, digest_token, find_caller
 from foretell.domain.plan import Plan
-from foretell.ports import Clock, Role, Store, Token, Workspace
+from foretell.kit.shared_reads import SharedReads
+from foretell.ports import Clock, RequestContext, Role, Store, Token, Workspace
 
 _bearer = HTTPBearer(
     auto_error=False,
@@ -19,8 +20,6 @@ _bearer = HTTPBearer(
 )
 
 _INVALID_TOKEN = 'Bearer realm="foretell", error="invalid_token"'
-
-Credentials = Annotated[HTTPAuthorizationCredentials | None, Security(_bearer)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +29,15 @@ class Authentication:
     store: Store
     clock: Clock
     oidc: Oidc | None = None
+    _reads: SharedReads = field(default_factory=SharedReads)
+
+    async def read_context(self, *refs: str, is_session: bool = False) -> RequestContext:
+        """Look up a request's token, workspace and plan. See `Tx.get_request_context`."""
+        return await self._reads.run(
+            self.store,
+            (refs, is_session),
+            lambda tx: tx.get_request_context(*refs, is_session=is_session),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,44 +56,53 @@ class Access:
 WorkspaceRef = Annotated[str, Path(alias="workspaceId", description="A UUID or a slug.")]
 
 
-def require_access(role: Role) -> Callable[..., Awaitable[Access]]:
-    """Return the dependency for routes of a workspace. Answers 401, 404 or 403, in that order."""
+class _RequireRole(SecurityBase):
+    """A dependency that the OpenAPI description shows as bearer authentication.
 
-    async def authorize(request: Request, ref: WorkspaceRef, credentials: Credentials) -> Access:
+    It calls `_bearer` itself, because FastAPI resolves each nested dependency on every request.
+    """
+
+    model = _bearer.model
+    scheme_name = _bearer.scheme_name
+
+    def __init__(self, role: Role) -> None:
+        self._role = role
+
+
+class _RequireAccess(_RequireRole):
+    """The dependency for routes of a workspace. Responds with 401, 404 or 403, in that order."""
+
+    async def __call__(self, request: Request, ref: WorkspaceRef) -> Access:
         authentication: Authentication = request.app.state.authentication
+        credentials, path = await _bearer(request), request.path_params
         oidc_caller = await _find_oidc_caller(authentication, credentials)
-        path = request.path_params
-        async with authentication.store.begin() as tx:
-            context = await tx.get_request_context(
-                _digest(credentials), ref, path.get("deploymentId", ""), path.get("planId", "")
-            )
+        context = await authentication.read_context(
+            _digest(credentials), ref, path.get("deploymentId", ""), path.get("planId", "")
+        )
         if oidc_caller:
             caller = oidc_caller.in_workspace(context.workspace, ref)
         else:
             caller = _check_token(authentication, credentials, context.token)
         workspace = check_workspace(caller, context.workspace, ref)
-        check_role(caller, role)
+        check_role(caller, self._role)
         structlog.contextvars.bind_contextvars(workspace=workspace.slug)
         return Access(caller, workspace, context.deployment_slug, context.plan)
 
-    return authorize
 
+class _RequireCaller(_RequireRole):
+    """The dependency for routes outside workspaces."""
 
-def require_caller(role: Role) -> Callable[..., Awaitable[Caller]]:
-    """Return the dependency for routes outside workspaces."""
-
-    async def authorize(request: Request, credentials: Credentials) -> Caller:
+    async def __call__(self, request: Request) -> Caller:
         authentication: Authentication = request.app.state.authentication
+        credentials = await _bearer(request)
         if oidc_caller := await _find_oidc_caller(authentication, credentials):
             caller = oidc_caller.outside_workspaces()
         else:
             async with authentication.store.begin() as tx:
                 token = await tx.find_token(_digest(credentials))
             caller = _check_token(authentication, credentials, token)
-        check_role(caller, role)
+        check_role(caller, self._role)
         return caller
-
-    return authorize
 
 
 async def _find_oidc_caller(
@@ -130,8 +147,8 @@ def _make_unauthorized(detail: str, challenge: str) -> HTTPException:
     return HTTPException(401, detail, headers={"WWW-Authenticate": challenge})
 
 
-Viewer = Annotated[Access, Security(require_access(Role.VIEWER))]
-Planner = Annotated[Access, Security(require_access(Role.PLANNER))]
-Admin = Annotated[Access, Security(require_access(Role.ADMIN))]
-AnyViewer = Annotated[Caller, Security(require_caller(Role.VIEWER))]
-AnyAdmin = Annotated[Caller, Security(require_caller(Role.ADMIN))]
+Viewer = Annotated[Access, Security(_RequireAccess(Role.VIEWER))]
+Planner = Annotated[Access, Security(_RequireAccess(Role.PLANNER))]
+Admin = Annotated[Access, Security(_RequireAccess(Role.ADMIN))]
+AnyViewer = Annotated[Caller, Security(_RequireCaller(Role.VIEWER))]
+AnyAdmin = Annotated[Caller, Security(_RequireCaller(Role.ADMIN))]

@@ -2,6 +2,7 @@
 
 import logging
 import sys
+from functools import lru_cache
 
 import structlog
 from structlog.typing import EventDict, Processor
@@ -28,20 +29,24 @@ def start_log(settings: Settings) -> None:
     )
     secrets = Secrets(values=settings.list_secrets())
 
-    def clean_texts(_logger: object, _level: str, event: EventDict) -> EventDict:
+    @lru_cache(maxsize=256)  # most texts repeat: events, routes and ids
+    def clean_text(text: str) -> str:
         # Anyone can send control characters, in the path of a request.
+        return escape_invisible(secrets.mask_text(text))
+
+    def clean_texts(_logger: object, _level: str, event: EventDict) -> EventDict:
         return {
-            key: escape_invisible(secrets.mask_text(value)) if isinstance(value, str) else value
+            key: clean_text(value) if isinstance(value, str) else value
             for key, value in event.items()
         }
 
     structlog.configure(
         processors=[
             structlog.contextvars.merge_contextvars,
-            structlog.processors.add_log_level,
-            structlog.processors.TimeStamper(fmt="iso", utc=True),
             structlog.processors.format_exc_info,
             clean_texts,
+            structlog.processors.add_log_level,
+            structlog.processors.TimeStamper(fmt="iso", utc=True),
             renderer,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(level),

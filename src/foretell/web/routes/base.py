@@ -13,7 +13,7 @@ from fastapi.routing import APIRoute
 from foretell.api.requests import read_chunks
 from foretell.api.responses import handle_foretell_error
 from foretell.api.services import get_services
-from foretell.auth.dependencies import Access
+from foretell.auth.dependencies import Access, Authentication
 from foretell.auth.tokens import Caller, check_role, check_workspace, digest_token, find_caller
 from foretell.domain.errors import Forbidden, ForetellError
 from foretell.ports import RequestContext, Role
@@ -108,11 +108,10 @@ def digest_session(request: Request) -> str:
 
 
 async def _read_context(request: Request) -> tuple[Caller, RequestContext]:
-    services = get_services(request)
+    authentication: Authentication = request.app.state.authentication
     refs = (request.path_params.get(name, "") for name in ("workspace", "deployment", "plan"))
-    async with services.store.begin() as tx:
-        context = await tx.get_request_context(digest_session(request), *refs, is_session=True)
-    caller = find_caller(context.token, services.clock.now())
+    context = await authentication.read_context(digest_session(request), *refs, is_session=True)
+    caller = find_caller(context.token, authentication.clock.now())
     if caller is None:
         raise SignInRequired
     structlog.contextvars.bind_contextvars(token=caller.token_id)

@@ -17,7 +17,7 @@ from foretell.domain.plan import Plan, PlanId, PlanStatus, make_page_path
 from foretell.domain.target import explain_no_targets
 from foretell.engine.override import OverrideRequest, override
 from foretell.engine.submit import Submission, submit
-from foretell.ports import Role, Store
+from foretell.ports import Role, Store, Tx
 from foretell.web.edit_view import EditView
 from foretell.web.headline import Tone
 from foretell.web.plan_view import PlanView, Query, TargetRow
@@ -132,9 +132,7 @@ async def plan_again(request: Request) -> Response:
 async def _show(request: Request, template: str) -> Response:
     services, (access, plan) = get_services(request), await authorize_plan(request)
     caller, path, query = access.caller, _make_path(access, plan), Query.parse(request.query_params)
-    async with services.store.begin() as tx:
-        reviewed = await tx.list_reviewed_edits(plan.deployment_id, identify_person(caller.name))
-        newer_plan = await tx.find_newer_plan(plan)
+    reviewed, newer_plan = await _read_review_state(services, plan, identify_person(caller.name))
     key = repr((template, path, query, caller.token_id, plan.overrides, newer_plan, hash(reviewed)))
     if cached := services.documents.get(key):
         return HTMLResponse(cached.body)
@@ -165,6 +163,18 @@ async def _show(request: Request, template: str) -> Response:
     if plan.status is PlanStatus.COMPLETED and not (query.q or has_approvals or is_empty):
         services.documents.add(key, add_etag(body), services.clock.now(), plan.expires_at)
     return HTMLResponse(body)
+
+
+async def _read_review_state(
+    services: Services, plan: Plan, person: str
+) -> tuple[frozenset[str], PlanId | None]:
+    """Return the edits that the person has reviewed, and the plan that replaces this one."""
+
+    async def read(tx: Tx) -> tuple[frozenset[str], PlanId | None]:
+        reviewed = await tx.list_reviewed_edits(plan.deployment_id, person)
+        return reviewed, await tx.find_newer_plan(plan)
+
+    return await services.reads.run(services.store, ("review state", plan.id, person), read)
 
 
 async def _explain_empty(services: Services, plan: Plan) -> str:

@@ -1,0 +1,32 @@
+"""Let simultaneous requests share one read from the database."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable
+from typing import Any, TypeVar
+
+from foretell.ports import Store, Tx
+
+T = TypeVar("T")
+
+
+class SharedReads:
+    """Runs equal reads once if they arrive together.
+
+    This isn't a cache. A caller only joins a read that hasn't started, so it sees everything that
+    was committed before its call, such as the revocation of a token.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: dict[Hashable, asyncio.Task[Any]] = {}
+
+    async def run(self, store: Store, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
+        """Return the result of `read`, which must be immutable. `key` holds all of its inputs."""
+        if key not in self._waiting:
+            self._waiting[key] = asyncio.create_task(self._start(store, key, read))
+        task: asyncio.Task[T] = self._waiting[key]
+        return await asyncio.shield(task)
+
+    async def _start(self, store: Store, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
+        del self._waiting[key]
+        async with store.begin() as tx:
+            return await read(tx)
