@@ -61,7 +61,7 @@ def select_by_source(
     server: ArgoServer, repository: str, applications: Collection[Application]
 ) -> list[Application]:
     """Return the Applications with a source in `repository`, by name. Raises NotFound if none."""
-    selected = [application for application in applications if application.here]
+    selected = [application for application in applications if application.local_sources]
     if not selected:
         raise NotFound(
             f"{server.url} has no Application with a source in {repository}, among "

@@ -24,7 +24,7 @@ from foretell.formats.report import (
     Column,
     Finding,
     Section,
-    find_findings,
+    collect_findings,
     format_count,
     list_highlights,
 )
@@ -34,7 +34,7 @@ R = TypeVar("R")
 
 LINES_SHOWN = 500
 """The most lines of one diff that `--output table` prints."""
-PLACES_SHOWN = 10
+MAX_LISTED_TARGETS = 10
 """The most targets that are named at a diff or finding. The table lists all."""
 PIPE_WIDTH = 160
 """Width of tables outside a terminal. Rich's default, 80, would wrap names."""
@@ -103,7 +103,7 @@ def make_console(*, stderr: bool = False) -> Console:
 
 def _print_reports(console: Console, reports: Sequence[PlanReport]) -> None:
     """Print the reports, and then once each note that several of them have."""
-    sections = [find_findings(report.targets) for report in reports]
+    sections = [collect_findings(report.targets) for report in reports]
     deployments = defaultdict[Finding, list[str]](list)
     for report, own_sections in zip(reports, sections, strict=True):
         for finding in (finding for section in own_sections for finding in section.findings):
@@ -121,7 +121,7 @@ def _print_section(console: Console, section: Section, omitted: Container[Findin
         console.print(Text(f"\n{section.title}", style="bold"))
     for finding in findings:
         text = Text(escape_invisible(section.write_sentence(finding)), style=_TONES[finding.tone])
-        console.print(text + Text(_list_places(section.findings[finding]), style="dim"))
+        console.print(text + Text(_list_target_names(section.findings[finding]), style="dim"))
 
 
 def _print_report(
@@ -177,8 +177,8 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str)
         if group.is_input:
             continue
         title = Text(f"\n{escape_invisible(group.title)}", style="bold underline")
-        if group.places:
-            title += Text(_list_places(group.places), style="dim not underline")
+        if group.target_names:
+            title += Text(_list_target_names(group.target_names), style="dim not underline")
         console.print(title)
         lines, missing = format_diff_lines(group.diff, 0 if group.is_collapsed else LINES_SHOWN)
         for line in lines:
@@ -190,7 +190,7 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str)
             print_missing_lines(console, missing, full_output)
         if group.note:
             console.print(Text(escape_invisible(group.note), style="bold"))
-    if count := len({place for group in groups if group.is_input for place in group.places}):
+    if count := len({name for group in groups if group.is_input for name in group.target_names}):
         note = f"The values of {format_count(count, 'target')} change too"
         console.print(Text(f"\n{note}; --output {full_output} shows them", style="dim"))
 
@@ -210,11 +210,11 @@ def print_missing_lines(console: Console, number: int, full_output: str) -> None
         )
 
 
-def _list_places(places: Sequence[str]) -> str:
+def _list_target_names(target_names: Sequence[str]) -> str:
     """Return `  in production / eu, us; staging / eu`."""
-    others = len(places) - PLACES_SHOWN
+    others = len(target_names) - MAX_LISTED_TARGETS
     environments = groupby(
-        places[:PLACES_SHOWN], key=lambda name: "".join(name.rpartition(" / ")[:2])
+        target_names[:MAX_LISTED_TARGETS], key=lambda name: "".join(name.rpartition(" / ")[:2])
     )
     named = "; ".join(
         prefix + ", ".join(name.removeprefix(prefix) for name in names)

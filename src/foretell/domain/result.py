@@ -136,7 +136,7 @@ class PolicySides:
 class KindChanges:
     """The changes of one kind.
 
-    `diff` is None if the agent can't show the difference. `suppressed` counts the objects whose
+    `diff` is None if the agent can't show a diff. `suppressed` counts the objects whose
     changes are all hidden.
     """
 

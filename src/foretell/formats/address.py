@@ -1,7 +1,7 @@
 """Parse the addresses of repositories, charts, registries and servers.
 
-This is the only place that reads their text. Everything that checks or opens an address takes the
-result, so that a check and its use can't disagree.
+Addresses are parsed only here. Code that validates an address and code that connects to it use the
+same parsed value, so they can't interpret it differently.
 """
 
 import re
@@ -15,13 +15,13 @@ from foretell.domain.errors import InvalidRequest
 
 WEB: Final = frozenset({"http", "https"})
 PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 9418}
-"""The supported schemes with their usual ports. `file://` is a path."""
+"""The supported schemes and their default ports. A `file://` URL is parsed as a path."""
 _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{0,20}")
 _TRANSPORT: Final = re.compile(r"[\w+.-]{1,100}::")
 """Addresses such as `ext::COMMAND` start a program (gitremote-helpers(7))."""
-_NOT_IN_A_PATH: Final = re.compile(r"[\0-\x1f\x7f]")
-_NOT_IN_A_URL: Final = re.compile(r"[^!-~]|[\\\"<>^`{|}]")
-"""Programs disagree about what comes after such a character."""
+_INVALID_IN_PATH: Final = re.compile(r"[\0-\x1f\x7f]")
+_INVALID_IN_URL: Final = re.compile(r"[^!-~]|[\\\"<>^`{|}]")
+"""Characters that different URL parsers handle differently."""
 _SERVER: Final = re.compile(
     r"(?:\[(?P<ipv6>[0-9A-Fa-f:.]{2,45})\]|(?P<host>[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}))"
     r"(?::(?P<port>\d{1,5})?)?"
@@ -32,11 +32,11 @@ _EXPECTED: Final = "expected a path, or an address such as https://HOST/PATH or 
 
 @dataclass(frozen=True, slots=True)
 class Url:
-    """An address on a server. `host` is in lower case, `path` includes the query.
+    """A remote address. `host` is lowercase, and `path` includes the query.
 
-    The path of `user@host:path` has no "/" at its beginning: it starts in the user's home folder.
-    `port` is None if the address has none. As text, an address has no password. Only SSH addresses
-    keep their user name, which elsewhere can be a token.
+    The path of `user@host:path` has no leading slash, because it's relative to the user's home
+    folder. `port` is None if the address has none. `str()` omits the password. It keeps the user
+    name only for SSH, because in other schemes the user name can be a token.
     """
 
     scheme: str
@@ -54,17 +54,17 @@ class Url:
 
     @property
     def server(self) -> str:
-        """Return the host, and the port if it isn't the usual one."""
+        """Return the host, and the port if it isn't the default."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return host if self.port in (None, PORTS.get(self.scheme)) else f"{host}:{self.port}"
 
     @property
     def repository(self) -> str:
-        """Return the path as servers compare it: without case, outer slashes and `.git`."""
+        """Return the path for comparisons: lowercase, without outer slashes or `.git`."""
         return self.path.strip("/").removesuffix(".git").lower()
 
     def add_path(self, name: str) -> "Url":
-        """Return the address of something below this one."""
+        """Return this address with `name` appended to its path."""
         return replace(self, path=f"{self.path.rstrip('/')}/{name}")
 
 
@@ -72,13 +72,13 @@ Address = Url | Path
 
 
 def parse_address(text: str) -> Address:
-    """Return the path or the URL that `text` stands for, by the rules of git-clone(1), "GIT URLS".
+    """Parse a path or a URL by the rules of git-clone(1), "GIT URLS".
 
     `scheme://…` is a URL, and so is `host:path` if no slash comes before the colon. Everything else
-    is a path, and so is `file://…`. Raises InvalidRequest, without quoting `text`, if programs
-    could read it in another way.
+    is a path, and so is `file://…`. Raises InvalidRequest, without quoting `text`, if it's invalid
+    or ambiguous.
     """
-    if not text or text.startswith("-") or _NOT_IN_A_PATH.search(text) or _TRANSPORT.match(text):
+    if not text or text.startswith("-") or _INVALID_IN_PATH.search(text) or _TRANSPORT.match(text):
         raise InvalidRequest(_EXPECTED)
     scheme, separator, remainder = text.partition("://")
     if separator and _SCHEME.fullmatch(scheme):
@@ -96,17 +96,17 @@ def parse_url(text: str) -> Url:
 
 
 def parse_server(text: str) -> Url:
-    """Return the address of an API, which has no user and no query, and no "/" at its end."""
+    """Parse the base URL of an API. Reject a user or a query, and strip trailing slashes."""
     url = parse_url(text)
     if url.user or url.password or "?" in url.path or "#" in url.path:
-        raise InvalidRequest(f"{_EXPECTED_URL}, without a user and a query")
+        raise InvalidRequest(f"{_EXPECTED_URL}, without a user or a query")
     return replace(url, path=url.path.rstrip("/"))
 
 
 def _parse_url(scheme: str, remainder: str) -> Address:
     if scheme == "file":
         path = unquote(remainder)
-        if not path or _NOT_IN_A_PATH.search(path):
+        if not path or _INVALID_IN_PATH.search(path):
             raise InvalidRequest(_EXPECTED)
         return Path(path)
     scheme = scheme.removeprefix("git+")
@@ -132,8 +132,8 @@ def _make_url(scheme: str, server: str, path: str) -> Url:
     user, _, password = map(unquote, userinfo.partition(":"))
     if (
         match is None
-        or _NOT_IN_A_URL.search(path)
-        or _NOT_IN_A_PATH.search(user + password)
+        or _INVALID_IN_URL.search(path)
+        or _INVALID_IN_PATH.search(user + password)
         or set(userinfo) & set("\\?#")
         or not 0 < int(match["port"] or 1) < 65_536
         or (scheme not in WEB and not re.fullmatch(r"(?:\w[\w.-]*)?", user, re.ASCII))

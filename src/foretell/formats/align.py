@@ -1,4 +1,4 @@
-"""Match the elements of two lists, so that an insertion doesn't change all that follow."""
+"""Match the elements of two lists, so that an insertion doesn't mark later ones as changed."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -10,64 +10,67 @@ Pairing = list[tuple[int | None, int | None]]
 NAMES: Final = ("id", "name", "key", "sid", "Sid", "device_name")
 IDENTITIES: Final = (*NAMES, "cidr_block", "port")
 """Members that identify an object in a list."""
-_RENAMED: Final = 0.75
-"""The share of other members that objects with different names must have in common."""
+_MIN_RENAME_SIMILARITY: Final = 0.75
+"""The fraction of other members that objects with different names must have in common."""
 _MAX_COMPARED: Final = 10_000
 """Longer lists are matched by equality and identity only."""
 _MAX_LINES: Final = 2000
 
 
 def align(before: list[Any], after: list[Any]) -> Pairing:
-    """Return pairs (index before, index after), with None for an element of one side only.
+    """Return pairs (index before, index after), with None on the side that lacks the element.
 
     Equal elements are matched first, then objects with the same identity, then the most similar
-    ones. If the same number is left on both sides, they are matched by position. Objects with
-    different names only match if nearly everything else is equal.
+    ones. If both sides have the same number of elements left, these are matched by position.
+    Objects with different names only match if nearly everything else is equal.
     """
     if not before or not after:
         return [*((i, None) for i in range(len(before))), *((None, j) for j in range(len(after)))]
     if len(before) == len(after) == 1:
-        is_one_name = len(before[0]) == 1 if isinstance(before[0], dict) else False
-        if is_one_name or _may_match(before[0], after[0]):
+        has_single_member = len(before[0]) == 1 if isinstance(before[0], dict) else False
+        if has_single_member or _may_match(before[0], after[0]):
             return [(0, 0)]
         return [(0, None), (None, 0)]
-    partner = _pair_equal_elements(before, after)
-    _pair_by_identity(before, after, partner)
+    matches = _pair_equal_elements(before, after)
+    _pair_by_identity(before, after, matches)
     shared = _find_shared_members([*before, *after])
     old, new = ([_remove_members(item, shared) for item in side] for side in (before, after))
-    _pair_by_similarity(old, new, partner)
-    _pair_by_position(before, after, partner, old, new)
-    return _list_pairs(len(before), len(after), partner)
+    _pair_by_similarity(old, new, matches)
+    _pair_by_position(before, after, matches, old, new)
+    return _list_pairs(len(before), len(after), matches)
 
 
 def _pair_equal_elements(before: list[Any], after: list[Any]) -> dict[int, int]:
-    """Return {index after: index before} of equal elements: at the start, the end, then others."""
+    """Return {index after: index before} of equal elements.
+
+    The common prefix and suffix are matched first.
+    """
     old, new = ([dump_canonical(item) for item in side] for side in (before, after))
     shorter = min(len(old), len(new))
     head = next((i for i in range(shorter) if old[i] != new[i]), shorter)
     tail = next((i for i in range(shorter - head) if old[-1 - i] != new[-1 - i]), shorter - head)
-    partner = {i: i for i in range(head)}
-    partner |= {len(new) - 1 - i: len(old) - 1 - i for i in range(tail)}
-    places: dict[str, list[int]] = {}
+    matches = {i: i for i in range(head)}
+    matches |= {len(new) - 1 - i: len(old) - 1 - i for i in range(tail)}
+    old_indexes: dict[str, list[int]] = {}
     for i in reversed(range(head, len(old) - tail)):
-        places.setdefault(old[i], []).append(i)
+        old_indexes.setdefault(old[i], []).append(i)
     for j in range(head, len(new) - tail):
-        if free := places.get(new[j]):
-            partner[j] = free.pop()
-    return partner
+        if unmatched := old_indexes.get(new[j]):
+            matches[j] = unmatched.pop()
+    return matches
 
 
-def _pair_by_identity(before: list[Any], after: list[Any], partner: dict[int, int]) -> None:
-    matched = set(partner.values())
+def _pair_by_identity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
+    matched = set(matches.values())
     indexes = {
         identity: i
         for i in reversed(range(len(before)))
         if i not in matched and (identity := _find_identity(before[i])) is not None
     }
     for j, item in enumerate(after):
-        identity = None if j in partner else _find_identity(item)
+        identity = None if j in matches else _find_identity(item)
         if identity is not None and identity in indexes:
-            partner[j] = indexes.pop(identity)
+            matches[j] = indexes.pop(identity)
 
 
 def _find_identity(item: Any) -> tuple[str, str] | None:
@@ -79,9 +82,9 @@ def _find_identity(item: Any) -> tuple[str, str] | None:
     )
 
 
-def _pair_by_similarity(before: list[Any], after: list[Any], partner: dict[int, int]) -> None:
+def _pair_by_similarity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
     """Match objects that have at least half of their members in common."""
-    left, right = _find_unpaired(before, after, partner)
+    left, right = _find_unpaired(before, after, matches)
     if len(left) * len(right) > _MAX_COMPARED:
         return
     candidates = sorted(
@@ -93,25 +96,25 @@ def _pair_by_similarity(before: list[Any], after: list[Any], partner: dict[int, 
     )
     matched: set[int] = set()
     for _, i, j in candidates:
-        if i not in matched and j not in partner:
-            partner[j] = i
+        if i not in matched and j not in matches:
+            matches[j] = i
             matched.add(i)
 
 
 def _pair_by_position(
     before: list[Any],
     after: list[Any],
-    partner: dict[int, int],
+    matches: dict[int, int],
     old: list[Any],
     new: list[Any],
 ) -> None:
     """Match the rest by position, if both sides have the same number left.
 
-    `old` and `new` are the elements without what all of them have in common.
+    `old` and `new` are the elements without the members that all of them have in common.
     """
-    left, right = _find_unpaired(before, after, partner)
+    left, right = _find_unpaired(before, after, matches)
     if len(left) == len(right):
-        partner.update(
+        matches.update(
             (j, i)
             for i, j in zip(left, right, strict=True)
             if _measure_similarity(before[i], after[j]) and _may_match(old[i], new[j])
@@ -126,7 +129,7 @@ def _may_match(first: Any, second: Any) -> bool:
     if name is None or is_same_value(first[name], second[name]):
         return True
     others = [{key: item for key, item in side.items() if key != name} for side in (first, second)]
-    return _measure_member_similarity(*others) >= _RENAMED
+    return _measure_member_similarity(*others) >= _MIN_RENAME_SIMILARITY
 
 
 def _find_shared_members(elements: list[Any]) -> dict[str, Any]:
@@ -146,15 +149,15 @@ def _remove_members(item: Any, members: dict[str, Any]) -> Any:
 
 
 def _find_unpaired(
-    before: list[Any], after: list[Any], partner: dict[int, int]
+    before: list[Any], after: list[Any], matches: dict[int, int]
 ) -> tuple[list[int], list[int]]:
-    matched = set(partner.values())
+    matched = set(matches.values())
     left = [i for i in range(len(before)) if i not in matched]
-    return left, [j for j in range(len(after)) if j not in partner]
+    return left, [j for j in range(len(after)) if j not in matches]
 
 
 def _measure_similarity(first: Any, second: Any) -> float:
-    """Return the share of members or lines that are equal. 0 for plain values."""
+    """Return the fraction of members or lines that are equal, or 0 for scalars."""
     match first, second:
         case dict(), dict():
             return _measure_member_similarity(first, second)
@@ -177,7 +180,7 @@ def _measure_text_similarity(first: str, second: str) -> float:
 
 def _measure_member_similarity(first: dict[str, Any], second: dict[str, Any]) -> float:
     """Compare members. Empty ones don't count, and changed ones count partially."""
-    members, others = _set_members(first), _set_members(second)
+    members, others = _remove_empty_members(first), _remove_empty_members(second)
     equal = sum(
         1 if is_same_value(value, others[key]) else _measure_similarity(value, others[key])
         for key, value in members.items()
@@ -186,26 +189,26 @@ def _measure_member_similarity(first: dict[str, Any], second: dict[str, Any]) ->
     return equal / max(len(members), len(others), 1)
 
 
-def _set_members(holder: dict[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in holder.items() if value not in (None, "", [], {})}
+def _remove_empty_members(mapping: dict[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in mapping.items() if value not in (None, "", [], {})}
 
 
-def _list_pairs(old_length: int, new_length: int, partner: dict[int, int]) -> Pairing:
+def _list_pairs(old_length: int, new_length: int, matches: dict[int, int]) -> Pairing:
     """Return the pairs in the order of the new list. Removed elements keep their position."""
-    removed = iter(sorted(set(range(old_length)) - set(partner.values())))
-    return list(_merge_removed(removed, new_length, partner))
+    removed = iter(sorted(set(range(old_length)) - set(matches.values())))
+    return list(_merge_removed(removed, new_length, matches))
 
 
 def _merge_removed(
-    removed: Iterator[int], right: int, partner: dict[int, int]
+    removed: Iterator[int], new_length: int, matches: dict[int, int]
 ) -> Iterator[tuple[int | None, int | None]]:
-    waiting = next(removed, None)
-    for j in range(right):
-        i = partner.get(j)
-        while waiting is not None and i is not None and waiting < i:
-            yield waiting, None
-            waiting = next(removed, None)
+    next_removed = next(removed, None)
+    for j in range(new_length):
+        i = matches.get(j)
+        while next_removed is not None and i is not None and next_removed < i:
+            yield next_removed, None
+            next_removed = next(removed, None)
         yield i, j
-    while waiting is not None:
-        yield waiting, None
-        waiting = next(removed, None)
+    while next_removed is not None:
+        yield next_removed, None
+        next_removed = next(removed, None)

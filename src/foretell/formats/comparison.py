@@ -48,7 +48,7 @@ def make_comparison_document(comparison: Comparison, *, full: bool = False) -> d
 def write_headline(comparison: Comparison) -> str:
     """Return `1 added, 2 modified (+12 -3 lines), 1 object with only suppressed changes`.
 
-    "No changes" only where that is proven for every object.
+    Returns "No changes" only if that is proven for every object.
     """
     counts = count_changes(comparison.changes)
     lines = f"(+{comparison.additions} -{comparison.deletions} lines)"
@@ -65,17 +65,17 @@ def list_comparison_notes(comparison: Comparison) -> list[str]:
     """Return the most important notes, the worst first, then the warnings."""
     notes = []
     if comparison.deletes_everything:
-        notes.append("deletes everything: no object of the current side is left")
+        notes.append("deletes everything: none of the current objects remain")
     elif comparison.empty:
         notes.append("renders no objects: both sides are empty")
     elif comparison.changes and not comparison.current:
-        notes.append("everything is new: the current side has no object")
+        notes.append("everything is new: the current side is empty")
     return [*notes, *comparison.warnings]
 
 
 def list_object_diffs(changes: tuple[ResourceChange, ...]) -> list[DiffGroup]:
     """Return the diffs of one target's changes, without the name of a target."""
-    return [replace(group, places=()) for group in group_diffs(make_single_edit(changes))]
+    return [replace(group, target_names=()) for group in group_diffs(make_single_edit(changes))]
 
 
 def make_single_edit(changes: tuple[ResourceChange, ...]) -> tuple[Edit, ...]:

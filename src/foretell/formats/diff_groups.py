@@ -27,7 +27,10 @@ _SIMILAR_DIFFS = 3
 """Above this number, similar updates share one diff. Updates of labels always share one."""
 _NAMES_SHOWN = 10
 _SORTED_DIFFS = 200
-"""Diffs whose hunks are sorted. Sorting parses them, and a comment has no space for more."""
+"""The maximum number of diffs whose hunks are sorted.
+
+Sorting has to parse them, and a comment has no room for more.
+"""
 _VALUE = re.compile(r"(?:: | = ).*")
 
 
@@ -35,14 +38,15 @@ _VALUE = re.compile(r"(?:: | = ).*")
 class DiffGroup:
     """One diff of a report, and the names of the targets that get it.
 
-    `title` says what happens: `StatefulSet/payments/ledger replaced`. `note` counts what is folded.
-    `ranks` are those of the hunks; the last one applies to all further hunks. Collapsed diffs are
-    shown only on request. `is_input` marks Helm values whose effect the other diffs show.
+    `title` describes the change: `StatefulSet/payments/ledger replaced`. `note` summarizes the
+    folded parts. `ranks` has the rank of each hunk; the last rank applies to all remaining hunks.
+    Collapsed diffs are shown only on request. `is_input` marks Helm values whose effect the other
+    diffs show.
     """
 
     title: str
     diff: str
-    places: tuple[str, ...]
+    target_names: tuple[str, ...]
     note: str = ""
     ranks: tuple[float, ...] = (0,)
     is_collapsed: bool = False
@@ -56,7 +60,7 @@ class _Entry:
     shared: SharedChange
     change: ResourceChange
     folded: FoldedDiff
-    places: tuple[str, ...]
+    target_names: tuple[str, ...]
     rank: float
 
     @cached_property
@@ -73,7 +77,9 @@ def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
     similar: dict[Hashable, list[_Entry]] = {}
     api_versions: dict[str, set[str]] = {}
     for entry in _list_entries(edits):
-        similar.setdefault((entry.places, entry.rank, _identify_pattern(entry)), []).append(entry)
+        similar.setdefault((entry.target_names, entry.rank, _identify_pattern(entry)), []).append(
+            entry
+        )
         api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
     groups: list[list[_Entry]] = []
     for entries in sorted(similar.values(), key=_rank_group):
@@ -91,7 +97,7 @@ def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
 
 
 def _rank_group(entries: Sequence[_Entry]) -> tuple[float, bool]:
-    """Within a rank, put the exceptions before an update that many objects get."""
+    """Within a rank, put unique changes before an update that many objects share."""
     return entries[0].rank, len(entries) > _SIMILAR_DIFFS
 
 
@@ -155,7 +161,7 @@ def _make_group(
         diff=split_hunks(change.diff)[0] + "".join(hunk for _, hunk in hunks)
         if hunks
         else change.diff,
-        places=first.places,
+        target_names=first.target_names,
         note=" ".join(_write_notes(entries, singles)),
         ranks=(first.rank, *(max(rank, first.rank) for rank, _ in hunks[1:])),
         is_collapsed=is_input or (impact is Impact.SCHEMA and len(entries) > 1),
@@ -196,14 +202,14 @@ def _write_notes(entries: Sequence[_Entry], singles: Sequence[_Entry]) -> Iterat
 
 
 def _name_outliers(common: _Entry, singles: Sequence[_Entry]) -> Iterator[str]:
-    """Name the objects of the same kind and targets that change further fields."""
+    """Name the objects of the same kind and targets that change additional fields."""
     if common.folded.has_only_swaps or classify_impact(common.change) is Impact.SCHEMA:
         return
-    key = common.change.kind, Action.MODIFY, common.places
+    key = common.change.kind, Action.MODIFY, common.target_names
     fields = {
         entry.change.short_title: entry.paths
         for entry in singles
-        if (entry.change.kind, entry.change.action, entry.places) == key
+        if (entry.change.kind, entry.change.action, entry.target_names) == key
     }
     if sentence := describe_outliers(common.paths, fields):
         yield f"{sentence}."
@@ -216,4 +222,4 @@ def _describe_similarity(entries: Sequence[_Entry]) -> str:
         return "The same"
     if classify_impact(entries[0].change) is Impact.SCHEMA:
         return "Other schema changes"
-    return "The same fields, with other values,"
+    return "The same fields, with different values,"

@@ -1,4 +1,4 @@
-"""Format the lines of a diff for people, and shorten long lines to the part that changed.
+"""Format the lines of a diff for display, and shorten long lines to the part that changed.
 
 A dashboard or a policy may be one line of thousands of characters, in which a small change would be
 hard to find.
@@ -12,10 +12,10 @@ from itertools import zip_longest
 from foretell.domain.diff import compare_lines
 
 MAX_LINE_LENGTH = 400
-"""Characters shown of a line; the diff has all of it."""
-_BEGINNING = 50
+"""The maximum number of characters shown per line. The stored diff is complete."""
+_PREFIX_CHARS = 50
 _CONTEXT_CHARS = 40
-_HEADS = 2
+_HEADER_LINES = 2
 _SIGN = re.compile(r"( +)([-+~])(?= )")
 _HEREDOC = re.compile(r'( +(?:[-+~] )?)(?:(?:[\w-]+|"(?:[^"\\]|\\.)*") = )?<<-EOT')
 
@@ -33,14 +33,16 @@ def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLin
 
     The first character of each line is its sign.
     """
-    lines = _remove_heads(diff).removesuffix("\n").split("\n")
-    first = lines if limit is None else take_whole_changes(lines, limit)
-    return [_cut(line) for line in _mark_changes(first)], len(lines) - len(first)
+    lines = _remove_header(diff).removesuffix("\n").split("\n")
+    visible_lines = lines if limit is None else take_whole_changes(lines, limit)
+    return [_shorten_line(line) for line in _mark_changes(visible_lines)], len(lines) - len(
+        visible_lines
+    )
 
 
 def list_diff_lines(diff: str) -> list[DiffLine]:
-    """Return all lines of a diff without its header, in full length."""
-    return list(_mark_changes(_remove_heads(diff).removesuffix("\n").split("\n")))
+    """Return all lines of a diff without its header. Long lines aren't shortened."""
+    return list(_mark_changes(_remove_header(diff).removesuffix("\n").split("\n")))
 
 
 def take_whole_changes(lines: list[str], limit: int) -> list[str]:
@@ -51,9 +53,9 @@ def take_whole_changes(lines: list[str], limit: int) -> list[str]:
     """
     if len(lines) <= limit:
         return lines
-    heads = [index for index, line in enumerate(lines[: limit + 1]) if line.startswith("@@ ")]
-    if len(heads) > 1:
-        return lines[: heads[-1]]
+    hunk_starts = [index for index, line in enumerate(lines[: limit + 1]) if line.startswith("@@ ")]
+    if len(hunk_starts) > 1:
+        return lines[: hunk_starts[-1]]
     start = limit
     while start and lines[start - 1].startswith(("-", "+")):
         start -= 1
@@ -68,21 +70,25 @@ def take_whole_changes(lines: list[str], limit: int) -> list[str]:
     return [*lines[:start], *removed, *added[: space - len(removed)]]
 
 
-def _remove_heads(diff: str) -> str:
-    return diff.split("\n", _HEADS)[_HEADS] if diff.startswith("--- ") else put_signs_first(diff)
+def _remove_header(diff: str) -> str:
+    return (
+        diff.split("\n", _HEADER_LINES)[_HEADER_LINES]
+        if diff.startswith("--- ")
+        else put_signs_first(diff)
+    )
 
 
 def put_signs_first(text: str) -> str:
-    """Return a diff with every sign in the first column, where GitHub looks for it to colour lines.
+    """Return a diff with every sign in the first column, where GitHub looks for it to color lines.
 
-    A unified diff has them there. Terraform writes them behind the indentation; `!` stands for its
-    `~`. Content keeps its place, also if it begins like a sign: the lines of a heredoc are content
-    except for the column in which Terraform marks its changes.
+    A unified diff already has them there. Terraform writes them after the indentation, and its `~`
+    becomes `!`. Inside a heredoc, only a character in Terraform's sign column is a sign, so content
+    that starts with `-` or `+` isn't moved.
     """
     if text.startswith(("--- ", "@@ ")):
         return text
     lines = []
-    heredoc = None  # the column in which the text of the open heredoc ends again
+    heredoc = None  # the column of the current heredoc's closing `EOT`
     for line in text.split("\n"):
         if heredoc is None:
             sign = _SIGN.match(line)
@@ -102,11 +108,11 @@ def _put_sign_first(line: str, sign: re.Match[str]) -> str:
 
 
 def shorten_lines(diff: str) -> str:
-    """Return the diff with long lines cut to what changed in them."""
+    """Return the diff with long lines shortened to their changed part."""
     lines = diff.split("\n")
     if len(max(lines, key=len)) <= MAX_LINE_LENGTH:
         return diff
-    return "\n".join(_cut(line).text for line in _mark_changes(lines))
+    return "\n".join(_shorten_line(line).text for line in _mark_changes(lines))
 
 
 def _mark_changes(lines: Sequence[str]) -> Iterator[DiffLine]:
@@ -136,25 +142,25 @@ def _find_changed_parts(removed: Sequence[str], added: Sequence[str]) -> Iterato
             [line[1:] for line in removed], [line[1:] for line in added]
         ):
             if i is not None and j is not None:
-                # One space for the sign, so that positions count from there.
+                # A space replaces the sign, so that the offsets match the original lines.
                 old[i], new[j] = find_changed_parts(f" {removed[i][1:]}", f" {added[j][1:]}")
     yield from map(DiffLine, removed, old)
     yield from map(DiffLine, added, new)
 
 
-def _cut(line: DiffLine) -> DiffLine:
-    """Cut a long line to its beginning and what surrounds the change."""
+def _shorten_line(line: DiffLine) -> DiffLine:
+    """Shorten a long line to its beginning and the text around the change."""
     text, changed = line.text, line.changed
     if len(text) <= MAX_LINE_LENGTH:
         return line
     start = max(changed.start - _CONTEXT_CHARS, 0)
-    lead = f"{text[:_BEGINNING]} … " if start > _BEGINNING else text[:start]
-    stop = start + MAX_LINE_LENGTH - len(lead)
+    prefix = f"{text[:_PREFIX_CHARS]} … " if start > _PREFIX_CHARS else text[:start]
+    stop = start + MAX_LINE_LENGTH - len(prefix)
     if changed.stop:
         stop = min(stop, changed.stop + _CONTEXT_CHARS)
-    moved = len(lead) - start
-    part = range(changed.start + moved, min(changed.stop, stop) + moved)
-    return DiffLine(f"{lead}{text[start:stop]}{' …' if stop < len(text) else ''}", part)
+    offset = len(prefix) - start
+    part = range(changed.start + offset, min(changed.stop, stop) + offset)
+    return DiffLine(f"{prefix}{text[start:stop]}{' …' if stop < len(text) else ''}", part)
 
 
 def pair_changed_lines(
@@ -171,13 +177,13 @@ def pair_changed_lines(
 
 
 def _read_line_key(line: str) -> str:
-    """Return `  image` of `  image: web:1`, or the whole of a line without a key."""
+    """Return `  image` for `  image: web:1`, or the whole line if it has no key."""
     head, colon, _ = line.partition(":")
     return head if colon else line
 
 
 def find_changed_parts(left: str, right: str) -> tuple[range, range]:
-    """Return the ranges in which two lines differ, without what both begin and end with."""
+    """Return the ranges in which two lines differ, excluding their common prefix and suffix."""
     start = _measure_common_prefix(left, right)
     end = _measure_common_prefix(left[start:][::-1], right[start:][::-1])
     return range(start, len(left) - end), range(start, len(right) - end)

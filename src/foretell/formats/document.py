@@ -1,8 +1,7 @@
-"""The plan as JSON. One definition writes it, reads it and describes it for OpenAPI.
+"""The plan as JSON. One definition is used for encoding, decoding and the OpenAPI schema.
 
 Keys are camelCase, times RFC 3339 in UTC. Readers ignore fields that they don't know, and a field
-that was added later has a default: a newer command line works with an older server, and the other
-way round.
+that was added later has a default: a newer command line works with an older server, and vice versa.
 """
 
 from collections.abc import Mapping
@@ -55,7 +54,7 @@ Time = Annotated[datetime, msgspec.Meta(tz=True)]
 
 
 class DiffMode(StrEnum):
-    """How much of the diffs a caller wants (`?diff=`): `resources` leaves out the joined texts."""
+    """The level of detail of diffs (`?diff=`). `resources` omits each target's combined diff."""
 
     FULL = "full"
     RESOURCES = "resources"
@@ -68,7 +67,11 @@ class Document(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class SummaryDocument(Document, kw_only=True):
-    """Each target is in exactly one of `changed` to `computing`."""
+    """The counts of a plan.
+
+    Each target is counted in exactly one of `changed`, `unchanged`, `unknown`, `errored`,
+    `unsupported` and `computing`.
+    """
 
     total: int
     changed: int
@@ -88,9 +91,9 @@ class SummaryDocument(Document, kw_only=True):
 
 
 class ChangeDocument(Document, kw_only=True):
-    """One object's change; `no-op` is shown and not counted.
+    """The change to one object. A `no-op` is shown but not counted.
 
-    `impact` is what the change can do, and `summary` its most important field.
+    `impact` is the change's risk category, and `summary` describes its most important field.
     """
 
     kind: str
@@ -115,21 +118,21 @@ class TargetChangeDocument(ChangeDocument, kw_only=True):
 
 
 class ChangeTextsDocument(ChangeDocument, kw_only=True):
-    """A change with both its sides, redacted."""
+    """A change, with the masked object before and after."""
 
     before: str
     after: str
 
 
 class DiffDocument(Document, kw_only=True):
-    """`raw` is null unless `diff=full` was asked for."""
+    """The diffs of a target. `raw` is null unless the request has `diff=full`."""
 
     raw: str | None = None
     resources: tuple[TargetChangeDocument, ...]
 
 
 class ResultDocument(Document, kw_only=True):
-    """One kind's answer, without its two texts."""
+    """The result of one kind, without the current and proposed text."""
 
     id: Id
     kind: str
@@ -144,7 +147,11 @@ class ResultDocument(Document, kw_only=True):
 
 
 class VerdictDocument(Document, kw_only=True):
-    """`blocks`: it fails the check. `overriddenBy` is empty while too few people overrode."""
+    """The result of one rule.
+
+    `blocks` is true if it fails the check. `overriddenBy` is empty until enough people have
+    overridden the denial.
+    """
 
     policy: str
     rule: str
@@ -160,7 +167,7 @@ class VerdictDocument(Document, kw_only=True):
 
 
 class AgentDocument(Document, kw_only=True):
-    """What one agent answered for a target."""
+    """The results of one agent for one target."""
 
     id: Id
     agent: AgentRef
@@ -174,7 +181,7 @@ class AgentDocument(Document, kw_only=True):
 
 
 class TargetDocument(Document, kw_only=True):
-    """One (environment, resource); `hasChanges` null means unknown, not no."""
+    """One resource in one environment. If `hasChanges` is null, it's unknown, not false."""
 
     id: Id
     environment_id: Id
@@ -211,7 +218,7 @@ class GithubDocument(Document, kw_only=True):
 
 
 class PushDocument(Document, kw_only=True):
-    """What differs from the completed plan of `sha`, the head before: names of targets."""
+    """The names of the targets that differ from the completed plan of the previous head, `sha`."""
 
     sha: str
     new: tuple[str, ...]
@@ -221,7 +228,7 @@ class PushDocument(Document, kw_only=True):
 
 
 class EditChangeDocument(Document, kw_only=True):
-    """One object's change. `digest` is equal in another plan only if it changes equally."""
+    """The change to one object. Two plans have the same `digest` only for an identical change."""
 
     digest: str
     kind: str
@@ -231,7 +238,7 @@ class EditChangeDocument(Document, kw_only=True):
 
 
 class EditDocument(Document, kw_only=True):
-    """Everything that the `targets` get, by their ids.
+    """A set of changes, and the ids of the targets that get it.
 
     `title`, `special` and `missing` say how it differs from the common edit, whose own changes are
     all `special`. `digest` is equal in another plan only if the same targets get the same content.
@@ -296,14 +303,17 @@ class PlanEntryDocument(Document, kw_only=True):
 
 
 class PlanPageDocument(Document, kw_only=True):
-    """Newest first; `next` is the `cursor` of the next page, null on the last."""
+    """A page of plans, newest first.
+
+    `next` is the `cursor` of the next page, or null on the last page.
+    """
 
     plans: tuple[PlanEntryDocument, ...]
     next: str | None
 
 
 class ResultTextsDocument(Document, kw_only=True):
-    """One kind with its two texts, redacted."""
+    """The result of one kind, with the masked current and proposed text."""
 
     id: Id
     kind: str
@@ -385,7 +395,7 @@ def _make_edit_change_document(shared: SharedChange) -> EditChangeDocument:
 
 
 def make_end_document(report: PlanReport) -> EndDocument:
-    """Return what the last event of a plan's stream says."""
+    """Return the last event of a plan's stream."""
     return EndDocument(
         id=report.id,
         status=report.status,
@@ -438,7 +448,7 @@ def make_target_document(row: TargetRollup, mode: DiffMode = DiffMode.FULL) -> T
         resource_id=target.resource_id,
         resource_name=target.resource_name,
         resource_identifier=target.resource_identifier,
-        change=target.change or None,  # type: ignore[arg-type]  # the store has these two only
+        change=target.change or None,  # type: ignore[arg-type]  # only these two are stored
         status=row.status,
         reason=row.reason or None,
         message=row.message or None,
@@ -560,22 +570,22 @@ def _make_verdict_document(verdict: Verdict) -> VerdictDocument:
 D = TypeVar("D", bound=Document)
 
 
-def _convert(answer: object, model: type[D]) -> D:
+def _convert(body: object, model: type[D]) -> D:
     try:
-        return msgspec.convert(answer, model)
+        return msgspec.convert(body, model)
     except msgspec.ValidationError as error:
         raise InvalidRequest(
-            f"cannot read the server's answer: {error}. Check that the address is that of a "
+            f"cannot read the server's response: {error}. Check that the address points to a "
             "Foretell server, and that it isn't much older or newer than this command"
         ) from error
 
 
-def read_report(answer: Mapping[str, Any]) -> PlanReport:
-    """Return the report that a server's document shows. Raises InvalidRequest for another document.
+def read_report(body: Mapping[str, Any]) -> PlanReport:
+    """Parse a server's plan document into a report. Raises InvalidRequest if it's invalid.
 
     Status, counts and has-changes are rolled up as on the server, so both show the same.
     """
-    document = _convert(answer, PlanDocument)
+    document = _convert(body, PlanDocument)
     deployment, github, push = document.deployment, document.github, document.last_push
     return PlanReport(
         id=PlanId(document.id),
@@ -601,14 +611,14 @@ def read_report(answer: Mapping[str, Any]) -> PlanReport:
     )
 
 
-def read_summary(answer: Mapping[str, Any]) -> Summary:
-    """Return the summary of a plan's document. Raises InvalidRequest for another document."""
-    return msgspec.convert(_convert(answer, SummaryDocument), Summary, from_attributes=True)
+def read_summary(body: Mapping[str, Any]) -> Summary:
+    """Return the summary of a plan's document. Raises InvalidRequest if it's invalid."""
+    return msgspec.convert(_convert(body, SummaryDocument), Summary, from_attributes=True)
 
 
-def read_changes(answer: Mapping[str, Any]) -> tuple[ResourceChange, ...]:
-    """Return the changes of one kind with their texts. Raises InvalidRequest if there are none."""
-    document = _convert(answer, ResultTextsDocument)
+def read_changes(body: Mapping[str, Any]) -> tuple[ResourceChange, ...]:
+    """Parse the changes of one result, with their texts. Raises InvalidRequest if it's invalid."""
+    document = _convert(body, ResultTextsDocument)
     return tuple(
         _read_change(change, before=change.before, after=change.after)
         for change in document.resources

@@ -1,4 +1,4 @@
-"""Decode values that are base64 or a `data:` URL as a whole, such as `user_data`."""
+"""Decode values that consist entirely of base64 or a `data:` URL, such as `user_data`."""
 
 import re
 import zlib
@@ -16,13 +16,13 @@ _GZIP: Final = "H4sI"
 """The start of gzip data in base64."""
 _MAX_UNPACKED_BYTES: Final = 1024 * 1024
 _MAX_EXPANSION: Final = 20
-"""Data that grows by a larger factor stays packed, so that a small input can't flood a report."""
+"""Data that grows by a larger factor isn't unpacked, so a small input can't flood a report."""
 _SAFE: Final = "/:=,;+"
 
 
 @dataclass(frozen=True, slots=True)
 class EncodedText:
-    """The decoded text. `prefix` is the start of a `data:` URL, else empty."""
+    """The decoded text. `prefix` is the start of a `data:` URL, or "" for plain base64."""
 
     text: str
     prefix: str
@@ -61,7 +61,7 @@ def decode_text(value: str) -> EncodedText | None:
 
 
 def decode_for_display(masked: str) -> str | None:
-    """Return the text that a masked value encodes, also with gzip, or None.
+    """Decode and, if needed, decompress a masked value. Return None if it isn't encoded text.
 
     Masking searches gzipped data only as plain text, so gzipped JSON and base64 stay encoded.
     """

@@ -36,7 +36,7 @@ class Exact(Decimal):
             number = super().__new__(cls, text)
         except InvalidOperation:
             raise InvalidRequest(
-                "a number in the JSON has a too large exponent: write it without an exponent"
+                "the exponent of a number in the JSON is too large: write it without an exponent"
             ) from None
         number.text = text
         return number
@@ -46,20 +46,20 @@ def loads(document: str | bytes, *, source: str = "the document") -> Any:
     """Parse JSON. Fractions and very long integers become `Exact`.
 
     Lone surrogates become U+FFFD, as in Go. Raises InvalidRequest with line and column, but without
-    the text.
+    quoting the input.
     """
     try:
         text = document if isinstance(document, str) else _decode_text(document)
         value = _parse(text.removeprefix("\ufeff"))
     except json.JSONDecodeError as error:
-        place = f"line {error.lineno}, column {error.colno}"
+        location = f"line {error.lineno}, column {error.colno}"
         reason = error.msg.removesuffix(" at")
-        raise InvalidRequest(f"{source} is not JSON: {reason} at {place}") from None
+        raise InvalidRequest(f"{source} is not JSON: {reason} at {location}") from None
     except UnicodeDecodeError as error:
         raise InvalidRequest(f"{source} is not text: byte {error.start} is not UTF-8") from None
     except RecursionError:
         raise InvalidRequest(f"{source} is nested too deeply to be read") from None
-    _refuse_depth(value, source)
+    _check_depth(value, source)
     return replace_surrogates(value) if _SURROGATE_ESCAPE.search(text) else value
 
 
@@ -74,11 +74,11 @@ def parse_embedded(text: str) -> Any:
     return value or None
 
 
-def _refuse_depth(value: Any, source: str) -> None:
+def _check_depth(value: Any, source: str) -> None:
     """Reject deep nesting once, so that recursive functions need no limits."""
     level = [value] if isinstance(value, (dict, list)) else []
     for _ in range(_MAX_DEPTH):
-        # `type`, not `isinstance`: this looks at every value, and the parser makes these two.
+        # `type` is faster than `isinstance`, and the parser creates no subclasses.
         level = [
             child
             for parent in level
@@ -117,7 +117,7 @@ def _refuse_constant(name: str) -> Any:
 
 
 def replace_surrogates(value: Any) -> Any:
-    """Replace halves of surrogate pairs, which UTF-8 can't encode, in all texts of a value."""
+    """Replace halves of surrogate pairs, which UTF-8 can't encode, in all strings of a value."""
     if isinstance(value, str):
         return _SURROGATE.sub("\ufffd", value)
     if isinstance(value, dict):
@@ -144,7 +144,7 @@ def dump_canonical(value: Any, *, escape_html: bool = True) -> str:
         text = _encode(value, sort=True)
     if not escape_html:
         return text.replace("\u2028", "\\u2028").replace("\u2029", "\\u2029")
-    # These characters can stand only inside strings of compact JSON.
+    # These characters can occur only inside strings of compact JSON.
     return text if text.isascii() and not _has_html(text) else text.translate(_GO_ESCAPES)
 
 
@@ -153,7 +153,7 @@ def _has_html(text: str) -> bool:
 
 
 def _encode(value: Any, *, sort: bool) -> str:
-    """Write JSON with `Exact` numbers, which the standard library can't."""
+    """Write JSON with `Exact` numbers, which the standard library doesn't support."""
     match value:
         case Exact():
             return value.text

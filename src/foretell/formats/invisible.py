@@ -8,9 +8,9 @@ INVISIBLE = re.compile(
     "\u2060-\u206f\u115f\u1160\u3164\ufeff\ufff9-\ufffb\uffa0\U000e0000-\U000e0fff]"
     "|(?<=[ -~])[\u200c\u200d]|[\u200c\u200d](?=[ -~])"
 )
-"""Control characters except tab and newline, lone surrogates, and characters without width.
+"""Control characters except tab and newline, lone surrogates, and zero-width characters.
 
-Some scripts and emoji need joiners, ASCII doesn't.
+Joiners match only next to ASCII, because some scripts and emoji need them.
 """
 
 

@@ -1,6 +1,6 @@
 """Change the number of context lines in the diffs of a stored plan.
 
-A plan is stored with three. To make its diffs again, the texts before and after are fetched.
+Stored diffs have three context lines. Recomputing them requires the texts before and after.
 """
 
 from collections.abc import Iterator, Mapping
@@ -16,11 +16,11 @@ Texts = Mapping[ResultId, tuple[ResourceChange, ...]]
 """The changes of a result with their texts before and after."""
 
 NewDiffs = Mapping[tuple[str, ...], tuple[str, ...]]
-"""The new diffs of a result by its old ones."""
+"""Maps the old diffs of a result to its new diffs."""
 
 
 def find_results_to_read(report: PlanReport) -> Iterator[ResultId]:
-    """Yield the results whose texts are needed: one of those with the same diffs."""
+    """Yield the results whose texts are needed, skipping those that repeat earlier diffs."""
     seen: set[tuple[str, ...]] = set()
     for target in report.targets:
         for result in target.results:
@@ -60,7 +60,7 @@ def _replace_diffs(target: TargetState, new_diffs: NewDiffs) -> TargetState:
 
 
 def _replace_result_diffs(result: KindState, new_diffs: NewDiffs) -> KindState:
-    """The result's own diff changes too, unless it is a program's own text."""
+    """Replace the diffs of the changes, and the combined diff if it's their concatenation."""
     before = _get_diffs(result)
     after = new_diffs.get(before, before)
     resources = tuple(
@@ -71,13 +71,13 @@ def _replace_result_diffs(result: KindState, new_diffs: NewDiffs) -> KindState:
 
 
 def _make_diff(change: ResourceChange, context: int) -> str:
-    heads = change.diff.split("\n", 2)
-    if not change.diff or not heads[0].startswith("--- ") or len(heads) < 3:
+    header_lines = change.diff.split("\n", 2)
+    if not change.diff or not header_lines[0].startswith("--- ") or len(header_lines) < 3:
         return change.diff
     return diff_texts(
         change.before,
         change.after,
-        current_name=heads[0].removeprefix("--- "),
-        proposed_name=heads[1].removeprefix("+++ "),
+        current_name=header_lines[0].removeprefix("--- "),
+        proposed_name=header_lines[1].removeprefix("+++ "),
         context=context,
     ).text

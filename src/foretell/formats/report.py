@@ -27,10 +27,10 @@ from foretell.domain.summary import (
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 
 NAMES_SHOWN = 4
-"""Objects named in one row; the diffs below the table have them all."""
+"""The maximum number of objects named in one row. The diffs below the table show all."""
 HIGHLIGHTS_SHOWN = 10
-MESSAGE_SHOWN = 100
-"""Characters of a message in a row; the findings have all of it."""
+MAX_ROW_MESSAGE_LENGTH = 100
+"""The maximum length of a message in a row. The findings show it in full."""
 
 VIOLATIONS = "Violations"
 DESTRUCTIVE = frozenset({Action.DELETE, Action.REPLACE})
@@ -49,7 +49,7 @@ class Style(StrEnum):
 
 
 class Part(NamedTuple):
-    """A piece of a cell; `note` follows in brackets."""
+    """A piece of a cell; `note` follows in parentheses."""
 
     text: str
     style: Style = Style.TEXT
@@ -60,7 +60,7 @@ class Part(NamedTuple):
 
 
 class Cell(NamedTuple):
-    """Pieces with commas between them. `tone` decides the colour: a group or an action."""
+    """A table cell of comma-separated parts. `tone`, a group or an action, selects the color."""
 
     parts: Sequence[Part]
     tone: str = ""
@@ -71,7 +71,7 @@ R = TypeVar("R")
 
 @dataclass(frozen=True, slots=True)
 class Column(Generic[R]):
-    """A column of a table and how its cells are made."""
+    """A column of a table and the function that builds its cells."""
 
     title: str
     cell: Callable[[R], Cell]
@@ -104,7 +104,11 @@ def _list_violations(row: TargetRollup) -> list[Part]:
 
 
 def _shorten_message(message: str) -> str:
-    return message if len(message) <= MESSAGE_SHOWN else f"{message[: MESSAGE_SHOWN - 1].rstrip()}…"
+    return (
+        message
+        if len(message) <= MAX_ROW_MESSAGE_LENGTH
+        else f"{message[: MAX_ROW_MESSAGE_LENGTH - 1].rstrip()}…"
+    )
 
 
 TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
@@ -144,7 +148,7 @@ EDIT_COLUMNS: tuple[Column[Edit], ...] = (
 class NamedChange(NamedTuple):
     """A change with a name that is unique in the report.
 
-    In a table, `others` objects have a change like this one, and share this row.
+    `others` is the number of other objects with a similar change that share this table row.
     """
 
     name: str
@@ -160,12 +164,12 @@ def _list_change_notes(item: NamedChange) -> Cell:
     return Cell([Part(note) for note in (*notes, *change.tags) if note not in shown_elsewhere])
 
 
-def _name_cell(item: NamedChange) -> Cell:
+def _make_name_cell(item: NamedChange) -> Cell:
     return Cell([Part(item.name, Style.NAME, f"and {item.others} more" if item.others else "")])
 
 
 CHANGE_COLUMNS: tuple[Column[NamedChange], ...] = (
-    Column("Object", _name_cell),
+    Column("Object", _make_name_cell),
     Column(
         "Change",
         lambda item: Cell(
@@ -191,7 +195,7 @@ def write_change_title(item: NamedChange) -> str:
 
 
 def describe_action(change: ResourceChange) -> str:
-    """Return what happens to an object, such as `deleted`."""
+    """Return the action as a phrase, such as `deleted`."""
     if change.action is Action.DELETE and KEPT in change.tags:
         return "removed, kept in the cluster"
     if change.action is Action.NO_OP:
@@ -200,7 +204,7 @@ def describe_action(change: ResourceChange) -> str:
 
 
 def count_violations(row: TargetRollup) -> int:
-    """Return how many denials the rules gave for a target."""
+    """Return the number of denials for a target."""
     return sum(map(count_denials, row.verdicts))
 
 
@@ -234,7 +238,7 @@ def rank_changes(changes: Iterable[ResourceChange]) -> list[NamedChange]:
 
 
 _SIMILAR_ROWS = 9
-"""More objects that change in the same way share one row."""
+"""If more objects than this change in the same way, they share one row."""
 _MINOR_SUMMARIES = {
     Impact.SCHEMA: "only schemas",
     Impact.HOOK: "tests and hooks",
@@ -322,7 +326,7 @@ class Finding(NamedTuple):
 
 
 class Section(NamedTuple):
-    """Findings of one kind with their targets. `phrase` makes a sentence of a subject."""
+    """Findings of one kind, with their targets. In `phrase`, `*` stands for the subject."""
 
     title: str
     phrase: str
@@ -335,7 +339,7 @@ class Section(NamedTuple):
         return ": ".join(part for part in (subject, finding.message) if part)
 
 
-def find_findings(targets: Sequence[TargetRollup]) -> list[Section]:
+def collect_findings(targets: Sequence[TargetRollup]) -> list[Section]:
     """Return all errors, denials, warnings and deletions, the worst first, without duplicates."""
     sections = (
         ("Deleted or replaced", "*", _find_destroyed),
@@ -348,20 +352,20 @@ def find_findings(targets: Sequence[TargetRollup]) -> list[Section]:
         ("Notes", "", lambda row: _find_messages(row, Status.COMPLETED, "note")),
     )
     return [
-        Section(title, phrase, findings_with_places)
+        Section(title, phrase, targets_by_finding)
         for title, phrase, find in sections
-        if (findings_with_places := _collect_places(targets, find))
+        if (targets_by_finding := _collect_target_names(targets, find))
     ]
 
 
-def _collect_places(
+def _collect_target_names(
     targets: Sequence[TargetRollup], find: Callable[[TargetRollup], Iterable[Finding]]
 ) -> dict[Finding, tuple[str, ...]]:
-    places: dict[Finding, dict[str, None]] = {}
+    target_names: dict[Finding, dict[str, None]] = {}
     for row in targets:
         for finding in find(row):
-            places.setdefault(finding, {})[name_target(row)] = None
-    return {finding: tuple(names) for finding, names in places.items()}
+            target_names.setdefault(finding, {})[name_target(row)] = None
+    return {finding: tuple(names) for finding, names in target_names.items()}
 
 
 def _find_denials(row: TargetRollup) -> Iterator[Finding]:

@@ -12,7 +12,7 @@ from foretell.domain.errors import InvalidRequest
 
 VERSION: Final = 1
 MAX_BYTES: Final = 4096
-"""The kubelet cuts a longer termination message."""
+"""The kubelet truncates a longer termination message."""
 MAX_TAIL_BYTES: Final = 512
 _MIN_TAIL_BYTES: Final = 16
 
@@ -79,7 +79,10 @@ class PlanSummary(_Document, frozen=True):
 
 
 class Drift(_Document, frozen=True):
-    """What an apply would have to do to restore the configuration. `resources` are addresses."""
+    """The changes needed to bring resources back to the configuration.
+
+    `resources` are addresses.
+    """
 
     detected: bool
     create: int
@@ -142,7 +145,7 @@ def parse_result(message: str) -> RunResult:
 
 
 def _shrink(result: RunResult) -> Iterator[RunResult]:
-    """Yield the result, then ever smaller forms of it."""
+    """Yield the result, then progressively smaller versions of it."""
     yield result
     yield (result := replace(result, changes=None))
     while result.error and result.error.tail:

@@ -13,15 +13,15 @@ from foretell.domain.diff import Block, compare_lines, split_lines
 from foretell.formats.diff_lines import find_changed_parts, pair_changed_lines
 
 MIN_WIDTH = 24
-"""Columns below which nothing is readable; a narrower terminal wraps the lines itself."""
+"""The minimum readable width. A narrower terminal wraps the lines itself."""
 
-_TAB = 4
+_TAB_WIDTH = 4
 _GUTTER_WIDTH = 3
 
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """One side of a row, padded to its width; `changed` is the part to emphasise."""
+    """One side of a row, padded to its width; `changed` is the part to emphasize."""
 
     text: str
     changed: range = range(0)
@@ -37,7 +37,7 @@ class Row:
 
     @property
     def text(self) -> str:
-        """The row without colours."""
+        """The row without colors."""
         return f"{self.left.text} {self.mark} {self.right.text}".rstrip()
 
 
@@ -79,7 +79,7 @@ def write_side_by_side(before: str, after: str, layout: Layout) -> Iterator[Row]
 
 
 def _shorten_blocks(blocks: Sequence[Block], context: int) -> Iterator[Block | int]:
-    """Yield the blocks, equal ones cut to the context; a number stands for lines left out."""
+    """Yield the blocks, with unchanged ones trimmed to the context. An int counts omitted lines."""
     if all(block.equal for block in blocks):
         return
     for index, block in enumerate(blocks):
@@ -111,12 +111,14 @@ class _Column:
 
     def __init__(self, layout: Layout, lines: int) -> None:
         self._digits = len(str(lines)) if layout.numbered else 0
-        self._lead = self._digits + 1 if self._digits else 0
-        self._width = max((max(layout.width, MIN_WIDTH) - _GUTTER_WIDTH) // 2 - self._lead, 1)
+        self._prefix_width = self._digits + 1 if self._digits else 0
+        self._width = max(
+            (max(layout.width, MIN_WIDTH) - _GUTTER_WIDTH) // 2 - self._prefix_width, 1
+        )
         self._escape = layout.escape
 
     def make_gap_row(self, lines: int) -> Row:
-        """Return the row that stands for equal lines left out."""
+        """Return the row that counts the omitted unchanged lines."""
         text = f"⋯ {lines} equal {'line' if lines == 1 else 'lines'}"
         cell = Cell(self._pad("", next(_wrap_text(text, self._width))))
         return Row(cell, " ", cell)
@@ -134,20 +136,20 @@ class _Column:
             yield Row(left_cell, mark, right_cell)
 
     def _prepare_text(self, line: _Line | None) -> str:
-        text = "" if line is None else line.text.replace("\n", " ").expandtabs(_TAB)
+        text = "" if line is None else line.text.replace("\n", " ").expandtabs(_TAB_WIDTH)
         return self._escape(text)
 
     def _make_cells(self, line: _Line | None, text: str, changed: range) -> Iterator[Cell]:
-        lead, start = "" if line is None else str(line.number), 0
+        prefix, start = "" if line is None else str(line.number), 0
         for piece in _wrap_text(text, self._width):
             ends = (min(max(end - start, 0), len(piece)) for end in (changed.start, changed.stop))
-            begin, end = (self._lead + end for end in ends)
-            yield Cell(self._pad(lead, piece), range(begin, end))
-            lead, start = "", start + len(piece)
+            begin, end = (self._prefix_width + end for end in ends)
+            yield Cell(self._pad(prefix, piece), range(begin, end))
+            prefix, start = "", start + len(piece)
 
     def _pad(self, number: str, text: str) -> str:
-        lead = f"{number:>{self._digits}} " if self._digits else ""
-        return lead + text + " " * (self._width - measure_columns(text))
+        prefix = f"{number:>{self._digits}} " if self._digits else ""
+        return prefix + text + " " * (self._width - measure_columns(text))
 
 
 def _wrap_text(text: str, width: int) -> Iterator[str]:

@@ -20,7 +20,7 @@ class StoredPlan:
 
     @property
     def facts(self) -> dict[str, str]:
-        """What an approver reads above the changed resources, by heading."""
+        """The summary fields that are shown above the changed resources, by label."""
         plan, target = self.plan, self.target
         return {
             "Target": f"{target.kind} {target.namespace}/{target.name}",
@@ -33,7 +33,7 @@ class StoredPlan:
 
     @property
     def caveats(self) -> list[str]:
-        """How an approval covers more than the listed resources."""
+        """Warnings that an approval covers more than the listed resources."""
         caveats = []
         if self.plan.summary.get("truncated"):
             caveats.append("The plan changes more resources than it lists. The counts include all.")

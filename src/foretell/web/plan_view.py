@@ -28,8 +28,8 @@ from foretell.formats.report import (
     VIOLATIONS,
     Finding,
     Section,
+    collect_findings,
     describe_action,
-    find_findings,
     list_highlights,
 )
 from foretell.web.headline import Tone, changes_immutable_field, write_headline
@@ -110,7 +110,7 @@ class EditRow:
         """The deletions, denials, errors and warnings of its targets, the worst first."""
         return [
             Notice(_write_notice(section, finding), finding, places, section.title == VIOLATIONS)
-            for section in find_findings(self.edit.targets)
+            for section in collect_findings(self.edit.targets)
             for finding, places in section.findings.items()
         ]
 

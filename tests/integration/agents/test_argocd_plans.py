@@ -124,7 +124,7 @@ async def test_objects_that_a_removed_application_leaves_behind_are_kept(
     (change,) = manifest(outcome).resources
     assert (change.action, KEPT in change.tags) == (Action.DELETE, not cascades)
     assert ("leaves its objects in the cluster" in outcome.message) is not cascades
-    assert "renders no object" not in outcome.message
+    assert "no longer renders any objects" not in outcome.message
 
 
 async def test_a_renamed_application_is_compared_with_the_old_one(world: World) -> None:
@@ -233,7 +233,7 @@ async def test_a_new_application_may_render_no_object(world: World) -> None:
     world.repository.commit("head", {"app": Directory([])})
     outcome = await world.plan(an_application("web", a_source(revision="head")))
     assert manifest(outcome).has_changes is False
-    assert "renders no object on either side" in outcome.message
+    assert "renders no objects on either side" in outcome.message
 
 
 async def test_an_empty_render_with_an_error_condition_is_an_error(world: World) -> None:

@@ -336,7 +336,7 @@ def test_a_warning_about_a_folder_names_file_and_line(program: Program, write: W
     write("a/2.yaml", "# a comment\n---\n" + CONFIG % 1)
     assert program.json("a", "a")["warnings"][0] == (
         "ConfigMap/ns/c is defined twice, in document 1 of a/1.yaml (line 1) and document 1 of"
-        " a/2.yaml (line 2); the last counts"
+        " a/2.yaml (line 2); the last definition wins"
     )
 
 

@@ -25,7 +25,7 @@ async def test_the_comment_is_created_at_the_start_and_updated_with_the_result(
     plan = world.plan()
     await world.report(plan)
     (first,) = world.fake.comments_of("acme/shop", 7)
-    assert "Computing which targets this reaches." in first.body
+    assert "Finding the targets." in first.body
     await world.report(plan, target("eu"), target("us", status=Status.COMPUTING))
     assert "1 computing" in first.body
     await world.report_completed(plan, target("eu"), target("us", "image: v1"))

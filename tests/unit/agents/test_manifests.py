@@ -25,7 +25,7 @@ spec: {replicas: 1}
 """
 AFTER = BEFORE.replace("replicas: 1", "replicas: 2").replace("-old", "-new")
 ONLY_REPLICAS = BEFORE.replace("replicas: 1", "replicas: 2")
-LEAK = "a secret is readable in ConfigMap/web; here it is masked"
+LEAK = "a secret is readable in ConfigMap/web; it is masked in this report"
 REPLICAS = IgnoreEntry(pointers=("/spec/replicas",), kind="Deployment")
 
 
@@ -96,7 +96,7 @@ async def test_a_removed_target_deletes_every_object(tools: AgentTools) -> None:
     assert {change.action for change in removed.result.resources} == {Action.DELETE}
     assert removed.warnings == ()
     emptied = await compare(tools, Manifests(BEFORE), Manifests(""))
-    assert emptied.warnings == ("the chart renders no object any more: everything is deleted",)
+    assert emptied.warnings == ("the chart no longer renders any objects: everything is deleted",)
 
 
 async def test_objects_move_with_the_namespace_of_their_side(tools: AgentTools) -> None:

@@ -40,7 +40,7 @@ def _edit(host: str, replicas: int) -> ResourceChange:
 def test_an_edit_with_different_context_is_shown_once() -> None:
     (group,) = groups(("eu", 2), ("us", 2))
     assert group.title.endswith("modified (context of the first)")
-    assert group.places == ("prod / eu", "prod / us")
+    assert group.target_names == ("prod / eu", "prod / us")
     assert " host: eu.example.com\n" in group.diff
 
 
@@ -80,7 +80,7 @@ def test_an_edit_in_a_namespace_per_environment_is_shown_and_counted_once() -> N
         ]
     )
     (group,) = list_diffs(rows)
-    assert (group.title, group.places) == ("Web/web modified", ("dev / eu", "prod / eu"))
+    assert (group.title, group.target_names) == ("Web/web modified", ("dev / eu", "prod / eu"))
     assert count_distinct_changes(rows) == ResourceCounts(modify=1)
 
 
@@ -138,4 +138,4 @@ def test_a_table_folds_changes_that_nobody_has_to_read() -> None:
     *_, group = list_diffs(
         aggregate_targets([target("prod", "eu", answered(kind("manifest", *changes)))])
     )
-    assert group.note.startswith("The same fields, with other values, in 29 more objects: ")
+    assert group.note.startswith("The same fields, with different values, in 29 more objects: ")

@@ -119,7 +119,7 @@ def test_unknown_is_written_as_null_and_read_as_unknown() -> None:
     ],
 )
 def test_another_document_is_refused(broken: object) -> None:
-    with pytest.raises(InvalidRequest, match="cannot read the server's answer"):
+    with pytest.raises(InvalidRequest, match="cannot read the server's response"):
         read_report(broken)  # type: ignore[arg-type]
 
 

@@ -70,7 +70,10 @@ def test_a_denied_variant_comes_first_and_shows_only_its_difference() -> None:
     variant = answered(kind("manifest", update("web", IMAGE, REPLICAS)), verdicts=[denial])
     targets = [target("prod", f"c{number}", common if number else variant) for number in range(21)]
     first, _ = group_diffs(group_edits(Scenario(targets).report().targets))
-    assert (first.places, first.note) == (("prod / c0",), "1 more hunk as in the common edit.")
+    assert (first.target_names, first.note) == (
+        ("prod / c0",),
+        "1 more hunk as in the common edit.",
+    )
     assert "image" not in first.diff
 
 

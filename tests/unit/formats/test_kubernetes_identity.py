@@ -379,7 +379,7 @@ def test_object_that_only_some_renders_have_is_neither_added_nor_deleted() -> No
             0,
         )
         assert result.warnings == (
-            "it is unknown whether ConfigMap/n/b changes: it is not in each render",
+            "it is unknown whether ConfigMap/n/b changes: it is missing from some renders",
         )
     seldom = CompareOptions(current_again=both, proposed_again=both)
     assert compare(only_a, both, seldom).has_changes is False

@@ -41,7 +41,7 @@ def test_one_side_may_have_several_files() -> None:
     twice = compare([], [(stream(config_map("c")), "a.yaml"), (stream(config_map("c")), "b.yaml")])
     assert twice.warnings == (
         "ConfigMap/n/c is defined twice, in document 1 of a.yaml (line 2) and document 1 of b.yaml"
-        " (line 2); the last counts",
+        " (line 2); the last definition wins",
     )
 
 
@@ -104,13 +104,13 @@ def test_repeated_key_is_a_warning_without_its_value() -> None:
     result = compare(before, top % ("ConfigMap", "data", "fast"))
     assert "-  mode: calm\n+  mode: fast\n" in result.diff
     assert result.warnings == (
-        "document 1 of the current side, line 6: the key 'data.mode' is repeated; its last value"
-        " counts",
+        "document 1 of the current side, line 6: the key 'data.mode' is repeated; the last value"
+        " wins",
     )
     secret = top % ("Secret", "stringData", "s3cr3t") + "  mode: hunter\n" * 3
     result = compare("", secret)
     assert not [value for value in ("s3cr3t", "hunter") if value in repr(result)]
-    assert result.warnings[0].endswith("its last value counts (and 2 more like it)")
+    assert result.warnings[0].endswith("the last value wins (and 2 more like it)")
 
 
 def test_last_definition_of_an_object_counts() -> None:
@@ -118,7 +118,7 @@ def test_last_definition_of_an_object_counts() -> None:
     assert changed(result) == [("modify", "n/c")]
     assert result.warnings == (
         "ConfigMap/n/c is defined twice, in document 1 of the proposed side (line 2) and document 2"
-        " of the proposed side (line 4); the last counts",
+        " of the proposed side (line 4); the last definition wins",
     )
 
 
@@ -126,7 +126,7 @@ def test_warning_names_the_document_of_a_list_with_repeated_objects() -> None:
     both = {"apiVersion": "v1", "kind": "List", "items": [config_map("c"), config_map("c", k="1")]}
     assert diff([], [both]).warnings == (
         "ConfigMap/n/c is defined twice, in document 1 of the proposed side (line 2); the last"
-        " counts",
+        " definition wins",
     )
 
 
@@ -136,8 +136,8 @@ def test_changed_definition_that_does_not_count_leaves_the_result_unknown() -> N
     result = diff([first, last], [second, last])
     assert (result.has_changes, result.changes, write_headline(result)) == (None, (), "1 unknown")
     assert result.warnings[-1] == (
-        "it is unknown whether ConfigMap/n/c changes: it is defined several times, and a definition"
-        " that doesn't count changes"
+        "it is unknown whether ConfigMap/n/c changes: it is defined several times, and an"
+        " overridden definition changes"
     )
     assert diff([first, last], [last]).has_changes is None
     assert diff([last, last], [last]).has_changes is False

@@ -277,7 +277,9 @@ def test_copy_of_a_value_is_masked_in_other_objects(copy: str) -> None:
     assert "s3cr3t" not in repr(result)
     assert base64.b64encode(b"s3cr3t").decode()[:7] not in repr(result)
     assert "other: seen" in result.proposed
-    assert result.warnings == ("a secret is readable in ConfigMap/n/c; here it is masked",)
+    assert result.warnings == (
+        "a secret is readable in ConfigMap/n/c; it is masked in this report",
+    )
 
 
 @pytest.mark.parametrize(
@@ -455,7 +457,7 @@ def test_passwords_in_the_values_of_a_chart_are_masked(
     result = diff(sides[:1], sides[1:])
     assert "s3cr3t" not in repr(result)
     assert (result.additions, result.deletions) == (1, 1)
-    assert result.warnings == (f"a secret is readable in {kind}/n/x; here it is masked",)
+    assert result.warnings == (f"a secret is readable in {kind}/n/x; it is masked in this report",)
 
 
 def test_settings_about_secrets_in_the_values_of_a_chart_are_readable() -> None:

@@ -183,7 +183,7 @@ def test_error_tells_place_and_reason(text: str | bytes, message: str) -> None:
     [
         ("a:\n\tb: 1", "line 2: invalid YAML: while scanning for the next token found character"
          " that cannot start any token (indent with spaces, not with tabs)"),
-        ("a: 1\n<<<<<<< HEAD\nb: 1\n", "a merge conflict is left here"),
+        ("a: 1\n<<<<<<< HEAD\nb: 1\n", "unresolved merge conflict"),
         ("{{- if .x }}\na: 1\n  b: 1\n", "not rendered?"),
         ("a: {{ b }}", "a template that needs quotes"),
         ("a: {{ b }}-{{ c }}", "a template that needs quotes"),

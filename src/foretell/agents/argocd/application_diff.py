@@ -8,7 +8,7 @@ from foretell.agents.argocd.config import API_VERSION, JsonMap
 from foretell.agents.manifests import CompareTerms, ManifestDiff, Manifests, compare_manifests
 from foretell.domain.digest import derive_named_key, digest_with_key
 from foretell.domain.result import Kind
-from foretell.formats.argo_inventory.application import normalise_spec
+from foretell.formats.argo_inventory.application import normalize_spec
 from foretell.formats.kubernetes import SCHEME
 from foretell.formats.secrets.masking import Secrets
 from foretell.ports import AgentTools
@@ -65,7 +65,7 @@ def _normalise(document: JsonMap) -> JsonMap:
         "apiVersion": API_VERSION,
         "kind": "Application",
         "metadata": {key: metadata[key] for key in _METADATA_FIELDS if metadata.get(key)},
-        "spec": normalise_spec(spec),
+        "spec": normalize_spec(spec),
     }
 
 

@@ -16,7 +16,7 @@ from foretell.domain.plan import CommitRef, JsonObject, WorkspaceId
 from foretell.formats.address import parse_server
 from foretell.formats.argo_inventory.application import is_hydrated, list_sources
 from foretell.formats.argo_inventory.inventory import BASE_BRANCH
-from foretell.formats.argo_inventory.repository import follows, is_same_repository
+from foretell.formats.argo_inventory.repository import is_same_repository, tracks_branch
 from foretell.formats.yaml import load_documents
 from foretell.inventory.addresses import check_addresses
 from foretell.inventory.agent_config import ConfigReader, make_pattern_validator
@@ -87,7 +87,7 @@ class ProposedCommit(BaseModel):
             bool(self.commit)
             and "chart" not in source
             and is_same_repository(self.repository, str(source["repoURL"]))
-            and follows(str(source.get("targetRevision") or "HEAD"), self.branch)
+            and tracks_branch(str(source.get("targetRevision") or "HEAD"), self.branch)
         )
 
 

@@ -113,8 +113,8 @@ class _Search:
             for (_, (_, name)), error in sorted(self._errors.items())
         }
         applications = [
-            replace(item, definition=f"it's unknown how {item.creator} would define it")
-            if item.creator in unknown and not item.definition
+            replace(item, definition_change=f"it's unknown how {item.creator} would define it")
+            if item.creator in unknown and not item.definition_change
             else item
             for item in merge_renamed(self._list_applications(), self._existing)
         ]

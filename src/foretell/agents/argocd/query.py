@@ -35,9 +35,9 @@ from foretell.domain.errors import AgentRejected, Forbidden, NotFound
 from foretell.formats.argo_inventory.application import (
     has_multiple_sources,
     list_sources,
-    normalise_spec,
+    normalize_spec,
 )
-from foretell.formats.argo_inventory.repository import follows, is_fixed
+from foretell.formats.argo_inventory.repository import is_fixed, tracks_branch
 from foretell.inventory.placeholders import hide_deployed_secrets
 from foretell.ports import AgentTools
 
@@ -417,7 +417,7 @@ def _remove_revisions(spec: JsonMap) -> Any:
         for source in list_sources(spec)
     ]
     remaining = select_rendered_spec(spec, sources)
-    return normalise_spec({**remaining, "project": spec.get("project") or "default"})
+    return normalize_spec({**remaining, "project": spec.get("project") or "default"})
 
 
 def _has_source_file(original: Application | None) -> bool:
@@ -455,6 +455,6 @@ def _follows_branch(target: Target) -> bool:
     revisions = [source.get("targetRevision") for source in sources]
     current = [source.get("targetRevision") for source in list_sources(target.original.spec)]
     return revisions == current and any(
-        "chart" not in source and follows(str(source.get("targetRevision") or "HEAD"), "")
+        "chart" not in source and tracks_branch(str(source.get("targetRevision") or "HEAD"), "")
         for source in sources
     )

@@ -1,6 +1,6 @@
-"""Read Applications of Argo CD, write an inventory for them, and find those a change affects.
+"""Parse Argo CD Applications, build their inventory, and find those that a change affects.
 
-Everything here works on values: callers ask the server and the repository.
+This package does no I/O. Callers fetch the data from the server and the repository.
 """
 
 from foretell.formats.argo_inventory.affected import Affected, Change, find_affected_applications

@@ -1,8 +1,8 @@
-"""Find the Applications that a change of files can affect.
+"""Find the Applications that changed files can affect.
 
-An Application is rendered from folders, files and patterns of its repository. Too many of them are
-harmless, one too few would hide a change. If they can't be determined, the Application counts as
-affected.
+An Application is rendered from folders, files and patterns in its repository. Listing too many is
+harmless, but missing one would hide a change. If they can't be determined, the Application counts
+as affected.
 """
 
 import posixpath
@@ -18,10 +18,10 @@ from foretell.formats.argo_inventory.application import (
     GENERATE_PATHS,
     Application,
     Source,
-    clean,
     is_hydrated,
+    normalize_path,
 )
-from foretell.formats.argo_inventory.repository import Tree, follows
+from foretell.formats.argo_inventory.repository import Tree, tracks_branch
 from foretell.formats.yaml import load_documents
 
 CHART_FILES = ("Chart.yaml", "requirements.yaml")
@@ -30,7 +30,7 @@ KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization
 _SIMPLE_GLOB = re.compile(r"([^][{}\\]*)(?:\{([^][{}\\]*)\}([^][{}\\]*))?")
 """A pattern with `*`, `?` and at most one list of alternatives, such as `*.{yaml,yml}`."""
 _MAX_PATHS = 10_000
-"""An Application that reads more folders and files counts as one that reads everything."""
+"""An Application that reads more paths than this is assumed to read everything."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,16 +63,20 @@ def find_affected_applications(
 
 def _explain_effect(application: Application, change: Change) -> str:
     """Return why the change can affect the Application, "" if it can't."""
-    if application.definition:
-        return application.definition
-    if not any(follows(source.revision, change.branch) for source in application.here):
+    if application.definition_change:
+        return application.definition_change
+    if not any(
+        tracks_branch(source.revision, change.branch) for source in application.local_sources
+    ):
         return ""
     if change.files is None:
-        return "it is unknown which files changed"
-    read = find_source_files(application, change.tree)
-    if read.undecided:
-        return read.undecided if change.files else ""
-    return _describe_first_match(read, _remove_excluded(application, change.files, change.tree))
+        return "the changed files are unknown"
+    source_files = find_source_files(application, change.tree)
+    if source_files.incomplete_reason:
+        return source_files.incomplete_reason if change.files else ""
+    return _describe_first_match(
+        source_files, _remove_excluded(application, change.files, change.tree)
+    )
 
 
 def _remove_excluded(
@@ -86,7 +90,7 @@ def _remove_excluded(
     directory = source.get_part("directory")
     if not directory or other_sources or tree is None:
         return files
-    if _explain_undecided(source, "", tree) or list(tree.find_links(source.path)):
+    if _explain_unknown_files(source, "", tree) or list(tree.find_links(source.path)):
         return files
     folder = posixpath.join(source.path, "")
     include = _expand_glob(str(directory.get("include") or "")) or ["*"]
@@ -112,22 +116,22 @@ def _expand_glob(pattern: str) -> list[str]:
     return [start + alternative + end for alternative in alternatives.split(",")]
 
 
-def _describe_first_match(read: "SourceFiles", changed: Sequence[str]) -> str:
+def _describe_first_match(source_files: "SourceFiles", changed: Sequence[str]) -> str:
     for file in changed:
-        for path in sorted(read.paths):
-            if _reaches(file, path):
+        for path in sorted(source_files.paths):
+            if _affects_path(file, path):
                 return f"{file} changed" if file == path else f"{file} changed, it reads {path}"
     return ""
 
 
-def _reaches(file: str, path: str) -> bool:
-    """A changed submodule is one file above all paths in it."""
+def _affects_path(file: str, path: str) -> bool:
+    """Return whether a changed file affects `path`. A submodule affects all paths inside it."""
     is_inside = not path or file == path or file.startswith(f"{path}/")
-    return is_inside or path.startswith(f"{file}/") or _matches(file, path)
+    return is_inside or path.startswith(f"{file}/") or _matches_pattern(file, path)
 
 
-def _matches(file: str, pattern: str) -> bool:
-    """Match as Go's `filepath.Match`, where no part of a pattern matches a slash."""
+def _matches_pattern(file: str, pattern: str) -> bool:
+    """Match like Go's `filepath.Match`, where no part of a pattern matches a slash."""
     if not any(mark in pattern for mark in "*?["):
         return False
     file_parts, pattern_parts = file.split("/"), pattern.replace("[^", "[!").split("/")
@@ -138,60 +142,71 @@ def _matches(file: str, pattern: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class SourceFiles:
-    """What an Application reads: folders, files and Go patterns, "" being the root.
+    """The folders, files and Go patterns that an Application reads. "" is the root folder.
 
-    `undecided` says why it may read more, "" if it doesn't.
+    `incomplete_reason` explains why it may read other files too, and is "" if `paths` is complete.
     """
 
     paths: frozenset[str] = frozenset()
-    undecided: str = ""
+    incomplete_reason: str = ""
 
 
 def find_source_files(application: Application, tree: Tree | None) -> SourceFiles:
-    """Return what the Application reads of this repository. `tree` is None if it is unknown."""
+    """Return the paths that the Application reads in this repository.
+
+    `tree` is None if the repository's files aren't available.
+    """
     if is_hydrated(application.spec):
-        return SourceFiles(undecided="it is hydrated from another folder")
+        return SourceFiles(incomplete_reason="it is hydrated from another folder")
     paths: set[str] = set()
     for index, source in enumerate(application.sources):
-        type = application.types[index] if index < len(application.types) else ""
-        read = _read_by_source(application, source, type, tree)
-        if read.undecided:
-            return read
-        paths |= read.paths
+        source_type = application.types[index] if index < len(application.types) else ""
+        source_files = _find_files_of_source(application, source, source_type, tree)
+        if source_files.incomplete_reason:
+            return source_files
+        paths |= source_files.paths
     return _follow_references(paths, tree)
 
 
-def _read_by_source(
-    application: Application, source: Source, type: str, tree: Tree | None
+def _find_files_of_source(
+    application: Application, source: Source, source_type: str, tree: Tree | None
 ) -> SourceFiles:
-    named = _read_by_fields(application, source)
-    if not source.is_here or not source.fields.get("path"):
-        return named
+    referenced_files = _find_files_in_fields(application, source)
+    if not source.is_local or not source.fields.get("path"):
+        return referenced_files
     declared = _read_declared_paths(application)
-    undecided = "" if declared else _explain_undecided(source, type, tree)
+    incomplete_reason = "" if declared else _explain_unknown_files(source, source_type, tree)
     paths = declared or {source.path}
     overrides = (".argocd-source.yaml", f".argocd-source-{application.name}.yaml")
-    paths |= {clean(posixpath.join(source.path, name)) for name in overrides}
+    paths |= {normalize_path(posixpath.join(source.path, name)) for name in overrides}
     if tree is not None:
         # Argo CD renders the chart or overlay in the folder, whatever the annotation declares.
         paths |= set(_find_references(tree, source.path))
-    return SourceFiles(named.paths | paths, named.undecided or undecided)
+    return SourceFiles(
+        referenced_files.paths | paths, referenced_files.incomplete_reason or incomplete_reason
+    )
 
 
 def _read_declared_paths(application: Application) -> set[str]:
-    """Return the annotation's paths: with a leading slash from the root, else from each source."""
+    """Return the paths in the `manifest-generate-paths` annotation.
+
+    A path with a leading slash is relative to the repository root, and any other to each source.
+    """
     text = str(application.annotations.get(GENERATE_PATHS) or "")
     paths = set()
     for item in filter(None, text.split(";")):
         if item.startswith("/"):
-            paths.add(clean(item))
+            paths.add(normalize_path(item))
         else:
-            paths |= {clean(posixpath.join(source.path, item)) for source in application.here}
+            paths |= {
+                normalize_path(posixpath.join(source.path, item))
+                for source in application.local_sources
+            }
     return paths
 
 
-def _explain_undecided(source: Source, type: str, tree: Tree | None) -> str:
-    if type == "Plugin" or "plugin" in source.fields:
+def _explain_unknown_files(source: Source, source_type: str, tree: Tree | None) -> str:
+    if source_type == "Plugin" or "plugin" in source.fields:
         return "a plugin may read any file"
     if tree is None:
         return "the repository is not available here"
@@ -200,8 +215,8 @@ def _explain_undecided(source: Source, type: str, tree: Tree | None) -> str:
     return ""
 
 
-def _read_by_fields(application: Application, source: Source) -> SourceFiles:
-    """Return the files and folders that the fields of the source name."""
+def _find_files_in_fields(application: Application, source: Source) -> SourceFiles:
+    """Return the files and folders that the source's fields refer to."""
     helm, paths = source.get_part("helm"), set[str]()
     names = [str(file) for file in helm.get("valueFiles") or ()]
     names += [str(item.get("path") or "") for item in helm.get("fileParameters") or ()]
@@ -210,9 +225,9 @@ def _read_by_fields(application: Application, source: Source) -> SourceFiles:
             application, source, name.replace("$ARGOCD_APP_NAME", application.name)
         )
         if path is None:
-            return SourceFiles(undecided=f"the path of the file {name} is unknown")
+            return SourceFiles(incomplete_reason=f"the path of the file {name} is unknown")
         paths |= {path} if path else set()
-    if source.is_here:
+    if source.is_local:
         paths |= set(_find_folders_in_fields(source))
     return SourceFiles(frozenset(paths))
 
@@ -226,20 +241,20 @@ def _resolve_values_file(application: Application, source: Source, name: str) ->
         referenced = next((other for other in application.sources if other.ref == ref), None)
         if referenced is None or "$" in path:
             return None
-        return clean(path) if referenced.is_here else ""
+        return normalize_path(path) if referenced.is_local else ""
     if "$" in name:
         return None
-    if not source.is_here:
+    if not source.is_local:
         return ""
-    return clean(name if name.startswith("/") else posixpath.join(source.path, name))
+    return normalize_path(name if name.startswith("/") else posixpath.join(source.path, name))
 
 
 def _find_folders_in_fields(source: Source) -> Iterator[str]:
     for component in source.get_part("kustomize").get("components") or ():
-        yield clean(posixpath.join(source.path, str(component)))
+        yield normalize_path(posixpath.join(source.path, str(component)))
     jsonnet = source.get_part("directory").get("jsonnet")
     for library in (jsonnet.get("libs") if isinstance(jsonnet, dict) else None) or ():
-        yield clean(str(library))
+        yield normalize_path(str(library))
 
 
 def _follow_references(paths: set[str], tree: Tree | None) -> SourceFiles:
@@ -253,13 +268,15 @@ def _follow_references(paths: set[str], tree: Tree | None) -> SourceFiles:
                 paths.add(reference)
                 queue.append(reference)
         if len(paths) > _MAX_PATHS:
-            return SourceFiles(undecided=f"it reads more than {_MAX_PATHS:,} files and folders")
+            return SourceFiles(
+                incomplete_reason=f"it reads more than {_MAX_PATHS:,} files and folders"
+            )
     return SourceFiles(frozenset(paths))
 
 
 def _find_references(tree: Tree, path: str) -> Iterator[str]:
     """Yield the files and folders that `path` refers to directly."""
-    yield from map(clean, tree.find_links(path))
+    yield from map(normalize_path, tree.find_links(path))
     for name in CHART_FILES:
         yield from _find_local_dependencies(tree, path, name)
     for name in KUSTOMIZATION_FILES:
@@ -272,19 +289,19 @@ def _find_local_dependencies(tree: Tree, folder: str, name: str) -> Iterator[str
     for entry in (chart.get("dependencies") if isinstance(chart, dict) else None) or ():
         address = str(entry.get("repository") or "") if isinstance(entry, dict) else ""
         if address.startswith("file://"):
-            yield clean(posixpath.join(folder, address.removeprefix("file://")))
+            yield normalize_path(posixpath.join(folder, address.removeprefix("file://")))
 
 
 def _find_overlay_references(tree: Tree, folder: str, name: str) -> Iterator[str]:
-    """Yield every text in a kustomization that is an existing path, whatever its field is.
+    """Yield every string in a kustomization that is an existing path, in any field.
 
-    A path that leads upwards counts even if nothing is there: it may have been deleted.
+    A path that starts with `../` is included even if it doesn't exist: it may have been deleted.
     """
-    for text in _find_texts(_read_yaml(tree, posixpath.join(folder, name))):
+    for text in _find_strings(_read_yaml(tree, posixpath.join(folder, name))):
         for part in (text, text.rpartition("=")[2]):  # configMapGenerator: KEY=PATH
             if not part or "\n" in part or "://" in part or part.startswith("/"):
                 continue
-            path = clean(posixpath.join(folder, part))
+            path = normalize_path(posixpath.join(folder, part))
             if part.startswith("../") or tree.is_file(path) or tree.is_folder(path):
                 yield path
 
@@ -300,12 +317,12 @@ def _read_yaml(tree: Tree, path: str) -> Any:
     return documents[0].value if documents else None
 
 
-def _find_texts(value: Any) -> Iterator[str]:
+def _find_strings(value: Any) -> Iterator[str]:
     if isinstance(value, dict):
         for item in value.values():
-            yield from _find_texts(item)
+            yield from _find_strings(item)
     elif isinstance(value, list):
         for item in value:
-            yield from _find_texts(item)
+            yield from _find_strings(item)
     elif isinstance(value, str):
         yield value

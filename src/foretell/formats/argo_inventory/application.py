@@ -1,6 +1,6 @@
-"""An Application of Argo CD: its sources, and where it is defined.
+"""An Argo CD Application: its sources, and where it is defined.
 
-Source: `v1alpha1Application` in `assets/swagger.json` of argoproj/argo-cd. Names in backquotes are
+Source: `v1alpha1Application` in `assets/swagger.json` of argoproj/argo-cd. Names in backticks are
 functions in its pkg/apis/application/v1alpha1/types.go.
 """
 
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from foretell.domain.plan import JsonObject
-from foretell.formats.argo_inventory.repository import follows, is_same_repository
+from foretell.formats.argo_inventory.repository import is_same_repository, tracks_branch
 
 GROUP = "argoproj.io"
 APPLICATION, APPLICATION_SET = "Application", "ApplicationSet"
@@ -39,13 +39,13 @@ class Source:
     """One source of an Application. `fields` are those of `v1alpha1ApplicationSource`."""
 
     fields: JsonObject
-    is_here: bool
-    """Whether it is in the repository that the caller asks about."""
+    is_local: bool
+    """Whether the source is in the repository that is being planned or imported."""
 
     @property
     def path(self) -> str:
         """Return its folder, "" for the root of the repository."""
-        return clean(str(self.fields.get("path") or ""))
+        return normalize_path(str(self.fields.get("path") or ""))
 
     @property
     def ref(self) -> str:
@@ -79,7 +79,7 @@ class Application:
     finalizers: tuple[str, ...] = ()
     creator: str = ""
     """The ApplicationSet or Application that creates it, "" if there is none."""
-    definition: str = ""
+    definition_change: str = ""
     """How the change affects the Application itself, "" if it doesn't."""
     is_removed: bool = False
     former_name: str = ""
@@ -87,7 +87,7 @@ class Application:
 
     @property
     def key(self) -> Key:
-        """Return what identifies it on its server."""
+        """Return the namespace and name, which identify it on its server."""
         return self.namespace, self.name
 
     @property
@@ -101,31 +101,32 @@ class Application:
         return PLAN_LABEL in self.labels
 
     @property
-    def here(self) -> tuple[Source, ...]:
-        """Return its sources in the repository that the caller asks about."""
-        return tuple(source for source in self.sources if source.is_here)
+    def local_sources(self) -> tuple[Source, ...]:
+        """Return its sources in the repository that is being planned or imported."""
+        return tuple(source for source in self.sources if source.is_local)
 
     @property
     def path(self) -> str:
         """Return the folder by which an inventory groups it.
 
-        That is the first folder that it renders from this repository, else the folder of its first
-        values file here, else the folder or chart that it renders from elsewhere.
+        That is the first folder that it renders from this repository. If there is none, it's the
+        folder of its first values file in this repository, or the folder or chart that it renders
+        from elsewhere.
         """
-        for source in self.here:
+        for source in self.local_sources:
             if source.fields.get("path"):
                 return source.path or "."
         values_folders = (posixpath.dirname(file) or "." for file in self._find_values_files())
-        return next(values_folders, "." if self.here else self._name_first_source())
+        return next(values_folders, "." if self.local_sources else self._name_first_source())
 
     def _name_first_source(self) -> str:
         names = (source.path or str(source.fields.get("chart") or "") for source in self.sources)
         return next(filter(None, names), ".")
 
     def _find_values_files(self) -> list[str]:
-        prefixes = [f"${source.ref}/" for source in self.here if source.ref]
+        prefixes = [f"${source.ref}/" for source in self.local_sources if source.ref]
         return [
-            clean(file.removeprefix(prefix))
+            normalize_path(file.removeprefix(prefix))
             for source in self.sources
             for file in map(str, source.get_part("helm").get("valueFiles") or ())
             for prefix in prefixes
@@ -170,8 +171,8 @@ def _read_text_map(value: Any) -> dict[str, str]:
     return {str(k): str(v) for k, v in value.items()} if isinstance(value, Mapping) else {}
 
 
-def clean(path: str) -> str:
-    """Return a path from the root of the repository, "" for the root. `..` may remain."""
+def normalize_path(path: str) -> str:
+    """Return a path relative to the repository root, "" for the root. `..` may remain."""
     normal = posixpath.normpath(path.strip().lstrip("/") or ".")
     return "" if normal == "." else normal
 
@@ -187,7 +188,7 @@ def is_hydrated(spec: Mapping[str, Any]) -> bool:
 
 
 def has_multiple_sources(spec: Mapping[str, Any]) -> bool:
-    """Return whether `sources` counts and `source` is ignored: `HasMultipleSources`."""
+    """Return whether `sources` is used and `source` is ignored: `HasMultipleSources`."""
     return not is_hydrated(spec) and bool(spec.get("sources"))
 
 
@@ -206,7 +207,7 @@ def list_dry_sources(spec: Mapping[str, Any]) -> list[Any]:
 
 
 def replace_sources(spec: Mapping[str, Any], sources: Sequence[dict[str, Any]]) -> dict[str, Any]:
-    """Return `spec` with as many other sources, and without a hydrator."""
+    """Return `spec` with its sources replaced one for one, and without a hydrator."""
     remaining = {key: value for key, value in spec.items() if key not in _SOURCE_FIELDS}
     if has_multiple_sources(spec):
         return {**remaining, "sources": list(sources)}
@@ -228,11 +229,11 @@ def _get_map(hydrator: Any, field: str) -> Mapping[str, Any]:
     return value if isinstance(value, Mapping) else {}
 
 
-def normalise_spec(value: Any) -> Any:
-    """Return a spec as the server writes it: Go leaves out what is empty, zero or false."""
+def normalize_spec(value: Any) -> Any:
+    """Return a spec as the server writes it: Go omits fields that are empty or false."""
     if isinstance(value, Mapping):
         items = {
-            key: item if key in _CONTENT_FIELDS else normalise_spec(item)
+            key: item if key in _CONTENT_FIELDS else normalize_spec(item)
             for key, item in value.items()
         }
         return {
@@ -241,7 +242,7 @@ def normalise_spec(value: Any) -> Any:
             if key in _POINTER_FIELDS
             or not (_is_empty(item) or (key in _ADDED_FIELDS and item == {}))
         }
-    return [normalise_spec(item) for item in value] if isinstance(value, list) else value
+    return [normalize_spec(item) for item in value] if isinstance(value, list) else value
 
 
 def _is_empty(value: Any) -> bool:
@@ -249,7 +250,7 @@ def _is_empty(value: Any) -> bool:
 
 
 def find_definitions(manifests: Iterable[str], kind: str) -> list[JsonObject]:
-    """Return the objects of a kind of Argo CD among rendered ones, each given as JSON text."""
+    """Return the Argo CD objects of one kind. Each manifest is a JSON string."""
     objects = (json.loads(manifest) for manifest in manifests)
     return [
         value
@@ -259,7 +260,7 @@ def find_definitions(manifests: Iterable[str], kind: str) -> list[JsonObject]:
 
 
 def move_to_commit(application_set: JsonObject, repository: str, commit: str, branch: str) -> Any:
-    """Return the ApplicationSet as after a merge of `commit` into `branch`.
+    """Return the ApplicationSet as it behaves after merging `commit` into `branch`.
 
     Git generators that follow the branch in this repository read the commit instead.
     """
@@ -277,7 +278,7 @@ def move_to_commit(application_set: JsonObject, repository: str, commit: str, br
     def is_affected(git: Mapping[str, Any]) -> bool:
         revision = str(git.get("revision") or "HEAD")
         address = str(git.get("repoURL") or "")
-        return is_same_repository(repository, address) and follows(revision, branch)
+        return is_same_repository(repository, address) and tracks_branch(revision, branch)
 
     spec = application_set.get("spec") or {}
     return {**application_set, "spec": {**spec, "generators": move(spec.get("generators") or [])}}

@@ -1,4 +1,4 @@
-"""Work out which Applications exist after a commit, from what their parents define.
+"""Determine which Applications exist after a commit, from their parents' manifests.
 
 A parent is an app of apps or an ApplicationSet.
 """
@@ -38,14 +38,14 @@ def apply_definitions(
 ) -> list[Application]:
     """Return all Applications as the commit defines them, including the removed ones.
 
-    Only differences between both sides of a parent count, because others also change the
-    Applications on the server.
+    Only differences between both sides of a parent count, because people and other controllers also
+    edit the Applications on the server.
     """
     applications = dict(existing)
     for definitions in parents:
         reason = f"{definitions.parent} removes it"
         for key in (definitions.before.keys() - definitions.after.keys()) & existing.keys():
-            applications[key] = replace(existing[key], definition=reason, is_removed=True)
+            applications[key] = replace(existing[key], definition_change=reason, is_removed=True)
     # After the removals, because an Application may move to another parent.
     for definitions in parents:
         for key, document in definitions.after.items():
@@ -53,7 +53,7 @@ def apply_definitions(
                 verb = "changes" if key in existing else "adds"
                 applications[key] = replace(
                     read_application(document["metadata"], document.get("spec") or {}, repository),
-                    definition=f"{definitions.parent} {verb} it",
+                    definition_change=f"{definitions.parent} {verb} it",
                 )
     return [applications[key] for key in sorted(applications)]
 
@@ -70,12 +70,12 @@ def merge_renamed(
     for application in applications:
         if application.is_removed or application.key not in existing:
             destination = json.dumps(application.spec.get("destination"), sort_keys=True)
-            place = application.namespace, application.project, application.path, destination
-            candidates[place].append(application)
+            location = application.namespace, application.project, application.path, destination
+            candidates[location].append(application)
     for group in candidates.values():
         if len(group) == 2 and group[0].is_removed != group[1].is_removed:
             new, old = sorted(group, key=lambda application: application.is_removed)
             del merged[old.key]
             reason = f"it is renamed to {new.name}"
-            merged[new.key] = replace(new, former_name=old.name, definition=reason)
+            merged[new.key] = replace(new, former_name=old.name, definition_change=reason)
     return list(merged.values())

@@ -81,7 +81,7 @@ def _write_environment(project: str) -> dict[str, Any]:
 
 
 def _write_deployment(path: str, slug: str, applications: Sequence[Application]) -> dict[str, Any]:
-    reads = _find_common_paths(applications)
+    reads = _list_source_paths(applications)
     return {
         "name": path[-_MAX_NAME_LENGTH:],
         "slug": slug,
@@ -91,12 +91,12 @@ def _write_deployment(path: str, slug: str, applications: Sequence[Application])
     }
 
 
-def _find_common_paths(applications: Sequence[Application]) -> list[str]:
-    """Return the folders and files that the Applications read, or [] if that may be any."""
+def _list_source_paths(applications: Sequence[Application]) -> list[str]:
+    """Return the folders and files that the Applications read, or [] if they can't be listed."""
     results = [find_source_files(application, _EMPTY_TREE) for application in applications]
     paths = {path for result in results for path in result.paths}
     has_patterns = any(not path or _PATTERN_CHARACTERS & set(path) for path in paths)
-    if has_patterns or any(result.undecided for result in results):
+    if has_patterns or any(result.incomplete_reason for result in results):
         return []
     folders = tuple(f"{path}/" for path in paths)
     return sorted(path for path in paths if not path.startswith(folders))
@@ -113,7 +113,8 @@ def _write_resource(application: Application) -> dict[str, Any]:
         "identifier": make_identifier(application),
         "name": " → ".join(filter(None, (application.former_name, application.name))),
         "kind": "ArgoCDApplication",
-        # As text: a map such as {env: production} in Helm values is not a secret reference.
+        # Stored as text, so that Helm values like {env: production} aren't taken for a secret
+        # reference.
         "config": {"application": dump(write_manifest(application))},
         "metadata": {key: value for key, value in metadata.items() if value},
     }
@@ -126,7 +127,7 @@ def make_identifier(application: Application) -> str:
 
 
 def write_manifest(application: Application) -> dict[str, Any]:
-    """Return the Application without its status and without what the server adds."""
+    """Return the Application without its status and other server-managed fields."""
     metadata = {
         "name": application.name,
         "namespace": application.namespace,

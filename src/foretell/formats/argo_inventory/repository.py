@@ -1,4 +1,4 @@
-"""A git repository: compare its addresses, see what a merge moves, read its files at a commit."""
+"""Compare repository addresses, classify revisions, and read the files of a commit."""
 
 import posixpath
 import re
@@ -18,41 +18,43 @@ _CONSTRAINT = re.compile(r"[\s*~^<>=]")
 
 
 def is_same_repository(repository: str, address: str) -> bool:
-    """Return whether `repository` (OWNER/NAME on any server, or an address) is that of `address`.
+    """Return whether `address` points to `repository` (an address, or OWNER/NAME on any host).
 
-    As in Argo CD's own comparison, user names, ports, case and a final `.git` don't count. An SSH
-    address is the same as an HTTPS address of that server.
+    As in Argo CD's own comparison, user names, ports, case and a trailing `.git` are ignored. An
+    SSH address is the same as an HTTPS address of that server.
     """
-    host, path = _split(address)
+    host, path = _split_address(address)
     is_short = _OWNER_AND_NAME.fullmatch(repository)
-    own_host, own_path = ("", _clean(repository)) if is_short else _split(repository)
+    own_host, own_path = (
+        ("", _normalize_path(repository)) if is_short else _split_address(repository)
+    )
     return path == own_path and (not own_host or own_host == host)
 
 
-def _split(address: str) -> tuple[str, str]:
+def _split_address(address: str) -> tuple[str, str]:
     try:
         parsed = parse_address(address.strip())
     except InvalidRequest:
-        return "", _clean(address)
+        return "", _normalize_path(address)
     if isinstance(parsed, Url):
         return parsed.host, parsed.repository
-    return "", _clean(str(parsed))
+    return "", _normalize_path(str(parsed))
 
 
-def _clean(path: str) -> str:
+def _normalize_path(path: str) -> str:
     return path.strip("/").removesuffix(".git").lower()
 
 
 def is_fixed(revision: str) -> bool:
-    """Return whether it always names the same commit: a full id, or what looks like a tag."""
+    """Return whether the revision is pinned: a full commit id, or a name that looks like a tag."""
     return _FIXED.fullmatch(revision) is not None
 
 
-def follows(revision: str, branch: str) -> bool:
+def tracks_branch(revision: str, branch: str) -> bool:
     """Return whether a merge into `branch` may move `revision`.
 
-    HEAD is the default branch, which may be any. If `branch` is "", so may everything that looks
-    like a branch.
+    HEAD always matches, because any branch could be the default. If `branch` is "", every revision
+    that looks like a branch matches.
     """
     if branch:
         name = revision.removeprefix("refs/heads/")
@@ -64,7 +66,7 @@ class Tree:
     """The files of a repository at one commit.
 
     `files` are all paths from the root, `links` the targets of symbolic links. `read` returns a
-    file's text, or None if it has none.
+    file's text, or None if it isn't a text file.
     """
 
     def __init__(
@@ -79,7 +81,7 @@ class Tree:
         self._links = dict(links or {})
 
     def list_below(self, folder: str) -> Sequence[str]:
-        """Return the files in `folder` and its subfolders, "" being the root."""
+        """Return the files in `folder` and its subfolders. "" is the root."""
         if not folder:
             return self._sorted
         first = bisect_left(self._sorted, f"{folder}/")
@@ -94,7 +96,7 @@ class Tree:
         return bool(self.list_below(path))
 
     def text(self, path: str) -> str | None:
-        """Return the file's text, or None if it doesn't exist or has none."""
+        """Return the file's text, or None if it doesn't exist or isn't a text file."""
         return self._read(path) if path in self._files else None
 
     def find_links(self, path: str) -> Iterable[str]:

@@ -1,4 +1,4 @@
-"""Describe what happens to one object: its action, its diff and its tags."""
+"""Describe the change to one object: its action, its diff and its tags."""
 
 from dataclasses import dataclass, replace
 from typing import Any
@@ -14,9 +14,9 @@ from foretell.formats.kubernetes.minor_changes import (
     LINE_ENDINGS,
     NO_EFFECT_TAGS,
     classify_minor_changes,
-    normalise_quantities,
+    normalize_quantities,
 )
-from foretell.formats.kubernetes.naming import is_created_anew
+from foretell.formats.kubernetes.naming import has_generated_name
 from foretell.formats.kubernetes.options import CompareOptions
 from foretell.formats.kubernetes.pairing import Pair
 from foretell.formats.kubernetes.path import is_equal
@@ -37,8 +37,8 @@ Value = dict[str, Any]
 class ObjectDiff:
     """The masked texts of an object ("" if a side doesn't have it), and its change if any.
 
-    `has_leak`: a changed object has a secret but isn't a Secret. `is_approximate`: there may be a
-    smaller diff.
+    `has_leak` is true if a changed object contains a secret but isn't a Secret. `is_approximate` is
+    true if a smaller diff may exist.
     """
 
     identity: Identity
@@ -121,7 +121,7 @@ class Differ:
     def _choose_action(
         self, pair: Pair, masked: _MaskedPair, *, looks_equal: bool
     ) -> tuple[Action, list[str]]:
-        """Return the action, and tags for what kind of modification it is."""
+        """Return the action, and tags that classify the modification."""
         before, after = masked.before, masked.after
         if before is None or after is None:
             is_in_each_render = pair.identity not in self._unstable.objects
@@ -135,14 +135,14 @@ class Differ:
         tags = classify_minor_changes(kind, before, after)
         if tags and NO_EFFECT_TAGS.issuperset(tags):
             return Action.NO_OP, tags
-        if read_hook_phases(after) or is_created_anew(pair.identity):
+        if read_hook_phases(after) or has_generated_name(pair.identity):
             return Action.MODIFY, tags
         fields = find_immutable_changes(kind, before, after)
         if fields:  # unless only the spelling of a quantity differs
             fields = find_immutable_changes(
                 kind,
-                normalise_quantities(before, kind),
-                normalise_quantities(after, kind),
+                normalize_quantities(before, kind),
+                normalize_quantities(after, kind),
             )
         return Action.MODIFY, [*tags, *(f"{RECREATE}{field}" for field in fields)]
 
@@ -161,7 +161,7 @@ class Differ:
             proposed_name=f"{mask(pair.identity.title)} (proposed)",
             context=self._options.context,
         )
-        counts = action is not Action.NO_OP
+        is_counted = action is not Action.NO_OP
         change = ResourceChange(
             kind=pair.identity.kind,
             name=mask(pair.identity.name),
@@ -171,8 +171,8 @@ class Differ:
             before=before,
             after=after,
             diff=diff.text,
-            additions=diff.additions if counts else 0,
-            deletions=diff.deletions if counts else 0,
+            additions=diff.additions if is_counted else 0,
+            deletions=diff.deletions if is_counted else 0,
             tags=tuple(map(mask, tags)),
             result_kind=_RESULT_KIND,
         )
@@ -211,8 +211,8 @@ def _list_pair_tags(pair: Pair) -> list[str]:
         tags.append(_make_rename_tag("from", pair.renamed_from, pair.identity))
     if pair.after is None and _stays_in_cluster(pair.before or {}):
         tags.append(KEPT)
-    if pair.created_before:
-        names, verb = " and ".join(pair.created_before), "are" if pair.created_before[1:] else "is"
+    if pair.prerequisites:
+        names, verb = " and ".join(pair.prerequisites), "are" if pair.prerequisites[1:] else "is"
         tags.append(f"not validated: its {names} {verb} created by this change")
     return tags
 
@@ -220,8 +220,8 @@ def _list_pair_tags(pair: Pair) -> list[str]:
 def _make_rename_tag(direction: str, other: Identity, identity: Identity) -> str:
     if other.name != identity.name:
         return f"renamed {direction} {other.name}"
-    place = f"namespace {other.namespace}" if other.namespace else "no namespace"
-    return f"moved {direction} {place}"
+    namespace = f"namespace {other.namespace}" if other.namespace else "no namespace"
+    return f"moved {direction} {namespace}"
 
 
 def _stays_in_cluster(value: Value) -> bool:

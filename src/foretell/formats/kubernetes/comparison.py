@@ -22,13 +22,13 @@ _NEW_TARGET_TAG = "new target"
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """What changes from the current to the proposed side.
+    """The differences between the current and the proposed side.
 
     `current` and `proposed` are texts in a canonical form. Secrets, ignored differences and random
-    values are marks. `changes` has the changed objects in the order of their identities.
+    values are replaced with markers. `changes` lists the changed objects, sorted by identity.
 
     `suppressed` counts objects with only ignored differences, and `incomparable` those for which it
-    is unknown whether they change. `empty`: neither side has an object.
+    is unknown whether they change. `empty` is true if neither side has an object.
 
     `objects` is the proposed side with all its secrets. Use it for a keyed digest only. Never show
     or store it.
@@ -46,14 +46,14 @@ class Comparison:
 
     @property
     def has_changes(self) -> bool | None:
-        """Return whether a change counts, also one of a kept object. None if that is unknown."""
+        """Return whether anything changes, or None if unknown. Removing a kept object counts."""
         if any(change.action is not Action.NO_OP for change in self.changes):
             return True
         return None if self.incomparable else False
 
     @property
     def diff(self) -> str:
-        """The diffs of all changes, one after the other."""
+        """The concatenated diffs of all changes."""
         return "".join(change.diff for change in self.changes)
 
     @property
@@ -75,8 +75,8 @@ def compare(
 ) -> Comparison:
     """Compare two renders. Each of them is one text or several.
 
-    `secrets` are those that are known already. This adds the ones of both renders, and masks all.
-    Raises InvalidRequest that names document, source and line if a text can't be read.
+    The secrets in both renders are added to `secrets`, and all of them are masked.
+    Raises InvalidRequest with the document, source and line if a text can't be read.
     """
     options = options or CompareOptions()
     secrets = secrets or Secrets(options.names)
@@ -160,10 +160,10 @@ def _warn_about_namespaces(pairs: list[Pair]) -> Iterator[str]:
 def _warn_about_leaks(diffs: list[ObjectDiff]) -> Iterator[str]:
     identities = [diff.identity for diff in diffs if diff.has_leak]
     if identities:
-        yield f"a secret is readable in {join_titles(identities)}; here it is masked"
+        yield f"a secret is readable in {join_titles(identities)}; it is masked in this report"
 
 
-# The answer of an agent
+# Results for agents
 
 
 def make_kind_result(
@@ -171,8 +171,9 @@ def make_kind_result(
 ) -> KindResult:
     """Return the comparison as an agent's result of one kind.
 
-    `new`: it is unknown what the target has, so each added object is tagged `new target`. The
-    content hash needs the key because it covers secrets, and these may be short enough to guess.
+    Set `new` if the target's current state is unknown. Each added object is then tagged `new
+    target`. The content hash needs the key because it covers secrets, and these may be short enough
+    to guess.
     """
     changes = (replace(change, result_kind=kind) for change in comparison.changes)
     if new:
@@ -199,15 +200,17 @@ def make_kind_result(
 
 def collect_warnings(comparison: Comparison, renderer: str) -> Sequence[str]:
     """Return the warnings for the report. `renderer` is a phrase such as "the chart"."""
-    texts = list(comparison.warnings)
+    warnings = list(comparison.warnings)
     if comparison.suppressed:
-        texts.append(f"{_count(comparison.suppressed, 'object')} with only suppressed changes")
+        warnings.append(
+            f"{_format_count(comparison.suppressed, 'object')} with only suppressed changes"
+        )
     if comparison.empty:
-        texts.append(f"{renderer} renders no object on either side")
+        warnings.append(f"{renderer} renders no objects on either side")
     if comparison.deletes_everything:
-        texts.append(f"{renderer} renders no object any more: everything is deleted")
-    return texts
+        warnings.append(f"{renderer} no longer renders any objects: everything is deleted")
+    return warnings
 
 
-def _count(number: int, noun: str) -> str:
+def _format_count(number: int, noun: str) -> str:
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"

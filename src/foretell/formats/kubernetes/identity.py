@@ -1,7 +1,7 @@
 """Identify the object in a manifest: its group, kind, namespace and name.
 
-The version is content: `apps/v1beta1` and `apps/v1` are one object in two forms. Another group is
-another object, unless Kubernetes itself moved the kind there.
+The API version isn't part of the identity: `apps/v1beta1` and `apps/v1` are two forms of one
+object. A different group means a different object, unless Kubernetes itself moved the kind there.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -26,7 +26,7 @@ class Identity(NamedTuple):
 
     @property
     def title(self) -> str:
-        """The object's name for people, such as `Deployment/shop/web`."""
+        """The object's display name, such as `Deployment/shop/web`."""
         return format_object_title(self.kind, self.namespace, self.name)
 
 
@@ -66,7 +66,7 @@ CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(
     for kind in kinds.split()
 )
 """Kinds without a namespace: those of `kubectl api-resources --namespaced=false`, and custom kinds
-that many clusters have. A CRD in the manifests tells about other kinds."""
+that many clusters have. The scope of other kinds comes from the CRDs in the manifests."""
 
 _GROUP_AFTER_EXTENSIONS = {
     **dict.fromkeys(("Deployment", "DaemonSet", "ReplicaSet"), "apps"),

@@ -35,7 +35,7 @@ class FilteredPair:
 def hide_ignored(
     before: Value | None, after: Value | None, identity: Identity, rules: tuple[IgnoreRule, ...]
 ) -> FilteredPair:
-    """Hide the ignored differences. Equal fields stay, and so do objects on one side only."""
+    """Hide the ignored differences. Unchanged fields and added or deleted objects stay visible."""
     if before is None or after is None:
         return FilteredPair(before, after)
     old, new, is_filtered = before, after, False
@@ -55,9 +55,13 @@ def _apply_rule(rule: IgnoreRule, before: Value, after: Value) -> tuple[Value, V
         before, after = replace_at(before, changes), replace_at(after, changes)
     if rule.edit is None:
         return before, after, bool(changes)
-    number = len(list(find_differences(before, after)))
+    difference_count = len(list(find_differences(before, after)))
     before, after = rule.edit(before), rule.edit(after)
-    return before, after, bool(changes) or number > len(list(find_differences(before, after)))
+    return (
+        before,
+        after,
+        bool(changes) or difference_count > len(list(find_differences(before, after))),
+    )
 
 
 def _remove_emptied(value: Value, original: Value, paths: list[Path]) -> Value:
@@ -72,7 +76,7 @@ def _remove_emptied(value: Value, original: Value, paths: list[Path]) -> Value:
 
 
 def _find_ignored_changes(before: Value, after: Value, rule: IgnoreRule) -> dict[Path, Any]:
-    """Return a mark for each path that differs and that the rule names."""
+    """Return a marker for each changed path that the rule selects."""
     names = frozenset(rule.names)
     paths: set[Path] = set()
     for side in (before, after):
@@ -92,5 +96,5 @@ def _find_ignored_changes(before: Value, after: Value, rule: IgnoreRule) -> dict
 def _list_pointers(rule: IgnoreRule, value: Value) -> Iterator[str]:
     """Return the pointers. For Secrets, `stringData` has been merged into `data`."""
     for pointer in rule.pointers:
-        is_plain = pointer.startswith("/stringData/") and is_secret_manifest(value)
-        yield f"/data{pointer.removeprefix('/stringData')}" if is_plain else pointer
+        is_string_data = pointer.startswith("/stringData/") and is_secret_manifest(value)
+        yield f"/data{pointer.removeprefix('/stringData')}" if is_string_data else pointer

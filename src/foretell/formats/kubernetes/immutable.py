@@ -1,4 +1,4 @@
-"""Find changes that an update can't make, so that the object must be deleted and created anew.
+"""Find changes to immutable fields, which require deleting and recreating the object.
 
 Source: the update validation of Kubernetes 1.34 in `pkg/apis/<group>/validation/validation.go`. The
 API reference calls these fields "immutable" or says that they "cannot be updated".
@@ -76,7 +76,7 @@ _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {
 _KEPT_IF_ABSENT: dict[GroupKind, tuple[str, ...]] = {
     ("", "Service"): ("spec.clusterIP", "spec.clusterIPs", "spec.healthCheckNodePort"),
 }
-"""If the manifest leaves these out, the server keeps its value. Another value is refused."""
+"""If the manifest leaves these out, the server keeps its value. A different value is rejected."""
 _DEFAULTS = {
     "spec.podManagementPolicy": "OrderedReady",
     "spec.completionMode": "NonIndexed",
@@ -99,7 +99,7 @@ _NESTED_DEFAULTS: dict[str, Any] = {
     "terminationMessagePolicy": "File",
     "type": "",
 }
-"""What the server adds inside of immutable fields, by the name of the field."""
+"""Defaults that the server adds inside immutable fields, by field name."""
 
 
 def find_immutable_changes(kind: GroupKind, before: Value, after: Value) -> list[str]:
@@ -125,7 +125,7 @@ def find_immutable_changes(kind: GroupKind, before: Value, after: Value) -> list
             locked = ("data", "binaryData", "immutable")
             fields += [field for field in locked if before.get(field) != after.get(field)]
         case ("", "PersistentVolumeClaim"):
-            fields += _is_shrunk_volume(before, after)
+            fields += _find_storage_decrease(before, after)
         case ("", "Pod") if _select_immutable_pod_spec(before) != _select_immutable_pod_spec(after):
             fields.append("spec")
         case _:
@@ -155,14 +155,14 @@ def _is_elastic_job(after: Value, field: str) -> bool:
 
 
 def _find_load_balancer_changes(before: Value, after: Value) -> list[str]:
-    """The class is chosen when a Service becomes a LoadBalancer."""
+    """Return the class field if it changes while the Service remains a LoadBalancer."""
     field = "spec.loadBalancerClass"
     is_load_balancer = all(_get(side, "spec.type") == "LoadBalancer" for side in (before, after))
     return [field] if is_load_balancer and _get(before, field) != _get(after, field) else []
 
 
-def _is_shrunk_volume(before: Value, after: Value) -> list[str]:
-    """Return whether a volume gets smaller, which Kubernetes rejects."""
+def _find_storage_decrease(before: Value, after: Value) -> list[str]:
+    """Return the storage field if the volume gets smaller, which Kubernetes rejects."""
     field = "spec.resources.requests.storage"
     old, new = parse_quantity(_get(before, field)), parse_quantity(_get(after, field))
     return [field] if old is not None and new is not None and new < old else []

@@ -1,14 +1,14 @@
 """Reduce an object that was read from a cluster to its applied fields.
 
 An API server and its controllers add status, defaults and bookkeeping. These aren't in a manifest,
-so without them a plan would seem to remove them.
+so a plan would show them as removed if they were compared.
 """
 
 import json
 from typing import Any
 
-from foretell.formats.kubernetes.normalise import remove_empty_metadata
-from foretell.formats.kubernetes.secret_values import normalise_secret
+from foretell.formats.kubernetes.normalize import remove_empty_metadata
+from foretell.formats.kubernetes.secret_values import normalize_secret
 from foretell.formats.secrets.names import is_secret_manifest
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -21,7 +21,7 @@ Value = dict[str, Any]
 
 
 def has_controller(live: Value) -> bool:
-    """Whether a controller made the object and deletes it, as a Deployment does its ReplicaSets."""
+    """Return whether a controller owns the object, as a Deployment owns its ReplicaSets."""
     owners = live["metadata"].get("ownerReferences")
     return isinstance(owners, list) and any(
         isinstance(owner, dict) and owner.get("controller") is True for owner in owners
@@ -71,14 +71,14 @@ def _parse_last_applied(text: Any) -> Value | None:
         return None
     if not isinstance(value, dict):
         return None
-    return normalise_secret(value) if is_secret_manifest(value) else value
+    return normalize_secret(value) if is_secret_manifest(value) else value
 
 
 def _prune(live: Any, applied: list[Any], *, is_complete: bool) -> Any:
     """Return the parts of `live` that are in one of the `applied` values.
 
-    If these are complete, the cluster added all named list items that are in none of them, such as
-    the container of a service mesh.
+    If `is_complete`, named list items that are in none of these values are removed too: the cluster
+    added them, as it does the sidecar of a service mesh.
     """
     is_complete = is_complete and all(part is not _ATOMIC for part in applied)
     if isinstance(live, dict):
@@ -98,9 +98,9 @@ def _prune(live: Any, applied: list[Any], *, is_complete: bool) -> Any:
             return live
         matches = [(item, _find_same_items(item, index, lists)) for index, item in enumerate(live)]
         return [
-            _prune(item, same, is_complete=is_complete)
-            for item, same in matches
-            if same or not is_complete or not _has_name(item)
+            _prune(item, applied_items, is_complete=is_complete)
+            for item, applied_items in matches
+            if applied_items or not is_complete or not _has_name(item)
         ]
     return live
 
@@ -110,7 +110,7 @@ def _has_name(item: Any) -> bool:
 
 
 def _find_same_items(item: Any, index: int, lists: list[list[Any]]) -> list[Any]:
-    """Find an item in other lists: by its name if it has one, else by its index."""
+    """Find an item in other lists: by its name if it has one, otherwise by its index."""
     if not _has_name(item):
         return [other[index] for other in lists if index < len(other)]
     return [
@@ -130,7 +130,7 @@ _ATOMIC: Any = object()
 _APPLYING_MANAGERS = (
     *("helm", "kubectl", "argocd", "flux", "kustomize", "pulumi", "terraform", "hashicorp"),
 )
-"""How the names of managers begin that apply manifests without server-side apply."""
+"""Name prefixes of field managers that apply manifests without server-side apply."""
 
 
 def _list_managed_parts(live: Value) -> list[Any]:

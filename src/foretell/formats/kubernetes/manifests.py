@@ -1,4 +1,4 @@
-"""Read the objects of rendered manifests, each with its identity and its place in the text."""
+"""Read the objects of rendered manifests, each with its identity and its location in the text."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -31,7 +31,7 @@ _MAX_LISTED_FIELDS = 4
 
 @dataclass(frozen=True, slots=True)
 class RenderedText:
-    """What a renderer printed. `source` names it in messages."""
+    """The output of a renderer. `source` names it in messages."""
 
     content: Rendered
     source: str
@@ -44,14 +44,14 @@ class Manifest:
 
     identity: Identity
     value: Value
-    place: str
+    location: str
 
 
 @dataclass(frozen=True, slots=True)
 class Render:
     """The objects of one render, in their order.
 
-    `overridden` are definitions that don't count, because a later one has the same name.
+    `overridden` are definitions that a later one with the same name replaces.
     """
 
     manifests: tuple[Manifest, ...]
@@ -69,7 +69,7 @@ class Render:
         return replace(self, manifests=tuple(manifests))
 
     def rename(self, new_identity: Callable[[Manifest], Identity]) -> "Render":
-        """Return the same objects with other identities."""
+        """Return the same objects with new identities."""
         manifests = (
             replace(manifest, identity=new_identity(manifest)) for manifest in self.manifests
         )
@@ -80,9 +80,9 @@ def read_renders(texts: Sequence[RenderedText]) -> list[Render]:
     """Read the renders of one comparison.
 
     They are read together, because a CRD in one of them defines the scope of a kind for all, and
-    because a document that several renders have is parsed once.
+    because a document that several renders share is parsed only once.
 
-    Raises InvalidRequest that names document, source and line.
+    Raises InvalidRequest with the document, source and line.
     """
     parser = _Parser()
     parsed = [parser.parse(text) for text in texts]
@@ -94,45 +94,51 @@ def read_renders(texts: Sequence[RenderedText]) -> list[Render]:
 
 
 def _read_render(
-    objects: Sequence["_PlacedValue"],
+    objects: Sequence["_LocatedValue"],
     warnings: Sequence[str],
     scopes: "_Scopes",
     default_namespace: str,
 ) -> Render:
     unique: dict[Identity, Manifest] = {}
-    namesakes: list[Manifest] = []
+    hooks_and_generated: list[Manifest] = []
     overridden: list[Manifest] = []
     warnings = list(warnings)
-    for value, place in objects:
-        manifest = Manifest(_identify(value, place, scopes, default_namespace), value, place)
+    for value, location in objects:
+        manifest = Manifest(_identify(value, location, scopes, default_namespace), value, location)
         if manifest.identity.name.endswith(GENERATED) or read_hook_phases(value):
-            namesakes.append(manifest)
+            hooks_and_generated.append(manifest)
             continue
-        former = unique.pop(manifest.identity, None)
-        if former is not None:
-            overridden.append(former)
-            places = f"in {place}" if place == former.place else f"in {former.place} and {place}"
+        previous = unique.pop(manifest.identity, None)
+        if previous is not None:
+            overridden.append(previous)
+            locations = (
+                f"in {location}"
+                if location == previous.location
+                else f"in {previous.location} and {location}"
+            )
             warnings.append(
-                f"{manifest.identity.title} is defined twice, {places}; the last counts"
+                f"{manifest.identity.title} is defined twice, {locations}; the last definition wins"
             )
         unique[manifest.identity] = manifest
-    return Render((*unique.values(), *namesakes), tuple(warnings), tuple(overridden))
+    return Render((*unique.values(), *hooks_and_generated), tuple(warnings), tuple(overridden))
 
 
-def _identify(value: Value, place: str, scopes: "_Scopes", default_namespace: str) -> Identity:
+def _identify(value: Value, location: str, scopes: "_Scopes", default_namespace: str) -> Identity:
     kind = read_group_kind(value)
     metadata = value.get("metadata")
-    where = f"{place}, a {kind[1]}"
+    subject = f"{location}, a {kind[1]}"
     if metadata is None:
-        raise InvalidRequest(f"{where}, has no metadata")
+        raise InvalidRequest(f"{subject}, has no metadata")
     if not isinstance(metadata, dict):
-        raise InvalidRequest(f"{where}: metadata is {_describe(metadata)}, expected a mapping")
+        raise InvalidRequest(
+            f"{subject}: metadata is {_describe_type(metadata)}, expected a mapping"
+        )
     name, namespace, prefix = (
-        _read_text(metadata, field, f"metadata.{field}", where)
+        _read_text(metadata, field, f"metadata.{field}", subject)
         for field in ("name", "namespace", "generateName")
     )
     if not name and not prefix:
-        raise InvalidRequest(f"{where}, has no metadata.name")
+        raise InvalidRequest(f"{subject}, has no metadata.name")
     namespace = namespace or scopes.choose_namespace(kind, name, default_namespace)
     return Identity(*kind, namespace, name or prefix + GENERATED)
 
@@ -144,68 +150,71 @@ class _Scopes:
         crds = read_defined_kinds(values)
         cluster_scoped = {kind for kind, is_cluster_scoped in crds.items() if is_cluster_scoped}
         self._cluster_scoped = CLUSTER_SCOPED | cluster_scoped
-        self._written: dict[tuple[GroupKind, str], set[str]] = {}
+        self._explicit_namespaces: dict[tuple[GroupKind, str], set[str]] = {}
         for value in values:
             kind = read_group_kind(value)
             match value.get("metadata"):
                 case {"name": str(name), "namespace": str(namespace)} if namespace:
                     if kind in self._cluster_scoped:
-                        self._written.setdefault((kind, name), set()).add(namespace)
+                        self._explicit_namespaces.setdefault((kind, name), set()).add(namespace)
                 case _:
                     pass
 
     def choose_namespace(self, kind: GroupKind, name: str, default: str) -> str:
-        """Return the namespace of an object that names none.
+        """Return the namespace of an object that doesn't set one.
 
-        A cluster-scoped object has none, or the one that another render writes by mistake: it is
-        one object and not two.
+        A cluster-scoped object has none. If another render sets one by mistake, that one is used,
+        so that both count as the same object.
         """
         if kind not in self._cluster_scoped:
             return default
-        written = self._written.get((kind, name), set())
-        return next(iter(written)) if len(written) == 1 else ""
+        namespaces = self._explicit_namespaces.get((kind, name), set())
+        return next(iter(namespaces)) if len(namespaces) == 1 else ""
 
 
 # From text to objects
 
-_PlacedValue = tuple[Value, str]
-"""An object and where it stands: document, source and line."""
+_LocatedValue = tuple[Value, str]
+"""An object and its location: document, source and line."""
 
 
 class _Parser:
-    """Parses the renders of one comparison. A document that several of them have is parsed once."""
+    """Parses the renders of one comparison.
+
+    A document that several of them share is parsed once.
+    """
 
     def __init__(self) -> None:
         self._cache: dict[str, list[ParsedDocument]] = {}
 
-    def parse(self, rendered: RenderedText) -> tuple[list[_PlacedValue], list[str]]:
+    def parse(self, rendered: RenderedText) -> tuple[list[_LocatedValue], list[str]]:
         """Return the objects, and warnings about them.
 
-        Raises InvalidRequest that names document, source and line.
+        Raises InvalidRequest with the document, source and line.
         """
         content = rendered.content
         texts = [(content, rendered.source)] if isinstance(content, str | bytes) else content
-        objects: list[_PlacedValue] = []
+        objects: list[_LocatedValue] = []
         warnings: list[str] = []
         unquoted: list[str] = []
         repeated: list[str] = []
         for text, source in texts:
             for document in self._load(text, source, warnings):
-                place = f"document {document.number} of {source} (line {document.line})"
+                location = f"document {document.number} of {source} (line {document.line})"
                 repeated += [
                     f"document {document.number} of {source}, line {key.line}: the key {key.path!r}"
-                    " is repeated; its last value counts"
+                    " is repeated; the last value wins"
                     for key in document.repeated_keys
                 ]
-                value = _restore_written_names(document, place, unquoted)
-                for item, item_place in _flatten_lists(value, _MAX_LIST_DEPTH, place):
+                value = _restore_boolean_names(document, location, unquoted)
+                for item, item_location in _flatten_lists(value, _MAX_LIST_DEPTH, location):
                     if item["apiVersion"].startswith("kustomize.config.k8s.io/"):
                         warnings.append(
-                            f"{item_place} is input for kustomize, not an object; left out"
+                            f"{item_location} is input for kustomize, not an object; left out"
                         )
                     else:
-                        objects.append((item, item_place))
-        return objects, [*warnings, *_summarize(repeated), *_summarize(unquoted)]
+                        objects.append((item, item_location))
+        return objects, [*warnings, *_summarize_warnings(repeated), *_summarize_warnings(unquoted)]
 
     def _load(self, text: str | bytes, source: str, warnings: list[str]) -> list[Document]:
         if isinstance(text, bytes) and text.lstrip().startswith(b"Pulled: ") and text.isascii():
@@ -216,37 +225,39 @@ class _Parser:
         return load_documents(text, source=source, cache=self._cache)
 
 
-def _summarize(warnings: list[str]) -> list[str]:
+def _summarize_warnings(warnings: list[str]) -> list[str]:
     """Keep the first of many equal warnings: charts repeat a mistake in each of their objects."""
     if len(warnings) < 2:
         return warnings
     return [f"{warnings[0]} (and {len(warnings) - 1} more like it)"]
 
 
-def _flatten_lists(value: Any, depth: int, place: str) -> Iterator[_PlacedValue]:
+def _flatten_lists(value: Any, depth: int, location: str) -> Iterator[_LocatedValue]:
     """Yield the object, or the objects of a list."""
     if not isinstance(value, dict):
         raise InvalidRequest(
-            f"{place} is {_describe(value)}, not an object; only manifests may be on the renderer's"
-            " standard output"
+            f"{location} is {_describe_type(value)}, not an object; the renderer must write only"
+            " manifests to its standard output"
         )
-    kind, api_version = (_read_text(value, key, key, place) for key in ("kind", "apiVersion"))
+    kind, api_version = (_read_text(value, key, key, location) for key in ("kind", "apiVersion"))
     missing = [name for name, text in (("apiVersion", api_version), ("kind", kind)) if not text]
     if missing:
-        raise InvalidRequest(f"{place} has no {' and '.join(missing)}{_copy_list_fields(value)}")
+        raise InvalidRequest(f"{location} has no {' and '.join(missing)}{_describe_fields(value)}")
     if not _is_list(value, kind):
-        yield value, place
+        yield value, location
         return
     if depth == 0:
-        raise InvalidRequest(f"{place} has lists in lists, more than {_MAX_LIST_DEPTH} deep")
+        raise InvalidRequest(f"{location} has lists nested more than {_MAX_LIST_DEPTH} levels deep")
     item_type = {"apiVersion": api_version, "kind": kind.removesuffix("List")}
     for item in value.get("items") or ():
         has_no_type = isinstance(item, dict) and "kind" not in item and kind != "List"
-        yield from _flatten_lists({**item_type, **item} if has_no_type else item, depth - 1, place)
+        yield from _flatten_lists(
+            {**item_type, **item} if has_no_type else item, depth - 1, location
+        )
 
 
 def _is_list(value: Value, kind: str) -> bool:
-    """Tell a list of objects from a custom kind whose name ends in List, which has a name."""
+    """Return whether this is a list of objects, and not a custom kind that ends in `List`."""
     if not kind.endswith("List") or not isinstance(value.get("items", []), list | None):
         return False
     metadata = value.get("metadata")
@@ -254,24 +265,24 @@ def _is_list(value: Value, kind: str) -> bool:
     return kind == "List" or ("items" in value and not has_name and "spec" not in value)
 
 
-def _copy_list_fields(value: Value) -> str:
+def _describe_fields(value: Value) -> str:
     fields = [field for field in sorted(value) if len(field) < 40][:_MAX_LISTED_FIELDS]
     ellipsis = ", …" if len(value) > len(fields) else ""
     return f"; its fields are {', '.join(fields)}{ellipsis}" if fields else ""
 
 
-def _read_text(mapping: Mapping[str, Any], key: str, path: str, place: str) -> str:
-    """Return the text under `key`, or "". Raises InvalidRequest that names `path` for others."""
+def _read_text(mapping: Mapping[str, Any], key: str, path: str, location: str) -> str:
+    """Return the string under `key`, or "". Raises InvalidRequest for any other type."""
     value = mapping.get(key)
     if value is None or isinstance(value, str):
         return value or ""
     hint = "" if isinstance(value, list | dict) else ": put it in quotes"
     if isinstance(value, bool):
         hint += " (without them n, no, off, y, yes and on are true or false)"
-    raise InvalidRequest(f"{place}: {path} is {_describe(value)}, expected text{hint}")
+    raise InvalidRequest(f"{location}: {path} is {_describe_type(value)}, expected text{hint}")
 
 
-def _describe(value: Any) -> str:
+def _describe_type(value: Any) -> str:
     """Name the type of a value. The value itself may be a secret."""
     match value:
         case list():
@@ -291,7 +302,7 @@ def _describe(value: Any) -> str:
 # Names that YAML reads as true or false
 
 
-def _restore_written_names(document: Document, place: str, warnings: list[str]) -> Any:
+def _restore_boolean_names(document: Document, location: str, warnings: list[str]) -> Any:
     """Return the document's value with names such as `n` and `yes` as text.
 
     Kubernetes reads `namespace: n` as false and refuses the object. People write it nevertheless,
@@ -308,7 +319,7 @@ def _restore_written_names(document: Document, place: str, warnings: list[str]) 
         if isinstance(text, str):
             names[path] = text
             warnings.append(
-                f"{place}: {'.'.join(map(str, path))} needs quotes: Kubernetes reads {text!r} as"
+                f"{location}: {'.'.join(map(str, path))} needs quotes: Kubernetes reads {text!r} as"
                 " true or false, and refuses the object"
             )
     return replace_at(document.value, names)

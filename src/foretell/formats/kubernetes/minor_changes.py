@@ -1,4 +1,4 @@
-"""Recognise changes that have no effect on a cluster, or a small one."""
+"""Recognize changes that have no effect on a cluster, or a small one."""
 
 import re
 from collections.abc import Callable, Iterable
@@ -18,7 +18,7 @@ LABELS = "labels"
 POD_METADATA = "pod metadata"
 
 NO_EFFECT_TAGS = frozenset({EQUAL_QUANTITY, STATUS, EMPTY_FIELDS})
-"""The cluster sees no change: it takes no status from a manifest and stores no null."""
+"""Changes without effect: the API server ignores a manifest's status and doesn't store nulls."""
 
 _LEAST_SPECIFIC_FIRST = (
     WHITE_SPACE,
@@ -36,7 +36,7 @@ Value = dict[str, Any]
 def classify_minor_changes(kind: GroupKind, before: Value, after: Value) -> list[str]:
     """Return the tags that explain the whole difference, or nothing if other differences remain."""
     simplify: dict[str, Callable[[Value], Any]] = {
-        EQUAL_QUANTITY: lambda value: normalise_quantities(value, kind),
+        EQUAL_QUANTITY: lambda value: normalize_quantities(value, kind),
         STATUS: lambda value: _remove_status(value, kind),
         EMPTY_FIELDS: lambda value: remove_empty_fields(value, kind),
         LABELS: lambda value: _remove_labels(value, kind),
@@ -61,7 +61,7 @@ def classify_minor_changes(kind: GroupKind, before: Value, after: Value) -> list
 
 
 def _remove_status(value: Value, kind: GroupKind) -> Value:
-    """Remove the status from Kubernetes' own kinds. For custom kinds only the CRD tells."""
+    """Remove the status from built-in kinds. For custom kinds, its effect depends on the CRD."""
     group = kind[0]
     if "." in group and not group.endswith(".k8s.io"):
         return value
@@ -85,7 +85,7 @@ def _remove_labels(value: Value, kind: GroupKind) -> Value:
 
 
 def _remove_pod_metadata(value: Value, kind: GroupKind) -> Value:
-    """Remove labels and checksums from a pod template: its pods restart and run the same."""
+    """Remove the metadata of a pod template. Changing it restarts the pods with the same spec."""
     if kind[0] not in ("apps", "batch"):
         return value
     match value.get("spec"):
@@ -113,11 +113,11 @@ def _sort_lists(value: Any) -> Any:
 
 # Empty fields
 #
-# The API server stores Kubernetes' own kinds as Protocol Buffers. These have no null, and no
-# difference between an empty list or map and none. An empty struct may mean something: `emptyDir:
-# {}`.
+# The API server stores built-in kinds as Protocol Buffers, which have no null and don't distinguish
+# an empty list or map from a missing one. An empty struct such as `emptyDir: {}` can be
+# significant.
 
-_OWN_GROUPS = frozenset(
+_BUILT_IN_GROUPS = frozenset(
     f"{name}.k8s.io"
     for name in [
         "admissionregistration",
@@ -151,23 +151,23 @@ MAPS = frozenset(
         "stringData",
     ]
 )
-"""Fields that hold a map with any keys. In a map, null is an empty text or a zero."""
+"""Fields that hold a map with arbitrary keys. In a map, null means an empty string or zero."""
 _ALWAYS_PRESENT = frozenset(("resources", "status", "strategy", "updateStrategy"))
 """Structs that the server adds if they're missing."""
 
 
 def remove_empty_fields(value: Value, kind: GroupKind) -> Value:
     """Remove the empty fields that the API server doesn't store. Custom kinds stay as they are."""
-    result: Value = _strip(value) if kind[0] in _OWN_GROUPS else value
+    result: Value = _strip_empty(value) if kind[0] in _BUILT_IN_GROUPS else value
     return result
 
 
-def _strip(value: Any, name: str = "") -> Any:
+def _strip_empty(value: Any, name: str = "") -> Any:
     if isinstance(value, list):
-        return [_strip(item) for item in value]
+        return [_strip_empty(item) for item in value]
     if not isinstance(value, dict):
         return value
-    items = {key: _strip(item, key) for key, item in value.items()}
+    items = {key: _strip_empty(item, key) for key, item in value.items()}
     return {key: item for key, item in items.items() if not _is_empty(item, key, name)}
 
 
@@ -235,8 +235,8 @@ def parse_quantity(value: Any) -> Decimal | None:
     return Decimal(number).scaleb(_DECIMAL_EXPONENTS[decimal] if decimal else int(exponent or 0))
 
 
-def normalise_quantities(value: Any, kind: GroupKind) -> Any:
-    """Return `value` with equal texts for equal quantities. In custom kinds, all text is text."""
+def normalize_quantities(value: Any, kind: GroupKind) -> Any:
+    """Return `value` with its quantities in canonical form. Custom kinds are left unchanged."""
     if kind[0] not in _GROUPS_WITH_QUANTITIES:
         return value
     pointers = (*_POD_POINTERS, *_OTHER_POINTERS.get(kind, ()))

@@ -1,6 +1,6 @@
 """Give each object the same identity in all renders of a comparison.
 
-This is its name, with three exceptions:
+Objects are normally matched by name, with three exceptions:
 
 - The API server names the object (`metadata.generateName`).
 - The chart generates a random name, so each render has a different one.
@@ -31,7 +31,7 @@ Side = Sequence[Render]
 
 
 def unify_identities(sides: Sequence[Side]) -> list[list[Render]]:
-    """Return the renders with equal identities for what is the same object."""
+    """Return the renders with the same identity for matching objects."""
     return _number_duplicates(_replace_random_names(_replace_random_namespaces(sides)))
 
 
@@ -40,8 +40,8 @@ def has_random_name(identity: Identity) -> bool:
     return RANDOM[:-1] in identity.name
 
 
-def is_created_anew(identity: Identity) -> bool:
-    """Return whether each installation creates the object under another name."""
+def has_generated_name(identity: Identity) -> bool:
+    """Return whether each installation creates the object under a new name."""
     return has_random_name(identity) or GENERATED[:-1] in identity.name
 
 
@@ -57,14 +57,14 @@ def _replace_random_names(sides: Sequence[Side]) -> Sequence[Side]:
     patterns: dict[Hashable, set[str]] = defaultdict(set)
     for side in sides:
         if len(side) == 2:
-            for place, pattern in _find_random_patterns(*side):
-                patterns[place].add(pattern)
+            for scope, pattern in _find_random_patterns(*side):
+                patterns[scope].add(pattern)
     if not patterns:
         return sides
-    # The pattern with the most random parts first, so that both sides use the same one.
+    # Try the pattern with the most random parts first, so that both sides use the same one.
     compiled = {
-        place: [re.compile(text) for text in sorted(texts, key=lambda text: -text.count("("))]
-        for place, texts in ((place, sorted(texts)) for place, texts in patterns.items())
+        scope: [re.compile(text) for text in sorted(texts, key=lambda text: -text.count("("))]
+        for scope, texts in ((scope, sorted(texts)) for scope, texts in patterns.items())
     }
     in_all_renders = frozenset.intersection(
         *(render.identities for side in sides for render in side)
@@ -99,12 +99,12 @@ def _replace_random_namespaces(sides: Sequence[Side]) -> Sequence[Side]:
 def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hashable, str]]:
     """Find the patterns of names that only one of two renders has."""
     in_both = first.identities & second.identities
-    places: dict[Hashable, list[dict[int, Manifest]]] = defaultdict(lambda: [{}, {}])
+    scopes: dict[Hashable, list[dict[int, Manifest]]] = defaultdict(lambda: [{}, {}])
     for index, render in enumerate((first, second)):
         for manifest in sorted(render.manifests, key=lambda manifest: manifest.identity):
             if manifest.identity not in in_both:
-                places[manifest.identity[:3]][index][id(manifest)] = manifest
-    for place, (old, new) in places.items():
+                scopes[manifest.identity[:3]][index][id(manifest)] = manifest
+    for scope, (old, new) in scopes.items():
         contents = (
             {key: _read_content(manifest) for key, manifest in side.items()} for side in (old, new)
         )
@@ -112,7 +112,7 @@ def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hasha
             if pattern := _make_name_pattern(
                 old[old_key].identity.name, new[new_key].identity.name
             ):
-                yield place, pattern
+                yield scope, pattern
 
 
 def _make_name_pattern(first: str, second: str) -> str:
@@ -124,7 +124,7 @@ def _make_name_pattern(first: str, second: str) -> str:
 
 
 def _make_part_pattern(first: str, second: str) -> str:
-    # Beside a random part, such as the time, an equal date is random as well.
+    # A date next to a random part, such as the time, varies too, even if both renders agree.
     if first == second and not _DATE.fullmatch(first):
         return re.escape(first)
     if first.isdigit() and second.isdigit():
@@ -184,7 +184,7 @@ def _read_content(manifest: Manifest) -> _Content:
 
 
 def _match_by_content(old: dict[int, _Content], new: dict[int, _Content]) -> dict[int, int]:
-    """Match the objects of two renders, the most similar first, until one render has no more."""
+    """Match the objects of two renders, the most similar first, until one render runs out."""
     same_text: dict[str, list[int]] = defaultdict(list)
     for key in reversed(new):
         same_text[new[key].text].append(key)
@@ -233,7 +233,7 @@ def _number_duplicates(sides: Sequence[Side]) -> list[list[Render]]:
         identity, number = manifest.identity, numbers.get(id(manifest), 1)
         if number == 1:
             return identity
-        if is_created_anew(identity):
+        if has_generated_name(identity):
             return identity._replace(name=identity.name.replace(">", f" {number}>"))
         return identity._replace(number=number)
 

@@ -16,9 +16,9 @@ Rendered = str | bytes | Sequence[tuple[str | bytes, str]]
 class IgnoreRule:
     """Differences to ignore, in the objects that the globs select.
 
-    `pointers` are JSON pointers (RFC 6901), in which `*` stands for any one step. `names` are field
-    names at any depth. `edit` returns the object without what it ignores, and must not change its
-    argument.
+    `pointers` are JSON pointers (RFC 6901), in which `*` matches any one segment. `names` are field
+    names at any depth. `edit` returns the object without the ignored fields, and must not change
+    its argument.
     """
 
     pointers: tuple[str, ...] = ()
@@ -39,15 +39,15 @@ class IgnoreRule:
 class CompareOptions:
     """How two sides are compared.
 
-    - `default_namespace`: for objects that name none.
+    - `default_namespace`: for objects that don't set a namespace.
     - `current_namespace`: the same for the current side, if that was deployed elsewhere.
     - `ignore`: differences that don't count.
     - `names`: which names are secret.
-    - `current_again`, `proposed_again`: a second render of the same input. What differs between the
-      two isn't a change.
+    - `current_again`, `proposed_again`: a second render of the same input. Differences between the
+      two renders aren't changes.
     - `live`: the current side was read from a cluster, so status, defaults and the server's own
       fields are ignored.
-    - `context`: equal lines around each change.
+    - `context`: the number of unchanged lines around each change.
     - `current_source`, `proposed_source`: names of the sides in messages.
     """
 

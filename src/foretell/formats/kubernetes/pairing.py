@@ -1,7 +1,7 @@
 """Pair the objects of both sides, including those that were renamed or moved.
 
 The time grows almost linearly with the number of objects: equal content and equal name stems are
-looked up, and similar objects are found by the lines that only few objects have.
+looked up, and similar objects are found by the lines that only a few objects have.
 """
 
 import re
@@ -22,7 +22,7 @@ _MAX_NAME_LENGTH = 253
 """The length of a DNS subdomain (RFC 1123), the longest name that the API server accepts."""
 _MIN_SIMILARITY = 0.6
 _MAX_LINE_OWNERS = 12
-"""A line that more objects have proves nothing, and would cost much time."""
+"""Lines that occur in more objects are skipped: they say little about similarity, and are slow."""
 
 K = TypeVar("K", Identity, int)
 Value = dict[str, Any]
@@ -34,8 +34,8 @@ class Pair:
     """One object on both sides; None if a side doesn't have it.
 
     A renamed or moved object is two pairs: one with its old identity and `renamed_to`, and one with
-    its new identity, `renamed_from`, and both values. `created_before` names what the same change
-    must create first.
+    its new identity, `renamed_from`, and both values. `prerequisites` lists the objects that the
+    same change must create first.
     """
 
     identity: Identity
@@ -43,7 +43,7 @@ class Pair:
     after: Value | None
     renamed_from: Identity | None = None
     renamed_to: Identity | None = None
-    created_before: tuple[str, ...] = ()
+    prerequisites: tuple[str, ...] = ()
 
 
 def pair_objects(
@@ -67,7 +67,7 @@ def pair_objects(
             new.get(identity),
             renamed_from=renamed_from.get(identity),
             renamed_to=renamed_to.get(identity),
-            created_before=(
+            prerequisites=(
                 _list_prerequisites(identity, added)
                 if identity[:2] in new_kinds and identity in added
                 else ()
@@ -90,9 +90,9 @@ def find_renamed(
 ) -> dict[Identity, Identity]:
     """Map deleted objects to the added ones that they became, whatever the order of the input.
 
-    Within a group, kind and namespace these are, in this order: objects with the same content, with
-    the same name but for a hash or version at its end, and with at least 60 % of their lines in
-    common. Then come equally similar objects with the same name in another namespace.
+    Within a group, kind and namespace, objects are matched first by identical content, then by name
+    without a trailing hash or version, then by having at least 60% of their lines in common.
+    Finally, similar objects with the same name are matched across namespaces.
     """
     if not deleted or not added:
         return {}
@@ -100,14 +100,14 @@ def find_renamed(
         {identity: split_content(write_without_name(side[identity])) for identity in sorted(side)}
         for side in (deleted, added)
     )
-    old_by_place, new_by_place = _group_by_place(old), _group_by_place(new)
+    old_by_scope, new_by_scope = _group_by_scope(old), _group_by_scope(new)
     renamed: dict[Identity, Identity] = {}
-    for place in old_by_place.keys() & new_by_place.keys():
-        renamed |= _match_in_namespace(old_by_place[place], new_by_place[place])
+    for scope in old_by_scope.keys() & new_by_scope.keys():
+        renamed |= _match_in_namespace(old_by_scope[scope], new_by_scope[scope])
     return renamed | _match_moved(*_remove_matched(old, new, renamed))
 
 
-def _group_by_place(objects: dict[Identity, Lines]) -> dict[Hashable, dict[Identity, Lines]]:
+def _group_by_scope(objects: dict[Identity, Lines]) -> dict[Hashable, dict[Identity, Lines]]:
     groups: dict[Hashable, dict[Identity, Lines]] = defaultdict(dict)
     for identity, lines in objects.items():
         groups[identity[:3]][identity] = lines
@@ -127,12 +127,12 @@ def _match_in_namespace(
 def _match_moved(
     old: dict[Identity, Lines], new: dict[Identity, Lines]
 ) -> dict[Identity, Identity]:
-    namesakes = _match_by_key(
+    same_name = _match_by_key(
         old, new, lambda identity, _: (identity.group, identity.kind, identity.name)
     )
     return {
         before: after
-        for before, after in namesakes.items()
+        for before, after in same_name.items()
         if old[before] == new[after]
         or _measure_similarity(old[before], new[after]) >= _MIN_SIMILARITY
     }
@@ -160,8 +160,8 @@ def _match_by_key(
     candidates.pop(None, None)
     matches: dict[Identity, Identity] = {}
     for identity, lines in old.items():
-        if same := candidates.get(key(identity, lines)):
-            matches[identity] = same.pop()
+        if same_key := candidates.get(key(identity, lines)):
+            matches[identity] = same_key.pop()
     return matches
 
 
@@ -187,21 +187,23 @@ def write_without_name(value: Value) -> str:
 
 
 def split_content(text: str) -> Lines:
-    """Return the lines below the top level. Every object has `kind:`, `metadata:` and such."""
+    """Return the nested lines. Top-level lines such as `metadata:` are the same in all objects."""
     return frozenset(line for line in text.split("\n") if line[:1] in (" ", "-") and line)
 
 
 def match_similar(
     old: Mapping[K, Lines], new: Mapping[K, Lines], minimum: float = _MIN_SIMILARITY
 ) -> dict[K, K]:
-    """Match the most similar objects first. `minimum` is the share of lines in common."""
+    """Match the most similar objects first. `minimum` is the fraction of lines in common."""
     owners: dict[str, list[K]] = defaultdict(list)
     for key, lines in old.items():
         for line in lines:
             owners[line].append(key)
-    rare = {line: keys for line, keys in owners.items() if len(keys) <= _MAX_LINE_OWNERS}
+    rare_lines = {line: keys for line, keys in owners.items() if len(keys) <= _MAX_LINE_OWNERS}
     candidates = [
-        pair for key, lines in new.items() for pair in _score(key, lines, rare, old, minimum)
+        pair
+        for key, lines in new.items()
+        for pair in _score_candidates(key, lines, rare_lines, old, minimum)
     ]
     matches: dict[K, K] = {}
     matched: set[K] = set()
@@ -212,14 +214,14 @@ def match_similar(
     return matches
 
 
-def _score(
+def _score_candidates(
     after: K,
     lines: Lines,
-    rare: Mapping[str, Sequence[K]],
+    rare_lines: Mapping[str, Sequence[K]],
     old: Mapping[K, Lines],
     minimum: float,
 ) -> Iterator[tuple[float, K, K]]:
-    shared = Counter(before for line in lines for before in rare.get(line, ()))
+    shared = Counter(before for line in lines for before in rare_lines.get(line, ()))
     best = sorted(shared.items(), key=lambda pair: (-pair[1], pair[0]))[:_MAX_LINE_OWNERS]
     for before, _ in best:
         similarity = _measure_similarity(old[before], lines)
@@ -228,5 +230,5 @@ def _score(
 
 
 def _measure_similarity(before: Lines, after: Lines) -> float:
-    """Return the share of lines that two texts have in common, from 0 to 1."""
+    """Return the fraction of lines that two texts have in common, from 0 to 1."""
     return len(before & after) / max(len(before), len(after), 1)

@@ -1,4 +1,4 @@
-"""Find, compare and replace values inside of nested mappings and lists."""
+"""Find, compare and replace values inside nested mappings and lists."""
 
 from collections.abc import Iterator
 from functools import lru_cache
@@ -7,7 +7,7 @@ from typing import Any
 Path = tuple[str | int, ...]
 """Keys and indexes from the top of a value."""
 MISSING: Any = object()
-"""Stands for a value that isn't there."""
+"""A sentinel for a missing value."""
 
 
 def get_at(value: Any, path: Path) -> Any:
@@ -23,7 +23,7 @@ def get_at(value: Any, path: Path) -> Any:
 def replace_at(value: Any, changes: dict[Path, Any]) -> Any:
     """Return a copy of `value` with `changes` at their paths.
 
-    A path that doesn't exist is left out. MISSING removes what is there.
+    A path that doesn't exist is ignored. MISSING removes the value at its path.
     """
     changes_by_step: dict[str | int, dict[Path, Any]] = {}
     for path, new_value in changes.items():
@@ -42,7 +42,7 @@ def replace_at(value: Any, changes: dict[Path, Any]) -> Any:
 def find_differences(before: Any, after: Any, path: Path = ()) -> Iterator[Path]:
     """Find the innermost paths at which two values differ.
 
-    Lists of different lengths differ as a whole. 1, 1.0 and true are equal to Python, but different
+    Lists of different lengths differ as a whole. 1, 1.0 and true are equal in Python, but different
     here.
     """
     if isinstance(before, dict) and isinstance(after, dict):
@@ -62,7 +62,7 @@ def is_equal(before: Any, after: Any) -> bool:
 
 
 def find_by_pointer(value: Any, pointer: str) -> Iterator[Path]:
-    """Find the paths of a JSON pointer (RFC 6901), in which `*` stands for any one step."""
+    """Find the paths of a JSON pointer (RFC 6901), in which `*` matches any one segment."""
     if steps := _split_pointer(pointer):
         yield from _follow(value, steps, ())
 
@@ -92,7 +92,7 @@ def _find_items(value: Any, step: str) -> Iterator[tuple[str | int, Any]]:
 
 
 def find_by_name(value: Any, names: frozenset[str], path: Path = ()) -> Iterator[Path]:
-    """Find the fields with one of `names`, at any depth but not inside of each other."""
+    """Find the fields with one of `names`, at any depth. Matches aren't searched further."""
     for step, item in _list_items(value):
         if step in names:
             yield (*path, step)

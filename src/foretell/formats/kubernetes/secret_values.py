@@ -16,14 +16,14 @@ _SERVER_MASK = re.compile(r"\+{3,}")
 
 
 def collect_secrets(text: str, secrets: Secrets) -> None:
-    """Add what is secret in a render. The comparison reports text that can't be parsed."""
+    """Add a render's secrets to `secrets`. Parse errors are ignored; `compare` reports them."""
     with suppress(InvalidRequest):
         for document in load_documents(text, source="the render"):
             secrets.collect(document.value)
 
 
-def normalise_secret(secret: Value) -> Value:
-    """Write `stringData` over `data`, as the API server does, and `data` without line breaks."""
+def normalize_secret(secret: Value) -> Value:
+    """Merge `stringData` into `data` as the API server does, and remove line breaks in base64."""
     string_data, data = secret.get("stringData"), secret.get("data")
     if not isinstance(string_data, dict | None) or not isinstance(data, dict | None):
         return secret
@@ -40,7 +40,7 @@ def normalise_secret(secret: Value) -> Value:
 
 
 def is_hidden_by_server(secret: Value) -> bool:
-    """Return whether `+++` stands for the values, as in the answers of Argo CD's API."""
+    """Return whether the values are masked with `+++`, as in responses from Argo CD's API."""
     data = secret.get("data")
     values = data.values() if isinstance(data, dict) else ()
     return any(isinstance(item, str) and _SERVER_MASK.fullmatch(item) for item in values)

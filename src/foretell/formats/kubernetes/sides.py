@@ -1,4 +1,4 @@
-"""Read both sides of a comparison, and set aside what differs between two renders of one side."""
+"""Read both sides of a comparison, and mark values that differ between two renders of a side."""
 
 import re
 from base64 import b64decode, b64encode
@@ -11,7 +11,7 @@ from foretell.formats.kubernetes.identity import GroupKind, Identity, join_title
 from foretell.formats.kubernetes.live import has_controller, records_applied_fields, select_applied
 from foretell.formats.kubernetes.manifests import Render, RenderedText, read_renders
 from foretell.formats.kubernetes.naming import RANDOM, has_random_name, unify_identities
-from foretell.formats.kubernetes.normalise import Normaliser
+from foretell.formats.kubernetes.normalize import Normalizer
 from foretell.formats.kubernetes.options import CompareOptions, Rendered
 from foretell.formats.kubernetes.path import (
     MISSING,
@@ -34,7 +34,7 @@ _MAYBE_RANDOM = re.compile(
     r"[0-9TZ:./+-]+|(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)"
     r"[a-z]*|.{1,2}"
 )
-"""Words that may be a part of the time, or equal by chance."""
+"""Words that may be part of a timestamp, or equal by chance."""
 _PEM_BLOCK = re.compile(r"-----BEGIN [^-]+-----[^-]+-----END [^-]+-----")
 _MARK = "\0"
 _MARKS = re.compile(r"(?<![,;&\"'])[,;&\"']*\0(?:[\s,;&\"']*\0)*[,;&\"']*")
@@ -47,7 +47,7 @@ _WITH_POD_TEMPLATE: frozenset[GroupKind] = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Sides:
-    """The objects of both sides. Values that are the same on both sides are one value.
+    """The objects of both sides. Unchanged manifests share one Python object.
 
     `uncertain` has the objects for which it is unknown whether they change, each with the reason.
     """
@@ -63,19 +63,19 @@ class Sides:
 def read_sides(
     current: Rendered, proposed: Rendered, options: CompareOptions, secrets: Secrets
 ) -> Sides:
-    """Read both sides, and add what is secret to `secrets`.
+    """Read both sides, and add their secrets to `secrets`.
 
-    Raises InvalidRequest that names document, source and line.
+    Raises InvalidRequest with the document, source and line.
     """
     before, after, *second_renders = read_renders(
         list(_list_rendered_texts(current, proposed, options))
     )
     before_again = [second_renders.pop(0)] if options.current_again is not None else []
     sides = unify_identities([[before, *before_again], [after, *second_renders]])
-    normaliser = Normaliser()
+    normalizer = Normalizer()
     objects = [
         [
-            {manifest.identity: normaliser.normalise(manifest) for manifest in render.manifests}
+            {manifest.identity: normalizer.normalize(manifest) for manifest in render.manifests}
             for render in side
         ]
         for side in sides
@@ -87,7 +87,7 @@ def read_sides(
     for value in values.values():
         secrets.collect(value)
     for manifest in (*before.overridden, *after.overridden):
-        secrets.collect(normaliser.normalise(manifest))
+        secrets.collect(normalizer.normalize(manifest))
     for manifest in (*before.manifests, *after.manifests):
         if "stringData" in manifest.value:  # it may override a value under `data`
             secrets.collect(manifest.value)
@@ -120,10 +120,12 @@ def read_sides(
         secrets=secrets,
         warnings=tuple(warnings),
         uncertain={
-            **dict.fromkeys(unstable.objects & (old.keys() ^ new.keys()), "is not in each render"),
             **dict.fromkeys(
-                _find_overridden_changes((before, after), (old, new), normaliser),
-                "is defined several times, and a definition that doesn't count changes",
+                unstable.objects & (old.keys() ^ new.keys()), "is missing from some renders"
+            ),
+            **dict.fromkeys(
+                _find_overridden_changes((before, after), (old, new), normalizer),
+                "is defined several times, and an overridden definition changes",
             ),
         },
     )
@@ -146,13 +148,13 @@ def _list_rendered_texts(
 
 
 def _find_overridden_changes(
-    renders: tuple[Render, Render], objects: tuple[Objects, Objects], normaliser: Normaliser
+    renders: tuple[Render, Render], objects: tuple[Objects, Objects], normalizer: Normalizer
 ) -> list[Identity]:
-    """Find unchanged objects with further definitions, unless these are unchanged as well."""
+    """Find the objects that are unchanged, but have an overridden definition that changes."""
     overridden: dict[Identity, tuple[list[Any], list[Any]]] = defaultdict(lambda: ([], []))
     for index, render in enumerate(renders):
         for manifest in render.overridden:
-            value = normaliser.normalise(manifest)
+            value = normalizer.normalize(manifest)
             if not is_equal(value, objects[index].get(manifest.identity)):
                 overridden[manifest.identity][index].append(value)
     old, new = objects
@@ -178,15 +180,15 @@ def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]
         )
 
 
-# What differs between two renders of one side
+# Differences between two renders of one side
 
 
 @dataclass(frozen=True, slots=True)
 class Unstable:
-    """Random values, such as new passwords and certificates, and the time.
+    """Values that differ on each render, such as new passwords, certificates and timestamps.
 
-    `fields` are the paths that differ in each object. Of these, `keys` are in only one of two
-    renders, as are `objects`.
+    `fields` are the paths that differ in each object. `keys` are those paths that exist in only one
+    of the two renders, and `objects` are the objects that exist in only one.
     """
 
     fields: dict[Identity, frozenset[Path]] = field(default_factory=dict)
@@ -200,7 +202,7 @@ class Unstable:
         other_renders: Sequence[dict[str, Any] | None],
         secrets: Secrets,
     ) -> dict[str, Any]:
-        """Return the object with a mark in place of each unstable field, key or word."""
+        """Return the object with a marker in place of each unstable field, key or word."""
         marks: dict[Path, Any] = {}
         for path in self.fields.get(identity, ()):
             if path == _NAME:
@@ -222,8 +224,8 @@ class Unstable:
 
     def make_warnings(self) -> list[str]:
         """Return how many fields are unstable, and which workloads restart because of them."""
-        number = sum(len(paths) for paths in self.fields.values())
-        if not number:
+        count = sum(len(paths) for paths in self.fields.values())
+        if not count:
             return []
         restarting = sorted(
             identity.title
@@ -231,7 +233,7 @@ class Unstable:
             if identity[:2] in _WITH_POD_TEMPLATE
             and any(path[:2] == ("spec", "template") for path in paths)
         )
-        fields = "1 field differs" if number == 1 else f"{number} fields differ"
+        fields = "1 field differs" if count == 1 else f"{count} fields differ"
         effect = f"; a sync will restart {', '.join(restarting)}" if restarting else ""
         return [f"{fields} on each render{effect}"]
 
@@ -259,7 +261,7 @@ def find_unstable(sides: Iterable[Sequence[Objects]]) -> Unstable:
 
 
 def _merge_random_keys(value: dict[str, Any], paths: Iterable[Path]) -> dict[str, Any]:
-    """Replace all random keys of a map by one."""
+    """Replace all random keys of a map with a single placeholder key."""
     keys: dict[Path, set[Any]] = defaultdict(set)
     for path in paths:
         if get_at(value, path) is not MISSING:
@@ -293,9 +295,9 @@ def _mark_random_words_in_base64(text: str, others: Sequence[Any]) -> str:
 
 
 def _mark_random_words(text: str, others: Sequence[Any], secrets: Secrets | None = None) -> str:
-    """Return `text` with a mark in place of the words that the other renders don't all have.
+    """Return `text` with a marker in place of the words that the other renders don't all have.
 
-    Numbers and days in the same line are marked too: they may be a part of the time.
+    Numbers and days in the same line are marked too: they may be part of a timestamp.
     """
     for start, end in reversed(secrets.find_spans(text) if secrets else []):
         text = text[:start] + _MARK + text[end:]

@@ -3,8 +3,8 @@
 The check of a target has a section for each agent, and in it a block for each kind. The check of a
 plan has the same sections, each once with its targets.
 
-Annotations are remarks on files of the repository. A rule gives `file` and `line` beside its `msg`,
-an agent the file that an object is made from.
+Annotations point to files in the repository. A rule can return `file` and `line` next to its `msg`,
+and an agent can report the file that an object comes from.
 """
 
 import hashlib
@@ -35,30 +35,30 @@ from foretell.formats.markdown.comment import describe_failure
 from foretell.formats.markdown.escape import cut, escape_inline, flatten, replace_invisible
 from foretell.formats.markdown.hunks import RankedDiff, select_hunks
 from foretell.formats.markdown.table import (
-    join_places,
+    join_target_names,
     write_finding_lists,
     write_highlights,
     write_target_table,
 )
 from foretell.formats.markdown.truncation import (
-    fence_beginning,
+    fence_truncated_diff,
     render_shares,
 )
-from foretell.formats.report import find_findings, format_count
+from foretell.formats.report import collect_findings, format_count
 
 CHECK_LIMIT = 65_535
-"""Characters of a check run's summary, and of its text (GitHub's REST docs, "Check runs")."""
+"""The maximum length of a check run's summary and text (GitHub's REST docs, "Check runs")."""
 NAME_LIMIT = 255
-"""Characters of a commit status's context, and of a check run's name and title."""
+"""The maximum length of a commit status's context, and of a check run's name and title."""
 DESCRIPTION_LIMIT = 140
-"""Characters of a commit status's description."""
+"""The maximum length of a commit status's description."""
 
-_TAIL = 8
-_OMISSION = len("# … 1,000,000 more lines\n")
+_HASH_LENGTH = 8
+_OMISSION_LENGTH = len("# … 1,000,000 more lines\n")
 ANNOTATIONS_LIMIT = 500
-"""Annotations of a check; GitHub accepts 50 with each request."""
+"""The maximum number of annotations per check. GitHub accepts 50 per request."""
 MESSAGE_LIMIT = 8_000
-"""Characters of an annotation's message; GitHub accepts 64 KB."""
+"""The maximum length of an annotation's message. GitHub accepts 64 KB."""
 
 PATH_LIMIT = 1_000
 
@@ -73,7 +73,7 @@ class Level(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Annotation:
-    """A remark on lines of a file, counted from 1. `title` and `message` are plain text."""
+    """A comment on lines of a file, counted from 1. `title` and `message` are plain text."""
 
     path: str
     line: int
@@ -85,7 +85,7 @@ class Annotation:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """What a check run shows; `conclusion` is None while it is in progress."""
+    """The content of a check run. `conclusion` is None while it is in progress."""
 
     title: str
     summary: str
@@ -96,7 +96,7 @@ class Check:
 
 
 def make_target_check(report: PlanReport, row: TargetRollup, limit: int = CHECK_LIMIT) -> Check:
-    """Return the check of one target. It ends with the target, before the others may."""
+    """Return the check of one target. It completes with the target, even if the plan hasn't."""
     summary = summarize([row])
     return Check(
         title=write_check_title(row, summary),
@@ -109,7 +109,7 @@ def make_target_check(report: PlanReport, row: TargetRollup, limit: int = CHECK_
 
 
 def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
-    """Return the check of all targets: a table, and a section for each distinct answer."""
+    """Return the check of all targets: a table, and a section for each distinct result."""
     is_finished = report.status is not PlanStatus.COMPUTING
     summary = report.summary
     conclusion = _choose_conclusion(report, summary, settled=is_finished)
@@ -154,9 +154,9 @@ def shorten(text: str, limit: int) -> str:
     one_line = " ".join(text.split()) if len(text) <= limit else text
     if len(one_line) <= limit and flatten(one_line) == one_line:
         return one_line
-    tail = hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()[:_TAIL]
-    beginning = flatten(text)[: limit - _TAIL - 2]
-    return f"{beginning}… {tail}"
+    digest = hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()[:_HASH_LENGTH]
+    beginning = flatten(text)[: limit - _HASH_LENGTH - 2]
+    return f"{beginning}… {digest}"
 
 
 def _choose_conclusion(
@@ -181,24 +181,26 @@ def _write_summary(
     limit: int,
 ) -> str:
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
-    named = f"**Deployment:** {name} **Version:** {tag}"
+    title = f"**Deployment:** {name} **Version:** {tag}"
     line = write_summary_line(targets, summarize(targets)) if report.summary else "computing"
     highlights = write_highlights(edits, limit // 8)
-    head = [named, f"**Summary:** {line}", *filter(None, [highlights, *parts])]
+    head = [title, f"**Summary:** {line}", *filter(None, [highlights, *parts])]
     remaining = limit - len("\n\n".join(head)) - 2
-    return cut("\n\n".join([*head, *write_finding_lists(find_findings(targets), remaining)]), limit)
+    return cut(
+        "\n\n".join([*head, *write_finding_lists(collect_findings(targets), remaining)]), limit
+    )
 
 
 def _list_sections(edits: Sequence[Edit]) -> Iterator["_Section"]:
     """Yield a section for each agent of the targets with the same edit, agents and messages.
 
-    With many targets, only the common edit is complete. The others show how they differ.
+    With many targets, only the common edit is shown in full. The others show how they differ.
     """
     total = sum(len(edit.targets) for edit in edits)
     for edit in edits:
         groups: dict[tuple[object, ...], list[TargetRollup]] = {}
         for row in edit.targets:
-            groups.setdefault(tuple(map(_get_answer, row.agents)), []).append(row)
+            groups.setdefault(tuple(map(_make_grouping_key, row.agents)), []).append(row)
         is_variant = total > MANY_TARGETS and (
             edit.common or any(shared.baseline for shared in edit.special)
         )
@@ -209,8 +211,10 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_Section"]:
         )
         for rows in groups.values():
             for number, agent in enumerate(rows[0].agents):
-                heads = tuple(rows) if number == 0 and total > 1 else ()
-                yield _Section(heads, _subtract_common(agent, edit) if is_variant else agent, note)
+                heading_targets = tuple(rows) if number == 0 and total > 1 else ()
+                yield _Section(
+                    heading_targets, _subtract_common(agent, edit) if is_variant else agent, note
+                )
 
 
 def _subtract_common(agent: AgentRollup, edit: Edit) -> AgentRollup:
@@ -235,7 +239,7 @@ def _subtract_common(agent: AgentRollup, edit: Edit) -> AgentRollup:
     return replace(agent, invocation=replace(agent.invocation, results=tuple(results)))
 
 
-def _get_answer(agent: AgentRollup) -> tuple[object, ...]:
+def _make_grouping_key(agent: AgentRollup) -> tuple[object, ...]:
     return (agent.invocation.agent, agent.status, agent.invocation.message)
 
 
@@ -251,9 +255,9 @@ def _write_sections(sections: Sequence["_Section"], limit: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _Section:
-    """The results of one agent. If there are `heads`, a heading names them, and `note` follows."""
+    """The results of one agent. If `targets` is set, a heading names them, and `note` follows."""
 
-    heads: tuple[TargetRollup, ...]
+    targets: tuple[TargetRollup, ...]
     agent: AgentRollup
     note: str = ""
 
@@ -261,11 +265,11 @@ class _Section:
         agent = self.agent.invocation.agent
         is_plain = agent.type in ("", agent.name)
         title = agent.name if is_plain else f"{agent.name or 'no agent'} ({agent.type})"
-        places = [f"### {join_places(name_targets(self.heads))}"] if self.heads else []
-        places += [escape_inline(self.note)] if places and self.note else []
+        headings = [f"### {join_target_names(name_targets(self.targets))}"] if self.targets else []
+        headings += [escape_inline(self.note)] if headings and self.note else []
         message = self.agent.invocation.message
         messages = [escape_inline(message)] if message else []
-        return "\n\n".join([*places, f"#### {escape_inline(title) or 'No agent'}", *messages])
+        return "\n\n".join([*headings, f"#### {escape_inline(title) or 'No agent'}", *messages])
 
     def measure(self) -> int:
         """Return its length when nothing is cut, with an empty line after it."""
@@ -277,18 +281,18 @@ class _Section:
         )
 
     def render(self, budget: int) -> str:
-        """Return a block for each kind in `budget` characters; "" if not even the head fits."""
-        head = self._write_heading()
-        if len(head) > budget:
+        """Return a block for each kind in `budget` characters; "" if the heading doesn't fit."""
+        heading = self._write_heading()
+        if len(heading) > budget:
             return ""
         kinds = self.agent.invocation.results
-        blocks = render_shares(kinds, budget - len(head), _measure_result, _write_kind)
-        parts = [head, *blocks]
+        blocks = render_shares(kinds, budget - len(heading), _measure_result, _write_kind)
+        parts = [heading, *blocks]
         missing = len(kinds) + 1 - len(parts)
         if missing:
             note = f"*{missing:,} {'kind' if missing == 1 else 'kinds'} left out to fit.*"
             fitting = list(_take_fitting(parts, budget - len(note)))
-            # Without its head, a section would seem to belong to another agent.
+            # Without its heading, a section would seem to belong to another agent.
             parts = [*fitting, note] if fitting else []
         return "\n\n".join(parts)
 
@@ -315,11 +319,11 @@ def _measure_result(result: KindState) -> int:
 
 
 def _write_kind(result: KindState, budget: int) -> str:
-    head = _write_kind_heading(result)
-    remaining = budget - len(head) - 2
+    heading = _write_kind_heading(result)
+    remaining = budget - len(heading) - 2
     diff = _arrange_diff(result, remaining)
-    body = fence_beginning(diff, remaining) if diff else _explain_missing_diff(result)
-    return f"{head}\n\n{body}" if body and len(body) <= remaining else ""
+    body = fence_truncated_diff(diff, remaining) if diff else _explain_missing_diff(result)
+    return f"{heading}\n\n{body}" if body and len(body) <= remaining else ""
 
 
 def _arrange_diff(result: KindState, budget: int) -> str | None:
@@ -332,10 +336,14 @@ def _arrange_diff(result: KindState, budget: int) -> str | None:
     whole = "".join(group.diff + note for group, note in pairs)
     if len(whole) + len("```diff\n```") <= budget:
         return whole
-    diffs = (RankedDiff(group.diff, group.ranks, len(note) + _OMISSION) for group, note in pairs)
+    diffs = (
+        RankedDiff(group.diff, group.ranks, len(note) + _OMISSION_LENGTH) for group, note in pairs
+    )
     parts = [
         excerpt.text + _write_omission(excerpt.omitted_lines, "more line") + note
-        for excerpt, note in zip(select_hunks(diffs, budget - 2 * _OMISSION), notes, strict=False)
+        for excerpt, note in zip(
+            select_hunks(diffs, budget - 2 * _OMISSION_LENGTH), notes, strict=False
+        )
         if excerpt.text
     ]
     return (
@@ -353,7 +361,7 @@ def _write_omission(count: int, noun: str) -> str:
 
 def _explain_missing_diff(result: KindState) -> str:
     if result.has_changes:
-        return "Changed. This agent can't show the difference."
+        return "Changed. This agent can't show a diff."
     return "No changes" if result.has_changes is False else "Unknown"
 
 
@@ -365,18 +373,20 @@ def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
 
     The message names the targets.
     """
-    places: dict[Annotation, list[str]] = {}
+    target_names: dict[Annotation, list[str]] = {}
     for row in targets:
         for verdict in row.verdicts:
             for annotation in _make_denial_annotations(verdict):
-                places.setdefault(annotation, []).append(name_target(row))
+                target_names.setdefault(annotation, []).append(name_target(row))
     for row in targets:
         for change in row.resources:
             if change.action is not Action.NO_OP and (path := _read_path(change.file)):
                 title = f"{change.title} {PAST_TENSE[change.action]}"
                 annotation = Annotation(path, 1, 1, Level.NOTICE, title, title)
-                places.setdefault(annotation, []).append(name_target(row))
-    return tuple(_add_places(*item) for item in list(places.items())[:ANNOTATIONS_LIMIT])
+                target_names.setdefault(annotation, []).append(name_target(row))
+    return tuple(
+        _add_target_names(*item) for item in list(target_names.items())[:ANNOTATIONS_LIMIT]
+    )
 
 
 def _make_denial_annotations(verdict: Verdict) -> Iterator[Annotation]:
@@ -391,9 +401,9 @@ def _make_denial_annotations(verdict: Verdict) -> Iterator[Annotation]:
             yield Annotation(path, line, last, level, verdict.rule, denial.message)
 
 
-def _add_places(annotation: Annotation, places: Sequence[str]) -> Annotation:
-    others = f" and {len(places) - 1} more" if len(places) > 1 else ""
-    message = replace_invisible(f"{annotation.message}\n{places[0]}{others}")[:MESSAGE_LIMIT]
+def _add_target_names(annotation: Annotation, target_names: Sequence[str]) -> Annotation:
+    others = f" and {len(target_names) - 1} more" if len(target_names) > 1 else ""
+    message = replace_invisible(f"{annotation.message}\n{target_names[0]}{others}")[:MESSAGE_LIMIT]
     return replace(annotation, title=replace_invisible(annotation.title), message=message)
 
 

@@ -1,7 +1,7 @@
 """Write the comment on a pull request, within GitHub's limit.
 
-If not everything fits, diffs are cut and left out first, then rows of the table and findings. What
-is missing is counted.
+If not everything fits, diffs are cut and left out first, then rows of the table and findings. The
+comment says how much was left out.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -28,26 +28,26 @@ from foretell.formats.diff_groups import DiffGroup, group_diffs
 from foretell.formats.kubernetes import Comparison
 from foretell.formats.markdown.escape import escape_inline, format_code
 from foretell.formats.markdown.table import (
-    join_places,
+    join_target_names,
     write_change_table,
     write_finding_lists,
     write_highlights,
     write_target_table,
 )
 from foretell.formats.markdown.truncation import Fold, describe_missing_diffs, fit_folds
-from foretell.formats.report import Section, find_findings, list_table_rows
+from foretell.formats.report import Section, collect_findings, list_table_rows
 
 COMMENT_LIMIT = 65_536
-"""GitHub's longest comment, in characters (its API answers 422 above it)."""
+"""The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""
 FOLDS_BEFORE_ROWS = 20
-"""Diffs for which a table leaves space if it is so long that it has to be cut anyway."""
-PLACES_IN_ALERT = 3
+"""The number of diffs to reserve space for if the table has to be truncated anyway."""
+MAX_ALERT_TARGETS = 3
 MAX_PUSH_TARGETS = 10
-"""Targets named for each of what is new, gone and altered since the last push."""
+"""The maximum number of targets listed as new, gone or altered since the last push."""
 NOTES_SHOWN = 20
-"""Notes of `foretell diff` that are shown, so that there is space for the diffs."""
+"""The maximum number of notes for `foretell diff`, which leaves room for the diffs."""
 MARKER_LENGTH = 136
-"""Characters left for the hidden line by which the comment is found again."""
+"""The space reserved for the hidden line that identifies the comment."""
 
 _ALERTS = {
     "Deleted or replaced": " deleted or replaced",
@@ -60,7 +60,7 @@ def write_comment(
 ) -> str:
     """Return the comment in at most `limit` characters.
 
-    `footer` is Markdown that says where to find what doesn't fit. The default refers to the server.
+    `footer` is Markdown that says where to find the full plan. The default refers to the server.
     """
     opening = list(_write_opening(report))
     footer = footer or _explain_full_plan(report)
@@ -68,9 +68,9 @@ def write_comment(
         *_write_closing(report),
         describe_missing_diffs(estimate_diff_count(report)) + footer,
     ]
-    sections = find_findings(report.targets)
+    sections = collect_findings(report.targets)
     alert = _write_alert(report.targets, sections)
-    # Without space for the alert, the summary line has the same counts.
+    # The alert can be dropped if it doesn't fit, because the summary line has the same counts.
     if alert and len("\n\n".join([*opening, alert, *closing])) < limit:
         opening.append(alert)
     remaining = limit - len("\n\n".join([*opening, *closing])) - 1
@@ -89,11 +89,11 @@ def write_comment(
 
 
 def _explain_full_plan(report: PlanReport) -> str:
-    """Return how to see the whole plan, if a server keeps it."""
+    """Return the command that shows the full plan, if a server stores it."""
     if report.github is None:
         return ""
-    where = f"--workspace {report.workspace} --deployment {report.deployment_slug}"
-    return f"*All of it:* {format_code(f'foretell show {report.id} {where}')}"
+    options = f"--workspace {report.workspace} --deployment {report.deployment_slug}"
+    return f"*Full plan:* {format_code(f'foretell show {report.id} {options}')}"
 
 
 def describe_failure(report: PlanReport) -> str:
@@ -109,8 +109,12 @@ def estimate_diff_count(report: PlanReport) -> int:
 
 def _write_opening(report: PlanReport) -> Iterator[str]:
     yield "### Foretell Deployment Plan"
-    at = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
-    commit = f" **Commit:** {_format_short_sha(report.github.sha)} at {at}" if report.github else ""
+    timestamp = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
+    commit = (
+        f" **Commit:** {_format_short_sha(report.github.sha)} at {timestamp}"
+        if report.github
+        else ""
+    )
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
     title = f"**Deployment:** {name} **Version:** {tag}"
     yield title + commit
@@ -126,7 +130,7 @@ def _write_opening(report: PlanReport) -> Iterator[str]:
 def _write_closing(report: PlanReport) -> Iterator[str]:
     if report.summary is None:
         if report.status is PlanStatus.COMPUTING:
-            yield "Computing which targets this reaches."
+            yield "Finding the targets."
     else:
         yield f"**Summary:** {write_summary_line(report.targets, report.summary)}"
     if report.push is not None:
@@ -137,9 +141,9 @@ def _describe_push(push: PushChanges) -> str:
     """Return `**Since the last push** (1234567): 1 new (production / eu), 5 as before`."""
     parts = (("new", push.new), ("gone", push.gone), ("altered", push.altered))
     counts = [
-        f"{len(places)} {word} ({join_places(places, MAX_PUSH_TARGETS)})"
-        for word, places in parts
-        if places
+        f"{len(target_names)} {word} ({join_target_names(target_names, MAX_PUSH_TARGETS)})"
+        for word, target_names in parts
+        if target_names
     ]
     if push.same:
         counts.append(f"{push.same} as before")
@@ -152,17 +156,17 @@ def _format_short_sha(sha: str) -> str:
 
 
 def _make_fold(group: DiffGroup) -> Fold:
-    others = len(group.places) - 1
+    others = len(group.target_names) - 1
     suffix = f" and {others} more" if others > 0 else ""
-    notes = [join_places(group.places) if others > 0 else "", escape_inline(group.note)]
-    title = ": ".join([group.title, *group.places[:1]]) + suffix
+    notes = [join_target_names(group.target_names) if others > 0 else "", escape_inline(group.note)]
+    title = ": ".join([group.title, *group.target_names[:1]]) + suffix
     return Fold(title, group.diff, "\n\n".join(filter(None, notes)), group.ranks)
 
 
 def _write_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) -> str:
     """Write the most important findings as a GitHub alert: their number and their targets.
 
-    "" if nothing is blocked, broken or lost.
+    Returns "" if there are no blocking violations, errors or destructive changes.
     """
     lines = list(_write_alert_lines(targets, sections))
     if len(lines) > 1:
@@ -173,7 +177,7 @@ def _write_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) -
 def _write_alert_lines(
     targets: Sequence[TargetRollup], sections: Sequence[Section]
 ) -> Iterator[str]:
-    """Count as the summary does: an object once, everything else for each target."""
+    """Yield the alert's lines. As in the summary, objects count once, and the rest per target."""
     verdicts = [(row, verdict) for row in targets for verdict in row.verdicts]
     blocking = [
         row for row, verdict in verdicts if verdict.blocks for _ in range(count_denials(verdict))
@@ -187,18 +191,22 @@ def _write_alert_lines(
     yield from _write_alert_line(len(errored), "target", " errored", map(name_target, errored))
     for section in sections:
         if ending := _ALERTS.get(section.title):
-            places = (place for places in section.findings.values() for place in places)
-            yield from _write_alert_line(len(section.findings), "resource", ending, places)
+            target_names = (
+                name for target_names in section.findings.values() for name in target_names
+            )
+            yield from _write_alert_line(len(section.findings), "resource", ending, target_names)
 
 
-def _write_alert_line(number: int, noun: str, ending: str, places: Iterable[str]) -> Iterator[str]:
-    if number:
-        named = join_places(list(dict.fromkeys(places)), PLACES_IN_ALERT)
-        yield f"**{number:,} {noun}{'' if number == 1 else 's'}{ending}** on {named}"
+def _write_alert_line(
+    count: int, noun: str, suffix: str, target_names: Iterable[str]
+) -> Iterator[str]:
+    if count:
+        names = join_target_names(list(dict.fromkeys(target_names)), MAX_ALERT_TARGETS)
+        yield f"**{count:,} {noun}{'' if count == 1 else 's'}{suffix}** on {names}"
 
 
 def write_comparison_comment(comparison: Comparison, limit: int = COMMENT_LIMIT) -> str:
-    """Return what `foretell diff` shows: counts and notes, a table of objects, then their diffs."""
+    """Return the Markdown of `foretell diff`: counts, notes, a table of objects and their diffs."""
     changes = list_table_rows(comparison.changes)
     head = [f"**{escape_inline(write_headline(comparison))}**"]
     if notes := list_comparison_notes(comparison):

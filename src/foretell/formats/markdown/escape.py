@@ -1,6 +1,6 @@
 """Escape texts of a plan for Markdown.
 
-A text can't add markup, HTML or links, mention people, or refer to issues. Limits are in
+Escaped text can't add markup, HTML or links, mention people, or refer to issues. Limits are in
 characters, as GitHub counts them.
 """
 
@@ -9,15 +9,15 @@ import re
 from foretell.formats.invisible import INVISIBLE
 
 TEXT_LIMIT = 500
-"""Characters of a name or message; longer ones end with an ellipsis."""
+"""The maximum length of a name or message. Longer ones end with an ellipsis."""
 
 # Markup anywhere, and markup at the beginning of a line: headings and lists.
 _SPECIAL = re.compile(r"([\\`*_\[\]|~$]|^[-+#]|^\d+(?=[.)](?:\s|$)))")
-# What GitHub makes something of even after escaping: people, issues, addresses, and emoji, as in
+# Text that GitHub converts even if it's escaped: mentions, issue references, URLs, and emoji, as in
 # `arn:aws:key:…`. On GitLab, `!12` is a merge request.
 _EMOJI = r"(?:(?=[\w+-]*?[a-z])[\w+-]++|[+-]1|100|1234):"
-_ALIVE = re.compile(rf"(@|#|!(?=\d)|:(?=//|{_EMOJI})|\bwww(?=\.)|\bGH-(?=\d))", re.IGNORECASE)
-_RUNS = re.compile(r"`{3,}")
+_AUTOLINK = re.compile(rf"(@|#|!(?=\d)|:(?=//|{_EMOJI})|\bwww(?=\.)|\bGH-(?=\d))", re.IGNORECASE)
+_BACKTICK_RUNS = re.compile(r"`{3,}")
 
 
 def cut(text: str, limit: int) -> str:
@@ -35,7 +35,7 @@ def cut(text: str, limit: int) -> str:
 
 def fence_text(text: str, language: str = "") -> str:
     """Return `text` in a code fence that nothing in it can close."""
-    longest = max((len(run) for run in _RUNS.findall(text)), default=2)
+    longest = max((len(run) for run in _BACKTICK_RUNS.findall(text)), default=2)
     fence = "`" * (longest + 1)
     return f"{fence}{language}\n{replace_invisible(text).removesuffix(chr(10))}\n{fence}"
 
@@ -43,7 +43,7 @@ def fence_text(text: str, language: str = "") -> str:
 def format_code(text: str) -> str:
     """Return `text` as a code span for a table cell.
 
-    Backticks and bars are replaced by similar characters, because neither can be escaped there.
+    Backticks and pipes are replaced by similar characters, because neither can be escaped there.
     """
     # An empty span would be two backticks, which open another span.
     return f"`{flatten(text).replace('`', chr(39)).replace('|', '¦') or ' '}`"
@@ -55,14 +55,14 @@ def escape_inline(text: str) -> str:
 
 
 def _escape_match(match: re.Match[str]) -> str:
-    # In a numbered list, the point after the number is escaped.
+    # In a numbered list, the period after the number is escaped.
     return f"{match[0]}\\" if match[0].isdigit() else f"\\{match[0]}"
 
 
 def escape_html(text: str) -> str:
     """Return `text` escaped for HTML within Markdown, where a backslash would be visible."""
     safe = flatten(text).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-    return _ALIVE.sub("\\1\u200b", safe)
+    return _AUTOLINK.sub("\\1\u200b", safe)
 
 
 def flatten(text: str) -> str:

@@ -8,27 +8,27 @@ from foretell.domain.diff import split_hunks
 from foretell.domain.impact import MINOR_RANK
 from foretell.formats.diff_lines import shorten_lines, take_whole_changes
 
-_WHOLE_HUNK = 4_000
-"""Characters up to which a hunk of an update is shown completely or not at all."""
-_OBJECT_START = 200
-"""Characters shown at least of an added or deleted object."""
+_MAX_UNCUT_LENGTH = 4_000
+"""Up to this length, a hunk of an update is shown either completely or not at all."""
+_MIN_OBJECT_LENGTH = 200
+"""The minimum number of characters shown of an added or deleted object."""
 _GAP = "# …\n"
 
 
 class RankedDiff(NamedTuple):
-    """A diff, the ranks of its hunks, and the number of characters that are written around it.
+    """A diff, the ranks of its hunks, and the length of the markup around it (`overhead`).
 
     The ranks ascend. The last one applies to all further hunks.
     """
 
     diff: str
     ranks: Sequence[float]
-    frame: int
+    overhead: int
 
 
 @dataclass
 class Excerpt:
-    """The visible part of a diff, and the number of lines that it lacks."""
+    """The visible part of a diff, and the number of omitted lines."""
 
     header: str
     omitted_lines: int
@@ -41,12 +41,12 @@ class Excerpt:
 
 
 class _Hunk(NamedTuple):
-    """`frame` is the length of the header and frame for the first hunk of a diff, else 0."""
+    """One hunk. The first hunk of a diff carries the `overhead` of its header and markup."""
 
     excerpt: Excerpt
     rank: float
     text: str
-    frame: int
+    overhead: int
 
     @property
     def is_whole_object(self) -> bool:
@@ -54,12 +54,14 @@ class _Hunk(NamedTuple):
         return " -0,0 " in head or " +0,0 " in head
 
     def estimate_minimum(self) -> int:
-        """Return how many characters it takes even if space is short, with its frame."""
-        return self.frame + (0 if self.is_whole_object else min(len(self.text), _WHOLE_HUNK // 2))
+        """Return how many characters it takes even if space is short, with its overhead."""
+        return self.overhead + (
+            0 if self.is_whole_object else min(len(self.text), _MAX_UNCUT_LENGTH // 2)
+        )
 
 
 def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
-    """Return excerpts of the first diffs, in `budget` characters including their frames.
+    """Return excerpts of the first diffs, in `budget` characters including their markup.
 
     Hunks are left out from the lowest rank up. Only very long hunks, and added or deleted objects,
     are shortened, because they would displace all others.
@@ -67,17 +69,18 @@ def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
     excerpts: list[Excerpt] = []
     hunks: list[_Hunk] = []
     needed = 0
-    for diff, ranks, frame in diffs:
+    for diff, ranks, overhead in diffs:
         if needed > budget:
             break
-        text = (shorten_lines(diff) if len(diff) > _WHOLE_HUNK else diff).removesuffix("\n") + "\n"
+        text = shorten_lines(diff) if len(diff) > _MAX_UNCUT_LENGTH else diff
+        text = text.removesuffix("\n") + "\n"
         header, parts = (
             split_hunks(text) if text.startswith("--- ") and "\n@@ " in text else ("", [text])
         )
         excerpts.append(Excerpt(header, sum(part.count("\n") for part in parts)))
         for index, part in enumerate(parts):
             rank = ranks[min(index, len(ranks) - 1)]
-            hunks.append(_Hunk(excerpts[-1], rank, part, 0 if index else frame + len(header)))
+            hunks.append(_Hunk(excerpts[-1], rank, part, 0 if index else overhead + len(header)))
         needed += hunks[-len(parts)].estimate_minimum()
     hunks.sort(key=lambda hunk: hunk.rank)
     budget = _add_hunks([hunk for hunk in hunks if hunk.rank < MINOR_RANK], budget)
@@ -88,15 +91,17 @@ def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
 def _add_hunks(hunks: Sequence[_Hunk], budget: int) -> int:
     """Add hunks to their excerpts. Return the remaining budget, or 0 if a hunk is left out."""
     for hunk, share in zip(hunks, _compute_shares(hunks, budget), strict=True):
-        budget -= hunk.frame
+        budget -= hunk.overhead
         text, limit = hunk.text, min(share, budget)
         omitted = 0
         if len(text) > limit:
             lines = text.removesuffix("\n").split("\n")
-            shown = _take_start(lines, limit - len(_GAP))
-            if len(shown) < 2 or not (hunk.is_whole_object or len(text) > _WHOLE_HUNK):
+            visible_lines = _take_start(lines, limit - len(_GAP))
+            if len(visible_lines) < 2 or not (
+                hunk.is_whole_object or len(text) > _MAX_UNCUT_LENGTH
+            ):
                 return 0
-            text, omitted = "\n".join([*shown, _GAP]), len(lines) - len(shown)
+            text, omitted = "\n".join([*visible_lines, _GAP]), len(lines) - len(visible_lines)
         hunk.excerpt.hunks.append(text)
         hunk.excerpt.omitted_lines -= hunk.text.count("\n") - omitted
         budget -= len(text)
@@ -106,20 +111,25 @@ def _add_hunks(hunks: Sequence[_Hunk], budget: int) -> int:
 def _take_start(lines: list[str], budget: int) -> list[str]:
     count = "\n".join(lines).count("\n", 0, max(budget, 0))
     # The added lines that accompany the removed ones may be longer than those.
-    while (shown := take_whole_changes(lines, count)) and len("\n".join(shown)) >= budget:
+    while (visible_lines := take_whole_changes(lines, count)) and len(
+        "\n".join(visible_lines)
+    ) >= budget:
         count = count * 3 // 4
-    return shown
+    return visible_lines
 
 
 def _compute_shares(hunks: Sequence[_Hunk], budget: int) -> Iterator[int]:
-    """Yield the most characters for each hunk. Whole objects share what the updates leave."""
-    space = budget - sum(hunk.frame for hunk in hunks)
-    share = max(compute_fair_share([len(hunk.text) for hunk in hunks], space), _WHOLE_HUNK)
+    """Yield the maximum length of each hunk.
+
+    Added and deleted objects share the space that is left after the updates.
+    """
+    space = budget - sum(hunk.overhead for hunk in hunks)
+    share = max(compute_fair_share([len(hunk.text) for hunk in hunks], space), _MAX_UNCUT_LENGTH)
     space -= sum(min(len(hunk.text), share) for hunk in hunks if not hunk.is_whole_object)
     objects = [len(hunk.text) for hunk in hunks if hunk.is_whole_object]
     object_share = compute_fair_share(objects, max(space, budget // 4))
     for hunk in hunks:
-        start = hunk.text.find("\n", _OBJECT_START) + 1 or len(hunk.text)
+        start = hunk.text.find("\n", _MIN_OBJECT_LENGTH) + 1 or len(hunk.text)
         yield max(object_share, start + len(_GAP)) if hunk.is_whole_object else share
 
 

@@ -26,16 +26,16 @@ from foretell.formats.report import (
 
 R = TypeVar("R")
 ROWS_SHOWN = 200
-"""Objects in the table of `foretell diff`, so that there is space for the diffs."""
+"""The maximum number of rows in the table of `foretell diff`, which leaves room for the diffs."""
 EDITS_SHOWN = 20
-PLACES_SHOWN = 20
-"""Targets named for one finding; the table has them all."""
+MAX_LISTED_TARGETS = 20
+"""The maximum number of targets listed for one finding. The table lists all of them."""
 SHORTEST_ROW = 16
-"""Characters of the shortest row."""
+"""The length of the shortest possible row."""
 
 _OPENING = "\n\n<details>\n<summary>All {:,} targets</summary>\n\n"
 _CLOSING = "\n\n</details>"
-_URGENT = (
+_URGENCY_ORDER = (
     Group.ERRORED,
     Group.CHANGED,
     Group.UNKNOWN,
@@ -45,7 +45,7 @@ _URGENT = (
 )
 
 
-def write_table_head(columns: Sequence[Column[R]]) -> str:
+def write_table_header(columns: Sequence[Column[R]]) -> str:
     """Return the first two lines of a table."""
     titles = " | ".join(column.title for column in columns)
     return f"| {titles} |\n| {' | '.join('---' for _ in columns)} |"
@@ -82,21 +82,21 @@ def write_highlights(edits: Sequence[Edit], budget: int) -> str:
 def write_target_table(
     targets: Sequence[TargetRollup], edits: Sequence[Edit], budget: int, reserved: int = 0
 ) -> str:
-    """Return the table of targets in at most `budget` characters. Many targets are folded.
+    """Return the table of targets in at most `budget` characters, or "" if its header doesn't fit.
 
-    Above them is then a table with a row for each edit. If not all rows fit, the least urgent are
-    left out and counted, and `reserved` characters are left for the diffs. "" if not even the head
-    fits.
+    With many targets, the table is collapsed below a table that has a row for each edit. If not all
+    rows fit, the least urgent are left out and counted, and `reserved` characters are left for the
+    diffs.
     """
     above, below = "", ""
     if len(targets) > MANY_TARGETS:
         above = _write_edit_table(edits, budget // 2) + _OPENING.format(len(targets))
         below = _CLOSING
         budget -= len(above) + len(below)
-    by_urgency = sorted(range(len(targets)), key=lambda number: _rank_urgency(targets[number]))
+    by_urgency = sorted(range(len(targets)), key=lambda index: _rank_urgency(targets[index]))
     urgent = by_urgency[: max(budget, 0) // SHORTEST_ROW + 1]
-    rows = {number: write_table_row(TARGET_COLUMNS, targets[number]) for number in urgent}
-    head = write_table_head(TARGET_COLUMNS)
+    rows = {index: write_table_row(TARGET_COLUMNS, targets[index]) for index in urgent}
+    head = write_table_header(TARGET_COLUMNS)
     if len(rows) < len(targets) or len(head) + sum(len(row) + 1 for row in rows.values()) > budget:
         budget -= reserved
     table = fit_lines(head, rows, budget, len(targets), _write_omission_row)
@@ -104,42 +104,44 @@ def write_target_table(
 
 
 def _write_edit_table(edits: Sequence[Edit], budget: int) -> str:
-    """Return how many targets get the same, and a row for each edit."""
-    rows = {at: write_table_row(EDIT_COLUMNS, edit) for at, edit in enumerate(edits[:EDITS_SHOWN])}
+    """Return a sentence that summarizes the edits, and a table with a row for each."""
+    rows = {
+        index: write_table_row(EDIT_COLUMNS, edit) for index, edit in enumerate(edits[:EDITS_SHOWN])
+    }
 
-    def write_omission(number: int) -> str:
-        return f"| and {number} more {'| ' * (len(EDIT_COLUMNS) - 1)}|"
+    def write_omission(count: int) -> str:
+        return f"| and {count} more {'| ' * (len(EDIT_COLUMNS) - 1)}|"
 
-    head = f"{describe_edits(edits)}:\n\n{write_table_head(EDIT_COLUMNS)}"
+    head = f"{describe_edits(edits)}:\n\n{write_table_header(EDIT_COLUMNS)}"
     return fit_lines(head, rows, budget, len(edits), write_omission)
 
 
-def _write_omission_row(number: int) -> str:
-    """Return the row that stands for the rows left out."""
-    noun = "target" if number == 1 else "targets"
-    return f"| … | and {number} more {noun} {'| ' * (len(TARGET_COLUMNS) - 2)}|"
+def _write_omission_row(count: int) -> str:
+    """Return the row that counts the omitted rows."""
+    noun = "target" if count == 1 else "targets"
+    return f"| … | and {count} more {noun} {'| ' * (len(TARGET_COLUMNS) - 2)}|"
 
 
 def write_change_table(changes: Sequence[NamedChange], budget: int) -> str:
     """Return the table of changed objects in at most `budget` characters; "" if nothing fits."""
     rows = {
-        at: write_table_row(CHANGE_COLUMNS, change)
-        for at, change in enumerate(changes[:ROWS_SHOWN])
+        index: write_table_row(CHANGE_COLUMNS, change)
+        for index, change in enumerate(changes[:ROWS_SHOWN])
     }
 
-    def write_omission(number: int) -> str:
-        return f"| and {number} more {'| ' * (len(CHANGE_COLUMNS) - 1)}|"
+    def write_omission(count: int) -> str:
+        return f"| and {count} more {'| ' * (len(CHANGE_COLUMNS) - 1)}|"
 
-    return fit_lines(write_table_head(CHANGE_COLUMNS), rows, budget, len(changes), write_omission)
+    return fit_lines(write_table_header(CHANGE_COLUMNS), rows, budget, len(changes), write_omission)
 
 
 def _rank_urgency(row: TargetRollup) -> tuple[bool, int]:
     urgent = any(change.action in DESTRUCTIVE for change in row.resources) or count_violations(row)
-    return (not urgent, _URGENT.index(classify_target(row)))
+    return (not urgent, _URGENCY_ORDER.index(classify_target(row)))
 
 
 def write_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
-    """Yield each section with as many of its lines as fit in `budget`, and how many don't.
+    """Yield each section with as many of its lines as fit in `budget`, and a count of the others.
 
     All sections get their share of the budget, so that no long one displaces the others.
     """
@@ -159,9 +161,9 @@ def write_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[st
             yield text
 
 
-def _write_finding_line(finding: Finding, places: Sequence[str]) -> str:
+def _write_finding_line(finding: Finding, target_names: Sequence[str]) -> str:
     """Return `- **rule** on production / eu: no deployment on Fridays`."""
-    where = join_places(places)
+    label = join_target_names(target_names)
     if finding.subject:
         subject = (
             format_code(finding.subject)
@@ -169,12 +171,12 @@ def _write_finding_line(finding: Finding, places: Sequence[str]) -> str:
             else f"**{escape_inline(finding.subject)}**"
         )
         note = f" ({escape_inline(finding.note)})" if finding.note else ""
-        where = f"{subject}{note} on {where}"
-    return f"- {where}: {escape_inline(finding.message)}" if finding.message else f"- {where}"
+        label = f"{subject}{note} on {label}"
+    return f"- {label}: {escape_inline(finding.message)}" if finding.message else f"- {label}"
 
 
-def join_places(places: Sequence[str], limit: int = PLACES_SHOWN) -> str:
+def join_target_names(target_names: Sequence[str], limit: int = MAX_LISTED_TARGETS) -> str:
     """Return `production / us-east-1, production / eu-west-1 and 12 more`, as markup."""
-    hidden = len(places) - limit
-    named = ", ".join(escape_inline(place) for place in places[:limit])
-    return f"{named} and {hidden} more" if hidden > 0 else named
+    hidden = len(target_names) - limit
+    names = ", ".join(escape_inline(name) for name in target_names[:limit])
+    return f"{names} and {hidden} more" if hidden > 0 else names

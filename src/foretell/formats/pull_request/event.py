@@ -1,7 +1,8 @@
 """Read GitHub's webhook events and pull requests.
 
 Source: GitHub's documentation "Webhook events and payloads". The names of events, actions and
-fields are GitHub's. An event keeps only what decides about plans, and no text of its author.
+fields are GitHub's. An event keeps only the fields that affect planning, and no titles or comment
+bodies.
 """
 
 import re
@@ -13,7 +14,7 @@ from typing import Any, TypeAlias
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.formats.address import parse_url
 
-_USED_ACTIONS = frozenset(
+_HANDLED_ACTIONS = frozenset(
     {
         "opened",
         "synchronize",
@@ -39,8 +40,8 @@ _MAX_COMMAND_LENGTH = 2000
 class PullRequest:
     """The state of a pull request at one moment.
 
-    `updated_at` has whole seconds, so two states can share one. `is_fork` is true if the head is in
-    another repository than the base, or in a deleted one.
+    `updated_at` has a resolution of one second, so two states can have the same time. `is_fork` is
+    true if the head is in another repository than the base, or in a deleted one.
     """
 
     host: str
@@ -61,7 +62,8 @@ class PullRequest:
 class PullRequestEvent:
     """A new state of a pull request.
 
-    `before` is the previous head after a push, or "". `label` was added by `sender`, or is "".
+    `before` is the previous head after a push, or "". `label` is the label that `sender` added, or
+    "".
     """
 
     pull_request: PullRequest
@@ -72,9 +74,9 @@ class PullRequestEvent:
 
 @dataclass(frozen=True, slots=True)
 class PlanComment:
-    """A comment that asks for plans. Its author may not be allowed to.
+    """A comment that requests plans. The author's permission hasn't been checked yet.
 
-    No `deployments` means all. `is_understood` is false if the options of the command are wrong.
+    Empty `deployments` means all. `is_understood` is false if the command's options are invalid.
     """
 
     host: str
@@ -109,7 +111,7 @@ Event: TypeAlias = PullRequestEvent | PlanComment | CheckRerequested
 class Command:
     """The command `foretell plan [-d NAME]…` of a comment.
 
-    No `deployments` means all. `is_understood` is false if the options are wrong.
+    Empty `deployments` means all. `is_understood` is false if the options are invalid.
     """
 
     deployments: tuple[str, ...] = ()
@@ -139,11 +141,11 @@ def _make_repository_path(host: str, owner: str, repo: str) -> str:
 def read_event(name: str, payload: Mapping[str, Any]) -> Event | None:
     """Return the event with this `X-GitHub-Event` name, or None if it needs no action.
 
-    Raises InvalidRequest that names the wrong field.
+    Raises InvalidRequest that names the invalid field.
     """
     action = payload.get("action")
     match name, action:
-        case "pull_request", str() if action in _USED_ACTIONS:
+        case "pull_request", str() if action in _HANDLED_ACTIONS:
             return _read_pull_request_event(payload, action)
         case "pull_request", "edited" if find_value(payload, "changes.base"):
             return _read_pull_request_event(payload, "edited")
@@ -175,7 +177,7 @@ def _read_comment(payload: Mapping[str, Any]) -> PlanComment | None:
     if find_value(payload, "issue.pull_request") is None:
         return None
     command = read_command(read_text(payload, "comment.body"))
-    # Bots can quote the command. Answering them could go on for ever.
+    # Bots can quote the command. Replying to them could cause an endless loop.
     if command is None or read_text(payload, "comment.user.type") == "Bot":
         return None
     host, owner, repo = _read_repository(payload)
@@ -209,7 +211,7 @@ def _read_repository(payload: Mapping[str, Any]) -> tuple[str, str, str]:
 def read_pull_request(value: Mapping[str, Any]) -> PullRequest:
     """Read a "pull-request" object of GitHub's REST API or events.
 
-    Raises InvalidRequest that names the wrong field.
+    Raises InvalidRequest that names the invalid field.
     """
     base_id, head_id = _read_number(value, "base.repo.id"), find_value(value, "head.repo.id")
     labels = value.get("labels")

@@ -17,8 +17,10 @@ OWNER_LABEL: Final = "github/owner"
 REPO_LABEL: Final = "github/repo"
 """The metadata keys that connect a deployment to its repository."""
 PATHS_LABEL: Final = "github/paths"
-"""Patterns of files: the deployment is planned only if a matching file changed. A list, or a string
-with commas, like the next."""
+"""File patterns. The deployment is planned only if a matching file changed.
+
+The value is a list or a comma-separated string, as for `READS_LABEL`.
+"""
 READS_LABEL: Final = "github/reads"
 """The files and folders that the deployment is rendered from."""
 
@@ -26,7 +28,7 @@ _END_OF_NAME = re.compile(r"[/?#@]")
 _HOST_ALIASES = {"ssh.github.com": "github.com", "www.github.com": "github.com"}
 _URL_KEYS = frozenset({"repourl", "url", "repository", "chart", "repo", "source"})
 """Keys, in lower case, whose values are URLs of repositories or charts."""
-_OPENING = "{{"
+_EXPRESSION_START = "{{"
 _REPO_URL = re.compile(r"""\brepoURL["']?\s*:\s*["']?(?P<url>[^\s"',}]+)""")
 """The `repoURL` in an Argo CD Application that is written as YAML or JSON text."""
 _ONE_EXPRESSION = re.compile(r"\s*\{\{[^{}]*\}\}\s*")
@@ -42,7 +44,7 @@ class Repository:
     name: str
 
     def is_same(self, other: "Repository | None") -> bool:
-        """Return whether both are the same. An empty host is any host."""
+        """Return whether both are the same. An empty host matches any host."""
         return (
             other is not None
             and (self.owner, self.name) == (other.owner, other.name)
@@ -51,7 +53,7 @@ class Repository:
 
 
 def make_repository(host: str, owner: str, name: str) -> Repository:
-    """Return the repository with this name in any case."""
+    """Return a repository with a lowercase name and a canonical host."""
     host = host.lower()
     return Repository(_HOST_ALIASES.get(host, host), owner.lower(), name.lower())
 
@@ -73,17 +75,18 @@ def read_repository(url: str) -> Repository | None:
 def refers_to(config: Any, target: Repository) -> bool:
     """Return whether a config refers to the repository.
 
-    It does by `owner` and `repo` in one map, by a URL under one of the usual keys, or by the
+    A reference is `owner` and `repo` in one map, a URL under one of the usual keys, or the
     `repoURL` in the text of an Application. Templates must be rendered first: see
     `find_templated_addresses`.
     """
-    return any(_map_refers(part, target) for part in _find_maps(config))
+    return any(_map_refers_to(part, target) for part in _find_maps(config))
 
 
 def find_templated_addresses(config: Any) -> list[dict[str, str]]:
     """Return the templates in a config that could render to a repository's URL.
 
-    Of a long text it returns only the lines with a URL: other lines can need unknown variables.
+    For a multiline template, only the lines with a URL are returned, because other lines may use
+    unknown variables.
     """
     return [address for part in _find_maps(config) for address in _find_templates(part)]
 
@@ -102,14 +105,14 @@ def _find_maps(config: Any) -> Iterator[Mapping[str, Any]]:
 
 def _find_templates(part: Mapping[str, Any]) -> Iterator[dict[str, str]]:
     pair = {key: part[key] for key in ("owner", "repo") if isinstance(part.get(key), str)}
-    if len(pair) == 2 and any(_OPENING in text for text in pair.values()):
+    if len(pair) == 2 and any(_EXPRESSION_START in text for text in pair.values()):
         yield pair
     for key, value in part.items():
         if len(pair) == 2 and key in pair:
             continue
         texts = value if isinstance(value, list | tuple) else [value]
         for text in texts:
-            if isinstance(text, str) and _OPENING in text:
+            if isinstance(text, str) and _EXPRESSION_START in text:
                 yield from _find_templates_in_text(key, text)
 
 
@@ -117,11 +120,15 @@ def _find_templates_in_text(key: str, text: str) -> Iterator[dict[str, str]]:
     if key.lower() in _URL_KEYS or (key == "template" and _ONE_EXPRESSION.fullmatch(text)):
         yield {key: text}
         return
-    lines = (line.strip() for line in text.splitlines() if "repoURL" in line and _OPENING in line)
+    lines = (
+        line.strip()
+        for line in text.splitlines()
+        if "repoURL" in line and _EXPRESSION_START in line
+    )
     yield from ({key: line} for line in lines)
 
 
-def _map_refers(part: Mapping[str, Any], target: Repository) -> bool:
+def _map_refers_to(part: Mapping[str, Any], target: Repository) -> bool:
     if _is_name(part.get("owner"), target.owner) and _is_name(part.get("repo"), target.name):
         return True
     return any(

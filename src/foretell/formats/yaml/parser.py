@@ -19,7 +19,7 @@ from foretell.formats.yaml.scalar import Scalar, resolve_scalar, to_json_number,
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The size of a text that is read.
+    """Limits on the size of the input.
 
     `alias_nodes` counts the values that aliases expand to. The API server refuses objects over 3 MB
     and etcd over 1.5 MB, so there is room for a few thousand of the largest. Known CRDs are nested
@@ -62,7 +62,7 @@ class ParseError(Exception):
 
 
 class PlacedText(str):
-    """A scalar that knows where it is in the parsed text, with its quotes."""
+    """A scalar with its start and end offsets in the parsed text, including any quotes."""
 
     __slots__ = ("end", "start")
     start: int
@@ -100,10 +100,10 @@ _TEMPLATE_HINT = " (a template that needs quotes, or was not rendered?)"
 
 
 def _suggest_fix(text: str, line: int) -> str:
-    """Return the usual reason for an error at this line. It quotes nothing of the text."""
+    """Return a hint about the likely cause of an error at this line, without quoting the input."""
     lines = text.split("\n", line + 1)[max(line - 1, 0) : line + 1]
     if any(map(_CONFLICT.match, lines)):
-        return " (a merge conflict is left here)"
+        return " (unresolved merge conflict)"
     if any(map(_TAB_INDENT.match, lines)):
         return " (indent with spaces, not with tabs)"
     if any("{{" in near_line for near_line in lines):
@@ -124,7 +124,7 @@ _MERGE_KEY: Any = object()
 
 @dataclass(slots=True)
 class _Collection:
-    """A mapping or list that isn't complete. `key` is that of the next value."""
+    """A mapping or list that is still being parsed. `key` is the key of the next value."""
 
     value: Any
     line: int
@@ -276,7 +276,7 @@ class _PlacingBuilder(_DocumentBuilder):
 def _merge(target: dict[str, Any], value: Any, line: int) -> None:
     """Merge the value of `<<`.
 
-    As in go-yaml v2, it replaces the keys before it, and of several mappings the first wins.
+    As in go-yaml v2, it replaces the keys before it, and in a list of mappings the first one wins.
     """
     mappings = value if isinstance(value, list) else [value]
     if not all(isinstance(mapping, dict) for mapping in mappings):
@@ -297,7 +297,7 @@ _TYPES_BY_TAG: dict[str, tuple[type, ...]] = {
 
 
 def _convert_tagged(tag: str, text: str, line: int) -> Scalar:
-    """Convert a scalar to the type of its tag. A tag that isn't from YAML itself means text."""
+    """Convert a scalar to the type of its tag. With a custom tag, it stays a string."""
     _refuse_python_tag(tag, line)
     name = tag.removeprefix(_CORE)
     if name == "binary":

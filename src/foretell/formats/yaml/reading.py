@@ -1,7 +1,7 @@
 """Read a stream of YAML or JSON documents as Kubernetes does.
 
 Text that begins with `{` is JSON, possibly several documents in a row. Everything else is YAML. The
-last value of a repeated key counts.
+last value of a repeated key wins.
 
 No message quotes a value: text that can't be parsed may be a Secret.
 """
@@ -36,7 +36,7 @@ _BYTE_ORDER_MARKS = (
 )
 _SEPARATOR = re.compile(r"^---(?=[ \t\n]|\Z)", re.MULTILINE)
 _DIRECTIVE = re.compile(r"^%", re.MULTILINE)
-# Possessive quantifiers: else the match takes 300 bytes of memory for each line.
+# Possessive quantifiers, because otherwise the match takes 300 bytes of memory for each line.
 _EMPTY_LINES = re.compile(
     r"(?:[ \t\ufeff]*+(?:#[^\n\x85\u2028\u2029]*+)?+\n)*+"
     r"[ \t\ufeff]*+(?:#[^\n\x85\u2028\u2029]*+)?+\Z"
@@ -48,9 +48,9 @@ _JSON_START = re.compile(r"(?:---(?=[ \t\n{]))?\s*(?=\{)")
 class Document:
     """One document.
 
-    `number` counts from 1, as `---` does. `line` is the first line. Never change `value` in place:
-    documents with the same text share it. `text` is "" if several documents are in one part of the
-    stream, as JSON may be.
+    `number` is its position in the stream, starting at 1. `line` is the first line. Never change
+    `value` in place: documents with the same text share it. `text` is "" if several documents are
+    in one part of the stream, which is possible in JSON.
     """
 
     value: Any
@@ -127,7 +127,7 @@ class _Part:
 
 
 def _split(text: str) -> Iterator[_Part]:
-    """Split the stream at each line that begins with `---`, also inside of quotes.
+    """Split the stream at each line that begins with `---`, even inside quotes.
 
     A stream with a directive (`%YAML`) stays whole, because the directive belongs to the `---`
     after it.
@@ -167,7 +167,7 @@ _SURROGATES = re.compile("[\ud800-\udfff]")
 
 
 def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] | None:
-    """Parse JSON documents in a row. None if the first one isn't JSON: it may be YAML.
+    """Parse concatenated JSON documents. Return None if the first one isn't JSON: it may be YAML.
 
     The line of a repeated key is that of its document, since Python's decoder reports no positions.
     """

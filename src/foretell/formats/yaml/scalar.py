@@ -71,7 +71,7 @@ def _parse_float(digits: str, text: str) -> float | str:
 
 
 def to_json_number(value: float) -> int | float:
-    """Return the number that is left after Go wrote it as JSON and Kubernetes read it again."""
+    """Return the number after a round trip through Go's JSON encoder and Kubernetes' decoder."""
     if math.isfinite(value) and value.is_integer() and abs(value) < 1e21:
         return int(value)
     return value

@@ -1,8 +1,8 @@
 """Write values as canonical YAML: equal values give equal text, and Kubernetes reads them back.
 
-The layout is that of kubectl: sorted keys, lists without indentation below their key, and text of
-several lines as a literal block. Text is quoted if a YAML reader could misread it, or if it has
-characters that a reviewer can't see, such as bidirectional marks.
+The layout is that of kubectl: sorted keys, lists without indentation below their key, and multiline
+text as a literal block. Text is quoted if a YAML reader could misread it, or if it has characters
+that a reviewer can't see, such as bidirectional marks.
 """
 
 import re
@@ -34,7 +34,7 @@ def dump(value: Any) -> str:
 
 
 class Writer:
-    """Writes many documents. It remembers the text of each scalar."""
+    """Writes many documents. It caches the quoted form of each string."""
 
     def __init__(self) -> None:
         self._quoted: dict[str, str] = {}

@@ -159,8 +159,8 @@ def test_temporary_applications_and_other_repositories_are_recognized() -> None:
     spec = {"source": WEB}
     about = {"name": "x", "labels": {"ctrlplane.dev/plan": "true"}}
     assert read_application(about, spec, "shop/platform").is_temporary
-    assert read_application({"name": "x"}, spec, "shop/other").here == ()
-    assert read_application({"name": "x"}, {}, "shop/platform").here == ()
+    assert read_application({"name": "x"}, spec, "shop/other").local_sources == ()
+    assert read_application({"name": "x"}, {}, "shop/platform").local_sources == ()
 
 
 def test_an_application_of_an_app_of_apps_names_its_parent() -> None:

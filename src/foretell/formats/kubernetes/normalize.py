@@ -1,14 +1,14 @@
-"""Bring manifests that mean the same into the same form, before they're compared.
+"""Convert equivalent manifests to the same form before they're compared.
 
-This removes only what can't be content: Argo CD's own tracking marks, and empty metadata. Anything
-else is hidden only by a rule, and is counted.
+This removes only Argo CD's tracking annotations and empty metadata. Any other difference is hidden
+only by an ignore rule, and is counted.
 """
 
 import re
 from typing import Any
 
 from foretell.formats.kubernetes.manifests import Manifest
-from foretell.formats.kubernetes.secret_values import normalise_secret
+from foretell.formats.kubernetes.secret_values import normalize_secret
 from foretell.formats.secrets.names import is_secret_manifest
 
 _TRACKING_ID = "argocd.argoproj.io/tracking-id"
@@ -18,36 +18,38 @@ _INSTALLATION_ID = "argocd.argoproj.io/installation-id"
 Value = dict[str, Any]
 
 
-class Normaliser:
-    """Remembers its results, so that a value that both sides share stays one value."""
+class Normalizer:
+    """Normalizes manifests. Results are cached, so a value that both sides share stays shared."""
 
     def __init__(self) -> None:
         self._cache: dict[tuple[int, str], tuple[Value, Value]] = {}
 
-    def normalise(self, manifest: Manifest) -> Value:
-        """Return the object with its namespace and without tracking marks and empty metadata.
+    def normalize(self, manifest: Manifest) -> Value:
+        """Return the object with its namespace and without tracking annotations or empty metadata.
 
         In a Secret, `stringData` is merged into `data`.
         """
         key = (id(manifest.value), manifest.identity.namespace)
         cached = self._cache.get(key)
         if cached is None or cached[0] is not manifest.value:
-            cached = self._cache[key] = (manifest.value, self._normalise(manifest))
+            cached = self._cache[key] = (manifest.value, self._normalize(manifest))
         return cached[1]
 
-    def _normalise(self, manifest: Manifest) -> Value:
+    def _normalize(self, manifest: Manifest) -> Value:
         metadata = dict(manifest.value["metadata"])
         if isinstance(annotations := metadata.get("annotations"), dict):
             metadata["annotations"] = {
-                key: text for key, text in annotations.items() if not _is_tracking_mark(key, text)
+                key: text
+                for key, text in annotations.items()
+                if not _is_tracking_annotation(key, text)
             }
         if manifest.identity.namespace:
             metadata["namespace"] = manifest.identity.namespace
         value = remove_empty_metadata(manifest.value | {"metadata": metadata})
-        return normalise_secret(value) if is_secret_manifest(value) else value
+        return normalize_secret(value) if is_secret_manifest(value) else value
 
 
-def _is_tracking_mark(annotation: str, text: Any) -> bool:
+def _is_tracking_annotation(annotation: str, text: Any) -> bool:
     """Return whether Argo CD wrote the annotation to find its objects."""
     if annotation == _TRACKING_ID:
         return isinstance(text, str) and _TRACKING_ID_FORMAT.fullmatch(text) is not None
@@ -55,7 +57,7 @@ def _is_tracking_mark(annotation: str, text: Any) -> bool:
 
 
 def remove_empty_metadata(value: Value) -> Value:
-    """Remove metadata that the API server doesn't store, also from templates of objects.
+    """Remove metadata that the API server doesn't store, including in pod and Job templates.
 
     Some versions of generators write `creationTimestamp: null` and `labels: {}`.
     """
