@@ -38,7 +38,6 @@ from foretell.engine.invoke import invoke
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.engine.settle import settle
 from foretell.engine.submit import Submission, submit
-from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import CelSelectors
 from foretell.kit.clock import RandomIds, SystemClock
 from foretell.policy.opa import Opa
@@ -236,7 +235,6 @@ async def _open_app(kind: str, argument: str) -> AsyncIterator[Any]:
                 ids=_IDS,
                 limits=PlanLimits(),
                 agents=OnlyInstant(),
-                parse_inventory=parse_inventory,
                 repositories=RepositoryDeployments(CelSelectors()),
             )
         )

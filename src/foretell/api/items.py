@@ -1,6 +1,5 @@
 """Read and save inventory items with the same checks as inventory files."""
 
-import asyncio
 import json
 import re
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
@@ -11,7 +10,7 @@ from typing import Any
 from pydantic import BaseModel
 
 from foretell.api.requests import make_field_errors
-from foretell.api.services import ParseInventory, Services
+from foretell.api.services import Services
 from foretell.domain.errors import Conflict, InvalidRequest, NotFound, Problem
 from foretell.domain.inventory import (
     AgentSpec,
@@ -27,7 +26,7 @@ from foretell.domain.inventory import (
 from foretell.domain.verdict import list_rules
 from foretell.inventory.changes import ItemAction, ItemChange, compare_inventories, index_items
 from foretell.inventory.identity import parse_uuid
-from foretell.inventory.load import LoadedInventory
+from foretell.inventory.load import LoadedInventory, parse_untrusted_inventory
 from foretell.inventory.load.schema import (
     AgentPart,
     DeploymentPart,
@@ -96,10 +95,7 @@ async def save_item(
     services: Services, workspace: Workspace, address: ItemAddress, body: dict[str, Any]
 ) -> tuple[InventoryItem, bool]:
     """Save the item, and return it and whether it is new. Raises InvalidRequest and Conflict."""
-    # In a thread: checking an inventory may take a second, and would block all other requests.
-    item = await asyncio.to_thread(
-        _parse_item, address, body, workspace.slug, services.parse_inventory
-    )
+    item = await _parse_item(services, workspace.slug, address, body)
     if isinstance(item, Policy):
         await _check_rules(services, [item])
     async with _explain_conflict(), services.store.begin() as tx:
@@ -118,9 +114,7 @@ async def save_inventory(
     With `dry_run` nothing is saved. Items that aren't in `text` are deleted, the others keep their
     ids. Raises InvalidRequest and Conflict.
     """
-    loaded = await asyncio.to_thread(
-        _parse_inventory, workspace.slug, text, services.parse_inventory
-    )
+    loaded = await _parse_inventory(services, workspace.slug, text)
     if loaded.inventory.is_empty:
         message = "The inventory is empty. To delete everything, send DELETE to this address."
         raise InvalidRequest(message, [Problem("body", "", message)])
@@ -186,8 +180,8 @@ async def _explain_conflict() -> AsyncIterator[None]:
         ) from error
 
 
-def _parse_item(
-    address: ItemAddress, body: Mapping[str, Any], workspace: str, parse: ParseInventory
+async def _parse_item(
+    services: Services, workspace: str, address: ItemAddress, body: Mapping[str, Any]
 ) -> InventoryItem:
     """Return the item in `body`, with the id or name of its address.
 
@@ -198,7 +192,7 @@ def _parse_item(
     text = json.dumps({key: [value]}, ensure_ascii=False)
     text = _UNSAFE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
     try:
-        loaded = _parse_inventory(workspace, text, parse)
+        loaded = await _parse_inventory(services, workspace, text)
     except InvalidRequest as error:
         raise _convert_to_item_error(error, f"{key}[0]") from error
     ((ref, item),) = index_items(loaded.inventory, address.kind).items()
@@ -220,10 +214,11 @@ def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest
     )
 
 
-def _parse_inventory(workspace: str, text: str, parse: ParseInventory) -> LoadedInventory:
+async def _parse_inventory(services: Services, workspace: str, text: str) -> LoadedInventory:
     """Return the inventory in `text`, which must be that of the workspace in the address."""
+    files = {_ADDRESS: f"workspace: {json.dumps(workspace)}\n", _BODY: text}
     try:
-        return parse({_ADDRESS: f"workspace: {json.dumps(workspace)}\n", _BODY: text})
+        return await parse_untrusted_inventory(files, services.agents, services.isolation)
     except InvalidRequest as error:
         problems = [
             replace(

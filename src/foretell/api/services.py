@@ -2,7 +2,6 @@
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -16,9 +15,9 @@ from foretell.domain.errors import NotFound
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import Plan, PlanStatus
 from foretell.engine.repository_deployments import RepositoryDeployments
+from foretell.engine.submit import Submission, submit
 from foretell.formats.document import DiffMode, encode_report
 from foretell.inventory.identity import parse_uuid
-from foretell.inventory.load import LoadedInventory
 from foretell.kit.sandbox import InThread
 from foretell.kit.shared_reads import SharedReads
 from foretell.ports import (
@@ -33,8 +32,6 @@ from foretell.ports import (
     Validator,
 )
 
-ParseInventory = Callable[[Mapping[str, str]], LoadedInventory]
-"""Parses texts by file name: `inventory.load.parse` with the installed agents."""
 MAX_CACHE_BYTES = 16 * 1024 * 1024
 """About 12 plans of 1,000 targets."""
 
@@ -85,7 +82,6 @@ class Services:
     ids: Ids
     limits: PlanLimits
     agents: Agents
-    parse_inventory: ParseInventory
     repositories: RepositoryDeployments
     github_host: str | None = None
     public_url: str = ""
@@ -93,6 +89,12 @@ class Services:
     isolation: Isolation = field(default_factory=InThread)
     documents: DocumentCache = field(default_factory=DocumentCache)
     reads: SharedReads = field(default_factory=SharedReads)
+
+    async def submit(self, submission: Submission) -> Plan:
+        """Save and return a new plan; see `engine/submit.py`."""
+        return await submit(
+            self.store, self.selectors, self.clock, self.ids, self.limits, submission
+        )
 
 
 def get_services(request: Request) -> Services:

@@ -6,13 +6,16 @@ deployment and the request. Selectors are passed as functions.
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, TypeVar
 
 from foretell.domain.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
 from foretell.domain.plan import PlanRequest
 
 Matches = Callable[[str, Mapping[str, Any]], bool]
 """A function of a selector and its variables (`deployment`, `environment`, …). "" matches all."""
+T = TypeVar("T")
+Selection = Callable[[Deployment, Inventory, PlanRequest, Matches], T]
+"""A function that evaluates the selectors of a request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +62,13 @@ def select_targets(
     return tuple(sorted(targets, key=lambda target: target.key))
 
 
+def select_from_inventory(
+    deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: Matches
+) -> tuple[Target, ...]:
+    """Return the targets of the request among all environments and resources."""
+    return select_targets(deployment, inventory.environments, inventory.resources, request, matches)
+
+
 def explain_no_targets(
     deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: Matches
 ) -> str:
@@ -79,9 +89,7 @@ def explain_no_targets(
         (deployment, request, "The plan's resourceSelector matches none of the remaining targets."),
     )
     for candidate, scope, explanation in steps:
-        if not select_targets(
-            candidate, inventory.environments, inventory.resources, scope, matches
-        ):
+        if not select_from_inventory(candidate, inventory, scope, matches):
             return explanation
     return "The inventory has changed since. A new plan would have targets."
 

@@ -1,7 +1,7 @@
 """Step 2: turn a plan into targets, and each target's job agents into invocations."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -34,7 +34,7 @@ from foretell.domain.target import (
     Target,
     pair_agents,
     select_agents,
-    select_targets,
+    select_from_inventory,
 )
 from foretell.engine.progress import make_progress_job
 from foretell.engine.request_config import check_request_config
@@ -69,10 +69,12 @@ async def fan_out(
             return
         basis = await tx.get_basis(plan)
         try:
-            # Use a thread, because evaluating selectors on thousands of resources is slow.
-            targets = await asyncio.to_thread(
-                build_targets, plan, basis, agents, selectors.make_matcher(), ids
+            selected = await selectors.select(
+                select_from_inventory, basis.deployment, basis.inventory, plan.request
             )
+            builder = _TargetBuilder(plan, basis, agents, selectors.make_matcher(), ids)
+            # Use a thread, because evaluating selectors on thousands of resources is slow.
+            targets = await asyncio.to_thread(builder.build, selected)
             _check_size(plan.request, sum(len(target.invocations) for target in targets))
         except InvalidRequest as error:
             _log.warning("plan.failed", plan=plan.id, error=error.message)
@@ -109,7 +111,8 @@ def build_targets(
     An invocation that can't be planned is already settled, for example if no agent matches or a
     variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
     """
-    return _TargetBuilder(plan, basis, agents, matches, ids).build()
+    selected = select_from_inventory(basis.deployment, basis.inventory, plan.request, matches)
+    return _TargetBuilder(plan, basis, agents, matches, ids).build(selected)
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,13 +124,8 @@ class _Revision:
 
     def select_targets(self, request: PlanRequest) -> Mapping[tuple[str, str], Target]:
         """Return the selected targets by `Target.key`, in order."""
-        targets = select_targets(
-            self.scope.deployment,
-            self.inventory.environments,
-            self.inventory.resources,
-            request,
-            self.scope.matches,
-        )
+        scope = self.scope
+        targets = select_from_inventory(scope.deployment, self.inventory, request, scope.matches)
         return {target.key: target for target in targets}
 
     def select_agents(self, target: Target) -> tuple[AgentSpec, ...]:
@@ -155,8 +153,8 @@ class _TargetBuilder:
         self._head = _Revision(Scope(basis.deployment, matches, basis.source), basis.inventory)
         self._base = _find_base_revision(basis, matches)
 
-    def build(self) -> tuple[PlannedTarget, ...]:
-        head = self._head.select_targets(self._plan.request)
+    def build(self, selected: Sequence[Target]) -> tuple[PlannedTarget, ...]:
+        head = {target.key: target for target in selected}
         base = self._base.select_targets(self._plan.request) if self._base else {}
         return tuple(self._build_target(head.get(key), base.get(key)) for key in {**head, **base})
 

@@ -3,7 +3,7 @@
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory
 from foretell.domain.plan import JsonObject, PlanRequest
-from foretell.domain.target import Matches, select_agents, select_targets
+from foretell.domain.target import Matches, select_agents, select_from_inventory
 from foretell.ports import Agents
 
 
@@ -47,9 +47,7 @@ def find_agents(
     """
     if not deployment.job_agent_selector:
         return list(inventory.agents)
-    targets = select_targets(
-        deployment, inventory.environments, inventory.resources, request, matches
-    )
+    targets = select_from_inventory(deployment, inventory, request, matches)
     agents = {
         agent.name: agent
         for target in targets

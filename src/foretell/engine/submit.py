@@ -57,7 +57,7 @@ async def submit(
     RateLimited. After Unavailable there is no plan, and after OutcomeUnknown there may be one.
     """
     request = submission.request
-    _check_selectors(selectors, request)
+    await _check_selectors(selectors, request)
     refuse_references({"jobAgentConfig": request.job_agent_config, "config": request.config})
     plan = make_plan(submission, PlanId(ids.new()), clock.now(), limits)
     unknown: OutcomeUnknown | None = None
@@ -89,13 +89,13 @@ async def _save_plan(store: Store, limits: PlanLimits, submission: Submission, p
     return plan
 
 
-def _check_selectors(selectors: Selectors, request: PlanRequest) -> None:
+async def _check_selectors(selectors: Selectors, request: PlanRequest) -> None:
     for name, text in (
         ("environmentSelector", request.environment_selector),
         ("resourceSelector", request.resource_selector),
     ):
         try:
-            selectors.check(text)
+            await selectors.check(text)
         except InvalidRequest as error:
             problem = Problem("body", name, error.message)
             raise InvalidRequest(f"{name}: {error.message}", [problem]) from error

@@ -7,14 +7,16 @@ docs/reference/selectors.md, which also lists the limits; `selector_cost` enforc
 
 import re
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, lru_cache
 from time import thread_time
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 
 from foretell.domain.errors import InvalidRequest
-from foretell.domain.target import Matches
+from foretell.domain.inventory import Deployment, Inventory
+from foretell.domain.plan import PlanRequest
+from foretell.domain.target import Matches, Selection
 from foretell.formats.patterns import has_match
 from foretell.inventory.selector_cost import (
     MAX_TEXT_BYTES,
@@ -29,9 +31,13 @@ from foretell.inventory.selector_cost import (
     tokenize,
 )
 from foretell.inventory.validation import suggest
+from foretell.kit.sandbox import InThread, reject_expensive_input
+from foretell.ports import Isolation
 
 if TYPE_CHECKING:
     import cel
+
+T = TypeVar("T")
 
 KEYS: Final[Mapping[str, frozenset[str]]] = {
     "deployment": frozenset(("id", "slug", "name", "metadata")),
@@ -95,9 +101,27 @@ class Selector:
 class CelSelectors:
     """The Selectors port."""
 
-    def check(self, text: str) -> None:
+    def __init__(self, isolation: Isolation | None = None) -> None:
+        self._isolation = isolation or InThread()
+
+    async def check(self, text: str) -> None:
         """Raise InvalidRequest for a selector that doesn't compile or can never match."""
-        check_selector(text)
+        if text:
+            with reject_expensive_input("the selector"):
+                await self._isolation.run(check_selector, text)
+
+    async def select(
+        self,
+        function: Selection[T],
+        deployment: Deployment,
+        inventory: Inventory,
+        request: PlanRequest,
+    ) -> T:
+        """Call `function` with a matcher, in the isolation if the request has a selector."""
+        has_selector = request.environment_selector or request.resource_selector
+        isolation = self._isolation if has_selector else InThread()
+        with reject_expensive_input("the selector"):
+            return await isolation.run(_call_with_matcher, function, deployment, inventory, request)
 
     def make_matcher(self, *, absent: bool = False) -> Matches:
         """Return a function that matches selectors and remembers its answers.
@@ -126,6 +150,10 @@ class CelSelectors:
             return answers[key]
 
         return matches
+
+
+def _call_with_matcher(function: Callable[..., T], *arguments: object) -> T:
+    return function(*arguments, CelSelectors().make_matcher())
 
 
 @lru_cache(maxsize=4096)

@@ -14,8 +14,8 @@ import os
 import pickle
 import signal
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import is_dataclass
 from datetime import timedelta
 from enum import Enum
@@ -23,7 +23,7 @@ from functools import partial
 from pathlib import PurePath
 from typing import Any, Final, NoReturn, Self, TypeVar
 
-from foretell.domain.errors import ForetellError
+from foretell.domain.errors import ForetellError, InvalidRequest, Unavailable
 from foretell.kit import session
 from foretell.kit.process import (
     Limits,
@@ -171,6 +171,19 @@ class InThread:
     async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:
         """Return the function's result."""
         return await asyncio.to_thread(function, *arguments, **keywords)
+
+
+@contextmanager
+def reject_expensive_input(subject: str) -> Iterator[None]:
+    """Raise InvalidRequest if a child exceeds a limit, and Unavailable if it dies otherwise."""
+    try:
+        yield
+    except ChildDied as error:
+        raise Unavailable(error.message) from error
+    except ProgramStopped as error:
+        raise InvalidRequest(
+            f"{subject} takes too much time or memory: make it smaller or simpler"
+        ) from error
 
 
 class _DataUnpickler(pickle.Unpickler):

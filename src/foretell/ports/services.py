@@ -2,12 +2,15 @@
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from foretell.domain.errors import Problem
-from foretell.domain.plan import JsonObject
-from foretell.domain.target import Matches
+from foretell.domain.inventory import Deployment, Inventory
+from foretell.domain.plan import JsonObject, PlanRequest
+from foretell.domain.target import Matches, Selection
 from foretell.domain.verdict import Rule, Verdict
+
+T = TypeVar("T")
 
 
 class Clock(Protocol):
@@ -39,8 +42,21 @@ class Budget(Protocol):
 class Selectors(Protocol):
     """Evaluates selectors."""
 
-    def check(self, text: str) -> None:
+    async def check(self, text: str) -> None:
         """Raise InvalidRequest for an invalid selector, with the position and the reason."""
+
+    async def select(
+        self,
+        function: Selection[T],
+        deployment: Deployment,
+        inventory: Inventory,
+        request: PlanRequest,
+    ) -> T:
+        """Call `function` with a matcher. Use this wherever the selectors of a request are needed.
+
+        On a server, they are evaluated in an `Isolation`. Raises InvalidRequest if a selector
+        fails or exceeds a limit.
+        """
 
     def make_matcher(self, *, absent: bool = False) -> Matches:
         """Return a function that evaluates selectors and raises as `check` does.

@@ -3,10 +3,8 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from functools import partial
 
 from foretell.agents.registry import Registry
-from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.template import Templates
 from foretell.kit.clock import RandomIds
@@ -16,7 +14,7 @@ from foretell.kit.scratch import remove_leftovers
 from foretell.kit.tree import make_private
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import InstalledOpa
-from foretell.ports import Agents, Clock, Ids, Step, Store
+from foretell.ports import Agents, Clock, Ids, Isolation, Step, Store
 from foretell.reporters.github.forge import GithubForge
 from foretell.reporters.registry import find_github_host, make_reporters, open_github
 from foretell.settings import Settings
@@ -43,6 +41,8 @@ class Backend:
     clock: Clock
     ids: Ids
     tasks: Tasks
+    request_isolation: Isolation
+    """Reads inventories and selectors. It's separate so that requests don't wait for renders."""
 
     def make_queue(self) -> Queue:
         """Return a worker for this process, without starting it."""
@@ -64,6 +64,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
         open_database(settings) as (dsn, store),
         Templates() as templates,
         Functions() as isolation,
+        Functions() as request_isolation,
         Opa(InstalledOpa(settings.opa, settings.cache_dir)) as validator,
     ):
         key = await check_shared_key(settings, store)
@@ -79,7 +80,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 agents=agents,
                 validator=validator,
                 reporters=make_reporters(settings, store, github, key),
-                selectors=CelSelectors(),
+                selectors=CelSelectors(request_isolation),
                 secrets=tools.secrets,
                 clock=store.clock,
                 ids=RandomIds(),
@@ -91,7 +92,9 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 isolation=isolation,
                 repository_owners=settings.github_repositories,
             )
-            yield Backend(settings, dsn, store, agents, tasks.clock, tasks.ids, tasks)
+            yield Backend(
+                settings, dsn, store, agents, tasks.clock, tasks.ids, tasks, request_isolation
+            )
 
 
 @asynccontextmanager
@@ -114,10 +117,9 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
         ids=backend.ids,
         limits=backend.tasks.limits,
         agents=backend.agents,
-        parse_inventory=partial(parse_inventory, agents=backend.agents),
         webhook_secret=secret.get_secret_value().encode() if secret else None,
         repositories=backend.tasks.repositories,
-        isolation=backend.tasks.isolation,
+        isolation=backend.request_isolation,
         public_url=backend.settings.public_url,
         github_host=find_github_host(backend.settings),
     )

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from datetime import timedelta
-from functools import partial
 from typing import Any
 
 import httpx
@@ -32,7 +31,6 @@ from foretell.domain.plan import (
 from foretell.domain.result import Action, Done, Kind, KindResult, Outcome, ResourceChange
 from foretell.domain.verdict import Rule
 from foretell.engine.repository_deployments import RepositoryDeployments
-from foretell.inventory.load import parse_inventory
 from foretell.inventory.secrets import References
 from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.validation import FieldError
@@ -214,7 +212,6 @@ async def make_site(
             ids=ids,
             limits=limits or PlanLimits(),
             agents=OneAgent(agent),
-            parse_inventory=partial(parse_inventory, agents=OneAgent(agent)),
             webhook_secret=webhook_secret,
             repositories=RepositoryDeployments(CelSelectors()),
         )

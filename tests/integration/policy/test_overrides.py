@@ -20,7 +20,6 @@ from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, c
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.formats.document import read_report
 from foretell.formats.markdown import write_comment
-from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import CelSelectors
 from foretell.ports import Role
 from foretell.testing.scripted import ScriptedAgent
@@ -54,7 +53,6 @@ class People:
                 ids=gate.ids,
                 limits=LIMITS,
                 agents=OneAgent(ScriptedAgent()),
-                parse_inventory=parse_inventory,
                 repositories=RepositoryDeployments(CelSelectors()),
             )
         )

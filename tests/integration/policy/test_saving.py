@@ -11,7 +11,6 @@ from foretell.api.services import Services
 from foretell.auth.tokens import Grant, create_token
 from foretell.domain.inventory import PolicyRule
 from foretell.engine.repository_deployments import RepositoryDeployments
-from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import CelSelectors
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import OpaProgram
@@ -33,7 +32,6 @@ async def _client(gate: Gate) -> httpx.AsyncClient:
             ids=gate.ids,
             limits=LIMITS,
             agents=OneAgent(ScriptedAgent()),
-            parse_inventory=parse_inventory,
             repositories=RepositoryDeployments(CelSelectors()),
         )
     )

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.domain.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
-from foretell.inventory.selectors import KEYS, CelSelectors, compile_selector
+from foretell.inventory.selectors import KEYS, CelSelectors, check_selector, compile_selector
 
 PAGE = Path(__file__).parents[3] / "docs/reference/selectors.md"
 THOUSAND = {"resource": {"name": "x", "l": [f"item-{n}" for n in range(1000)]}}
@@ -242,13 +242,12 @@ def test_answers_are_not_remembered_for_another_inventory() -> None:
 
 
 def test_a_key_that_no_variable_has_is_rejected_when_the_selector_is_saved() -> None:
-    check = CelSelectors().check
-    check('resource.metadata.any.thing == "x" && has(resource.config.any)')
-    check('[resource].exists(r, r.anything == "x")')
+    check_selector('resource.metadata.any.thing == "x" && has(resource.config.any)')
+    check_selector('[resource].exists(r, r.anything == "x")')
     with pytest.raises(InvalidRequest, match="jobAgent has no 'kind'; expected one of id, name"):
-        check('jobAgent.kind == "helm"')
+        check_selector('jobAgent.kind == "helm"')
     with pytest.raises(InvalidRequest, match="resource has no 'nme'; did you mean 'name'"):
-        check('resource.nme == "helm"')
+        check_selector('resource.nme == "helm"')
 
 
 def test_selectors_know_all_keys_of_their_variables() -> None:

@@ -53,7 +53,7 @@ from foretell.domain.plan import Plan, PlanId, PlanRequest, PlanStatus, ResultId
 from foretell.domain.secret_reference import refuse_references
 from foretell.domain.summary import make_report
 from foretell.engine.request_config import check_request_config, find_agents
-from foretell.engine.submit import Submission, cancel, submit
+from foretell.engine.submit import Submission, cancel
 from foretell.formats.document import (
     DiffMode,
     PlanDocument,
@@ -124,13 +124,8 @@ async def create_plan(
                 tx, services.github_host, plan_request, access.workspace.id, deployment.id
             )
     await _check_config(services, access, deployment, plan_request)
-    created = await submit(
-        services.store,
-        services.selectors,
-        services.clock,
-        services.ids,
-        services.limits,
-        Submission(access.workspace.id, deployment.id, plan_request, key),
+    created = await services.submit(
+        Submission(access.workspace.id, deployment.id, plan_request, key)
     )
     seconds = read_wait_seconds(request.headers.getlist("prefer"))
     try:
@@ -193,10 +188,8 @@ async def _check_config(
     refuse_references({"jobAgentConfig": request.job_agent_config})
     async with services.store.begin() as tx:
         inventory = await tx.get_inventory(access.workspace.id)
-    matches = services.selectors.make_matcher()
     try:
-        # In a thread: selectors of thousands of resources take a while.
-        agents = await asyncio.to_thread(find_agents, deployment, inventory, request, matches)
+        agents = await services.selectors.select(find_agents, deployment, inventory, request)
     except InvalidRequest:
         agents = list(inventory.agents)
     for spec in agents:

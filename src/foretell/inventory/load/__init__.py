@@ -1,12 +1,14 @@
 """Load inventory files. Every problem is reported with its file, line and field."""
 
-from foretell.inventory.load.check import ChecksConfig, DeploymentTargets, make_policy_scope
+from foretell.inventory.load.agent_checks import ChecksConfig
+from foretell.inventory.load.check import DeploymentTargets, make_policy_scope
 from foretell.inventory.load.read import (
     LoadedInventory,
     find_inventory_files,
     has_inventory,
     load_inventory,
     parse_inventory,
+    parse_untrusted_inventory,
 )
 
 __all__ = [
@@ -18,4 +20,5 @@ __all__ = [
     "load_inventory",
     "make_policy_scope",
     "parse_inventory",
+    "parse_untrusted_inventory",
 ]

@@ -1,43 +1,27 @@
 """Check an inventory: problems that stop it, and warnings about probable mistakes.
 
-The schema is checked before. This module checks names, selectors, templates, files of rules and
-configs of job agents, and looks for items that are never used.
+The schema is checked before. This module checks names, selectors, templates and files of rules,
+and looks for items that are never used.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol, runtime_checkable
+from typing import Any
 
-from foretell.domain.context import merge_config
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory
-from foretell.domain.plan import JsonObject, PlanRequest
+from foretell.domain.plan import PlanRequest
 from foretell.domain.target import Matches, Target, select_agents, select_targets
 from foretell.inventory.load.build import Parts, Path, SourceFile, get_slug
-from foretell.inventory.load.schema import AgentPart, DeploymentPart, OpaPart
+from foretell.inventory.load.schema import OpaPart
 from foretell.inventory.selectors import KEYS, CelSelectors, check_selector
 from foretell.inventory.template import find_absent_template_keys, find_template_problems
-from foretell.inventory.validation import FieldError, suggest
-from foretell.ports import Agents
 
-TYPES_WITHOUT_PLAN = frozenset({"github-actions"})
-"""Types of job agents that can deploy, but not plan. An inventory may contain them."""
 _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))
 
 CheckFile = Callable[[SourceFile, str], str | None]
 """Returns why a rule's `file` can't be read, or None, given the inventory file and the path."""
 _Named = tuple[SourceFile, Path, str]
-
-
-@runtime_checkable
-class ChecksConfig(Protocol):
-    """An agent that can check its config before a plan.
-
-    Templates and references may stand for values. `partial`: another layer of the config may still
-    add missing keys.
-    """
-
-    def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,28 +79,9 @@ def find_problems(parts: Parts, check_file: CheckFile) -> list[Problem]:
     ]
 
 
-def find_config_problems(parts: Parts, targets: Targets, agents: Agents) -> list[Problem]:
-    """Return what the installed agents can't accept: unknown types and invalid configs."""
-    problems = list(_find_unknown_types(parts, agents))
-    for source, item_path, part in parts.agents:
-        problems += _find_config_problems(
-            agents, part.type, part.config, source, (*item_path, "config")
-        )
-        problems += _find_request_key_problems(agents, part, source, (*item_path, "requestKeys"))
-    for source, item_path, deployment in parts.deployments:
-        config, path = deployment.job_agent_config, (*item_path, "jobAgentConfig")
-        for type_name in sorted({agent.type for agent in _get_agents(deployment, targets)}):
-            problems += _find_config_problems(agents, type_name, config, source, path)
-    return problems
-
-
-def find_warnings(
-    parts: Parts, inventory: Inventory, targets: Targets, agents: Agents
-) -> list[Problem]:
+def find_warnings(parts: Parts, inventory: Inventory, targets: Targets) -> list[Problem]:
     """Return what is valid, and probably a mistake."""
     return [
-        *_find_types_without_plan(parts, agents),
-        *_find_incomplete_configs(parts, targets, agents),
         *_find_unreached_items(parts, targets),
         *_find_unused_policies(parts, inventory, targets),
         *_find_undefined_keys(parts),
@@ -233,67 +198,6 @@ def _find_invalid_ignore_entries(parts: Parts) -> Iterator[Problem]:
             source.make_problem((*item_path, *path), message)
             for path, message in part.find_problems()
         )
-
-
-def _find_unknown_types(parts: Parts, agents: Agents) -> Iterator[Problem]:
-    for source, item_path, part in parts.agents:
-        if agents.find(part.type) is None and part.type not in TYPES_WITHOUT_PLAN:
-            suggestion = suggest(part.type, agents.list_types())
-            yield source.make_problem(
-                (*item_path, "type"), f"no agent of type {part.type!r} is installed; {suggestion}"
-            )
-
-
-def _find_types_without_plan(parts: Parts, agents: Agents) -> Iterator[Problem]:
-    for source, item_path, part in parts.agents:
-        if agents.find(part.type) is None:
-            yield source.make_problem(
-                (*item_path, "type"), f"{part.type} can't show plans: its targets are unsupported"
-            )
-
-
-def _find_incomplete_configs(parts: Parts, targets: Targets, agents: Agents) -> Iterator[Problem]:
-    for source, item_path, part in parts.deployments:
-        for spec in _get_agents(part, targets):
-            agent = agents.find(spec.type)
-            if isinstance(agent, ChecksConfig):
-                config = merge_config(spec.config, part.job_agent_config)
-                for error in agent.find_config_errors(config, partial=False):
-                    yield source.make_problem(
-                        (*item_path, "jobAgentConfig"),
-                        f"with job agent {spec.name!r}: {error.field}: {error.message}",
-                    )
-
-
-def _find_config_problems(
-    agents: Agents, type_name: str, config: JsonObject, source: SourceFile, item_path: Path
-) -> Iterator[Problem]:
-    agent = agents.find(type_name)
-    if isinstance(agent, ChecksConfig):
-        for error in agent.find_config_errors(config, partial=True):
-            yield source.make_problem((*item_path, *error.path), error.message)
-
-
-def _find_request_key_problems(
-    agents: Agents, part: AgentPart, source: SourceFile, item_path: Path
-) -> Iterator[Problem]:
-    agent = agents.find(part.type)
-    if agent is None:
-        return
-    possible = agent.request_keys | agent.optional_request_keys
-    choices = f"expected some of {', '.join(sorted(possible))}" if possible else "remove it"
-    for index, key in enumerate(part.request_keys or ()):
-        if key not in possible:
-            yield source.make_problem(
-                (*item_path, index),
-                f"a request can't set {key!r} of the {part.type} agent, because addresses, paths "
-                f"and credentials come only from the inventory; {choices}",
-            )
-
-
-def _get_agents(part: DeploymentPart, targets: Targets) -> tuple[AgentSpec, ...]:
-    deployment_targets = targets.get(get_slug(part))
-    return deployment_targets.agents if deployment_targets else ()
 
 
 def _find_unreached_items(parts: Parts, targets: Targets) -> Iterator[Problem]:

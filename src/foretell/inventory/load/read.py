@@ -1,5 +1,6 @@
 """Load an inventory from files, folders or texts."""
 
+import asyncio
 import posixpath
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -9,21 +10,28 @@ from pydantic import ValidationError
 
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import Inventory
+from foretell.inventory.load.agent_checks import (
+    AgentConfigs,
+    add_lines,
+    check_configs,
+    collect_configs,
+)
 from foretell.inventory.load.build import Parts, SourceFile, build_inventory, read_source
 from foretell.inventory.load.check import (
     Targets,
-    find_config_problems,
     find_problems,
     find_targets,
     find_warnings,
 )
 from foretell.inventory.load.schema import InventoryPart
 from foretell.inventory.validation import FieldError, describe_field_errors
+from foretell.kit.sandbox import reject_expensive_input
 from foretell.kit.tree import is_inside_any
-from foretell.ports import Agents
+from foretell.ports import Agents, Isolation
 
 DEFAULT_WORKSPACE = "default"
 _EXTENSIONS = (".yaml", ".yml")
+_MAX_PROBLEMS = 1_000
 _MAX_FILE_BYTES = 16 * 1024 * 1024
 
 ReadFile = Callable[[str], str]
@@ -75,6 +83,40 @@ def parse_inventory(
 
     `read_file` reads the files of rules. Without it, they must be among `files`.
     """
+    loaded, parts = _parse_files(files, read_file)
+    if agents is None:
+        return loaded
+    loaded, configs = _add_targets(loaded, parts)
+    errors, warnings = check_configs(configs, agents)
+    _raise_if_any(add_lines(errors, files))
+    return replace(loaded, warnings=(*add_lines(warnings, files), *loaded.warnings))
+
+
+async def parse_untrusted_inventory(
+    files: Mapping[str, str], agents: Agents, isolation: Isolation
+) -> LoadedInventory:
+    """Return what `parse_inventory` does, except for `targets`.
+
+    YAML, templates and selectors are read in `isolation`. Raises InvalidRequest, also if that
+    exceeds a limit.
+    """
+    with reject_expensive_input("reading the inventory"):
+        loaded, configs = await isolation.run(_parse_without_agents, files)
+        errors, warnings = await asyncio.to_thread(check_configs, configs, agents)
+        if errors:
+            _raise_if_any(await isolation.run(add_lines, errors, files))
+        located = await isolation.run(add_lines, warnings, files) if warnings else []
+    return replace(loaded, warnings=(*located, *loaded.warnings))
+
+
+def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, AgentConfigs]:
+    loaded, configs = _add_targets(*_parse_files(files, None))
+    return replace(loaded, targets={}), configs  # there can be too many targets to copy
+
+
+def _parse_files(
+    files: Mapping[str, str], read_file: ReadFile | None
+) -> tuple[LoadedInventory, Parts]:
     sources = [
         read_source(name, text, empty={})
         for name, text in files.items()
@@ -84,13 +126,15 @@ def parse_inventory(
     rule_files = _RuleFiles(read_file or _read_from(files))
     _raise_if_any(find_problems(parts, rule_files.check))
     inventory = build_inventory(workspace, parts, rule_files.read)
-    loaded = LoadedInventory(workspace, inventory, jq=tuple(_list_jq_expressions(parts)))
-    if agents is None:
-        return loaded
-    targets = find_targets(inventory)
-    _raise_if_any(find_config_problems(parts, targets, agents))
-    warnings = tuple(find_warnings(parts, inventory, targets, agents))
-    return replace(loaded, warnings=warnings, targets=targets)
+    return LoadedInventory(workspace, inventory, jq=tuple(_list_jq_expressions(parts))), parts
+
+
+def _add_targets(loaded: LoadedInventory, parts: Parts) -> tuple[LoadedInventory, AgentConfigs]:
+    """Evaluate the selectors, and add the warnings that need no agents."""
+    targets = find_targets(loaded.inventory)
+    warnings = tuple(find_warnings(parts, loaded.inventory, targets))
+    configs = collect_configs(parts, loaded.inventory, targets)
+    return replace(loaded, warnings=warnings, targets=targets), configs
 
 
 def _list_jq_expressions(parts: Parts) -> Iterator[tuple[str, Problem]]:
@@ -102,7 +146,7 @@ def _list_jq_expressions(parts: Parts) -> Iterator[tuple[str, Problem]]:
 def _raise_if_any(problems: Sequence[Problem]) -> None:
     if problems:
         count = "a problem" if len(problems) == 1 else f"{len(problems)} problems"
-        raise InvalidRequest(f"the inventory has {count}", problems)
+        raise InvalidRequest(f"the inventory has {count}", problems[:_MAX_PROBLEMS])
 
 
 def _validate(sources: Sequence[SourceFile]) -> tuple[Parts, str]:

@@ -16,7 +16,7 @@ from foretell.domain.override import identify_person
 from foretell.domain.plan import Plan, PlanId, PlanStatus, make_page_path
 from foretell.domain.target import explain_no_targets
 from foretell.engine.override import OverrideRequest, override
-from foretell.engine.submit import Submission, submit
+from foretell.engine.submit import Submission
 from foretell.ports import Role, Store, Tx
 from foretell.web.edit_view import EditView
 from foretell.web.headline import Tone
@@ -118,14 +118,7 @@ async def plan_again(request: Request) -> Response:
         raise Conflict("these are too many targets for a selector. Request the whole plan again")
     retry = replace(plan.request, resource_selector=selector, retry_of=plan.id)
     submission = Submission(plan.workspace_id, plan.deployment_id, retry)
-    created = await submit(
-        services.store,
-        services.selectors,
-        services.clock,
-        services.ids,
-        services.limits,
-        submission,
-    )
+    created = await services.submit(submission)
     return redirect(_make_path(access, created))
 
 
@@ -180,9 +173,10 @@ async def _read_review_state(
 async def _explain_empty(services: Services, plan: Plan) -> str:
     async with services.store.begin() as tx:
         basis = await tx.get_basis(plan)
-    arguments = basis.deployment, basis.inventory, plan.request, services.selectors.make_matcher()
     try:
-        return await asyncio.to_thread(explain_no_targets, *arguments)
+        return await services.selectors.select(
+            explain_no_targets, basis.deployment, basis.inventory, plan.request
+        )
     except InvalidRequest as error:
         return error.message
 

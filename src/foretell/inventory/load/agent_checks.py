@@ -1,0 +1,127 @@
+"""Check the configs of an inventory with the installed agents.
+
+These checks need no YAML, so a server can read that in a child process, which has no agents.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol, runtime_checkable
+
+from foretell.domain.context import merge_config
+from foretell.domain.errors import Problem
+from foretell.domain.inventory import AgentSpec, Inventory
+from foretell.domain.plan import JsonObject
+from foretell.inventory.load.build import Parts, Path, SourceFile, get_slug
+from foretell.inventory.load.check import Targets
+from foretell.inventory.validation import FieldError, suggest
+from foretell.ports import Agent, Agents
+
+TYPES_WITHOUT_PLAN = frozenset({"github-actions"})
+"""Types of job agents that can deploy, but not plan. An inventory may contain them."""
+
+
+@runtime_checkable
+class ChecksConfig(Protocol):
+    """An agent that can check its config before a plan.
+
+    Templates and references may stand for values. `partial`: another layer of the config may still
+    add missing keys.
+    """
+
+    def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigProblem:
+    """A problem whose line isn't looked up yet."""
+
+    file: str
+    path: Path
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class AgentConfigs:
+    """The job agents, and the config and job agents of each deployment, after file and path."""
+
+    specs: Sequence[tuple[str, Path, AgentSpec]]
+    deployments: Sequence[tuple[str, Path, JsonObject, Sequence[AgentSpec]]]
+
+
+def collect_configs(parts: Parts, inventory: Inventory, targets: Targets) -> AgentConfigs:
+    """Return what the agents check, in the order of the files."""
+    specs = {spec.name: spec for spec in inventory.agents}
+    return AgentConfigs(
+        [(source.name, path, specs[part.name]) for source, path, part in parts.agents],
+        [
+            (source.name, (*path, "jobAgentConfig"), part.job_agent_config, selection.agents)
+            for source, path, part in parts.deployments
+            if (selection := targets.get(get_slug(part)))
+        ],
+    )
+
+
+def check_configs(
+    configs: AgentConfigs, agents: Agents
+) -> tuple[list[ConfigProblem], list[ConfigProblem]]:
+    """Return the errors and the warnings. If there are errors, there are no warnings."""
+    errors = list(_find_errors(configs, agents))
+    return errors, [] if errors else list(_find_warnings(configs, agents))
+
+
+def add_lines(problems: Sequence[ConfigProblem], files: Mapping[str, str]) -> list[Problem]:
+    """Return the problems with their lines. `files` has the texts by name."""
+    sources = {name: SourceFile(name, None, text) for name, text in files.items()}
+    return [sources[item.file].make_problem(item.path, item.message) for item in problems]
+
+
+def _find_errors(configs: AgentConfigs, agents: Agents) -> Iterator[ConfigProblem]:
+    for file, path, spec in configs.specs:
+        agent = agents.find(spec.type)
+        if agent is not None:
+            yield from _find_config_errors(agent, spec.config, file, (*path, "config"))
+            yield from _find_request_key_errors(agent, spec, file, (*path, "requestKeys"))
+        elif spec.type not in TYPES_WITHOUT_PLAN:
+            suggestion = suggest(spec.type, agents.list_types())
+            message = f"no agent of type {spec.type!r} is installed; {suggestion}"
+            yield ConfigProblem(file, (*path, "type"), message)
+    for file, path, config, specs in configs.deployments:
+        for type_name in sorted({spec.type for spec in specs}):
+            yield from _find_config_errors(agents.find(type_name), config, file, path)
+
+
+def _find_config_errors(
+    agent: Agent | None, config: JsonObject, file: str, path: Path
+) -> Iterator[ConfigProblem]:
+    if isinstance(agent, ChecksConfig):
+        for error in agent.find_config_errors(config, partial=True):
+            yield ConfigProblem(file, (*path, *error.path), error.message)
+
+
+def _find_request_key_errors(
+    agent: Agent, spec: AgentSpec, file: str, path: Path
+) -> Iterator[ConfigProblem]:
+    possible = agent.request_keys | agent.optional_request_keys
+    choices = f"expected some of {', '.join(sorted(possible))}" if possible else "remove it"
+    for index, key in enumerate(spec.request_keys or ()):
+        if key not in possible:
+            message = (
+                f"a request can't set {key!r} of the {spec.type} agent, because addresses, paths "
+                f"and credentials come only from the inventory; {choices}"
+            )
+            yield ConfigProblem(file, (*path, index), message)
+
+
+def _find_warnings(configs: AgentConfigs, agents: Agents) -> Iterator[ConfigProblem]:
+    """Yield job agents that can't plan, and configs that lack keys after merging."""
+    for file, path, spec in configs.specs:
+        if agents.find(spec.type) is None:
+            message = f"{spec.type} can't show plans: its targets are unsupported"
+            yield ConfigProblem(file, (*path, "type"), message)
+    for file, path, config, specs in configs.deployments:
+        for spec in specs:
+            if not isinstance(agent := agents.find(spec.type), ChecksConfig):
+                continue
+            for error in agent.find_config_errors(merge_config(spec.config, config), partial=False):
+                message = f"with job agent {spec.name!r}: {error.field}: {error.message}"
+                yield ConfigProblem(file, path, message)

@@ -1,0 +1,57 @@
+"""A server reads inventories and the selectors of requests in child processes with limits."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from foretell.domain.errors import InvalidRequest
+from foretell.domain.plan import PlanRequest
+from foretell.domain.target import select_from_inventory
+from foretell.inventory.load import parse_inventory, parse_untrusted_inventory
+from foretell.inventory.selectors import CelSelectors
+from foretell.kit.sandbox import FUNCTION_LIMITS, Functions
+from tests.fakes import FakeAgents
+from tests.integration.api.installation import Site
+
+TEXT = """\
+environments: [{name: prod}]
+jobAgents: [{name: ci, type: github-actions}]
+resources:
+  - {identifier: eu-1, config: {day: 2026-01-01, size: 1e3, data: !!binary aGk=, "on": y}}
+  - {identifier: us-1}
+deployments: [{name: web, plan: {timeout: 1m, ignore: [{jq: [.a]}]}}]
+policies: [{name: p, rules: [{planValidationOpa: {name: r, rego: package x}}]}]
+"""
+
+
+async def test_a_child_gives_the_same_inventory_errors_and_targets(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    expected = parse_inventory({"a.yaml": TEXT}, agents=FakeAgents())
+    monkeypatch.delattr("foretell.inventory.selectors.compile_selector")
+    monkeypatch.delattr("foretell.inventory.load.read.read_source")
+    async with Functions(size=1) as children:
+        loaded = await parse_untrusted_inventory({"a.yaml": TEXT}, FakeAgents(), children)
+        for old, new in (("github-actions", "missing"), ("type", "typo")):
+            files = {"a.yaml": TEXT.replace(old, new)}
+            with pytest.raises(InvalidRequest, match=r"a\.yaml:2: jobAgents"):
+                await parse_untrusted_inventory(files, FakeAgents(), children)
+        selectors, inventory = CelSelectors(children), loaded.inventory
+        request = PlanRequest("v1", resource_selector="resource.name.matches('^us')")
+        await selectors.check(request.resource_selector)
+        (target,) = await selectors.select(
+            select_from_inventory, inventory.deployments[0], inventory, request
+        )
+    assert loaded == replace(expected, targets={})
+    assert [warning.where for warning in loaded.warnings] == ["a.yaml:2"]
+    assert target.key == ("prod", "us-1")
+
+
+async def test_an_inventory_that_exceeds_a_limit_is_invalid(quiet_site: Site) -> None:
+    limits, state = replace(FUNCTION_LIMITS, wall=timedelta(0)), quiet_site.app.state
+    async with Functions(limits) as children, quiet_site.client("admin") as client:
+        state.services = replace(state.services, isolation=children)
+        response = await client.put("/v1/workspaces/shop/inventory", content=TEXT)
+    assert response.status_code == 422
+    assert "too much time or memory" in response.json()["detail"]
