@@ -169,8 +169,8 @@ async def _complete_plan(store: PostgresStore, workspace: Workspace, deployment:
             invocation.id for row in await tx.get_targets(plan.id) for invocation in row.invocations
         ]
     for invocation in invocations:
-        await invoke(store, agents, _CLOCK, InvocationId(invocation))
-    await settle(store, _CLOCK, plan.id)
+        await invoke(store, agents, _CLOCK, bytes(32), InvocationId(invocation))
+    await settle(store, _CLOCK, bytes(32), plan.id)
     return plan.id
 
 

@@ -173,13 +173,13 @@ class Fleet:
 
         async def work() -> None:
             for id in ids:
-                await invoke(store, agents, clock, id)
+                await invoke(store, agents, clock, bytes(32), id)
                 await validate(
                     store, _Rules(), selectors, clock, id, self.site.app.state.services.isolation
                 )
 
         await asyncio.gather(work(), work(), work())
-        await settle(store, clock, plan.id)
+        await settle(store, clock, bytes(32), plan.id)
 
     async def plan(self, **request: Any) -> str:
         """Complete a plan, and return the path of its page."""

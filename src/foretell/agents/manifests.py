@@ -195,6 +195,8 @@ def _diff(
         # Nothing was rendered, so "the chart renders no object" would be wrong.
         comparison = replace(comparison, deletes_everything=False)
     result = make_kind_result(terms.kind, comparison, key, new=current is None)
+    # Placeholders are masked on every target that gets them.
+    result = replace(result, secrets=secrets.list_values() - terms.placeholders)
     if comparison.incomparable:
         # Two Secrets with hidden values may differ, so they must not have the same hash.
         result = replace(result, content_hash="", plan_key_id="")

@@ -154,6 +154,8 @@ class KindResult(KindChanges):
     """One kind with its two redacted texts, which are stored and shown as they are.
 
     `has_changes` None means unknown. If `policy` is None, rules get the parsed texts.
+    `secrets` are the values that the agent masked. The engine masks them on the plan's other
+    targets too, and never stores them.
     """
 
     kind: Kind
@@ -161,6 +163,7 @@ class KindResult(KindChanges):
     proposed: str
     has_changes: bool | None
     policy: PolicySides | None = field(default=None, repr=False, kw_only=True)
+    secrets: frozenset[str] = field(default=frozenset(), repr=False, compare=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)

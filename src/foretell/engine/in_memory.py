@@ -4,11 +4,13 @@ It calls the same functions as the steps of a server, so that both give the same
 """
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
+from foretell.domain.digest import MIN_KEY_BYTES
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import AgentSpec, Policy
 from foretell.domain.plan import InvocationId, Plan, PlanId, PlanReason, PlanRequest, ResultId
@@ -18,9 +20,12 @@ from foretell.domain.summary import PlanReport, make_report
 from foretell.domain.verdict import Verdict, make_errored_verdicts
 from foretell.engine.fan_out import build_targets
 from foretell.engine.invoke import Answer, AskAgain, abandon_invocation, ask_agent, needs_rules
+from foretell.engine.plan_secrets import replace_secrets
 from foretell.engine.submit import Submission, make_plan
 from foretell.engine.sweep import LEFTOVER_AGE, sweep_agents
 from foretell.engine.validate import evaluate_invocation, select_rules
+from foretell.formats.secrets.across_targets import PlanSecrets
+from foretell.formats.secrets.fingerprints import Fingerprints
 from foretell.inventory.identity import make_workspace_id
 from foretell.ports import (
     Agents,
@@ -95,8 +100,13 @@ class PlanRunner:
         plan = replace(plan, fanned_out_at=self.clock.now())
         run = _Run(self, plan, policies, on_progress, sum(len(t.invocations) for t in targets))
         async with asyncio.TaskGroup() as group:
+            for target in targets:
+                for planned in target.invocations:
+                    group.create_task(run.invoke(target, planned))
+        await run.mask_across_targets()
+        async with asyncio.TaskGroup() as group:
             tasks = [
-                [group.create_task(run.settle(target, planned)) for planned in target.invocations]
+                [group.create_task(run.settle(planned)) for planned in target.invocations]
                 for target in targets
             ]
         states = [
@@ -130,14 +140,17 @@ class _Run:
         self._total = total
         self._settled = 0
         self._settled_at = runner.clock.now()
+        self._key = os.urandom(MIN_KEY_BYTES)
+        self._fingerprints: dict[InvocationId, bytes] = {}
+        self._answers: dict[InvocationId, Done] = {}
+        self._outcomes: dict[InvocationId, Settled] = {}
         self.invocations: dict[InvocationId, Invocation] = {}
         self.results: dict[ResultId, KindResult] = {}
 
-    async def settle(self, target: PlannedTarget, planned: PlannedInvocation) -> InvocationState:
-        """Run the invocation and return its final state."""
+    async def invoke(self, target: PlannedTarget, planned: PlannedInvocation) -> None:
+        """Ask the agent, and remember its answer."""
         if planned.context is None:
-            settled = Settled(planned.status, planned.reason, planned.message)
-            state = _make_invocation_state(planned, settled)
+            self._outcomes[planned.id] = Settled(planned.status, planned.reason, planned.message)
         else:
             invocation = Invocation(
                 id=planned.id,
@@ -149,11 +162,29 @@ class _Run:
                 has_policies=bool(self._policies),
             )
             invocation, answer = await self._poll_agent(invocation)
-            state = await self._record_answer(planned, invocation, answer)
+            if isinstance(answer, Done):
+                answer, self._fingerprints[planned.id] = await replace_secrets(answer, self._key)
+                self.invocations[planned.id], self._answers[planned.id] = invocation, answer
+                answer = Settled.of(answer)
+            self._outcomes[planned.id] = answer
         self._settled += 1
         self._settled_at = self._runner.clock.now()
         self._show_progress()
-        return state
+
+    async def mask_across_targets(self) -> None:
+        """Mask the secrets of every answer in all others."""
+        fingerprints = Fingerprints(self._fingerprints.values(), self._key)
+        secrets = PlanSecrets(fingerprints)
+        for id, outcome in self._outcomes.items():
+            if fingerprints.has_more_than(self._fingerprints.get(id, b"")):
+                done = self._answers.get(id)
+                results, message = secrets.mask_answer(
+                    done.results if done else (), outcome.message
+                )
+                self._outcomes[id] = replace(outcome, message=message)
+                if done:
+                    self._answers[id] = replace(done, results=results)
+                await asyncio.sleep(0)  # lets Ctrl-C stop a large plan
 
     async def _poll_agent(self, invocation: Invocation) -> tuple[Invocation, Done | Settled]:
         """Ask the agent until it answers; abandon the invocation if cancelled."""
@@ -180,22 +211,22 @@ class _Run:
                         await abandon_invocation(runner.agents, invocation)
             raise
 
-    async def _record_answer(
-        self, planned: PlannedInvocation, invocation: Invocation, answer: Done | Settled
-    ) -> InvocationState:
-        if isinstance(answer, Settled):
-            return _make_invocation_state(planned, answer)
-        invocation = replace(invocation, results=answer.results)
+    async def settle(self, planned: PlannedInvocation) -> InvocationState:
+        """Evaluate the rules, and return the final state of the invocation."""
+        state = _make_invocation_state(planned, self._outcomes[planned.id])
+        if (answer := self._answers.get(planned.id)) is None:
+            return state
+        invocation = replace(self.invocations[planned.id], results=answer.results)
         verdicts: tuple[Verdict, ...] = ()
         if needs_rules(invocation, answer):
-            verdicts = await self._evaluate_rules(invocation)
+            async with self._runner.concurrency:
+                verdicts = await self._evaluate_rules(invocation)
         self.invocations[invocation.id] = invocation
         kinds = []
         for index, result in enumerate(answer.results):
             id = ResultId(self._runner.ids.new() if index else invocation.id)
             self.results[id] = result
             kinds.append(KindState.of(id, result))
-        state = _make_invocation_state(planned, Settled.of(answer))
         return replace(state, phases=answer.phases, results=tuple(kinds), verdicts=verdicts)
 
     async def _evaluate_rules(self, invocation: Invocation) -> tuple[Verdict, ...]:

@@ -10,6 +10,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.plan import InvocationId, PlanReason, PlanStatus
 from foretell.domain.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
 from foretell.domain.verdict import RESERVED
+from foretell.engine.plan_secrets import derive_plan_key, replace_secrets
 from foretell.ports import Agent, Agents, Clock, Job, Settled, Step, Store
 
 _MAX_RETRY_DELAY = timedelta(seconds=60)
@@ -31,19 +32,30 @@ class AskAgain:
 Answer = Done | Settled | AskAgain
 
 
-async def invoke(store: Store, agents: Agents, clock: Clock, invocation_id: InvocationId) -> None:
-    """Ask the agent and save its answer together with the job that follows."""
+async def invoke(
+    store: Store, agents: Agents, clock: Clock, key: bytes, invocation_id: InvocationId
+) -> None:
+    """Ask the agent and save its answer together with the job that follows.
+
+    `key` is the installation's key.
+    """
     async with store.begin() as tx:
         invocation = await tx.start_attempt(invocation_id, clock.now())
     if invocation is None:
         return
     answer = await ask_agent(agents, clock, invocation)
-    if not await _save_answer(store, clock, invocation, answer):
+    fingerprints = b""
+    if isinstance(answer, Done):
+        plan_key = derive_plan_key(key, invocation.plan_id)
+        answer, fingerprints = await replace_secrets(answer, plan_key)
+    if not await _save_answer(store, clock, invocation, answer, fingerprints):
         # The plan was stopped during the call, so this call has to clean up.
         await abandon_invocation(agents, invocation)
 
 
-async def _save_answer(store: Store, clock: Clock, invocation: Invocation, answer: Answer) -> bool:
+async def _save_answer(
+    store: Store, clock: Clock, invocation: Invocation, answer: Answer, fingerprints: bytes
+) -> bool:
     """Save the answer and enqueue the next job. Returns False if the invocation is settled."""
     next_job = Job(Step.SETTLE, invocation.plan_id)
     async with store.begin() as tx:
@@ -59,6 +71,8 @@ async def _save_answer(store: Store, clock: Clock, invocation: Invocation, answe
                 saved = await tx.save_done(
                     invocation, answer, clock.now(), settled=not needs_validation
                 )
+                if saved and fingerprints:
+                    await tx.save_fingerprints(invocation, fingerprints)
                 if needs_validation:
                     next_job = Job(Step.VALIDATE, invocation.id)
             case Settled():

@@ -6,6 +6,7 @@ import structlog
 
 from foretell.domain.errors import RateLimited
 from foretell.domain.plan import PlanId, PlanStatus
+from foretell.engine.plan_secrets import withhold_values
 from foretell.ports import Job, Reporter, Step, Store
 
 _log = structlog.get_logger()
@@ -25,6 +26,8 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
     if plan.request.github and not reporters and plan.status is not PlanStatus.COMPUTING:
         # Otherwise, nothing would explain the missing comment.
         _log.warning("report.nowhere", plan=plan_id, error="no credentials for GitHub are set")
+    # GitHub keeps every version of a comment, so a secret could never be taken back.
+    plan_report = withhold_values(plan_report)
     errors, delays = [], []
     for reporter in reporters:
         try:

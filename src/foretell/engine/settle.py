@@ -15,21 +15,32 @@ from foretell.domain.summary import (
     digest_plan,
     update_commit_history,
 )
+from foretell.engine.plan_secrets import derive_plan_key, mask_saved_results
 from foretell.engine.progress import make_progress_job
 from foretell.formats.document import encode_report
 from foretell.ports import Clock, Job, Step, Store, Tx
 
 
-async def settle(store: Store, clock: Clock, plan_id: PlanId) -> None:
-    """Complete the plan if it has its targets and no invocation is open."""
+async def settle(store: Store, clock: Clock, key: bytes, plan_id: PlanId) -> None:
+    """Complete the plan if it has its targets and no invocation is open.
+
+    Masks secrets across targets first, also in a plan that was stopped. `key` is the
+    installation's key.
+    """
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id)
-        if plan is None or plan.status is not PlanStatus.COMPUTING or not plan.fanned_out_at:
+        if plan is None or plan.status is PlanStatus.COMPLETED or not plan.fanned_out_at:
             return
-        if await tx.count_open_invocations(plan_id):
+        open_count = await tx.count_open_invocations(plan_id)
+        if not open_count:
+            await mask_saved_results(tx, plan_id, derive_plan_key(key, plan_id))
+            # Count again: this job or a parallel one may have reopened invocations for the rules.
+            open_count = await tx.count_open_invocations(plan_id)
+        if plan.status is not PlanStatus.COMPUTING:
+            return
+        if open_count:
             await tx.enqueue(make_progress_job(plan, clock.now()))
-            return
-        if await _save_completed_plan(tx, plan.complete(clock.now())):
+        elif await _save_completed_plan(tx, plan.complete(clock.now())):
             await tx.enqueue([Job(Step.REPORT, plan_id)])
 
 

@@ -3,6 +3,8 @@
 import re
 import zlib
 from base64 import b64decode, b64encode
+from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, unquote
@@ -10,6 +12,8 @@ from urllib.parse import quote, unquote
 from foretell.formats.exact_json import parse_embedded
 
 _BASE64 = re.compile(r"[A-Za-z0-9+/\n]{6,}+={0,2}\n*")
+_ENCODED_WORD = re.compile(r"[A-Za-z0-9]{8,}+")
+_BASE64_RUN = re.compile(r"[A-Za-z0-9+/_-]{8,}+={0,2}")
 _DATA_URL = re.compile(r"(data:[^,;\s]*(?:;[^,;\s]+)*?(;base64)?,)(.*)", re.DOTALL)
 _BINARY = re.compile(r"[\0-\x08\x0e-\x1f\x7f-\x9f]")
 _GZIP: Final = "H4sI"
@@ -58,6 +62,27 @@ def decode_text(value: str) -> EncodedText | None:
     except ValueError:
         return None
     return EncodedText(text, prefix, is_base64) if text and not _BINARY.search(text) else None
+
+
+def find_encoded_texts(text: str) -> Iterator[tuple[tuple[int, int], str]]:
+    """Yield (span, decoded text) for each part that is text in base64, gzipped base64 or hex."""
+    # A word is searched on its own too, because `/` and `-` also separate the parts of a path.
+    runs = {
+        match.span(): match[0]
+        for pattern in (_BASE64_RUN, _ENCODED_WORD)
+        for match in pattern.finditer(text)
+    }
+    for span, run in runs.items():
+        if decoded := unpack_text(run)[: len(run) * _MAX_EXPANSION] or _decode_run(run):
+            yield span, decoded
+
+
+def _decode_run(run: str) -> str:
+    with suppress(ValueError):
+        return bytes.fromhex(run).decode()
+    with suppress(ValueError):
+        return b64decode(run + "==", b"-_").decode()
+    return ""
 
 
 def decode_for_display(masked: str) -> str | None:

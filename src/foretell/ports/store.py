@@ -1,6 +1,6 @@
 """The store: rows and jobs in one transaction."""
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import datetime
 from typing import Protocol
@@ -126,6 +126,26 @@ class PlanTx(Protocol):
         self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime
     ) -> bool:
         """Save the verdicts and settle the invocation."""
+
+    async def save_fingerprints(self, invocation: Invocation, fingerprints: bytes) -> None:
+        """Save the fingerprints of the invocation's secrets, in the block of `save_done`."""
+
+    async def take_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]:
+        """Delete and return the plan's fingerprints. A second caller waits for the first block."""
+
+    async def list_messages(self, plan_id: PlanId) -> Mapping[InvocationId, str]:
+        """Return the message of every invocation, "" if it has none."""
+
+    async def list_results(self, invocation_id: InvocationId) -> tuple[KindResult, ...]:
+        """Return the invocation's results with their texts."""
+
+    async def replace_texts(
+        self, invocation_id: InvocationId, results: Sequence[KindResult], message: str
+    ) -> None:
+        """Overwrite the message, and the texts of the saved results of the same kinds."""
+
+    async def delete_verdicts(self, invocation_id: InvocationId) -> bool:
+        """Delete the verdicts and open the invocation again. Returns False if it has none."""
 
     async def count_open_invocations(self, plan_id: PlanId) -> int:
         """Return how many invocations are not settled."""

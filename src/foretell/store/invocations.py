@@ -1,6 +1,6 @@
 """Database operations on invocations. Each write is one statement, and never settles one twice."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from datetime import datetime
 from typing import Any
@@ -114,6 +114,32 @@ class Invocations(Session):
                 "bodies": [Json(dump(verdict)) for verdict in verdicts],
             },
         )
+
+    async def save_fingerprints(self, invocation: Invocation, fingerprints: bytes) -> None:
+        ids = {"plan_id": invocation.plan_id, "invocation_id": invocation.id}
+        await self.send("save_fingerprints", {**ids, "fingerprints": fingerprints})
+
+    async def take_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]:
+        rows = await self.fetch_rows("take_fingerprints", {"plan_id": plan_id})
+        return {id: fingerprints for fingerprints, ids in rows for id in ids}
+
+    async def list_messages(self, plan_id: PlanId) -> Mapping[InvocationId, str]:
+        return dict(await self.fetch_rows("messages", {"plan_id": plan_id}))
+
+    async def list_results(self, invocation_id: InvocationId) -> tuple[KindResult, ...]:
+        rows = await self.fetch_rows("invocation_results", {"invocation_id": invocation_id})
+        return tuple(map(read_kind, rows))
+
+    async def replace_texts(
+        self, invocation_id: InvocationId, results: Sequence[KindResult], message: str
+    ) -> None:
+        ids = {"invocation_id": invocation_id}
+        await self.send("replace_message", {**ids, "message": message})
+        for result in results:
+            await self.send("replace_texts", {**ids, **_list_kind_values(result)})
+
+    async def delete_verdicts(self, invocation_id: InvocationId) -> bool:
+        return await self.has_row("delete_verdicts", {"invocation_id": invocation_id})
 
     async def count_open_invocations(self, plan_id: PlanId) -> int:
         return int(await self.fetch_value("open_invocations", {"plan_id": plan_id}))

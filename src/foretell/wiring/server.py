@@ -84,6 +84,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 secrets=tools.secrets,
                 clock=store.clock,
                 ids=RandomIds(),
+                key=key,
                 forge=GithubForge(github) if github else None,
                 limits=settings.plan_limits(),
                 pull_requests=settings.pull_request_filters(),

@@ -246,6 +246,7 @@ async def working(site: Site, **ports: Any) -> AsyncIterator[None]:
         References({}, []),
         site.clock,
         site.ids,
+        key=bytes(32),
         **ports,
     )
     queue = Queue(QueueDatabase(site.dsn), tasks.get_handlers(), QueueOptions())

@@ -112,6 +112,7 @@ class World:
             References({}, None),
             self.clock,
             RandomIds(),
+            key=bytes(32),
         )
 
     async def submit(self, request: PlanRequest | None = None, *, key: str | None = None) -> Plan:

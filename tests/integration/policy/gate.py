@@ -132,6 +132,7 @@ class Gate:
             References({}, []),
             self.clock,
             self.ids,
+            key=bytes(32),
         )
 
     async def computing(self, plan: Plan) -> list[str]:

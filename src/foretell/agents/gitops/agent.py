@@ -336,4 +336,5 @@ def _merge(results: Sequence[KindResult]) -> KindResult:
         deletions=sum(result.deletions for result in results),
         resources=tuple(change for result in results for change in result.resources),
         suppressed=sum(result.suppressed for result in results),
+        secrets=frozenset(secret for result in results for secret in result.secrets),
     )

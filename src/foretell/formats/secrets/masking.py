@@ -13,7 +13,7 @@ from foretell.formats.encoded_text import decode_text, unpack_text
 from foretell.formats.exact_json import dumps, format_number, is_same_value, parse_embedded
 from foretell.formats.secrets.marks import PUBLIC, Mark, get_member_mark, get_member_marks
 from foretell.formats.secrets.names import DEFAULT_NAMES, Inside, Names, is_descriptive
-from foretell.formats.secrets.search import KnownSecrets, Span
+from foretell.formats.secrets.search import KnownSecrets, Span, merge_spans
 from foretell.formats.secrets.structure import parse_members
 from foretell.formats.secrets.text import (
     find_credentials,
@@ -24,6 +24,7 @@ from foretell.formats.secrets.values import (
     MIN_SECRET_LENGTH,
     find_random_words,
     is_common,
+    is_field_name,
     is_identifier,
     is_name,
     is_object_name,
@@ -36,14 +37,13 @@ MASK: Final = "***"
 HIDDEN: Final = "(sensitive value)"
 """Stands for a whole value."""
 HIDDEN_CHANGED: Final = "(sensitive value, changed)"
-HIDDEN_NOTE: Final = re.compile(r"\(sensitive value(?:[,:] [a-z0-9 ]+)?\)")
+HIDDEN_NOTE: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
 """Matches each text that stands for a whole value."""
 _CHANGED_PART: Final = " (sensitive part changed)"
 
 _PLAIN: Final = (int, bool, type(None))
 _ORDINARY: Final = (Inside.NOTHING, Inside.USER_NAMED)
 _ATTRIBUTE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_FIELD = re.compile(r"[a-z]+(?:_[a-z]+)*+")
 _NAME_GAP = re.compile(r"([-_./])")
 _MAX_NAME_PARTS: Final = 8
 _GAP = re.compile(r"[\s:]")
@@ -85,6 +85,10 @@ class Secrets:
 
     def __repr__(self) -> str:
         return f"Secrets({len(self._known)} values)"
+
+    def list_values(self) -> frozenset[str]:
+        """Return the values that are masked everywhere, for `KindResult.secrets`."""
+        return frozenset(self._known)
 
     # Collect
 
@@ -223,16 +227,18 @@ class Secrets:
 
         Names don't count: `token: expected a text` contains no secret.
         """
-        return _mask_spans(text, _merge([*find_credentials(text, self.names), *self._search(text)]))
+        return _mask_spans(
+            text, merge_spans([*find_credentials(text, self.names), *self._search(text)])
+        )
 
     def mask_title(self, text: str) -> str:
         """Return a text that names objects, with `***` only for secrets that look random."""
-        spans = _merge(self._search(text))
+        spans = merge_spans(self._search(text))
         return _mask_spans(text, [span for span in spans if not is_object_name(text[slice(*span)])])
 
     def find_spans(self, text: str) -> list[Span]:
         """Return where secrets are, in order and without overlaps."""
-        return _merge([*self._find(text), *self._search(text)])
+        return merge_spans([*self._find(text), *self._search(text)])
 
     def _search(self, text: str) -> Iterator[Span]:
         """Yield where known secrets are, and what the patterns match."""
@@ -302,7 +308,7 @@ class Secrets:
 
     def mask_key(self, name: str) -> str:
         """Return the masked name of a member. Names such as `resource_changes` stay."""
-        if _FIELD.fullmatch(name) and not find_random_words(name):
+        if is_field_name(name):
             return name
         masked = self._mask_string(name, Inside.NOTHING)
         return MASK if masked == HIDDEN else masked
@@ -410,7 +416,7 @@ class Secrets:
 
 def mask_credentials(text: str) -> str:
     """Return a message with `***` in place of tokens, private keys, and passwords of URLs."""
-    return _mask_spans(text, _merge(find_credentials(text, DEFAULT_NAMES)))
+    return _mask_spans(text, merge_spans(find_credentials(text, DEFAULT_NAMES)))
 
 
 def _compile_pattern(pattern: str) -> re.Pattern[str]:
@@ -461,17 +467,6 @@ def _describe_change(before: Any, after: Any) -> str:
 
 def _mask_spans(text: str, spans: Sequence[Span]) -> str:
     return "\n".join(line for _, line in _mask_lines(text, spans)) if spans else text
-
-
-def _merge(spans: Iterable[Span]) -> list[Span]:
-    """Sort the spans, and join those that overlap."""
-    merged: list[Span] = []
-    for start, end in sorted(spans):
-        if merged and start <= merged[-1][1]:
-            merged[-1] = (merged[-1][0], max(end, merged[-1][1]))
-        elif end > start:
-            merged.append((start, end))
-    return merged
 
 
 def _mask_lines(text: str, spans: Sequence[Span]) -> list[tuple[str, str]]:

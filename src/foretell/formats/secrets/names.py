@@ -14,6 +14,11 @@ from typing import Any, Final
 
 from foretell.formats.secrets.values import is_name
 
+NAMING_ATTRIBUTE: Final = (
+    r"(?:\w+_)?(?:name|identifier)|(?:account_)?id|bucket|arn|project|domain|repository"
+)
+"""Terraform attributes that identify the object that is created, changed or destroyed."""
+
 _SECRET: Final = re.compile(
     r"passw(?:or)?d|passphrase|passcode|secret(?!ar)|token(?!i[sz])|credential|bearer"
     r"|conn(?:ection)?_?str(?:ings?)?_|recovery_?code|priv_?key|_(?:db|admin|root|store|key)pass_"

@@ -20,6 +20,7 @@ _MIN_LINE_LENGTH: Final = 16
 _URL_SAFE = str.maketrans("+/", "-_")
 _ESCAPED_IN_URLS: Final = tuple(re.compile(rf"[^A-Za-z0-9._~{extra}-]") for extra in ("/", "", " "))
 """Characters that a path, a query and a form escape (RFC 3986, section 2)."""
+_NEVER_ESCAPED: Final = re.compile(r"[A-Za-z0-9._~-]*+")
 _BASE64 = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=")
 _MAX_WINDOW: Final = 64
 """The search looks at this many characters of a secret first."""
@@ -49,6 +50,22 @@ class KnownSecrets:
                 yield span
 
 
+def merge_spans(spans: Iterable[Span]) -> list[Span]:
+    """Sort the spans, and join those that overlap."""
+    merged: list[Span] = []
+    for start, end in sorted(spans):
+        if merged and start <= merged[-1][1]:
+            merged[-1] = (merged[-1][0], max(end, merged[-1][1]))
+        elif end > start:
+            merged.append((start, end))
+    return merged
+
+
+def list_line_forms(secret: str) -> Iterator[str]:
+    """Yield what a single line of text may contain of a secret, except in base64 and hex."""
+    return (form for form in _list_plain_forms(secret) if "\n" not in form)
+
+
 def _list_plain_forms(secret: str) -> Iterator[str]:
     plain = secret.strip()
     yield from _list_escaped_forms(plain)
@@ -60,7 +77,7 @@ def _list_plain_forms(secret: str) -> Iterator[str]:
 def _list_escaped_forms(text: str) -> Iterator[str]:
     """Yield the text as JSON, YAML, HCL, HTML and URLs contain it."""
     yield text
-    if text.isalnum() and text.isascii():
+    if _NEVER_ESCAPED.fullmatch(text):
         return
     for plain in {text, unicodedata.normalize("NFC", text), unicodedata.normalize("NFD", text)}:
         yield from (plain, html.escape(plain), plain.replace("'", "''"))

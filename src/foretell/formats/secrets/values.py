@@ -1,6 +1,7 @@
 """Recognize values that aren't secret, or are too common to search for."""
 
 import re
+from functools import lru_cache
 from typing import Final
 
 MIN_SECRET_LENGTH: Final = 6
@@ -41,6 +42,7 @@ _WORD = r"(?:[a-z]++|[A-Z]++|(?:[A-Z][a-z]++|[a-z]{2,}+|[A-Z]{2,}+)++)"
 _PART = rf"(?:[a-z]{{1,8}}+\d\d?[a-z]{{1,5}}+|{_WORD}\d{{0,6}})"
 _NAME = re.compile(rf"{_PART}(?:[-_.](?:{_PART}|\d{{1,6}}))*+")
 """`postgres`, `us-east-1`, `k8s-412309` and `mainDb`, but not `qIEjiWTF` or `a3f9c17be2`."""
+_FIELD_NAME = re.compile(r"[a-z]++(?:_[a-z]++|[A-Z][a-z]++)*+[A-Z]{0,4}")
 _SUFFIX = re.compile(r"-[a-z\d]{4,10}\Z")
 _CONSONANTS = re.compile(r"[b-df-hj-np-tv-xz]{7}", re.IGNORECASE)
 _LONG_WORD = re.compile(r"[A-Za-z\d]{11,}")
@@ -104,6 +106,12 @@ def is_harmless(text: str) -> bool:
 def is_name(text: str) -> bool:
     """Return whether the text looks like a name: words, perhaps with numbers."""
     return _NAME.fullmatch(text) is not None and not find_random_words(text)
+
+
+@lru_cache(maxsize=4096)
+def is_field_name(text: str) -> bool:
+    """Return whether a key is a field such as `resource_changes` or `hostPID`, which rules read."""
+    return _FIELD_NAME.fullmatch(text) is not None and not find_random_words(text)
 
 
 def is_readable_name(text: str) -> bool:

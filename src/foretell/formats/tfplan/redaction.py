@@ -19,7 +19,7 @@ from foretell.formats.secrets.marks import (
     share_marks,
 )
 from foretell.formats.secrets.masking import Secrets
-from foretell.formats.secrets.names import DEFAULT_NAMES, Names
+from foretell.formats.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, Names
 from foretell.formats.tfplan.parse import parse_document
 from foretell.formats.tfplan.plan import Plan
 
@@ -32,10 +32,7 @@ _BOTH_SIDES: Final = {"before": True, "after": True}
 _PROGRAM_WORDS: Final = dict.fromkeys(("action_reason", "mode", "provider_name", "type"), PUBLIC)
 """Members of a change with words of Terraform, which are never secret."""
 _SCHEMAS: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
-_NAMING: Final = re.compile(
-    r"(?:\w+_)?(?:name|identifier)|(?:account_)?id|bucket|arn|project|domain|repository"
-)
-"""Attributes that tell which object is created, changed or destroyed."""
+_NAMING: Final = re.compile(NAMING_ATTRIBUTE)
 _KEEPS_SECRETS: Final = re.compile(
     r"(?:^|_)(?:password|credentials?|secret(?:_v\d+|_version)?|ssm_parameter|sensitive_file|token"
     r"|(?:api|access)_key)\Z"
@@ -76,8 +73,15 @@ def redact(plan: Plan, rules: Rules = DEFAULT_RULES, *, for_rules: bool = True) 
     `document` of the result is the input of policies. Without `for_rules` it lacks the sections
     that only policies read.
     """
+    return split_secrets(plan, rules, for_rules=for_rules)[0]
+
+
+def split_secrets(
+    plan: Plan, rules: Rules, *, for_rules: bool = True
+) -> tuple[Plan, frozenset[str]]:
+    """Return the result of `redact`, and the secrets that it masked everywhere."""
     if plan.redacted:
-        return plan
+        return plan, frozenset()
     mark = _DocumentMarks(plan.document, rules).mark_document()
     secrets = _collect([(plan.document, mark)], rules)
     left_out = _NEVER if for_rules else _NEVER | _ONLY_RULES
@@ -88,7 +92,7 @@ def redact(plan: Plan, rules: Rules = DEFAULT_RULES, *, for_rules: bool = True) 
         for name in _CHANGES
         if name in document
     }
-    return parse_document({**masked, **changes}, redacted=True)
+    return parse_document({**masked, **changes}, redacted=True), secrets.list_values()
 
 
 def collect_secrets(*plans: Plan, rules: Rules = DEFAULT_RULES) -> Secrets:

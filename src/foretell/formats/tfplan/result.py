@@ -22,7 +22,7 @@ from foretell.formats.tfplan.plan_text import (
     select_outputs,
     select_resources,
 )
-from foretell.formats.tfplan.redaction import DEFAULT_RULES, Rules, redact
+from foretell.formats.tfplan.redaction import DEFAULT_RULES, Rules, split_secrets
 from foretell.formats.tfplan.values import escape_text
 from foretell.formats.tfplan.verdict import UNKNOWN_RUN, PlanVerdict, RunOutcome, Word, judge
 
@@ -41,7 +41,7 @@ _ACTIONS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class PlanResult:
-    """A result without secrets. `errored` means that the plan failed and is incomplete."""
+    """A masked result. `errored` means that the plan failed and is incomplete."""
 
     result: KindResult
     notes: tuple[str, ...] = ()
@@ -64,7 +64,7 @@ def to_result(
     """
     verdict = judge(plan, run)
     hashable = key is not None and not plan.partial_form and not plan.redacted
-    redacted = redact(plan, rules)
+    redacted, secrets = split_secrets(plan, rules)
     resources = tuple(_make_resource_changes(redacted, context))
     texts = _join_sides(resources)
     return PlanResult(
@@ -80,6 +80,7 @@ def to_result(
             deletions=sum(change.deletions for change in resources),
             resources=resources,
             policy=_make_policy_sides(redacted),
+            secrets=secrets,
         ),
         notes=(*_write_notes(verdict), *_describe_failed_checks(redacted.checks)),
         errored=verdict.word is Word.ERRORED,

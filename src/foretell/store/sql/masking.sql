@@ -1,0 +1,44 @@
+-- Mask the secrets of one target in the saved results of the others (ADR 16).
+
+-- name: save_fingerprints
+INSERT INTO secret_fingerprint (plan_id, invocation_id, fingerprints)
+VALUES (%(plan_id)s, %(invocation_id)s, %(fingerprints)s)
+
+-- Grouped, because many targets have the same secrets.
+-- name: take_fingerprints
+WITH taken AS (
+    DELETE FROM secret_fingerprint WHERE plan_id = %(plan_id)s RETURNING invocation_id, fingerprints
+)
+SELECT fingerprints, array_agg(invocation_id::text) FROM taken GROUP BY fingerprints
+
+-- name: messages
+SELECT id, message FROM deployment_plan_target_result WHERE plan_id = %(plan_id)s AND position = 0
+
+-- name: invocation_results
+SELECT kind, current, proposed, has_changes, content_hash, plan_key_id, diff, additions, deletions,
+    resources, resource_texts, suppressed, policy_sides
+FROM deployment_plan_target_result
+WHERE (id = %(invocation_id)s OR (invocation_id = %(invocation_id)s AND position > 0))
+    AND answered_at IS NOT NULL
+ORDER BY position
+
+-- name: replace_message
+UPDATE deployment_plan_target_result SET message = %(message)s
+WHERE id = %(invocation_id)s AND message <> %(message)s
+
+-- name: replace_texts
+UPDATE deployment_plan_target_result
+SET current = %(current)s, proposed = %(proposed)s, diff = %(diff)s, resources = %(resources)s,
+    resource_texts = %(resource_texts)s, policy_sides = %(policy_sides)s
+WHERE (id = %(invocation_id)s OR (invocation_id = %(invocation_id)s AND position > 0))
+    AND kind = %(kind)s
+
+-- name: delete_verdicts
+WITH deleted AS (
+    DELETE FROM deployment_plan_target_result_validation
+    WHERE result_id = %(invocation_id)s
+    RETURNING id
+)
+UPDATE deployment_plan_target_result SET status = 'computing', completed_at = NULL
+WHERE id = %(invocation_id)s AND EXISTS (SELECT FROM deleted)
+RETURNING id

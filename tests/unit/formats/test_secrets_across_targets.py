@@ -1,0 +1,119 @@
+"""Finished results are masked by the fingerprints of other targets' secrets."""
+
+import gzip
+import json
+import string
+from base64 import b64encode
+from typing import Any
+from urllib.parse import quote
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from foretell.agents.manifests import CompareTerms, Manifests, compare_renders
+from foretell.domain.digest import Key
+from foretell.domain.inventory import CompareSettings
+from foretell.domain.result import KindResult
+from foretell.formats.policy_input import parse_manifests
+from foretell.formats.secrets.across_targets import PlanSecrets
+from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
+from foretell.formats.tfplan.parse import parse
+from foretell.formats.tfplan.result import to_result
+from tests.unit.formats.manifests import config_map, stream
+from tests.unit.formats.plan_samples import change, document
+
+KEY = bytes(32)
+TOKEN = "q8Zt1VnR4kLw9XbC2mYd"
+MASK = "(sensitive value 1)"
+
+
+def make_manifest_result(current: list[Any], proposed: list[Any]) -> KindResult:
+    before, after = Manifests(stream(*current)), Manifests(stream(*proposed))
+    terms = CompareTerms(CompareSettings(), frozenset(), "the chart")
+    return compare_renders(before, after, terms, Key(KEY), same=False).result
+
+
+def make_terraform_result(*changes: Any) -> KindResult:
+    return to_result(parse(document(*changes))).result
+
+
+def mask(result: KindResult, *secrets: str) -> KindResult:
+    fingerprints = Fingerprints([make_fingerprints(secrets, KEY)], KEY)
+    return PlanSecrets(fingerprints).mask_answer((result,), "")[0][0]
+
+
+def mask_copy(copy: str, secret: str) -> Any:
+    """Return what rules read of a ConfigMap's value."""
+    result = mask(make_manifest_result([], [config_map("web", run=copy)]), secret)
+    return parse_manifests(result.proposed, "")[0]["data"]["run"]
+
+
+@pytest.mark.parametrize(
+    ("copy", "expected"),
+    [
+        (TOKEN, MASK),
+        (f"start -x{TOKEN}y", f"start -x{MASK}y"),
+        (f"a\n{TOKEN}\nb\n", f"a\n{MASK}\nb\n"),
+        (f"start {b64encode(f'a {TOKEN}'.encode()).decode()}", f"start {MASK}"),
+        (b64encode(gzip.compress(TOKEN.encode(), mtime=0)).decode(), MASK),
+        (f"/a/{TOKEN.encode().hex()}", f"/a/{MASK}"),
+        (TOKEN[:-1], TOKEN[:-1]),  # or else a secret could be guessed letter by letter
+    ],
+)
+def test_masks_a_copy(copy: str, expected: str) -> None:
+    assert mask_copy(copy, TOKEN) == expected
+
+
+_EDGES = st.text(string.punctuation + " ä", max_size=3)
+
+
+@given(_EDGES, _EDGES, st.sampled_from([str, quote, json.dumps, "a\n{}\n".format, "a: {}".format]))
+def test_rules_can_parse_the_result_for_any_secret(start: str, end: str, write: Any) -> None:
+    secret = f"{start}{TOKEN}{end}".strip()
+    assert TOKEN not in mask_copy(write(secret), secret)
+
+
+def test_masks_the_lines_of_a_secret() -> None:
+    secret = f"{TOKEN}\n{TOKEN[::-1]}\n"
+    assert mask_copy(secret, secret) == f"{MASK}\n(sensitive value 2)\n"
+
+
+def test_a_change_stays_visible() -> None:
+    sides = ([config_map("web", run=value)] for value in ("blue-horse-9", "red-horse-10"))
+    result = make_manifest_result(*sides)
+    masked = mask(result, "blue-horse-9", "red-horse-10")
+    assert "horse" not in repr(masked)
+    assert f"-  run: {MASK}\n+  run: (sensitive value 2)\n" in masked.resources[0].diff
+    assert (masked.has_changes, masked.content_hash) == (True, result.content_hash)
+
+
+@pytest.mark.parametrize(
+    "secret",
+    ["orders-db", "allowPrivilegeEscalation", "Escalation: true", "runAsUser: 0", "- name:"],
+)
+def test_a_secret_hides_no_name_and_no_field(secret: str) -> None:
+    spec = [{"name": "a"}, {"allowPrivilegeEscalation": True, "runAsUser": 0}]
+    result = make_manifest_result([], [config_map("orders-db-1") | {"spec": spec}])
+    assert mask(result, secret) == result
+
+
+def test_shows_what_terraform_destroys() -> None:
+    result = make_terraform_result(change("aws_s3_bucket.a", "delete", {"bucket": "logs-1"}, None))
+    assert mask(result, "logs-1", "aws_s3_bucket") == result
+
+
+def test_masks_a_sensitive_value_in_another_terraform_plan() -> None:
+    marked = change("x.a", "create", None, {"a": TOKEN}, after_sensitive={"a": True})
+    # The plan's text shortens the value in the middle of the token.
+    sides = ({"run": f"{n}{' ' * 15}{TOKEN}{' x' * 150}", "map": {TOKEN: n}} for n in (1, 2))
+    copy = make_terraform_result(change("x.b", "update", *sides))
+    assert f"{TOKEN[:15]}…" in str(copy.diff)
+    masked = mask(copy, *make_terraform_result(marked).secrets)
+    assert TOKEN[:6] not in repr((masked, masked.policy))
+
+
+def test_masks_a_value_that_takes_too_long_to_search() -> None:
+    secrets = [f"{'a' * length}!" for length in range(100, 300)]
+    result = mask(make_manifest_result([], [config_map("web", run="a" * 5000)]), *secrets)
+    assert parse_manifests(result.proposed, "")[0]["data"] == {"run": MASK}
