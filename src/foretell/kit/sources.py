@@ -4,13 +4,14 @@ This is the one place that decides which paths of this machine an agent may read
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Self
 
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected
-from foretell.formats.address import Address, parse_address
+from foretell.formats.address import Address, Url, parse_address
 from foretell.kit.git import Checkouts
 from foretell.kit.network import Network
 from foretell.kit.tree import is_inside_any, resolve_inside, resolve_tree_inside
@@ -42,6 +43,39 @@ class SourceTree:
         return resolve_tree_inside(self.root, self.path) if path.is_dir() else path
 
 
+@dataclass(frozen=True, slots=True)
+class AllowList:
+    """The folders and URLs that an agent may read, with everything below them. None allows all."""
+
+    entries: Sequence[Address] | None
+
+    @classmethod
+    def of(cls, settings: AgentSettings, entries: Iterable[Address]) -> Self:
+        """Allow only `entries` on a server, and everything on a person's own machine."""
+        return cls(None if settings.trusted else tuple(entries))
+
+    def allows(self, address: Address) -> bool:
+        """Return whether `address` is one of the entries, or below one."""
+        return self.entries is None or any(_is_below(address, entry) for entry in self.entries)
+
+    def make_checkouts(self, settings: AgentSettings) -> Checkouts:
+        """Return checkouts that read only the listed folders. The listed hosts can be private."""
+        hosts = [entry.host for entry in self.entries or () if isinstance(entry, Url)]
+        folders = [entry for entry in self.entries or () if isinstance(entry, Path)]
+        return Checkouts(
+            settings.cache_dir / "checkouts",
+            roots=None if self.entries is None else folders,
+            network=Network.of(settings, *hosts),
+        )
+
+
+def is_source(address: Address, source: Source | None) -> bool:
+    """Return whether `address` is the repository that a local plan is about."""
+    if source is None or not isinstance(address, Path):
+        return False
+    return address.resolve() == Path(source.repository).resolve()
+
+
 class Sources:
     """Checks out repositories, and reads folders of this machine where the settings allow it.
 
@@ -50,11 +84,10 @@ class Sources:
     """
 
     def __init__(self, settings: AgentSettings) -> None:
-        self._roots: Sequence[Path] = (Path("/"),) if settings.trusted else settings.chart_roots
-        cache, network = settings.cache_dir / "checkouts", Network.of(settings)
-        roots = None if settings.trusted else settings.chart_roots
-        self._checkouts = Checkouts(cache, roots=roots, network=network)
-        self._source_checkouts = Checkouts(cache, network=network)
+        self._allowed = AllowList.of(settings, settings.chart_roots)
+        self._roots = (Path("/"),) if settings.trusted else settings.chart_roots
+        self._checkouts = self._allowed.make_checkouts(settings)
+        self._source_checkouts = AllowList(None).make_checkouts(settings)
 
     async def find(
         self, path: str, *, repo_url: str | None, revision: str | None, source: Source | None
@@ -88,7 +121,7 @@ class Sources:
     async def _check_out(self, repository: Address, revision: str, source: Source | None) -> Path:
         checkouts = self._checkouts
         if isinstance(repository, Path):
-            if source is not None and repository.resolve() == Path(source.repository).resolve():
+            if is_source(repository, source):
                 checkouts = self._source_checkouts
             elif repository.is_absolute():
                 repository = self._check_path(repository)
@@ -109,9 +142,31 @@ class Sources:
         return SourceTree(root, str(resolved.relative_to(root)))
 
     def _check_path(self, path: Path) -> Path:
-        if path.is_absolute() and is_inside_any(path, self._roots):
+        if path.is_absolute() and self._allowed.allows(path):
             return path.resolve()
         raise AgentRejected(
             f"reading {path} is not allowed: a server reads only the folders that "
             "FORETELL_CHART_ROOTS names. Add the folder there, or set repoURL to a git repository"
         )
+
+
+def _is_below(place: Address, allowed: Address) -> bool:
+    """Return whether `place` is `allowed` or below it. `…/acme` doesn't allow `…/acme-evil`."""
+    if isinstance(place, Path) and isinstance(allowed, Path):
+        return place.is_absolute() and is_inside_any(place, [allowed])
+    if isinstance(place, Path) or isinstance(allowed, Path):
+        return False
+    if (
+        ".." in place.path
+        or "%" in place.path
+        or _identify_server(place) != _identify_server(allowed)
+    ):
+        return False
+    path, allowed_path = (
+        url.path.removesuffix("/").removesuffix(".git") for url in (place, allowed)
+    )
+    return path == allowed_path or path.startswith(f"{allowed_path}/")
+
+
+def _identify_server(url: Url) -> tuple[str, ...]:
+    return url.scheme, url.server, url.user, url.password

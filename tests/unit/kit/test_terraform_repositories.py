@@ -11,6 +11,7 @@ from foretell.domain.plan import CommitRef, PlanId
 from foretell.formats.address import Address, parse_address
 from foretell.kit.git import Checkouts
 from foretell.kit.renders import SharedRenders
+from foretell.kit.sources import AllowList
 from foretell.kit.terraform.repositories import Place, Repositories
 from foretell.testing.agents import make_side
 
@@ -22,7 +23,7 @@ def _repositories(
 ) -> Repositories:
     """Return the repositories that a server may plan, or any for a command line (None)."""
     addresses = None if allowed is None else [parse_address(address) for address in allowed]
-    return Repositories(checkouts or Checkouts(cache), addresses, SharedRenders())
+    return Repositories(checkouts or Checkouts(cache), AllowList(addresses), SharedRenders())
 
 
 async def _refused(

@@ -1,6 +1,5 @@
 """Find the commit to plan, and check that it is allowed. A plan runs code of the repository."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
@@ -11,10 +10,9 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import CommitRef, PlanId
 from foretell.formats.address import Address, Url, parse_address
 from foretell.kit.git import Checkouts
-from foretell.kit.network import Network
+from foretell.kit.sources import AllowList, is_source
 from foretell.kit.terraform.settings import TerraformRepositorySettings
-from foretell.kit.tree import is_inside_any
-from foretell.ports import AgentSettings, AgentTools, Renders
+from foretell.ports import AgentTools, Renders
 
 CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
 """How the names of Terraform's configuration files end."""
@@ -47,39 +45,23 @@ class Commit:
         return self.sha[:12] or "uncommitted"
 
 
-def list_allowed_repositories(settings: AgentSettings) -> Sequence[Address] | None:
-    """Return the repositories that a server may plan, or None (all) for a local plan."""
-    if settings.trusted:
-        return None
-    names = settings.of(TerraformRepositorySettings).terraform_repositories
-    return [parse_address(name) for name in names]
-
-
 @dataclass(frozen=True, slots=True)
 class Repositories:
     """Find commits and check them out, once for all targets of a plan.
 
-    `allowed` are the URLs and folders that a server may plan, or None for all. A server never plans
-    a commit of a fork, or a URL from a request.
+    A server never plans a commit of a fork, or a URL from a request.
     """
 
     checkouts: Checkouts
-    allowed: Sequence[Address] | None
+    allowed: AllowList
     renders: Renders
 
     @classmethod
     def of(cls, tools: AgentTools) -> "Repositories":
         """Return those that the settings allow, also on private servers."""
-        settings = tools.settings
-        allowed = list_allowed_repositories(settings)
-        hosts = [repository.host for repository in allowed or () if isinstance(repository, Url)]
-        folders = [repository for repository in allowed or () if isinstance(repository, Path)]
-        checkouts = Checkouts(
-            settings.cache_dir / "checkouts",
-            roots=None if settings.trusted else folders,
-            network=Network.of(settings, *hosts),
-        )
-        return cls(checkouts, allowed, tools.renders)
+        names = tools.settings.of(TerraformRepositorySettings).terraform_repositories
+        allowed = AllowList.of(tools.settings, map(parse_address, names))
+        return cls(allowed.make_checkouts(tools.settings), allowed, tools.renders)
 
     async def find(self, place: Place, plan: PlanId, side: Side, head: CommitRef | None) -> Commit:
         """Return the commit to plan for `side`. `head` is the head of the plan's pull request.
@@ -125,7 +107,7 @@ class Repositories:
         return Commit(repository, sha)
 
     def _check_repository(self, repository: Address) -> None:
-        if self.allowed is None or any(_is_below(repository, allowed) for allowed in self.allowed):
+        if self.allowed.allows(repository):
             return
         raise AgentRejected(
             f"{repository} is not allowed: a plan runs code of the repository, so a server "
@@ -134,7 +116,7 @@ class Repositories:
 
     async def _check_commit(self, repository: Address, sha: str) -> None:
         """Reject commits of forks. The server of a repository also serves those."""
-        if self.allowed is None or await self.checkouts.is_on_a_branch(repository, sha):
+        if self.allowed.entries is None or await self.checkouts.is_on_a_branch(repository, sha):
             return
         raise AgentRejected(
             f"commit {sha[:12]} is not on a branch or tag of {repository}, so it may come "
@@ -151,11 +133,7 @@ def _add_token(repository: Address, token: str) -> Address:
 
 def _match_source(url: str, source: Source | None) -> Source | None:
     """Return `source` if `url` refers to it."""
-    if source is None or url == OWN:
-        return source
-    path = parse_address(url)
-    is_same = isinstance(path, Path) and path.resolve() == Path(source.repository).resolve()
-    return source if is_same else None
+    return source if url == OWN or is_source(parse_address(url), source) else None
 
 
 def _choose_revision(repository: Address, version: Version, head: CommitRef | None) -> str:
@@ -179,25 +157,3 @@ def _find_head(repository: Address, head: CommitRef | None) -> str:
     path = repository.repository if isinstance(repository, Url) else str(repository).lower()
     name = f"{head.owner}/{head.repo}".lower()
     return head.sha if f"/{path}".removesuffix(".git").endswith(f"/{name}") else ""
-
-
-def _is_below(place: Address, allowed: Address) -> bool:
-    """Return whether `place` is `allowed` or below it. `…/acme` doesn't allow `…/acme-evil`."""
-    if isinstance(place, Path) and isinstance(allowed, Path):
-        return place.is_absolute() and is_inside_any(place, [allowed])
-    if isinstance(place, Path) or isinstance(allowed, Path):
-        return False
-    if (
-        ".." in place.path
-        or "%" in place.path
-        or _identify_server(place) != _identify_server(allowed)
-    ):
-        return False
-    path, allowed_path = (
-        url.path.removesuffix("/").removesuffix(".git") for url in (place, allowed)
-    )
-    return path == allowed_path or path.startswith(f"{allowed_path}/")
-
-
-def _identify_server(url: Url) -> tuple[str, ...]:
-    return url.scheme, url.server, url.user, url.password
