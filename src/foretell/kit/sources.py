@@ -12,6 +12,7 @@ from typing import Self
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected
 from foretell.formats.address import Address, Url, parse_address
+from foretell.kit.cache import CacheLimit
 from foretell.kit.git import Checkouts
 from foretell.kit.network import Network
 from foretell.kit.tree import is_inside_any, resolve_inside, resolve_tree_inside
@@ -66,6 +67,7 @@ class AllowList:
             settings.cache_dir / "checkouts",
             roots=None if self.entries is None else folders,
             network=Network.of(settings, *hosts),
+            limit=CacheLimit.of(settings),
         )
 
 
@@ -84,6 +86,7 @@ class Sources:
     """
 
     def __init__(self, settings: AgentSettings) -> None:
+        self.cache_limit = CacheLimit.of(settings)
         self._allowed = AllowList.of(settings, settings.chart_roots)
         self._roots = (Path("/"),) if settings.trusted else settings.chart_roots
         self._checkouts = self._allowed.make_checkouts(settings)

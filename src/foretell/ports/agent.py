@@ -151,6 +151,7 @@ class AgentSettings:
 
     trusted: bool
     cache_dir: Path
+    max_cache_bytes: int | None = None
     chart_roots: tuple[Path, ...] = ()
     private_hosts: tuple[str, ...] = ()
     declared: Mapping[type[Any], Any] = field(default_factory=dict)

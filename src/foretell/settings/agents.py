@@ -61,6 +61,7 @@ def make_agent_settings(settings: Settings, *, trusted: bool) -> AgentSettings:
     return AgentSettings(
         trusted=trusted,
         cache_dir=settings.cache_dir,
+        max_cache_bytes=settings.max_cache_size,
         chart_roots=settings.chart_roots,
         private_hosts=settings.private_hosts,
         declared={

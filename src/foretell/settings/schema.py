@@ -11,6 +11,7 @@ from pydantic import (
     AfterValidator,
     BaseModel,
     BeforeValidator,
+    ByteSize,
     ConfigDict,
     Field,
     SecretStr,
@@ -107,6 +108,7 @@ class InstallationSettings(_Group):
     """PostgreSQL 15 or newer. By default an embedded one runs in `data_dir`."""
     data_dir: Path = Field(default_factory=find_data_dir)
     cache_dir: Path = Field(default_factory=find_cache_dir)
+    max_cache_size: ByteSize = Field(default=ByteSize(20 * 1024**3), gt=0)
     secret_key: SecretStr | None = None
     """At least 32 bytes, the same for all workers. By default a key is created in `data_dir`."""
     log_format: Literal["console", "json"] = "console"

@@ -13,7 +13,9 @@ from foretell.formats.address import Address, Url, parse_address
 from foretell.kit.git import Checkouts
 from foretell.kit.git import checkouts as checkouts_module
 from foretell.kit.git.command import list_candidates, parse_refs
+from foretell.kit.sources import Sources
 from foretell.kit.tree import resolve_inside, resolve_tree_inside
+from foretell.settings.agents import make_agent_settings, make_settings
 
 AUTHOR = {
     "GIT_AUTHOR_NAME": "a",
@@ -477,3 +479,29 @@ async def test_folders_in_use_are_not_pruned_to_make_room(
         os.utime(folder, (time, time))
     assert await checkouts.prune(timedelta(days=9), most=2) == 2
     assert [folder.exists() for folder in folders] == [True, True, False, False]
+
+
+async def test_a_full_cache_deletes_its_oldest_unused_entries_or_refuses_more(
+    repository: Repository, tmp_path: Path
+) -> None:
+    cache = tmp_path / "cache"
+    settings = make_settings(cache_dir=cache, chart_roots=[tmp_path], max_cache_size="350kB")
+    sources = Sources(make_agent_settings(settings, trusted=False))
+
+    async def check_out(letter: str) -> Path:
+        sha = repository.commit({"file": letter * 100_000})
+        tree = await sources.find(".", repo_url=str(repository.path), revision=sha, source=None)
+        return tree.root
+
+    chart, mirror = cache / "charts" / "web.tgz", cache / "checkouts" / "mirrors" / "shop.git"
+    for file in (chart, mirror / "pack"):
+        file.parent.mkdir(parents=True)
+        file.write_bytes(bytes(100_000))
+    entries = [chart, await check_out("a"), mirror, await check_out("b")]
+    with pytest.raises(AgentRejected, match=r"cache is full.*FORETELL_MAX_CACHE_SIZE"):
+        await check_out("c")
+    for seconds, entry in enumerate(entries):
+        os.utime(entry, (seconds, seconds))
+    await check_out("d")
+    await check_out("e")
+    assert [entry.exists() for entry in entries] == [False, False, True, True]

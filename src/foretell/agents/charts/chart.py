@@ -183,6 +183,7 @@ class Charts:
         if self.pulls_dependencies:
             references = await self.isolation.run(_find_references_to_pull, tree)
             pulled = {need: await self.pull(chart) for need, chart in references.items()}
+        await self.sources.cache_limit.make_room()
         return await self.isolation.run(open_chart, tree, self.cache, pulled)
 
 

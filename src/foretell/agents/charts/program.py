@@ -16,6 +16,7 @@ from foretell.agents.charts.config import ChartReference
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.formats.address import Url
+from foretell.kit.cache import NO_CACHE_LIMIT, CacheLimit
 from foretell.kit.network import Network
 from foretell.kit.output import tail
 from foretell.kit.process import Completed, Limits, ProgramMissing, ProgramStopped, TimedOut, run
@@ -180,7 +181,11 @@ def read_error(completed: Completed, paths: Mapping[Path, str] | Sequence[Path] 
 
 
 async def pull_chart(
-    program: HelmProgram, reference: ChartReference, cache: Path, network: Network
+    program: HelmProgram,
+    reference: ChartReference,
+    cache: Path,
+    network: Network,
+    limit: CacheLimit = NO_CACHE_LIMIT,
 ) -> Path:
     """Pull a chart and return the packed file, which `cache` keeps under the digest of its bytes.
 
@@ -198,6 +203,7 @@ async def pull_chart(
         packed = next(folder.glob("*.tgz"), None)
         if packed is None:
             raise AgentRejected(f"helm pulled no chart for {reference.name}")
+        await limit.make_room()
         cached = cache / f"{digest('c1', packed.read_bytes()).partition(':')[2]}.tgz"
         # They may be on different file systems, and other processes must not read half a chart.
         with make_draft(cache) as draft:

@@ -246,7 +246,9 @@ class PartRenderer:
         return await self._fetch(
             f"a chart from {chart.url.server}",
             [chart.name, chart.url.user, chart.url.password],
-            lambda: pull_chart(program, chart, cache, Network.of(settings)),
+            lambda: pull_chart(
+                program, chart, cache, Network.of(settings), self.sources.cache_limit
+            ),
         )
 
     async def _fetch(

@@ -283,7 +283,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
 
     async def _pull(self, reference: ChartReference) -> Path:
         program = await self._find_program()
-        return await pull_chart(program, reference, self._cache / "charts", self._network)
+        return await pull_chart(
+            program, reference, self._cache / "charts", self._network, self.sources.cache_limit
+        )
 
     async def _find_program(self) -> HelmProgram:
         configured = self.tools.settings.of(HelmSettings).helm

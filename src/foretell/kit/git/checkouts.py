@@ -20,6 +20,7 @@ from typing import IO, Any, Final
 from foretell.domain.errors import AgentRejected
 from foretell.formats.address import Address, Url
 from foretell.kit import tree
+from foretell.kit.cache import MAYBE_IN_USE_FOR, NO_CACHE_LIMIT, CacheLimit
 from foretell.kit.git.command import (
     MAX_FETCH_BYTES,
     REMOTE,
@@ -47,8 +48,6 @@ _NAME: Final = re.compile(r"\A(?!.*(?:\.\.|@\{|_HEAD$))[\w+][\w./+=,#@-]{0,254}"
 """A branch, a tag or a commit, without the operators of gitrevisions(7)."""
 _PRUNE_EVERY: Final = timedelta(hours=1)
 _KEEP_UNUSED_FOR: Final = timedelta(days=7)
-_MAYBE_IN_USE_FOR: Final = timedelta(hours=1)
-"""A folder used so recently is never deleted to make room."""
 _MAX_FOLDERS: Final = 500
 _SNAPSHOTS: Final = "worktree"
 _NO_ATTRIBUTES: Final = "* -text !eol !filter !ident !working-tree-encoding\n"
@@ -61,7 +60,7 @@ class Checkouts:
     `env` has variables for git, such as SSH_AUTH_SOCK, or HOME for known_hosts. On a server,
     `roots` are the folders that a local repository has to be in, with everything that it uses. Then
     a revision must be a branch, a tag or a commit, and no expression such as `main~1`. Folders stay
-    in the cache until they have been unused for a week.
+    in the cache until they have been unused for a week, or until `limit` needs their space.
     """
 
     def __init__(
@@ -71,8 +70,10 @@ class Checkouts:
         env: Mapping[str, str] = NO_VARIABLES,
         roots: Sequence[Path] | None = None,
         network: Network = EVERYWHERE,
+        limit: CacheLimit = NO_CACHE_LIMIT,
     ) -> None:
         self._network = network
+        self._limit = limit
         self._revision = _REVISION if roots is None else _NAME
         self._roots = roots
         self._mirrors = cache_root / "mirrors"
@@ -192,6 +193,8 @@ class Checkouts:
             return await self._parse(path_options, revision)
 
     async def _call_remote(self, mirror: Path, repository: Url, *arguments: str) -> Completed:
+        if arguments[0] == "fetch":
+            await self._limit.make_room()
         remote = Remote(repository, self._network)
         completed = await run_git(f"--git-dir={mirror}", *arguments, remote=remote, env=self._env)
         if completed.returncode != 0 and b"File too large" in completed.stderr:
@@ -280,6 +283,7 @@ class Checkouts:
         The configuration and attributes of the real one may name programs, which git would run.
         """
         await self._prune_if_due()
+        await self._limit.make_room()
         with make_draft(folder.parent) as draft:
             git_dir, content = draft / "git", draft / "tree"
             _make_borrowing_repository(git_dir, objects, sha)
@@ -384,7 +388,7 @@ def _prune(trees: Path, mirrors: Path, older_than: timedelta, most: int) -> int:
         Path(folder)
         for index, (age, folder) in enumerate(by_age)
         if age > older_than
-        or (age > _MAYBE_IN_USE_FOR and (index >= most or Path(folder).parent.name == _SNAPSHOTS))
+        or (age > MAYBE_IN_USE_FOR and (index >= most or Path(folder).parent.name == _SNAPSHOTS))
     ]
     for folder in to_delete:
         tree.remove(folder)

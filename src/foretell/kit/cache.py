@@ -1,0 +1,104 @@
+"""Limit the disk space that mirrors, checkouts and charts take in a server's cache."""
+
+import asyncio
+import os
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import lru_cache
+from pathlib import Path
+from typing import Final, NamedTuple, Self
+
+from foretell.domain.errors import AgentRejected
+from foretell.kit import tree
+from foretell.ports import AgentSettings
+
+MAYBE_IN_USE_FOR: Final = timedelta(hours=1)
+"""An entry that was used so recently is never deleted to make room."""
+_MIRRORS: Final = "checkouts/mirrors/*.git"
+_ENTRIES: Final = (_MIRRORS, "checkouts/trees/*/[!.]*", "charts/[!.]*")
+"""Names that start with a dot are unfinished entries."""
+_MIN_FILE_BYTES: Final = 4096
+"""Empty files count too, because they use up inodes."""
+
+
+class _Entry(NamedTuple):
+    used_at: float
+    size_bytes: int
+    path: Path
+
+
+@dataclass(frozen=True, slots=True)
+class CacheLimit:
+    """The size from which nothing is added to `cache_dir`. None means no limit.
+
+    The entries that are being written when the cache becomes full can exceed it.
+    """
+
+    cache_dir: Path
+    max_bytes: int | None
+
+    @classmethod
+    def of(cls, settings: AgentSettings) -> Self:
+        """Return the limit of a server. A local plan has none, because measuring takes too long."""
+        return cls(settings.cache_dir, None if settings.trusted else settings.max_cache_bytes)
+
+    async def make_room(self) -> None:
+        """Delete the least recently used entries if the cache is full. Call it before adding one.
+
+        Raises AgentRejected if the entries that may be in use fill the cache.
+        """
+        if self.max_bytes is not None:
+            await asyncio.to_thread(_evict, self.cache_dir, self.max_bytes)
+
+
+NO_CACHE_LIMIT: Final = CacheLimit(Path(), None)
+
+
+def _evict(cache_dir: Path, max_bytes: int) -> None:
+    entries = sorted(_list_entries(cache_dir))
+    total = sum(entry.size_bytes for entry in entries)
+    for entry in entries:
+        if total >= max_bytes and _delete_if_unused(entry.path):
+            total -= entry.size_bytes
+    if total >= max_bytes:
+        raise AgentRejected(
+            f"the server's cache is full: the repositories and charts of the last hour take "
+            f"{total:,} bytes. Plan again later, or raise FORETELL_MAX_CACHE_SIZE"
+        )
+
+
+def _delete_if_unused(path: Path) -> bool:
+    """Return whether the entry is gone. A plan may have used it since it was listed."""
+    with suppress(FileNotFoundError):
+        if time.time() - path.stat().st_mtime < MAYBE_IN_USE_FOR.total_seconds():
+            return False
+        if path.is_dir():
+            tree.remove(path)
+        else:
+            path.unlink()
+    return True
+
+
+def _list_entries(cache_dir: Path) -> Iterator[_Entry]:
+    for pattern in _ENTRIES:
+        measure = _measure_bytes if pattern == _MIRRORS else _measure_immutable_entry
+        for path in cache_dir.glob(pattern):
+            with suppress(FileNotFoundError):  # another worker deleted it
+                yield _Entry(path.stat().st_mtime, measure(path), path)
+
+
+def _measure_bytes(path: Path) -> int:
+    total = path.stat().st_size
+    for parent, folders, files in os.walk(path):
+        for name in (*folders, *files):
+            size = 0
+            with suppress(OSError):  # a temporary file of git, or a path that is too long
+                size = os.lstat(os.path.join(parent, name)).st_size
+            total += max(size, _MIN_FILE_BYTES)
+    return total
+
+
+_measure_immutable_entry: Final = lru_cache(maxsize=16_384)(_measure_bytes)
