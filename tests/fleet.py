@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
 
@@ -141,10 +141,16 @@ def locate(plan: Plan) -> str:
 
 @dataclass
 class Fleet:
-    """The deployment `storefront` in the workspace `shop`. `outcome` replaces all answers."""
+    """The deployment `storefront` in the workspace `shop`.
+
+    `outcome` replaces the agent's results. `errors` has the agent's error for each variant, and
+    `planned` the clusters that it was called for.
+    """
 
     site: Site
     outcome: Outcome | None = None
+    errors: dict[str, str] = field(default_factory=_ERRORS.copy)
+    planned: list[str] = field(default_factory=list)
 
     async def put_clusters(self, clusters: dict[str, str]) -> None:
         await self.put_items(
@@ -156,9 +162,11 @@ class Fleet:
         async with self.site.store.begin() as tx:
             await tx.put_items(self.site.workspaces["shop"].id, list(items))
 
-    async def submit(self, tag: str = "2.31.0", **request: Any) -> Plan:
+    async def submit(self, tag: str = "2.31.0", key: str | None = None, **request: Any) -> Plan:
         site, workspace = self.site, self.site.workspaces["shop"]
-        submission = Submission(workspace.id, _make_id("storefront"), PlanRequest(tag, **request))
+        submission = Submission(
+            workspace.id, _make_id("storefront"), PlanRequest(tag, **request), key
+        )
         return await submit(
             site.store, CelSelectors(), site.clock, site.ids, PlanLimits(), submission
         )
@@ -196,8 +204,9 @@ class Fleet:
 
     async def _answer(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         variant = context.side.resource["metadata"]["variant"]
-        if variant in _ERRORS:
-            raise AgentRejected(_ERRORS[variant])
+        self.planned.append(context.side.resource["name"])
+        if variant in self.errors:
+            raise AgentRejected(self.errors[variant])
         return self.outcome or Done(make_results(variant))
 
 

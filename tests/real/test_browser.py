@@ -97,7 +97,7 @@ async def test_a_review_by_mouse(fleet: Fleet, page: Page) -> None:
     await dialog.get_by_label("Close").click()
     await page.get_by_label("Status").select_option("errored")
     await page.get_by_text("Plan all 2 again").click()
-    await expect(page.get_by_text("only has targets that had errors")).to_be_visible()
+    await expect(page.get_by_text("This plan retries errored targets")).to_be_visible()
 
 
 async def test_a_review_by_keyboard(fleet: Fleet, page: Page) -> None:

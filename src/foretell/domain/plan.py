@@ -22,6 +22,8 @@ ResultId = NewType("ResultId", str)
 
 JsonObject = Mapping[str, Any]
 """A JSON object."""
+WEBHOOK_KEY_PREFIX = "webhook:"
+"""The start of the idempotency key of each plan that GitHub's webhook manages."""
 
 
 class PlanStatus(StrEnum):
@@ -73,7 +75,7 @@ class PlanRequest:
     """A version that doesn't exist yet, and the targets to plan it for.
 
     Empty selectors select all targets. `retry_of` is the plan whose errored targets are planned
-    again. A retry isn't reported, because it would replace the comment about all targets.
+    again: all of them, or those with the same error as its target `retry_target`.
     """
 
     tag: str
@@ -86,6 +88,7 @@ class PlanRequest:
     resource_selector: str = ""
     webhook: WebhookContext = WebhookContext()
     retry_of: PlanId | None = None
+    retry_target: TargetId | None = None
 
 
 @dataclass(frozen=True, slots=True)

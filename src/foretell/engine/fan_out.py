@@ -38,6 +38,7 @@ from foretell.domain.target import (
 )
 from foretell.engine.progress import make_progress_job
 from foretell.engine.request_config import check_request_config
+from foretell.engine.retry import reuse_results
 from foretell.ports import (
     Agents,
     Clock,
@@ -81,8 +82,9 @@ async def fan_out(
             await tx.stop_plan(plan.fail(PlanReason.INTERNAL, clock.now(), error.message))
             return
         await tx.insert_targets(plan, targets, clock.now())
+        next_jobs = await reuse_results(tx, plan, targets, clock.now())
         invocations = [
-            Job(Step.INVOKE, invocation.id)
+            next_jobs.get(invocation.id) or Job(Step.INVOKE, invocation.id)
             for target in targets
             for invocation in target.invocations
             if invocation.status is Status.COMPUTING

@@ -21,7 +21,7 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id)
         plan_report = await tx.get_report(plan_id) if plan is not None else None
-    if plan is None or plan_report is None or plan.request.retry_of:
+    if plan is None or plan_report is None:
         return
     if plan.request.github and not reporters and plan.status is not PlanStatus.COMPUTING:
         # Otherwise, nothing would explain the missing comment.

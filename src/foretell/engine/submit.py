@@ -53,8 +53,9 @@ async def submit(
     """Save and return a new plan, or return the existing one of the same idempotency key.
 
     An older plan of the same pull request and scope is superseded. Raises InvalidRequest for an
-    invalid selector, a reference to a secret, or a key that was used with another body; and
-    RateLimited. After Unavailable there is no plan, and after OutcomeUnknown there may be one.
+    invalid selector, a reference to a secret, or a key that was used with another body; Conflict
+    for the retry of an outdated plan; and RateLimited. After Unavailable there is no plan, and
+    after OutcomeUnknown there may be one.
     """
     request = submission.request
     await _check_selectors(selectors, request)
@@ -154,7 +155,10 @@ async def _supersede(tx: Tx, plan: Plan, retention: timedelta) -> None:
     key = make_supersede_key(plan.deployment_id, plan.request)
     if key is None:
         return
-    for older in await tx.list_plans_to_supersede(key):
+    older_plans = await tx.list_plans_to_supersede(key)
+    if plan.request.retry_of not in (None, *(older.id for older in older_plans)):
+        raise Conflict("cannot plan again: the pull request has a newer plan, or is closed")
+    for older in older_plans:
         if older.status is PlanStatus.COMPUTING:
             await tx.stop_plan(older.fail(PlanReason.SUPERSEDED, plan.created_at))
         await tx.retire_plan(older.id, plan.created_at + retention)

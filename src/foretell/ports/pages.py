@@ -46,15 +46,18 @@ class PageTx(Protocol):
         """Set or remove a mark, and delete the deployment's marks that are over 90 days old."""
 
     async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
-        """Return all deployments in slug order, each with its newest plan that isn't a retry."""
+        """Return all deployments in slug order, each with its newest plan."""
 
     async def list_newest_plans_of_pull_request(
         self, workspace_id: WorkspaceId, owner: str, repo: str, number: int
     ) -> Sequence[DeploymentPlan]:
-        """Return the newest plan of each deployment and scope that isn't a retry."""
+        """Return the newest plan of each deployment and scope."""
 
     async def find_newer_plan(self, plan: Plan) -> PlanId | None:
         """Return the newest plan that supersedes `plan`."""
+
+    async def get_idempotency_key(self, plan_id: PlanId) -> str:
+        """Return the key that a plan was requested with, or ""."""
 
     async def get_summaries(self, plan_ids: Sequence[PlanId]) -> Mapping[PlanId, Summary]:
         """Return the summaries of those plans that are completed."""

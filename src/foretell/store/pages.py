@@ -51,6 +51,9 @@ class Pages(Session):
         values = {"deployment_id": plan.deployment_id, "created_at": plan.created_at, "key": key}
         return await self.fetch_value("newer_plan", values) if key else None
 
+    async def get_idempotency_key(self, plan_id: PlanId) -> str:
+        return await self.fetch_value("idempotency_key", {"plan_id": plan_id}) or ""
+
     async def get_summaries(self, plan_ids: Sequence[PlanId]) -> Mapping[PlanId, Summary]:
         rows = await self.fetch_rows("summaries", {"ids": list(plan_ids)})
         return {id: read_summary(load(summary)) for id, summary in rows}

@@ -134,9 +134,8 @@ class Reports(Session):
         if ref is None or ref.pr_number is None:
             return ""
         thread = Thread(plan.deployment_id, ref.owner, ref.repo, ref.pr_number, "")
-        head = await self.fetch_value(
-            "shown_head", {**_make_thread_values(thread), "plan_id": plan.id}
-        )
+        ids = {"plan_id": plan.id, "retry_of": plan.request.retry_of}
+        head = await self.fetch_value("shown_head", {**_make_thread_values(thread), **ids})
         return str(head or "")
 
     async def renew_lease(

@@ -527,6 +527,15 @@ async def test_rerunning_a_check_repeats_its_request(desk: Desk) -> None:
     assert newest.request == older.request
 
 
+async def test_rerunning_the_check_of_a_retry_plans_all_targets(desk: Desk) -> None:
+    await desk.process(desk.pull.event("opened"))
+    (plan,) = await desk.plans()
+    retry = replace(plan.request, retry_of=plan.id)
+    await desk.services().submit_plan(plan.workspace_id, plan.deployment_id, retry, "retry")
+    await desk.process(desk.pull.check(f"{FRONT}/prod/eu-1"), "check_run")
+    assert [other.request.retry_of for other in await desk.plans()] == [None, plan.id, None]
+
+
 async def test_rerunning_the_check_of_a_merge_commit_plans_its_head(desk: Desk) -> None:
     first = await by_pipeline(desk, sha_of(6), "")
     (plan,) = await desk.plans()

@@ -202,6 +202,17 @@ async def test_a_plan_of_the_merge_commit_counts_for_the_head(world: ReporterWor
     assert "v9" not in world.bodies[0]
 
 
+async def test_a_retry_is_reported_after_the_merge_commit_has_changed(world: ReporterWorld) -> None:
+    world.fake.merge("acme/shop", 7, "d" * 40)
+    plan = world.plan("d" * 40)
+    await world.report_completed(plan, target("eu", status=Status.ERRORED))
+    world.fake.merge("acme/shop", 7, "e" * 40)
+    retry = replace(world.plan(), request=replace(plan.request, retry_of=plan.id))
+    await world.report_completed(retry, target("eu", "image: v9"))
+    assert "v9" in world.bodies[0]
+    assert world.conclusions(SHA) == {"foretell / production / eu": "neutral"}
+
+
 async def test_a_superseded_plan_does_not_change_the_comment(world: ReporterWorld) -> None:
     await world.report(superseded(world.plan()), target("eu"))
     assert world.bodies == []

@@ -8,12 +8,9 @@ from html import unescape
 import pytest
 from httpx import AsyncClient
 
-from foretell.domain.plan import PlanId
 from foretell.domain.result import Done, Kind, KindResult, Outcome, Unsupported
-from foretell.engine.report import report
 from foretell.engine.submit import cancel
 from foretell.web.routes import lists
-from tests.fakes import RecordingReporter
 from tests.fleet import PULL_REQUEST, Fleet, locate
 from tests.integration.api.installation import CANARY
 
@@ -120,24 +117,6 @@ async def test_only_the_role_of_the_policy_can_override(fleet: Fleet) -> None:
     await admin.post(f"{path}/overrides", data=form)
     assert "overridden by admin: load test" in await read(planner, dialog)
     assert "blocks" not in await read(planner, "/w/shop")
-
-
-async def test_a_retry_has_only_errored_targets_and_replaces_no_result(fleet: Fleet) -> None:
-    client, path = await fleet.sign_in("planner"), await fleet.plan(github=PULL_REQUEST)
-    assert (await (await fleet.sign_in("viewer")).post(f"{path}/retries")).status_code == 403
-    cause, reporter = await find_target(client, path, "af-south-01"), RecordingReporter()
-    for edit, names in ((cause, ["af-south-01"]), ("", ["af-south-01", "me-central-01"])):
-        answer = await client.post(f"{path}/retries", data={"edit": edit})
-        async with fleet.site.store.begin() as tx:
-            retry = await tx.get_plan(PlanId(answer.headers["location"].rpartition("/")[2]))
-            assert retry
-            await fleet.advance(retry)
-            assert [row.resource_name for row in await tx.get_targets(retry.id)] == names
-        assert retry.request.github == PULL_REQUEST
-        await report(fleet.site.store, [reporter], retry.id)
-    assert not reporter.calls
-    for page in ("/w/shop", "/w/shop/pulls/acme/shop/482"):
-        assert re.findall(r'href="(\S*/plans/.*?)"', (await client.get(page)).text) == [path]
 
 
 async def test_plans_without_a_result_say_why(fleet: Fleet) -> None:

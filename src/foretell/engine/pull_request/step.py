@@ -11,6 +11,7 @@ from foretell.domain.digest import digest
 from foretell.domain.errors import InvalidRequest, NotFound, RateLimited, Unavailable
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import (
+    WEBHOOK_KEY_PREFIX,
     CommitRef,
     DeploymentId,
     Plan,
@@ -46,7 +47,6 @@ GIVE_UP_AFTER = timedelta(hours=1)
 """How long submitting the plans of an event is retried. The next push submits new ones."""
 _RETRY_DELAY = timedelta(seconds=1)
 _NO_DELAY = timedelta(0)
-_KEY_PREFIX = "webhook:"
 _log = structlog.get_logger()
 
 
@@ -205,7 +205,8 @@ async def _find_due_deployments(
     # Use a separate transaction: reading locks the plans, which would block submitting new ones.
     async with services.store.begin() as tx:
         planned = {
-            plan.deployment_id for plan in await _list_current_plans(tx, pull_request, _KEY_PREFIX)
+            plan.deployment_id
+            for plan in await _list_current_plans(tx, pull_request, WEBHOOK_KEY_PREFIX)
         }
     return [pair for pair in deployments if pair in changed or pair[1].id in planned]
 
@@ -244,7 +245,7 @@ async def _submit_plans(
     """
     failure: RateLimited | Unavailable | None = None
     for plan in plans:
-        key = _KEY_PREFIX + digest("webhook1", [delivery_id, asdict(plan.request)])
+        key = WEBHOOK_KEY_PREFIX + digest("webhook1", [delivery_id, asdict(plan.request)])
         try:
             await services.submit_plan(plan.workspace_id, plan.deployment_id, plan.request, key)
         except (RateLimited, Unavailable) as error:
@@ -260,7 +261,7 @@ async def _supersede_older_heads(services: Services, tx: Tx, pull_request: PullR
 
     Other plans stay: a pipeline can plan the merge commit, which is never a head.
     """
-    for plan in await _list_current_plans(tx, pull_request, _KEY_PREFIX):
+    for plan in await _list_current_plans(tx, pull_request, WEBHOOK_KEY_PREFIX):
         if plan.request.github and plan.request.github.sha != pull_request.sha:
             message = f"the head of the pull request is now {pull_request.sha}"
             await _end_plan(services, tx, plan, PlanReason.SUPERSEDED, message)
@@ -305,7 +306,9 @@ async def _repeat_plans(
     owners = {workspace for workspace, _ in await services.repositories.find(tx, repository)}
     repeated = [
         _PlanToSubmit(
-            plan.workspace_id, plan.deployment_id, _move_to_commit(plan.request, event.sha)
+            plan.workspace_id,
+            plan.deployment_id,
+            _move_to_commit(replace(plan.request, retry_of=None, retry_target=None), event.sha),
         )
         # Read again, because plans can be superseded until the pull requests are locked.
         for plan in await _list_check_plans(tx, event)

@@ -30,7 +30,7 @@ SELECT deployment.slug, deployment.name, plan.*
 FROM deployment
 LEFT JOIN LATERAL (
     SELECT @plan_columns FROM deployment_plan
-    WHERE deployment_id = deployment.id AND request ->> 'retry_of' IS NULL
+    WHERE deployment_id = deployment.id
     ORDER BY created_at DESC, id DESC
     LIMIT 1
 ) AS plan ON true
@@ -45,7 +45,6 @@ FROM (
         AND lower(request #>> '{github,owner}') = lower(%(owner)s)
         AND lower(request #>> '{github,repo}') = lower(%(repo)s)
         AND request #>> '{github,pr_number}' = %(number)s
-        AND request ->> 'retry_of' IS NULL
     ORDER BY supersedes_key, created_at DESC, id DESC
 ) AS plan
 JOIN deployment ON deployment.id = plan.deployment_id
@@ -56,6 +55,9 @@ SELECT id FROM deployment_plan
 WHERE deployment_id = %(deployment_id)s AND created_at > %(created_at)s AND supersedes_key = %(key)s
 ORDER BY created_at DESC
 LIMIT 1
+
+-- name: idempotency_key
+SELECT idempotency_key FROM deployment_plan WHERE id = %(plan_id)s
 
 -- name: summaries
 SELECT id, result FROM deployment_plan WHERE id = ANY(%(ids)s::uuid[]) AND status = 'completed'

@@ -71,6 +71,6 @@ WHERE id IN (
         FROM github_check
         WHERE owner = lower(%(owner)s) AND repo = lower(%(repo)s) AND commit = %(sha)s
     )
-    AND NOT is_retired AND request ->> 'retry_of' IS NULL
+    AND NOT is_retired
 ORDER BY deployment_id, request #>> '{github,pr_number}', request ->> 'environment_selector',
     request ->> 'resource_selector', created_at DESC, id DESC

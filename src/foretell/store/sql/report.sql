@@ -35,7 +35,7 @@ RETURNING
 -- name: shown_head
 SELECT head FROM github_thread
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
-    AND pr_number = %(pr_number)s AND plan_id = %(plan_id)s
+    AND pr_number = %(pr_number)s AND plan_id IN (%(plan_id)s, %(retry_of)s)
 
 -- name: acquire_thread_lease
 UPDATE github_thread

@@ -16,6 +16,7 @@ from foretell.domain.override import identify_person
 from foretell.domain.plan import Plan, PlanId, PlanStatus, make_page_path
 from foretell.domain.target import explain_no_targets
 from foretell.engine.override import OverrideRequest, override
+from foretell.engine.retry import make_retry_key
 from foretell.engine.submit import Submission
 from foretell.ports import Role, Store, Tx
 from foretell.web.edit_view import EditView
@@ -109,15 +110,13 @@ async def plan_again(request: Request) -> Response:
     """Plan the errored targets again: those of the form's `edit`, or all of them."""
     services, (access, plan) = get_services(request), await authorize_plan(request, Role.PLANNER)
     view, edit = await load_view(request, plan), (await read_form(request)).get("edit")
-    rows = _find_target(view, edit).edit_row.targets if edit else view.targets.values()
-    errored = [row for row in rows if Tone.ERRORED in row.filters]
-    if not errored:
-        raise Conflict("none of these targets has an error")
-    selector = view.build_selector(errored)
-    if selector is None:
-        raise Conflict("these are too many targets for a selector. Request the whole plan again")
-    retry = replace(plan.request, resource_selector=selector, retry_of=plan.id)
-    submission = Submission(plan.workspace_id, plan.deployment_id, retry)
+    target = _find_target(view, edit) if edit else None
+    if plan.status is not PlanStatus.COMPLETED or Tone.ERRORED not in (target or view).filters:
+        raise Conflict("only the errored targets of a completed plan can be planned again")
+    retry = replace(plan.request, retry_of=plan.id, retry_target=target.id if target else None)
+    async with services.store.begin() as tx:
+        key = await make_retry_key(tx, plan, retry.retry_target)
+    submission = Submission(plan.workspace_id, plan.deployment_id, retry, key)
     created = await services.submit(submission)
     return redirect(_make_path(access, created))
 

@@ -1,0 +1,71 @@
+"""The button "Plan again"."""
+
+from dataclasses import replace
+
+from foretell.domain.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
+from foretell.engine.report import report
+from tests.fakes import RecordingReporter
+from tests.fleet import PULL_REQUEST, Fleet, locate
+from tests.integration.web.test_pages import NEXT_PUSH, find_target, read
+
+
+async def retry(fleet: Fleet, path: str, edit: str = "") -> Plan:
+    """Fix all errors, request a retry, and complete it."""
+    fleet.errors.clear()
+    fleet.planned.clear()
+    response = await (await fleet.sign_in("planner")).post(f"{path}/retries", data={"edit": edit})
+    async with fleet.site.store.begin() as tx:
+        plan = await tx.get_plan(PlanId(response.headers["location"].rpartition("/")[2]))
+    assert plan
+    await fleet.advance(plan)
+    return plan
+
+
+async def test_a_retry_plans_the_errored_targets_and_reports_all_targets(fleet: Fleet) -> None:
+    client, path = await fleet.sign_in(), await fleet.plan(github=PULL_REQUEST)
+    first = await retry(fleet, path, await find_target(client, path, "af-south-01"))
+    assert fleet.planned == ["af-south-01"]
+    assert "and 1 target has an error" in await read(client, locate(first))
+
+    second, reporter = await retry(fleet, locate(first)), RecordingReporter()
+    assert fleet.planned == ["me-central-01"]
+    text = await read(client, locate(second))
+    assert "1 rule denies this, and 1 target deletes a PersistentVolumeClaim." in text
+    assert "Of 9 targets, 5 get the same edit" in text
+    await report(fleet.site.store, [reporter], second.id)
+    assert len(reporter.calls) == 1
+    for page in ("/w/shop", "/w/shop/pulls/acme/shop/482"):
+        assert locate(second) in (await client.get(page)).text
+
+
+async def test_a_retry_uses_the_current_inventory_and_policies(fleet: Fleet) -> None:
+    path = await fleet.plan()
+    await fleet.put_clusters({"stage-01": "no volume", "stage-03": "common"})
+    async with fleet.site.store.begin() as tx:
+        (policy,) = await tx.list_policies(fleet.site.workspaces["shop"].id)
+    await fleet.put_items([replace(policy, rules=policy.rules[1:])])
+    plan = await retry(fleet, path)
+    assert sorted(fleet.planned) == ["af-south-01", "me-central-01", "stage-01", "stage-03"]
+    text = await read(await fleet.sign_in(), f"{locate(plan)}?view=edits")
+    assert "denied by pinned-images" in text
+
+
+async def test_only_a_planner_can_retry_and_only_the_newest_plan(fleet: Fleet) -> None:
+    client, path = await fleet.sign_in("planner"), await fleet.plan(github=PULL_REQUEST)
+    assert (await (await fleet.sign_in("viewer")).post(f"{path}/retries")).status_code == 403
+    assert "Plan again" in await read(client, f"{path}?view=edits")
+    computing = await fleet.submit(github=NEXT_PUSH)
+    await fleet.advance(computing, 1)
+    for page in (path, locate(computing)):
+        assert "Plan again" not in await read(client, f"{page}?view=edits")
+        assert (await client.post(f"{page}/retries")).status_code == 409
+
+
+async def test_a_double_click_creates_one_retry_that_the_webhook_manages(fleet: Fleet) -> None:
+    path = await fleet.plan(github=PULL_REQUEST, key=f"{WEBHOOK_KEY_PREFIX}1")
+    first, second = await retry(fleet, path), await retry(fleet, path)
+    async with fleet.site.store.begin() as tx:
+        (managed,) = await tx.list_plans_of_pull_request(
+            "acme", "shop", 482, key_prefix=WEBHOOK_KEY_PREFIX
+        )
+    assert first.id == second.id == managed.id
