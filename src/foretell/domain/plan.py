@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from enum import StrEnum
+from hashlib import sha256
 from typing import Any, NewType
 from urllib.parse import quote
 
@@ -141,7 +142,11 @@ def make_supersede_key(deployment_id: DeploymentId, request: PlanRequest) -> str
     github = request.github
     if github is None or github.pr_number is None:
         return None
-    scope = [request.environment_selector, request.resource_selector]
+    # The key is indexed, and PostgreSQL limits an index entry to 2,704 bytes.
+    scope = [
+        selector and sha256(selector.encode()).hexdigest()
+        for selector in (request.environment_selector, request.resource_selector)
+    ]
     parts = [deployment_id, github.owner.lower(), github.repo.lower(), github.pr_number, *scope]
     return json.dumps(parts, ensure_ascii=False, separators=(",", ":"))
 

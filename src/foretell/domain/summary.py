@@ -15,10 +15,11 @@ from foretell.domain.override import list_people
 from foretell.domain.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
 from foretell.domain.result import KEPT, Action, ResourceChange, Status
 from foretell.domain.rollup import KindState, TargetRollup
+from foretell.domain.target import is_target_list
 from foretell.domain.verdict import Verdict, VerdictStatus
 
 SELECTOR_LIMIT = 4096
-"""Longest selector that the inventory accepts, in bytes."""
+"""The longest selector that a summary suggests, in bytes."""
 _DIGEST_DIGITS = 32
 
 
@@ -279,40 +280,37 @@ def count_denials(verdict: Verdict) -> int:
 
 
 def suggest_selector(targets: Sequence[TargetRollup]) -> str | None:
-    """Return a CEL expression that matches exactly the changed targets of a plan."""
-    return build_selector(targets, lambda row: bool(row.has_changes))
+    """Return a selector for the changed targets of a plan, or None if it would be too long."""
+    selector = build_selector(targets, lambda row: bool(row.has_changes))
+    return selector if selector and len(selector.encode()) <= SELECTOR_LIMIT else None
 
 
 def build_selector(
-    targets: Sequence[TargetRollup], is_selected: Callable[[TargetRollup], bool]
+    targets: Sequence[TargetRollup],
+    is_chosen: Callable[[TargetRollup], bool],
+    *,
+    is_partial: bool = False,
 ) -> str | None:
-    """Return a CEL expression that matches exactly the selected targets of a plan.
+    """Return a CEL expression for exactly the chosen targets, or None if it would be too long.
 
-    Returns None if it would be too long. `targets` are all targets of one plan, in the order of
-    `aggregate_targets`.
+    `targets` are all targets of one plan, in the order of `aggregate_targets`. If the plan
+    `is_partial`, its environments can have more resources.
     """
-    terms = [
-        term
-        for environment, rows in groupby(targets, key=lambda row: row.target.environment_name)
-        if (term := _build_environment_term(environment, list(rows), is_selected))
-    ]
-    selector = " || ".join(terms) if terms else "false"
+    terms = []
+    for environment, group in groupby(targets, key=lambda row: row.target.environment_name):
+        rows, term = list(group), f"environment.name == {_quote_cel(environment)}"
+        chosen = [_quote_cel(row.target.resource_identifier) for row in rows if is_chosen(row)]
+        if len(chosen) == len(rows) and not is_partial:
+            terms.append(term)
+        elif chosen:
+            terms.append(f"({term} && resource.identifier in [{', '.join(chosen)}])")
+    if not terms:
+        return "false"
+    selector = " || ".join(terms)
     try:
-        return selector if len(selector.encode()) <= SELECTOR_LIMIT else None
+        return selector if is_target_list(selector) else None
     except UnicodeEncodeError:  # a lone surrogate, which no selector can contain
         return None
-
-
-def _build_environment_term(
-    environment: str, rows: Sequence[TargetRollup], is_selected: Callable[[TargetRollup], bool]
-) -> str:
-    selected = [row.target.resource_identifier for row in rows if is_selected(row)]
-    if not selected:
-        return ""
-    condition = f"environment.name == {_quote_cel(environment)}"
-    if len(selected) == len(rows):
-        return condition
-    return f"({condition} && resource.identifier in [{', '.join(map(_quote_cel, selected))}])"
 
 
 def _quote_cel(value: str) -> str:

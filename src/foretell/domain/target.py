@@ -4,6 +4,7 @@ A target is an environment and a resource that all selectors match: those of the
 deployment and the request. Selectors are passed as functions.
 """
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
@@ -16,6 +17,12 @@ Matches = Callable[[str, Mapping[str, Any]], bool]
 T = TypeVar("T")
 Selection = Callable[[Deployment, Inventory, PlanRequest, Matches], T]
 """A function that evaluates the selectors of a request."""
+MAX_TARGET_LIST_BYTES = 128 * 1024
+_TARGET_LIST = re.compile(
+    r"""(?:[ ]?(?: environment\.name | resource\.identifier | == | in | && | \|\| | [()\[\],]
+                 | "(?:[^"\\]|\\.)*+"(?!") )){1,4096}""",
+    re.VERBOSE,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +36,16 @@ class Target:
     def key(self) -> tuple[str, str]:
         """Return a key that is stable across revisions of an inventory, unlike the ids."""
         return (self.environment.name, self.resource.identifier)
+
+
+def is_target_list(selector: str) -> bool:
+    """Return whether a selector only lists targets, in at most 128 KiB and 4,096 tokens.
+
+    It has no more tokens than a selector of 4,096 bytes can have, and no expensive operations.
+    """
+    return len(selector.encode()) <= MAX_TARGET_LIST_BYTES and bool(
+        _TARGET_LIST.fullmatch(selector)
+    )
 
 
 def select_targets(

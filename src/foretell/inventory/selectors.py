@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import Deployment, Inventory
 from foretell.domain.plan import PlanRequest
-from foretell.domain.target import Matches, Selection
+from foretell.domain.target import Matches, Selection, is_target_list
 from foretell.formats.patterns import has_match
 from foretell.inventory.selector_cost import (
     MAX_TEXT_BYTES,
@@ -165,7 +165,7 @@ def compile_selector(text: str | None) -> Selector:
     """
     if text is None or not text.strip():
         return Selector("", frozenset(), None, {}, Cost())
-    if len(text.encode()) > MAX_TEXT_BYTES:
+    if len(text.encode()) > MAX_TEXT_BYTES and not is_target_list(text):
         _fail(text, f"longer than {MAX_TEXT_BYTES:,} bytes")
     try:
         tokens = tokenize(text)

@@ -260,9 +260,10 @@ class PlanView:
     def build_selector(self, rows: Iterable[TargetRow]) -> str | None:
         """Return a selector for exactly these targets, or None if it would be too long."""
         ids = {row.id for row in rows}
-        selector = build_selector(self.report.targets, lambda row: row.target.id in ids)
-        scope = self.report.resource_selector
-        return f"({scope}) && ({selector})" if scope and selector else selector
+        is_partial = bool(self.report.resource_selector)
+        return build_selector(
+            self.report.targets, lambda row: row.target.id in ids, is_partial=is_partial
+        )
 
 
 _SECTIONS = (

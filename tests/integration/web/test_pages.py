@@ -1,8 +1,10 @@
 """What the pages say, and what their forms do."""
 
+import json
 import re
 from dataclasses import replace
 from datetime import timedelta
+from hashlib import sha256
 from html import unescape
 
 import pytest
@@ -10,6 +12,7 @@ from httpx import AsyncClient
 
 from foretell.domain.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.engine.submit import cancel
+from foretell.formats.markdown.comment import write_comment
 from foretell.web.routes import lists
 from tests.fleet import PULL_REQUEST, Fleet, locate
 from tests.integration.api.installation import CANARY
@@ -147,6 +150,19 @@ async def test_a_pull_request_has_the_worst_plan_first(fleet: Fleet) -> None:
     await fleet.plan(github=PULL_REQUEST)
     text = await read(await fleet.sign_in(), "/w/shop/pulls/Acme/shop/482")
     assert text.index("1 violation blocks this") < text.index("No changes selected targets only")
+
+
+async def test_a_pull_request_can_be_planned_with_a_long_selector(fleet: Fleet) -> None:
+    names = ["stage-02", *(sha256(bytes(n)).hexdigest() for n in range(1000))]
+    selector = f"resource.identifier in {json.dumps(names)}"
+    plan = await fleet.submit(github=PULL_REQUEST, resource_selector=selector)
+    await fleet.advance(plan)
+    async with fleet.site.store.begin() as tx:
+        report = await tx.get_report(plan.id)
+    assert report
+    for text in (write_comment(report), await read(await fleet.sign_in(), locate(plan))):
+        assert "1 of 1 target" in text
+        assert names[10] not in text
 
 
 async def test_a_huge_number_of_a_pull_request_is_refused(fleet: Fleet) -> None:

@@ -36,6 +36,7 @@ from foretell.domain.summary import (
     Group,
     ResourceCounts,
     Summary,
+    build_selector,
     choose_conclusion,
     choose_exit_code,
     count_changes,
@@ -382,6 +383,21 @@ def test_a_selector_that_is_too_long_is_not_suggested() -> None:
     if selector is not None:
         assert len(selector.encode()) <= SELECTOR_LIMIT
         compile_selector(selector)
+
+
+def test_a_selector_can_list_a_thousand_targets() -> None:
+    prefix = "arn:aws:eks:eu-central-1:123456789012:cluster/shop"
+    targets = [a_target(f"{prefix}-{n:04}", n > 0) for n in range(1001)]
+    selector = build_selector(aggregate_targets(targets), lambda row: bool(row.has_changes))
+    assert selector is not None
+    assert selected(selector, targets) == {target.id for target in targets[1:]}
+
+
+def test_a_selector_of_a_partial_plan_matches_no_other_resource() -> None:
+    planned, other = a_target("a", True), a_target("b", True)
+    selector = build_selector(aggregate_targets([planned]), lambda _: True, is_partial=True)
+    assert selector is not None
+    assert selected(selector, [planned, other]) == {planned.id}
 
 
 def test_a_selector_for_many_environments_is_valid() -> None:

@@ -85,6 +85,14 @@ def test_a_missing_key_is_ignored_if_the_other_side_decides() -> None:
         ("split(resource.name)", "unknown function 'split'"),
         ("now() == 1", "unknown function 'now'"),
         ("resource.name == '" + "x" * 4096 + "'", "longer than 4,096 bytes"),
+        *(
+            pytest.param(f"resource.identifier in {items}", "longer than 4,096 bytes", id=name)
+            for name, items in {
+                "too many targets": "[" + '"a", ' * 2100 + "]",
+                "too many bytes": '["' + "a" * 128 * 1024 + '"]',
+                "not only a list": "[" + '"a", ' * 1000 + "].filter(x, true)",
+            }.items()
+        ),
         ("(" * 2000 + "true" + ")" * 2000, "syntax error"),
         ("[" * 2000 + "]" * 2000 + " == []", "syntax error"),
     ],

@@ -42,6 +42,7 @@ COMMENT_LIMIT = 65_536
 FOLDS_BEFORE_ROWS = 20
 """The number of diffs to reserve space for if the table has to be truncated anyway."""
 MAX_ALERT_TARGETS = 3
+MAX_SCOPE_LENGTH = 500
 MAX_PUSH_TARGETS = 10
 """The maximum number of targets listed as new, gone or altered since the last push."""
 NOTES_SHOWN = 20
@@ -122,7 +123,9 @@ def _write_opening(report: PlanReport) -> Iterator[str]:
         yield f"[Review this plan in Foretell]({report.url})"
     selectors = (report.environment_selector, report.resource_selector)
     if any(selectors):
-        yield f"**Only targets that match:** {escape_inline(' and '.join(filter(None, selectors)))}"
+        scope = " and ".join(filter(None, selectors))
+        ellipsis = "…" if len(scope) > MAX_SCOPE_LENGTH else ""
+        yield f"**Only targets that match:** {escape_inline(scope[:MAX_SCOPE_LENGTH])}{ellipsis}"
     if report.status is PlanStatus.FAILED:
         yield f"**Failed:** {escape_inline(describe_failure(report))}"
 
