@@ -45,6 +45,14 @@ class PageTx(Protocol):
     ) -> None:
         """Set or remove a mark, and delete the deployment's marks that are over 90 days old."""
 
+    async def list_plan_history(
+        self, deployment_id: DeploymentId, before: str, limit: int
+    ) -> Sequence[Plan]:
+        """Return the plans that are older than the plan `before`, or all for "", newest first.
+
+        All lists of this port include expired plans for 30 days, with only their tag and commit.
+        """
+
     async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
         """Return all deployments in slug order, each with its newest plan."""
 

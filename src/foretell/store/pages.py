@@ -35,6 +35,12 @@ class Pages(Session):
         if is_reviewed:
             await self.send("insert_review", values)
 
+    async def list_plan_history(
+        self, deployment_id: DeploymentId, before: str, limit: int
+    ) -> Sequence[Plan]:
+        values = {"deployment_id": deployment_id, "before": before or None, "limit": limit}
+        return [read_plan(row) for row in await self.fetch_rows("plan_history", values)]
+
     async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
         rows = await self.fetch_rows("newest_plans", {"workspace_id": workspace_id})
         return [_read_deployment_plan(row) for row in rows]

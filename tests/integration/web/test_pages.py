@@ -182,3 +182,15 @@ async def test_the_list_of_plans_has_pages_and_marks_expired_plans(
     assert f"?before={newest.id}" in (await client.get(path)).text
     assert "Expired old" in await read(client, f"{path}?before={newest.id}")
     assert (await client.get(expired)).status_code == 404
+
+
+async def test_a_deleted_plan_is_listed_as_expired_for_30_days(fleet: Fleet) -> None:
+    path = await fleet.plan(tag="old", github=PULL_REQUEST, resource_selector="false")
+    for days, is_listed in ((15, True), (43, True), (45, False)):
+        fleet.site.clock.ahead = timedelta(days=days)
+        async with fleet.site.store.begin() as tx:
+            await tx.delete_expired(fleet.site.clock.now())
+        client = await fleet.sign_in()
+        for page in ("/w/shop", "/w/shop/storefront", "/w/shop/pulls/acme/shop/482"):
+            assert ("Expired old acme/shop#482" in await read(client, page)) is is_listed
+        assert 'href="/w/shop/storefront"' in (await client.get(path)).text

@@ -1,5 +1,15 @@
 -- Browser sessions, reviewed edits and lists of plans.
 
+-- The stored plans and the expired ones, as one table.
+-- columns: listed_plans
+(
+    SELECT id, workspace_id, deployment_id, request, created_at, expires_at, status, supersedes_key,
+        deadline_at, reason, fanned_out_at, completed_at, message, override_count
+    FROM deployment_plan
+    UNION ALL
+    SELECT *, expires_at, NULL, NULL, NULL, '', 0 FROM expired_plan
+) AS listed
+
 -- name: insert_session
 WITH expired AS (DELETE FROM browser_session WHERE expires_at < now())
 INSERT INTO browser_session (digest, token_id, expires_at, is_code)
@@ -25,11 +35,21 @@ WHERE deployment_id = %(deployment_id)s
         OR reviewed_at < now() - %(kept_for)s::interval
     )
 
+-- name: plan_history
+SELECT @plan_columns FROM @listed_plans
+WHERE deployment_id = %(deployment_id)s
+    AND (
+        %(before)s::uuid IS NULL
+        OR (created_at, id) < (SELECT created_at, id FROM @listed_plans WHERE id = %(before)s)
+    )
+ORDER BY created_at DESC, id DESC
+LIMIT %(limit)s
+
 -- name: newest_plans
 SELECT deployment.slug, deployment.name, plan.*
 FROM deployment
 LEFT JOIN LATERAL (
-    SELECT @plan_columns FROM deployment_plan
+    SELECT @plan_columns FROM @listed_plans
     WHERE deployment_id = deployment.id
     ORDER BY created_at DESC, id DESC
     LIMIT 1
@@ -40,7 +60,7 @@ ORDER BY deployment.slug
 -- name: newest_plans_of_pull_request
 SELECT deployment.slug, deployment.name, plan.*
 FROM (
-    SELECT DISTINCT ON (supersedes_key) @plan_columns FROM deployment_plan
+    SELECT DISTINCT ON (supersedes_key) @plan_columns FROM @listed_plans
     WHERE workspace_id = %(workspace_id)s
         AND lower(request #>> '{github,owner}') = lower(%(owner)s)
         AND lower(request #>> '{github,repo}') = lower(%(repo)s)

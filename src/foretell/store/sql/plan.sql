@@ -116,8 +116,12 @@ WITH deleted AS (
             SELECT FROM deployment_plan_target_result AS result
             WHERE result.plan_id = plan.id AND result.status = 'computing'
         )
-    RETURNING plan.id
-)
+    RETURNING id, workspace_id, deployment_id,
+        jsonb_build_object('tag', request -> 'tag', 'github', request -> 'github'),
+        created_at, expires_at, status, supersedes_key
+),
+listed AS (INSERT INTO expired_plan SELECT * FROM deleted),
+unlisted AS (DELETE FROM expired_plan WHERE expires_at < %(now)s - interval '30 days')
 SELECT count(*) FROM deleted
 
 -- Read all input of the fan-out in one statement, to get a consistent snapshot.

@@ -148,4 +148,11 @@ async def _show_error(request: Request, error: ForetellError) -> Response:
     status = HTTPStatus((await handle_foretell_error(request, error)).status_code)
     is_internal = status >= HTTPStatus.INTERNAL_SERVER_ERROR
     message = "the database is unavailable. Reload the page" if is_internal else error.message
-    return show_page(request, "error.html", status, heading=status.phrase, message=message)
+    return show_page(
+        request,
+        "error.html",
+        status,
+        heading=status.phrase.capitalize(),
+        message=message,
+        address=request.path_params,
+    )

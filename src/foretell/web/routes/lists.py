@@ -54,7 +54,7 @@ async def list_plans(request: Request, before: str = "") -> Response:
     cursor = before and require_uuid(before, "plan")
     async with services.store.begin() as tx:
         deployment = await find_deployment(tx, access, request.path_params["deployment"])
-        plans = await tx.list_plans(access.workspace.id, deployment.id, cursor, PAGE_SIZE + 1)
+        plans = await tx.list_plan_history(deployment.id, cursor, PAGE_SIZE + 1)
         page = [
             DeploymentPlan(deployment.slug, deployment.name, plan) for plan in plans[:PAGE_SIZE]
         ]
