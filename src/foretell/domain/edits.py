@@ -12,6 +12,7 @@ from foretell.domain.impact import (
     RANKS,
     assess_fields,
     describe_change,
+    is_destructive,
     list_changed_fields,
     list_new_images,
     rank_danger,
@@ -26,6 +27,7 @@ from foretell.domain.summary import (
     explain_missing_result,
     identify_changes,
 )
+from foretell.domain.verdict import VerdictStatus
 
 MANY_TARGETS = 20
 """With more targets, reports have a row for each edit instead of each target."""
@@ -62,11 +64,16 @@ class SharedChange:
         If the diff hides something, such as a secret, the digest covers all content of the targets.
         """
         diffs = sorted({(change.namespace, change.diff) for change in self.variants})
-        is_incomplete = "suppressed" in self.change.tags or any(
-            "\n@@ " not in diff or any(mask in diff for mask in _HIDDEN_VALUES) for _, diff in diffs
-        )
-        contents = sorted(map(_identify_content, self.targets)) if is_incomplete else ()
+        contents = sorted(map(_identify_content, self.targets)) if self.hides_content else ()
         return digest("change1", self.key, diffs, contents)
+
+    @cached_property
+    def hides_content(self) -> bool:
+        """Return whether the diff is missing, or has masked, unknown or suppressed values."""
+        return "suppressed" in self.change.tags or any(
+            "\n@@ " not in diff or any(mask in diff for mask in _HIDDEN_VALUES)
+            for diff in {change.diff for change in self.variants}
+        )
 
     @cached_property
     def difference(self) -> ResourceChange:
@@ -130,6 +137,30 @@ class Edit:
         keys = sorted(shared.key for shared in (*self.special, *self.common))
         contents = sorted(map(_identify_content, self.targets))
         return digest("edit2", _identify_outcome(self.targets[0]), keys, contents)
+
+    @cached_property
+    def review_digest(self) -> str:
+        """Return the digest for "Reviewed" marks. It stays equal if targets join or leave.
+
+        A deletion is reviewed for its exact targets. If the diffs hide content, such as a secret,
+        the digest covers the distinct contents of each environment.
+        """
+        changes, first = (*self.special, *self.common), self.targets[0]
+        contents = set(map(_identify_content, self.targets))
+        if any(map(is_destructive, first.resources)):
+            scope = contents
+        elif any(shared.hides_content for shared in changes) or any(
+            map(_has_unlisted_changes, self.targets)
+        ):
+            scope = {(environment, *hashes) for environment, _, *hashes in contents}
+        else:
+            scope = set()
+        failures = [
+            (verdict.policy, verdict.rule, [denial.message for denial in verdict.denials])
+            for verdict in first.verdicts
+            if verdict.status is not VerdictStatus.PASSED
+        ]
+        return digest("review1", sorted(shared.key for shared in changes), failures, sorted(scope))
 
     @property
     def rank(self) -> float:
@@ -197,14 +228,16 @@ def describe_edits(edits: Sequence[Edit]) -> str:
     sizes = Counter[Group]()
     for edit in edits:
         sizes[edit.group] += len(edit.targets)
-    same = max((len(edit.targets) for edit in edits if edit.group is Group.CHANGED), default=0)
+    changed = [len(edit.targets) for edit in edits if edit.group is Group.CHANGED]
+    same = max(changed, default=0)
+    others = "get another one" if len(changed) == 2 else "get other edits"
     has_common = same > 1
     parts = (
         (same if has_common else 0, "gets the same edit", "get the same edit"),
         (
             sizes[Group.CHANGED] - (same if has_common else 0),
             "gets another one" if has_common else "changes",
-            "get other edits" if has_common else "get an edit of their own",
+            others if has_common else "get an edit of their own",
         ),
         (sizes[Group.UNCHANGED], "doesn't change", "don't change"),
         (sizes[Group.ERRORED], "has an error", "have errors"),
@@ -251,6 +284,13 @@ def _list_changes(row: TargetRollup) -> Iterator[ResourceChange]:
                 result_kind=result.kind,
                 impact=Impact.NONE if is_repeated else Impact.CONFIGURATION,
             )
+
+
+def _has_unlisted_changes(row: TargetRollup) -> bool:
+    return any(
+        result.suppressed or not (result.has_changes is False or result.diff or result.resources)
+        for result in row.results
+    )
 
 
 def _make_edit(

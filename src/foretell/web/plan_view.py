@@ -192,7 +192,7 @@ class PlanView:
     def reviewable(self) -> frozenset[str]:
         """The digests of the edits that can be marked as reviewed."""
         edits = self.edits if self.report.status is PlanStatus.COMPLETED else []
-        return frozenset(row.edit.digest for row in edits if row.edit.group is Group.CHANGED)
+        return frozenset(row.edit.review_digest for row in edits if row.edit.group is Group.CHANGED)
 
     @cached_property
     def swaps(self) -> frozenset[VersionSwap]:

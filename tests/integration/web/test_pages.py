@@ -98,11 +98,11 @@ async def test_marks_belong_to_a_person_and_survive_a_push_of_other_edits(fleet:
         await client.post(f"{path}/reviews", data={"digest": digest, "reviewed": "true"})
     assert "4 of 4 reviewed" in await read(client, f"{path}?view=edits")
     assert "0 of 4 reviewed" in await read(await fleet.sign_in("admin"), f"{path}?view=edits")
-    await fleet.put_clusters({"stage-01": "no volume"})
+    await fleet.put_clusters({"stage-01": "no volume", "eu-west-02": "common"})
     pushed = await fleet.plan(github=NEXT_PUSH)
     text = await read(client, f"{pushed}?show=new")
     assert "3 of 4 reviewed" in text
-    assert "Showing 1 of 9 targets" in text
+    assert "Showing 2 of 10 targets" in text
     assert "Open the newer plan" in await read(client, f"{path}?view=edits")
     await client.post(f"{pushed}/reviews", data={"digest": digests[0], "reviewed": "false"})
     assert "2 of 4 reviewed" in await read(client, pushed)
@@ -117,7 +117,10 @@ async def test_only_the_role_of_the_policy_can_override(fleet: Fleet) -> None:
     assert "/overrides" not in (await planner.get(dialog)).text
     assert (await planner.post(f"{path}/overrides", data=form)).status_code == 403
     assert (await admin.post(f"{path}/overrides", data=form | {"reason": ""})).status_code == 422
+    digest = re.findall('data-review="(.*?)"', (await admin.get(dialog)).text)[0]
+    await admin.post(f"{path}/reviews", data={"digest": digest, "reviewed": "true"})
     await admin.post(f"{path}/overrides", data=form)
+    assert "1 of 4 reviewed" in await read(admin, path)
     assert "overridden by admin: load test" in await read(planner, dialog)
     assert "blocks" not in await read(planner, "/w/shop")
 

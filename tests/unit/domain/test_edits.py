@@ -137,6 +137,42 @@ def test_the_digest_of_an_edit_differs_if_it_reaches_another_target() -> None:
     )
 
 
+@pytest.mark.parametrize(
+    ("reviewed", "stays"),
+    [
+        (update("web", IMAGE), True),
+        (change(Action.DELETE, "ConfigMap/shop/a", "a: 1\n", ""), False),
+    ],
+)
+def test_a_review_stays_if_a_target_joins_unless_it_deletes(
+    reviewed: ResourceChange, stays: bool
+) -> None:
+    (before,) = group(get("a", reviewed))
+    (joined,) = group(get("a", reviewed), get("b", reviewed))
+    (extended,) = group(get("a", reviewed, update("api", MEMORY)))
+    assert (before.review_digest == joined.review_digest) is stays
+    assert before.review_digest != extended.review_digest
+
+
+@pytest.mark.parametrize(
+    ("value", "suppressed", "stays"),
+    [("b", 0, True), ("b", 1, False), ("(sensitive value)", 0, False)],
+)
+def test_a_review_covers_hidden_content(value: str, suppressed: int, stays: bool) -> None:
+    def digest_review(content: str) -> str:
+        result = kind("manifest", update("web", ("key: a\n", f"key: {value}\n")))
+        result = replace(result, content_hash=content, suppressed=suppressed)
+        return group(target("production", "eu", answered(result)))[0].review_digest
+
+    assert (digest_review("k1:a") == digest_review("k1:b")) is stays
+
+
+def test_the_description_distinguishes_one_other_edit_from_several() -> None:
+    targets = [get(name, update(name[0], IMAGE)) for name in ("a1", "a2", "b1", "b2", "c1")]
+    assert describe_edits(group(*targets[:4])).endswith("2 get another one")
+    assert describe_edits(group(*targets)).endswith("3 get other edits")
+
+
 def test_a_title_counts_the_objects_with_the_same_change() -> None:
     (edit,) = group(get("eu", *(update(name, IMAGE) for name in "abc"), update("d", MEMORY)))
     assert edit.title == "a and 2 more: image web:1 → web:2; 1 more object"
