@@ -45,7 +45,7 @@ from foretell.kit.clock import RandomIds
 from foretell.kit.http import Http, Options
 from foretell.reporters.github.auth import AppAccess
 from foretell.reporters.github.client import Github
-from foretell.reporters.github.reporter import GithubReporter, Style
+from foretell.reporters.github.reporter import GithubReporter, ReporterOptions
 from foretell.settings import Settings
 from foretell.store.postgres import open_database
 from foretell.testing.clock import ManualClock
@@ -232,7 +232,11 @@ async def _make_github() -> AsyncIterator[tuple[FakeGithub, GithubReporter, Worl
             access = AppAccess(http, "7", app_key, fake.clock)
             github = Github(http, access, _SimulatedBudget(fake.clock), fake.clock)
             rows = await World(store).write()
-            yield fake, GithubReporter(store, github, RandomIds(), Style(key=b"k" * 32)), rows
+            yield (
+                fake,
+                GithubReporter(store, github, RandomIds(), ReporterOptions(key=b"k" * 32)),
+                rows,
+            )
 
 
 def _make_transport(fake: FakeGithub) -> httpx.MockTransport:

@@ -10,7 +10,7 @@ from foretell.kit.http import Http, Options
 from foretell.ports import Clock
 from foretell.reporters.github.auth import Access, AppAccess, Repository, TokenAccess
 from foretell.reporters.github.client import Github
-from foretell.testing.agents import FreeBudget
+from foretell.testing.agents import UnlimitedBudget
 from tests.services.github import FakeGithub, app_key
 
 APP = Repository("acme", "shop")
@@ -57,10 +57,10 @@ def by_app(fake: FakeGithub, http: Http) -> AppAccess:
 
 @asynccontextmanager
 async def client(
-    fake: FakeGithub, token: str = "", budget: FreeBudget | None = None
+    fake: FakeGithub, token: str = "", budget: UnlimitedBudget | None = None
 ) -> AsyncIterator[Github]:
     async with reach(fake) as http:
         access: Access = TokenAccess(http, token) if token else by_app(fake, http)
         yield Github(
-            http, access, budget or FreeBudget(), fake.clock, max_wait=timedelta(seconds=5)
+            http, access, budget or UnlimitedBudget(), fake.clock, max_wait=timedelta(seconds=5)
         )

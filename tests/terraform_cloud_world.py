@@ -13,7 +13,7 @@ from foretell.domain.context import DispatchContext, Source
 from foretell.domain.plan import InvocationId
 from foretell.domain.result import Done, Outcome, Pending
 from foretell.settings import make_settings
-from foretell.testing.agents import FreeBudget, agent_tools, make_context, make_side
+from foretell.testing.agents import UnlimitedBudget, agent_tools, make_context, make_side
 from foretell.testing.clock import ManualClock
 from tests.services.in_process import call_in_process
 from tests.services.terraform_cloud.server import FakeTerraformCloud
@@ -90,7 +90,7 @@ class World:
     fake: FakeTerraformCloud
     agent: TerraformCloudAgent
     clock: ManualClock
-    budget: FreeBudget
+    budget: UnlimitedBudget
     repository: Path
     sha: str
     config: dict[str, Any] = field(default_factory=dict)
@@ -168,7 +168,7 @@ async def terraform_cloud(
     fake.add("acme", "web-production", script or Script(plan=UPDATE))
     world_settings = make_settings(cache_dir=folder / "cache", **settings)
     async with agent_tools(world_settings, trusted=trusted, environ=ENVIRON) as tools:
-        budget = FreeBudget()
+        budget = UnlimitedBudget()
         tools = replace(tools, clock=clock, budget=budget)
         agent = TerraformCloudAgent(tools, call_in_process(fake))
         config = {

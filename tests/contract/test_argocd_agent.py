@@ -8,8 +8,8 @@ import pytest
 
 from foretell.agents.argocd.agent import ArgoCdAgent
 from foretell.testing.agents import (
+    AgentCase,
     AgentContract,
-    AgentQuestion,
     agent_tools,
     make_context,
     make_side,
@@ -62,13 +62,13 @@ async def _world(sources: int) -> tuple[FakeArgoCD, dict[str, Any]]:
 @pytest.mark.parametrize("sources", [1, 2])
 class TestArgoCdAgent(AgentContract):
     @pytest.fixture
-    async def question(self, sources: int, wait_for: timedelta) -> AsyncIterator[AgentQuestion]:
+    async def case(self, sources: int, wait_for: timedelta) -> AsyncIterator[AgentCase]:
         argocd, template = await _world(sources)
         async with argocd.serving() as address, agent_tools(environ={"TOKEN": TOKEN}) as tools:
             config = {"serverUrl": address, "apiKey": {"env": "TOKEN"}, "template": template}
             refused = make_side({**config, "template": {**template, "kind": "AppProject"}})
             agent = ArgoCdAgent(tools, wait_for=wait_for)
-            yield AgentQuestion(
+            yield AgentCase(
                 agent,
                 make_context("argo-cd", current=None, proposed=make_side(config, tag="head")),
                 make_context("argo-cd", current=None, proposed=refused),

@@ -21,8 +21,8 @@ from foretell.kit.renders import SharedRenders
 from foretell.ports import AgentTools
 from foretell.settings import make_settings
 from foretell.testing.agents import (
+    AgentCase,
     AgentContract,
-    AgentQuestion,
     agent_tools,
     make_context,
     make_side,
@@ -150,12 +150,12 @@ def kinds(outcome: Done) -> dict[str, KindResult]:
 
 class TestContract(AgentContract):
     @pytest.fixture
-    def question(self, tools: AgentTools, charts: Charts) -> AgentQuestion:
+    def case(self, tools: AgentTools, charts: Charts) -> AgentCase:
         source = charts.commit()
         config = {**CONFIG, "values": {"password": {"env": "TOKEN"}, "greeting": {"env": "TOKEN"}}}
         charts.write("charts/web/templates/fail.yaml", "{{ fail .Values.password }}")
         broken = charts.commit()
-        return AgentQuestion(
+        return AgentCase(
             HelmAgent(tools),
             make_context("helm", current=None, proposed=make_side(config, source=source)),
             make_context("helm", current=None, proposed=make_side(config, source=broken)),
@@ -587,7 +587,7 @@ async def test_an_endless_template_is_a_timeout(tools: AgentTools, charts: Chart
     )
     error = await refused(tools, charts.commit(), {**CONFIG, "timeout": "2s"})
     assert error.reason in ("timeout", "rejected")
-    assert "did not end within 2 s" in error.message or "memory" in error.message
+    assert "did not finish within 2 s" in error.message or "memory" in error.message
 
 
 async def test_more_than_20_megabytes_of_output_are_refused(

@@ -11,11 +11,11 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.inventory import CompareSettings, IgnoreEntry
 from foretell.domain.plan import CommitRef
 from foretell.formats.kubernetes import compare
-from foretell.kit.sandbox import Functions
+from foretell.kit.sandbox import FunctionSandbox
 from foretell.settings import make_settings
 from foretell.testing.agents import (
+    AgentCase,
     AgentContract,
-    AgentQuestion,
     agent_tools,
     ask,
     make_context,
@@ -67,10 +67,10 @@ def extend(text: str) -> dict[str, str]:
 
 class TestContract(AgentContract):
     @pytest.fixture
-    def question(self, planner: Planner) -> AgentQuestion:
+    def case(self, planner: Planner) -> AgentCase:
         edits = {"base/web.yaml": manifest("ConfigMap", "web", data={"text": "${word}"})}
         substitute = {"word": {"env": "PASSWORD"}}
-        return AgentQuestion(
+        return AgentCase(
             KustomizeAgent(planner.tools),
             planner.make_context(OVERLAY, edits, path="base", substitute=substitute),
             planner.make_context(OVERLAY, {}, path="overlays"),
@@ -142,7 +142,7 @@ async def test_helm_charts_are_rendered_and_transformed_in_child_processes(
         "helmGlobals: {chartHome: ../../charts}\nhelmCharts:\n"
         "- {name: web, releaseName: api, valuesFile: values.yaml, valuesInline: {c: inline}}"
     )
-    async with Functions(size=1) as isolation:
+    async with FunctionSandbox(size=1) as isolation:
         planner = replace(planner, tools=replace(planner.tools, isolation=isolation))
         done = await planner.kustomize(files, {"charts/web/values.yaml": "{a: new, b: new}"})
     assert [c for c in list_changes(done) if "no-op" not in c] == ["modify ConfigMap/shop/api"]

@@ -19,8 +19,8 @@ from foretell.domain.result import Action, Done, KindResult, Unsupported
 from foretell.formats.yaml import dump
 from foretell.ports import AgentTools
 from foretell.testing.agents import (
+    AgentCase,
     AgentContract,
-    AgentQuestion,
     agent_tools,
     ask,
     make_context,
@@ -133,13 +133,13 @@ def at(template: Mapping[str, Any], revision: str) -> dict[str, Any]:
 @pytest.mark.parametrize("without", [False, True], ids=["temporary", "without"])
 class TestContract(AgentContract):
     @pytest.fixture
-    async def question(
+    async def case(
         self,
         asker: Asker,
         repository: Repository,
         argo_cd: ArgoCd,
         without: bool,
-    ) -> AsyncIterator[AgentQuestion]:
+    ) -> AsyncIterator[AgentCase]:
         template = application("shop", repository.source("chart"))
         argo_cd.kubernetes.create(at(template, repository.commit()))
         repository.write("chart/values.yaml", "replicas: 1\ntag: v2\n")
@@ -150,7 +150,7 @@ class TestContract(AgentContract):
             for template in (desired, broken)
         ]
         answered, refused = (make_context("argo-cd", current=None, proposed=side) for side in sides)
-        yield AgentQuestion(asker.agent, answered, refused, tuple(argo_cd.tokens.values()))
+        yield AgentCase(asker.agent, answered, refused, tuple(argo_cd.tokens.values()))
         await asker.agent.close()
         assert temporary(argo_cd) == set()
 

@@ -21,8 +21,8 @@ from foretell.inventory.secrets import References
 from foretell.kit.tree import remove
 from foretell.settings import make_settings
 from foretell.testing.agents import (
+    AgentCase,
     AgentContract,
-    AgentQuestion,
     agent_tools,
     make_context,
     make_side,
@@ -51,14 +51,14 @@ def thing(name: str = "a", body: str = "") -> str:
 
 class TestContract(AgentContract):
     @pytest.fixture
-    def question(self, world: World) -> AgentQuestion:
+    def case(self, world: World) -> AgentCase:
         world.write('variable "password" {}\n' + thing(body="input = var.password"))
         tag = world.commit()
         config = {**world.config, "env": ["TF_VAR_password"], "planKey": {"env": "PLAN_KEY"}}
         refused = {**config, "env": [], "workspace": "{{ version.config.name }}"}
         answered = make_context("terraform", current=None, proposed=make_side(config, tag=tag))
         wrong = make_side(refused, tag=tag, version_config={"name": "gone"})
-        return AgentQuestion(
+        return AgentCase(
             TerraformAgent(world.tools),
             answered,
             make_context("terraform", current=None, proposed=wrong),

@@ -153,7 +153,7 @@ def test_the_settings_contain_the_filters_for_pull_requests(
 ) -> None:
     config.write_text("github_forks: asked\ngithub_labels: [plan]\n")
     monkeypatch.setenv("FORETELL_GITHUB_PATHS", '["charts/"]')
-    result = read_settings().pull_request_filters()
+    result = read_settings().make_pull_request_filters()
     assert result == PullRequestFilters(False, Forks.ASKED, ("plan",), ("charts/",))
 
 

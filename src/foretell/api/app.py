@@ -14,7 +14,7 @@ from pydantic import BaseModel
 from foretell.api import requests, webhook
 from foretell.api.items import MODELS
 from foretell.api.middleware import RequestMiddleware
-from foretell.api.responses import add_error_handlers, list_answer_schemas
+from foretell.api.responses import add_error_handlers, list_response_schemas
 from foretell.api.routes import health, inventory, overrides, plans
 from foretell.api.services import Services
 from foretell.auth.dependencies import Authentication
@@ -90,7 +90,7 @@ def _describe_openapi(app: FastAPI) -> dict[str, Any]:
 
 
 def _collect_schemas() -> dict[str, Any]:
-    schemas = list_answer_schemas()
+    schemas = list_response_schemas()
     for model in _BODIES:
         schema = model.model_json_schema(ref_template="#/components/schemas/{model}")
         schemas |= schema.pop("$defs", {})

@@ -37,7 +37,7 @@ def parse_event_id(last_event_id: str | None) -> int:
     return int(last_event_id, 16)
 
 
-def follow(
+def stream_plan_events(
     services: Services, plan: Plan, mode: DiffMode, last_event_id: str | None
 ) -> AsyncIterator[bytes]:
     """Yield the events after `last_event_id`, until the plan has ended or is deleted."""
@@ -46,7 +46,7 @@ def follow(
 
 @dataclass(slots=True)
 class _Stream:
-    """The state of one client. `sent` is the set of targets it has."""
+    """The state of one client. `sent` is the set of targets that it has received."""
 
     services: Services
     plan_id: PlanId
@@ -66,7 +66,7 @@ class _Stream:
                     yield event
                 if has_ended:
                     return
-                # A large plan takes long to read and changes often, so read it less often.
+                # A large plan is slow to read and changes often, so read it less often.
                 seconds = time.monotonic() - started
                 await asyncio.sleep(min(_PAUSE_PER_SECOND * seconds, _MAX_PAUSE_SECONDS))
 

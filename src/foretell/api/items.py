@@ -51,7 +51,7 @@ _FILE_KEYS = {
     InventoryKind.AGENT: "jobAgents",
     InventoryKind.POLICY: "policies",
 }
-# The names of the two texts that are parsed together: the body, and the workspace of the address.
+# The names of the two texts that are parsed together: the body, and the workspace in the URL.
 _BODY = "body.yaml"
 _ADDRESS = "address.yaml"
 _UNSAFE_IN_YAML = re.compile("[\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
@@ -60,7 +60,7 @@ _UNSAFE_IN_YAML = re.compile("[\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
 
 @dataclass(frozen=True, slots=True)
 class ItemAddress:
-    """An item by its kind, and its UUID or its slug, identifier or name."""
+    """A reference to an item: its kind, and its UUID, slug, identifier or name."""
 
     kind: InventoryKind
     ref: str
@@ -101,7 +101,7 @@ async def save_item(
     async with _explain_conflict(), services.store.begin() as tx:
         old = address.find(await tx.get_inventory(workspace.id))
         if old is not None:
-            item = _replace_id(item, old.id)
+            item = _copy_with_id(item, old.id)
         await tx.put_items(workspace.id, [item])
     return item, old is None
 
@@ -109,7 +109,7 @@ async def save_item(
 async def save_inventory(
     services: Services, workspace: Workspace, text: str, *, dry_run: bool
 ) -> tuple[list[ItemChange], list[Problem]]:
-    """Replace the inventory by that in `text`, and return the changes and warnings.
+    """Replace the inventory with the one in `text`, and return the changes and warnings.
 
     With `dry_run` nothing is saved. Items that aren't in `text` are deleted, the others keep their
     ids. Raises InvalidRequest and Conflict.
@@ -122,7 +122,7 @@ async def save_inventory(
     async with _explain_conflict(), services.store.begin() as tx:
         old = await tx.get_inventory(workspace.id)
         if old.deployments and not loaded.inventory.deployments:
-            # A truncated file, most likely.
+            # Most likely, the file was truncated.
             message = (
                 "The inventory has no deployments, so all existing ones would be deleted with their"
                 " plans. To do this, delete them one by one, or send DELETE to this address."
@@ -151,7 +151,7 @@ async def _replace_inventory(
         if deleted:
             await tx.delete_items(workspace.id, kind, deleted)
         for ref, item in index_items(new, kind).items():
-            remaining.append(_replace_id(item, old_items[ref].id) if ref in old_items else item)
+            remaining.append(_copy_with_id(item, old_items[ref].id) if ref in old_items else item)
     await tx.put_items(workspace.id, remaining)
 
 
@@ -199,11 +199,11 @@ async def _parse_item(
     if id is None and ref != address.ref:
         message = f"{ref!r} differs from {address.ref!r} in the address; to rename, use the UUID"
         raise make_field_errors([Problem("body", address.ref_field, message)])
-    return item if id is None else _replace_id(item, id)
+    return item if id is None else _copy_with_id(item, id)
 
 
 def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest:
-    """Return the error with the fields of an item instead of those of a file."""
+    """Make the error's field paths relative to the item instead of the inventory file."""
     if not error.problems:
         return error
     return make_field_errors(
@@ -231,14 +231,14 @@ async def _parse_inventory(services: Services, workspace: str, text: str) -> Loa
         raise InvalidRequest(error.message.replace(_BODY, "the body"), problems) from error
 
 
-def _replace_id(item: InventoryItem, id: str) -> InventoryItem:
+def _copy_with_id(item: InventoryItem, id: str) -> InventoryItem:
     changed: Any = replace(item, id=id)  # type: ignore[arg-type]  # each kind's id is text
     result: InventoryItem = changed
     return result
 
 
 def make_item_document(item: InventoryItem) -> dict[str, Any]:
-    """Return the item as inventory files have it, with its id and without empty fields."""
+    """Return the item in the format of inventory files, with its id and without empty fields."""
     match item:
         case Deployment():
             fields = _list_deployment_fields(item)

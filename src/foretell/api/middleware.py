@@ -1,4 +1,4 @@
-"""Give each request an id, a log line, metrics and a response."""
+"""Give each request an id, log and measure it, and respond to unexpected errors."""
 
 import time
 import traceback
@@ -17,7 +17,7 @@ _REQUESTS = Counter(
 _SECONDS = Histogram(
     "foretell_http_request_seconds", "Time to the last byte, by route.", ["route", "method"]
 )
-_OWN_HEADERS = ((b"x-content-type-options", b"nosniff"),)
+_SECURITY_HEADERS = ((b"x-content-type-options", b"nosniff"),)
 _UNKNOWN = "unknown"
 _CLIENT_CLOSED = 499
 """The status in logs and metrics if the client left before it had sent its request, as in nginx."""
@@ -46,7 +46,7 @@ class RequestMiddleware:
             except Exception as error:
                 await _handle_crash(scope, receive, response, error)
             finally:
-                _record(scope, response.status, time.perf_counter() - started)
+                _record_request(scope, response.status, time.perf_counter() - started)
 
 
 class _Response:
@@ -60,8 +60,8 @@ class _Response:
     async def send(self, message: Message) -> None:
         if message["type"] == "http.response.start":
             self.status = message["status"]
-            own = [*_OWN_HEADERS, (b"x-request-id", self.id.encode())]
-            message = {**message, "headers": [*message.get("headers", ()), *own]}
+            headers = [*_SECURITY_HEADERS, (b"x-request-id", self.id.encode())]
+            message = {**message, "headers": [*message.get("headers", ()), *headers]}
         await self._send(message)
 
 
@@ -83,7 +83,7 @@ async def _handle_crash(
     await error_response(scope, receive, response.send)
 
 
-def _record(scope: Scope, status: int, seconds: float) -> None:
+def _record_request(scope: Scope, status: int, seconds: float) -> None:
     # Label metrics with the route: there would be too many paths.
     route = getattr(scope.get("route"), "path", _UNKNOWN)
     method = scope["method"] if route != _UNKNOWN else _UNKNOWN

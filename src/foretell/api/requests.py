@@ -25,7 +25,7 @@ MAX_DEPTH = 60
 """The same as in inventory files."""
 MAX_VALUES = 20_000
 MAX_PATH_LENGTH = 2_000
-"""Limit for a key together with the keys around it. Error messages repeat this path."""
+"""The limit for a key together with its parent keys. Error messages repeat this path."""
 DEFAULT_WAIT_SECONDS = 5
 MAX_WAIT_SECONDS = 30
 """Load balancers usually close idle connections after 60 s."""
@@ -33,19 +33,19 @@ MAX_REASON_LENGTH = 1_000
 
 M = TypeVar("M", bound=BaseModel)
 _JSON_TYPES = {"", "application/json", "application/x-www-form-urlencoded"}
-"""Includes the type of forms, because `curl -d` sends it for JSON, too."""
+"""Includes the form content type, because `curl -d` sends it for JSON, too."""
 _SURROGATE = re.compile(rb"\\u[dD][89a-fA-F]")
 _WAIT = re.compile(r'wait\s*=\s*"?(\d{1,9})"?\s*(?:;.*)?', re.IGNORECASE)
 _ASYNC = re.compile(r"respond-async\s*(?:;.*)?", re.IGNORECASE)
 
 
 async def read_body(request: Request) -> bytes:
-    """Return the body. Answers 413 if it is over 5 MB, and 415 if it is compressed."""
+    """Return the body. Raises 413 if it is over 5 MB, and 415 if it is compressed."""
     return b"".join([chunk async for chunk in read_chunks(request, MAX_BYTES)])
 
 
 async def read_chunks(request: Request, max_bytes: int) -> AsyncIterator[bytes]:
-    """Yield the body. Answers 413 as soon as it is over `max_bytes`, 415 if it is compressed."""
+    """Yield the body. Raises 413 as soon as it is over `max_bytes`, 415 if it is compressed."""
     if request.headers.get("content-encoding", "identity") != "identity":
         raise HTTPException(415, "compressed bodies are not supported: remove Content-Encoding")
     declared = request.headers.get("content-length", "")
@@ -68,12 +68,12 @@ def read_media_type(request: Request) -> str:
 
 
 async def read_model(request: Request, model: type[M]) -> M:
-    """Return the JSON body as `model`. Raises InvalidRequest whose problems name each field."""
+    """Return the JSON body as `model`. Raises InvalidRequest with each invalid field."""
     return validate(await read_object(request), model)
 
 
 async def read_object(request: Request, *, any_type: bool = False) -> dict[str, Any]:
-    """Return the JSON object in the body, with `any_type` whatever its content type is."""
+    """Return the JSON object in the body. If `any_type`, the content type is ignored."""
     kind = read_media_type(request)
     if not any_type and kind not in _JSON_TYPES and not kind.endswith("+json"):
         raise HTTPException(415, f"expected the content type application/json, found {kind}")
@@ -124,7 +124,7 @@ def _refuse_constant(name: str) -> None:
 
 
 def _check_structure(body: dict[str, Any], max_values: int) -> None:
-    """Raise InvalidRequest for a body whose validation would keep the server from answering."""
+    """Raise InvalidRequest for a body whose validation would block the server for too long."""
     pending: list[tuple[Any, int, int]] = [(body, 0, 0)]
     count = 0
     while pending:
@@ -142,13 +142,13 @@ def _check_structure(body: dict[str, Any], max_values: int) -> None:
 
 
 def _check_characters(value: dict[str, Any]) -> None:
-    """Raise InvalidRequest for half of a surrogate pair, which no UTF-8 text can have."""
+    """Raise InvalidRequest for a lone surrogate, which UTF-8 can't encode."""
     try:
         json.dumps(value, ensure_ascii=False).encode()
     except UnicodeEncodeError as error:
         code = ord(error.object[error.start])
         raise _make_body_error(
-            f"has an invalid character: \\u{code:04x} is half of a pair"
+            f"has an invalid character: \\u{code:04x} is a lone surrogate"
         ) from error
 
 
@@ -157,7 +157,7 @@ def _make_body_error(message: str) -> InvalidRequest:
 
 
 def validate(value: Mapping[str, Any], model: type[M]) -> M:
-    """Return `value` as `model`. Raises InvalidRequest whose problems name each field."""
+    """Return `value` as `model`. Raises InvalidRequest with each invalid field."""
     try:
         return model.model_validate(value)
     except ValidationError as error:
@@ -178,7 +178,7 @@ def make_field_errors(problems: list[Problem]) -> InvalidRequest:
 def read_wait_seconds(headers: Iterable[str]) -> int:
     """Return how long the client wants to wait, from its `Prefer` headers (RFC 7240).
 
-    `wait=N` counts up to 30 s, and `respond-async` alone is 0. Anything unknown is ignored.
+    `wait=N` is capped at 30 s, and `respond-async` alone is 0. Anything unknown is ignored.
     """
     preferences = [part.strip() for header in headers for part in header.split(",")]
     for preference in preferences:
@@ -187,15 +187,15 @@ def read_wait_seconds(headers: Iterable[str]) -> int:
     return 0 if any(map(_ASYNC.fullmatch, preferences)) else DEFAULT_WAIT_SECONDS
 
 
-_REPOSITORY_WORD = re.compile(r"[A-Za-z0-9_.-]{1,100}\Z")
+_GITHUB_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}\Z")
 _SHA = re.compile(r"[0-9a-fA-F]{4,64}\Z")
 _NUMBER = re.compile(r"[0-9]{1,9}\Z")
 _LABELS = {"owner": "github/owner", "repo": "github/repo", "sha": "git/sha"}
 _PULL_REQUEST_LABEL = "github/pull-request"
 
 
-def _check_repository_word(value: str) -> str:
-    if not _REPOSITORY_WORD.match(value):
+def _check_github_name(value: str) -> str:
+    if not _GITHUB_NAME.match(value):
         raise PydanticCustomError("github", "expected a name on GitHub: letters, digits and . _ -")
     return value
 
@@ -212,21 +212,21 @@ def _check_reason(value: str) -> str:
     return value.strip()
 
 
-RepositoryWord = Annotated[str, AfterValidator(_check_repository_word)]
+GithubName = Annotated[str, AfterValidator(_check_github_name)]
 Sha = Annotated[str, AfterValidator(_check_sha)]
 Reason = Annotated[str, AfterValidator(_check_reason)]
 
 
 class GithubBody(Part):
-    """The commit and the pull request that show the plan."""
+    """The commit and the pull request on which the plan is reported."""
 
-    owner: RepositoryWord
-    repo: RepositoryWord
+    owner: GithubName
+    repo: GithubName
     sha: Sha
     pr_number: int | None = Field(default=None, ge=1)
 
     def to_domain(self) -> CommitRef:
-        """Convert it to the type of the domain."""
+        """Convert the body to its domain type."""
         return CommitRef(self.owner, self.repo, self.sha, self.pr_number)
 
 
@@ -250,7 +250,7 @@ class PlanBody(VersionBody, _Scope):
     """A request for a plan. The fields describe the version to plan."""
 
     def to_domain(self) -> PlanRequest:
-        """Convert it to the type of the domain."""
+        """Convert the body to its domain type."""
         return _make_plan_request(self, self.metadata, self)
 
 
@@ -261,7 +261,7 @@ class NestedPlanBody(_Scope):
     metadata: Map = Field(default_factory=dict)
 
     def to_domain(self) -> PlanRequest:
-        """Convert it to the type of the domain."""
+        """Convert the body to its domain type."""
         return _make_plan_request(self.version, {**self.version.metadata, **self.metadata}, self)
 
 
@@ -312,7 +312,7 @@ def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
 
 
 class CurrentBody(Part):
-    """What is deployed on a target. `variables` null: as the inventory resolves them."""
+    """The version deployed on a target. If `variables` is null, the inventory's are used."""
 
     tag: Name
     name: str = ""
@@ -322,7 +322,7 @@ class CurrentBody(Part):
     content_hash: str = Field(default="", max_length=200)
 
     def to_domain(self) -> Deployed:
-        """Convert it to the type of the domain."""
+        """Convert the body to its domain type."""
         version = Version(self.tag, self.name, self.config, self.metadata)
         return Deployed(version, self.variables, self.content_hash)
 
@@ -337,7 +337,7 @@ class OverrideBody(Part):
 
 
 class WorkspaceBody(Part):
-    """A workspace. `slug` is that of the address by default; another one renames it."""
+    """A workspace. `slug` defaults to the one in the URL. A different one renames it."""
 
     name: Name | None = None
     slug: Slug | None = None

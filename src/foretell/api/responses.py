@@ -1,7 +1,7 @@
 """Write responses: JSON with an ETag, problem documents (RFC 9457), and their OpenAPI entries.
 
-Plans are described in `foretell.formats.document`. No message of a response contains an unexpected
-error or anything about the database: the log has that, under the response's id.
+Plans are described in `foretell.formats.document`. Responses never contain details of unexpected
+errors or of the database. Those are logged under the request's id.
 """
 
 from collections.abc import Mapping, Sequence
@@ -79,7 +79,7 @@ def make_etag_response(request: Request, document: TaggedDocument) -> Response:
 
 
 class ProblemDocument(Document, kw_only=True, omit_defaults=True):
-    """RFC 9457. `errors` name each wrong place; `id` is that of the server's log."""
+    """An error (RFC 9457). `errors` lists invalid fields. `id` is the request's id in the log."""
 
     type: str
     title: str
@@ -90,13 +90,13 @@ class ProblemDocument(Document, kw_only=True, omit_defaults=True):
 
 
 class ItemDocument(Document, kw_only=True):
-    """An item as an inventory file has it, with its id."""
+    """An item in the format of inventory files, with its id."""
 
     id: Id
 
 
 class InventoryChangesDocument(Document, kw_only=True):
-    """What applying the inventory changes, or would change."""
+    """The changes that were made to the inventory, or that a dry run would make."""
 
     dry_run: bool
     changes: tuple[ItemChange, ...]
@@ -108,7 +108,10 @@ class HealthDocument(Document, kw_only=True):
 
 
 class PolicyInputDocument(msgspec.Struct, kw_only=True):
-    """A key for each kind beside these; a kind has `current proposed has_changes changes`."""
+    """The input of policy rules.
+
+    It also has a key for each kind, with `current`, `proposed`, `has_changes` and `changes`.
+    """
 
     agent_type: str
     deployment: dict[str, Any]
@@ -134,7 +137,7 @@ class OverriddenDocument(Document, kw_only=True):
 
 
 class OverrideEntryDocument(Document, kw_only=True):
-    """An entry of the audit log. It outlives the plan, so `subject` says what was denied where."""
+    """An entry of the audit log. It outlives the plan, so `subject` describes the denials."""
 
     id: Id
     deployment_id: Id
@@ -150,7 +153,7 @@ class OverrideEntryDocument(Document, kw_only=True):
 
 
 class OverridePageDocument(Document, kw_only=True):
-    """Newest first; `next` is the `cursor` of the next page, null on the last."""
+    """Overrides, newest first. `next` is the `cursor` of the next page, or null on the last."""
 
     overrides: tuple[OverrideEntryDocument, ...]
     next: str | None
@@ -209,7 +212,7 @@ def _shorten(text: str) -> str:
 
 
 def add_error_handlers(app: FastAPI) -> None:
-    """Answer all errors with problem documents."""
+    """Respond to all errors with problem documents."""
     app.add_exception_handler(ForetellError, handle_foretell_error)
     app.add_exception_handler(HTTPException, _handle_http_error)
     app.add_exception_handler(RequestValidationError, _handle_invalid_parameters)
@@ -221,7 +224,7 @@ async def handle_foretell_error(request: Request, error: Exception) -> Response:
     if isinstance(error, OutcomeUnknown):
         _log.warning("request.outcome_unknown", error=error.message)
         detail = (
-            "the connection to the database broke, so the change may be saved or not. Read the"
+            "the connection to the database broke, so the change may have been saved. Read the"
             " current state before you repeat the request"
         )
         return make_problem_response(504, "outcome-unknown", detail)
@@ -275,7 +278,7 @@ async def _handle_invalid_parameters(request: Request, error: Exception) -> Resp
     return make_problem_response(422, "invalid-request", f"invalid parameters: {names}", problems)
 
 
-_ANSWERS = (
+_RESPONSE_MODELS = (
     PlanDocument,
     EndDocument,
     PlanPageDocument,
@@ -301,15 +304,15 @@ _PROBLEMS = {
     429: "A limit is reached; `Retry-After` says when to try again.",
     503: "The database or another service is unavailable, and nothing was changed; `Retry-After` "
     "says when to try again.",
-    504: "The connection to the database broke: the change may be saved or not.",
+    504: "The connection to the database broke: the change may have been saved.",
 }
-READING = (401, 403, 404, 422, 503)
-WRITING = (401, 403, 404, 409, 413, 415, 422, 503, 504)
+READ_ERRORS = (401, 403, 404, 422, 503)
+WRITE_ERRORS = (401, 403, 404, 409, 413, 415, 422, 503, 504)
 
 
-def list_answer_schemas() -> dict[str, Any]:
-    """Return the JSON schemas of all answers by name."""
-    _, schemas = msgspec.json.schema_components(_ANSWERS, ref_template=_REFERENCE)
+def list_response_schemas() -> dict[str, Any]:
+    """Return the JSON schemas of all responses by name."""
+    _, schemas = msgspec.json.schema_components(_RESPONSE_MODELS, ref_template=_REFERENCE)
     return schemas
 
 
@@ -321,7 +324,7 @@ def describe_problems(*statuses: int) -> dict[int | str, dict[str, Any]]:
     }
 
 
-def describe_answer(model: type, description: str, *headers: str) -> dict[str, Any]:
+def describe_success(model: type, description: str, *headers: str) -> dict[str, Any]:
     """Return the OpenAPI entry for a successful response."""
     entry = _describe_response(model, description, "application/json")
     if headers:

@@ -1,4 +1,4 @@
-"""What all routes use: the application's ports, and how to find deployments and plans."""
+"""Services and helpers that all routes share."""
 
 import asyncio
 from collections import OrderedDict
@@ -37,7 +37,7 @@ MAX_CACHE_BYTES = 16 * 1024 * 1024
 
 
 class DocumentCache:
-    """The documents of completed plans that were read last. They never change under their key."""
+    """A least-recently-used cache of completed plans. The document for a key never changes."""
 
     def __init__(self, max_bytes: int = MAX_CACHE_BYTES) -> None:
         self._max_bytes = max_bytes
@@ -69,10 +69,10 @@ class DocumentCache:
 
 @dataclass(frozen=True, slots=True)
 class Services:
-    """The ports and settings of the application. No `webhook_secret`: GitHub's events are off.
+    """The ports and settings of the application.
 
-    `github_host` is where comments and checks are written, None if the server has no credentials.
-    It's "" if any host may be meant.
+    Without a `webhook_secret`, the webhook is disabled. `github_host` is the host on which comments
+    and checks are written. It's None without credentials, and "" if the host is unknown.
     """
 
     store: Store
@@ -104,7 +104,7 @@ def get_services(request: Request) -> Services:
 
 
 def require_uuid(text: str, kind: str) -> str:
-    """Return the UUID in canonical form. Raises NotFound, since nothing else is an id."""
+    """Return the UUID in canonical form. Raises NotFound if `text` isn't a UUID."""
     id = parse_uuid(text)
     if id is None:
         raise NotFound(f"{kind} {text!r} not found")
@@ -121,7 +121,7 @@ async def find_deployment(tx: Tx, access: Access, ref: str) -> Deployment:
 
 
 def find_plan(services: Services, access: Access, deployment_ref: str, ref: str) -> Plan:
-    """Return the plan in the address. Raises NotFound, also if it has expired."""
+    """Return the plan in the URL. Raises NotFound if it doesn't exist or has expired."""
     plan = access.plan
     if plan is None or plan.is_expired(services.clock.now()):
         raise NotFound(f"plan {ref!r} of deployment {deployment_ref!r} not found, or expired")

@@ -71,14 +71,16 @@ async def receive_event(
 ) -> Response:
     """The events `pull_request`, `issue_comment`, `check_run` and `check_suite` are used.
 
-    404 if no webhook secret is set.
+    Returns 404 if no webhook secret is set.
     """
     services = get_services(request)
     if services.webhook_secret is None:
         raise HTTPException(404)
     if signature is None or not _SIGNATURE_VALUE.match(signature):
         raise HTTPException(401, f"expected the header {SIGNATURE}: sha256=…, as GitHub sends it")
-    body = await _read_signed(read_chunks(request, MAX_BYTES), services.webhook_secret, signature)
+    body = await _read_signed_body(
+        read_chunks(request, MAX_BYTES), services.webhook_secret, signature
+    )
     if read_media_type(request) != "application/json":
         raise HTTPException(415, "set the webhook's content type on GitHub to application/json")
     received = _read_delivery(delivery, event, body, services.clock.now())
@@ -91,8 +93,8 @@ async def receive_event(
     return Response(status_code=202 if is_new else 204)
 
 
-async def _read_signed(chunks: AsyncIterator[bytes], secret: bytes, signature: str) -> bytes:
-    """Return the body after checking its signature. Answers 401 for a wrong one.
+async def _read_signed_body(chunks: AsyncIterator[bytes], secret: bytes, signature: str) -> bytes:
+    """Return the body after checking its signature. Raises 401 if it's invalid.
 
     Anybody can send a large body, so until it is checked it is kept on disk, not in memory.
     """

@@ -1,1 +1,1 @@
-"""Who may call the API: tokens, roles and OpenID Connect."""
+"""Authentication and authorization: tokens, roles and OpenID Connect."""

@@ -24,7 +24,7 @@ _INVALID_TOKEN = 'Bearer realm="foretell", error="invalid_token"'
 
 @dataclass(frozen=True, slots=True)
 class Authentication:
-    """What authentication needs, at `app.state.authentication`."""
+    """The services for authentication, stored in `app.state.authentication`."""
 
     store: Store
     clock: Clock
@@ -42,9 +42,9 @@ class Authentication:
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """A caller with the required role, and the workspace in the address.
+    """A caller with the required role, and the workspace in the URL.
 
-    `plan` is the plan in the address if it belongs to the deployment there.
+    `plan` is the plan in the URL if it belongs to the URL's deployment.
     """
 
     caller: Caller
@@ -77,7 +77,10 @@ class _RequireAccess(_RequireRole):
         credentials, path = await _bearer(request), request.path_params
         oidc_caller = await _find_oidc_caller(authentication, credentials)
         context = await authentication.read_context(
-            _digest(credentials), ref, path.get("deploymentId", ""), path.get("planId", "")
+            _digest_credentials(credentials),
+            ref,
+            path.get("deploymentId", ""),
+            path.get("planId", ""),
         )
         if oidc_caller:
             caller = oidc_caller.in_workspace(context.workspace, ref)
@@ -99,7 +102,7 @@ class _RequireCaller(_RequireRole):
             caller = oidc_caller.outside_workspaces()
         else:
             async with authentication.store.begin() as tx:
-                token = await tx.find_token(_digest(credentials))
+                token = await tx.find_token(_digest_credentials(credentials))
             caller = _check_token(authentication, credentials, token)
         check_role(caller, self._role)
         return caller
@@ -110,7 +113,7 @@ async def _find_oidc_caller(
 ) -> OidcCaller | None:
     """Return the caller if the token comes from an identity provider.
 
-    Call it outside a transaction: the provider may take long to answer.
+    Call it outside a transaction: the provider may be slow to respond.
     """
     oidc = authentication.oidc
     if oidc is None or credentials is None or not is_jwt(credentials.credentials):
@@ -123,7 +126,7 @@ async def _find_oidc_caller(
     return caller
 
 
-def _digest(credentials: HTTPAuthorizationCredentials | None) -> str:
+def _digest_credentials(credentials: HTTPAuthorizationCredentials | None) -> str:
     return digest_token(credentials.credentials) if credentials else ""
 
 

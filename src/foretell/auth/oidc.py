@@ -18,7 +18,7 @@ import jwt
 import structlog
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
-from foretell.auth.tokens import Caller, includes
+from foretell.auth.tokens import Caller, includes_role
 from foretell.domain.errors import Forbidden, ForetellError, NotFound, Unavailable
 from foretell.domain.plan import WorkspaceId
 from foretell.formats.address import parse_url
@@ -75,14 +75,14 @@ class OidcCaller:
 
     @property
     def id(self) -> str:
-        """Return the name in the log."""
+        """Return the caller's name for logs."""
         return f"oidc:{self.name}"
 
 
 def _find_highest_role(roles: Iterable[Role]) -> Role:
     highest = Role.VIEWER
     for role in roles:
-        highest = role if includes(role, highest) else highest
+        highest = role if includes_role(role, highest) else highest
     return highest
 
 
@@ -112,11 +112,11 @@ class Oidc:
         """
         key_id, issuer = _read_unverified(token)
         if issuer not in self._keys:
-            raise InvalidToken(f"its `iss` is {_quote(issuer)}, which no grant in the settings has")
+            raise InvalidToken(f"its `iss` is {_quote(issuer)}, which matches no configured grant")
         key = await self._keys[issuer].find(key_id)
         if key is None:
             raise InvalidToken(f"its `kid` is {_quote(key_id)}, but the issuer has no such key")
-        claims = _verify(token, key)
+        claims = _verify_signature(token, key)
         _check_times(claims, self._clock.now())
         return _match_grants(claims, [grant for grant in self._grants if grant.issuer == issuer])
 
@@ -129,7 +129,7 @@ def is_jwt(text: str) -> bool:
 def _read_unverified(token: str) -> tuple[str, Any]:
     """Return the key id and the issuer. Use them only to find the key."""
     header_part, claims_part, _ = token.split(".")
-    header, claims = _decode(header_part), _decode(claims_part)
+    header, claims = _decode_segment(header_part), _decode_segment(claims_part)
     if header.get("alg") != ALGORITHM:
         raise InvalidToken(f"its `alg` is {_quote(header.get('alg'))}, expected {ALGORITHM}")
     key_id = header.get("kid")
@@ -141,7 +141,7 @@ def _read_unverified(token: str) -> tuple[str, Any]:
     return key_id, issuer if isinstance(issuer, str) else None
 
 
-def _decode(part: str) -> Mapping[str, Any]:
+def _decode_segment(part: str) -> Mapping[str, Any]:
     try:
         value = json.loads(base64.b64decode(part + "=" * (-len(part) % 4), b"-_", validate=True))
     except (binascii.Error, ValueError, RecursionError):
@@ -151,13 +151,13 @@ def _decode(part: str) -> Mapping[str, Any]:
     return value
 
 
-def _verify(token: str, key: RSAPublicKey) -> Mapping[str, Any]:
+def _verify_signature(token: str, key: RSAPublicKey) -> Mapping[str, Any]:
     """Return the claims after checking the signature."""
     try:
         signed = jwt.PyJWS(algorithms=[ALGORITHM]).decode(token, key, algorithms=[ALGORITHM])
     except jwt.PyJWTError:
         # No `from error`: its message may quote the token.
-        raise InvalidToken("its signature is not the issuer's") from None
+        raise InvalidToken("its signature doesn't match the issuer's key") from None
     claims = json.loads(signed)
     assert isinstance(claims, dict), "_read_unverified checked it"
     return claims
@@ -187,7 +187,7 @@ def _match_grants(claims: Mapping[str, Any], grants: Sequence[OidcGrant]) -> Oid
     audiences = audience if isinstance(audience, list) else [audience]
     for_audience = [grant for grant in grants if grant.audience in audiences]
     if not for_audience:
-        raise InvalidToken(f"its `aud` is {_quote(audience)}, which no grant in the settings has")
+        raise InvalidToken(f"its `aud` is {_quote(audience)}, which matches no configured grant")
     mismatches = [(grant, _find_mismatched_claims(claims, grant)) for grant in for_audience]
     matching = tuple(grant for grant, names in mismatches if not names)
     if not matching:
@@ -294,14 +294,14 @@ class IssuerKeys:
 
     async def _get(self, address: str) -> Mapping[str, Any]:
         url = parse_url(address)
-        # The issuer's answer names the address of its keys.
-        is_own = url.host == parse_url(self._issuer).host
-        network = EVERYWHERE if is_own else Network(())
+        # The URL of the keys comes from a response, so any other host must be public.
+        is_same_host = url.host == parse_url(self._issuer).host
+        network = EVERYWHERE if is_same_host else Network(())
         async with self._connect(str(replace(url, path="")), network) as http:
-            answer = await http.request("GET", url.path)
-        if answer.status != 200:
-            raise Unavailable(f"GET {address}: status {answer.status}")
-        value = answer.json()
+            response = await http.request("GET", url.path)
+        if response.status != 200:
+            raise Unavailable(f"GET {address}: status {response.status}")
+        value = response.json()
         if not isinstance(value, dict):
             raise Unavailable(f"GET {address}: expected a JSON object")
         return value

@@ -1,4 +1,4 @@
-"""Browser sessions. A session has the permissions of its token, and ends with it at the latest."""
+"""Browser sessions. A session has the permissions of its token, and never outlives it."""
 
 import secrets
 from datetime import datetime, timedelta
@@ -25,12 +25,12 @@ async def exchange_token(tx: Tx, text: str, now: datetime) -> str:
 
 
 async def create_code(tx: Tx, token_id: str, now: datetime) -> str:
-    """Return a code for a link, which starts one session."""
+    """Return a one-time code for a sign-in link."""
     return await _create_secret(tx, token_id, now + CODE_VALID_FOR, is_code=True)
 
 
 async def exchange_code(tx: Tx, text: str, now: datetime) -> str:
-    """Use up a code, start a session and return its secret. Raises Forbidden."""
+    """Redeem a code, start a session and return its secret. Raises Forbidden."""
     code = await tx.delete_session(digest_token(text), is_code=True)
     if code is None or code.expires_at <= now:
         raise Forbidden("This link was already used, or has expired. Sign in with a token.")

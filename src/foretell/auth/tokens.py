@@ -17,16 +17,17 @@ from foretell.ports import Clock, Ids, Role, Store, Token, Workspace
 PREFIX = "ft_"
 _SECRET_BYTES = 32
 _FIRST_TOKEN_ID = str(uuid5(UUID("0c4b3f0e-5a3a-5d0d-8f5c-6a6d0c5b1f0a"), "first"))
-"""The same everywhere, so that of two servers that start at once only one creates the token."""
+"""A fixed id, so that only one token is created if two servers start at the same time."""
 _ROLES = (Role.VIEWER, Role.PLANNER, Role.ADMIN)
 """Each role includes those before it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """Who calls the API. `workspace_id` None: all workspaces.
+    """An authenticated caller of the API.
 
-    `is_pipeline`: the token was issued to a CI job, not to a person.
+    If `workspace_id` is None, it can access all workspaces. If `is_pipeline`, the token was issued
+    to a CI job, not to a person.
     """
 
     token_id: str
@@ -36,14 +37,14 @@ class Caller:
     is_pipeline: bool = False
 
 
-def includes(role: Role, required: Role) -> bool:
+def includes_role(role: Role, required: Role) -> bool:
     """Return whether `role` has all permissions of `required`."""
     return _ROLES.index(role) >= _ROLES.index(required)
 
 
 def check_role(caller: Caller, required: Role) -> None:
     """Raise Forbidden unless the caller has the role."""
-    if not includes(caller.role, required):
+    if not includes_role(caller.role, required):
         raise Forbidden(f"this needs the role {required}; the token has the role {caller.role}")
 
 
@@ -59,7 +60,7 @@ def check_workspace(caller: Caller, workspace: Workspace | None, ref: str) -> Wo
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The permissions of a new token; `Token` says what None means."""
+    """The permissions of a new token. The fields are those of `Token`."""
 
     name: str
     role: Role
@@ -88,7 +89,7 @@ def make_token(grant: Grant, id: str, at: datetime) -> tuple[str, Token]:
 
 
 async def create_token(store: Store, clock: Clock, ids: Ids, grant: Grant) -> tuple[str, Token]:
-    """Store a new token, and return it with its text, which is stored nowhere."""
+    """Store a new token, and return it with its text, which is never stored."""
     text, token = make_token(grant, ids.new(), clock.now())
     async with store.begin() as tx:
         await tx.insert_token(token)
@@ -96,7 +97,7 @@ async def create_token(store: Store, clock: Clock, ids: Ids, grant: Grant) -> tu
 
 
 async def ensure_first_token(store: Store, clock: Clock) -> str | None:
-    """Create the first admin token and return its text, or None if there ever was a token."""
+    """Create the first admin token and return its text, or None if any token was ever created."""
     async with store.begin() as tx:
         if await tx.list_tokens(None):
             return None

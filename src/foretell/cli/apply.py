@@ -34,7 +34,7 @@ from foretell.formats.tfplan.fingerprint import Fingerprint, compare_fingerprint
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import Rules, redact
 from foretell.formats.tfplan.verdict import judge
-from foretell.kit.scratch import own_folder
+from foretell.kit.scratch import get_scratch_folder
 from foretell.kit.terraform.fingerprints import load_fingerprint, save_fingerprint
 from foretell.kit.terraform.program import find_program
 from foretell.runner.masking import Masker
@@ -116,7 +116,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     async def plan_and_apply() -> tuple[RunResult, Plan | None]:
         control = Control(log, stop_timeout, stop_on_signal(on_hangup=True))
         terraform = Terraform((str(runtime.path),), folder, environment, masker, control)
-        run = Run(request, terraform, key, own_folder())
+        run = Run(request, terraform, key, get_scratch_folder())
         return await run.execute(), run.plan
 
     result, plan = asyncio.run(plan_and_apply())

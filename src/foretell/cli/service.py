@@ -165,12 +165,12 @@ def migrate(
 
 
 async def _replace_key(settings: Settings) -> None:
-    from foretell.kit.key import name_installation_key, read_installation_key
+    from foretell.kit.key import make_installation_key_id, read_installation_key
     from foretell.store.postgres import open_database
 
     key = read_installation_key(settings)
     async with open_database(settings) as (_, store), store.begin() as tx:
-        await tx.replace_installation_key_id(name_installation_key(key))
+        await tx.replace_installation_key_id(make_installation_key_id(key))
 
 
 def release_memory() -> None:

@@ -75,7 +75,7 @@ class Manager:
                 # The first watch of a kind often gets a 429, and Cluster API is optional.
                 if failures > 1 and not (isinstance(error, NotFound) and kind in _SOURCES):
                     _log.warning("watch.failed", kind=kind, error=str(error))
-            await asyncio.sleep(_RETRIES.pause(failures))
+            await asyncio.sleep(_RETRIES.compute_delay(failures))
 
     def _notify(self, kind: str, metadata: Object) -> None:
         namespace, name = metadata["namespace"], metadata["name"]
@@ -125,4 +125,4 @@ class Manager:
             del self._failures[target]
             return delay
         self._failures[target] += 1
-        return timedelta(seconds=_RETRIES.pause(self._failures[target]))
+        return timedelta(seconds=_RETRIES.compute_delay(self._failures[target]))

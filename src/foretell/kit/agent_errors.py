@@ -1,4 +1,4 @@
-"""Turn errors into errors of an agent, without the secrets of its config."""
+"""Convert errors to AgentErrors, and mask the secrets in their messages."""
 
 import errno
 import re
@@ -30,7 +30,7 @@ _UNREACHABLE_HOST = re.compile(
 
 
 class RendererError(AgentRejected):
-    """An error whose text comes from a chart or the like, which had no secrets.
+    """An error from a renderer, such as helm, that was given no secrets.
 
     It isn't masked: that would confirm a guessed secret.
     """
@@ -60,7 +60,7 @@ def mask_values(message: str, values: object, names: Names) -> str:
 
 @contextmanager
 def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]:
-    """Raise errors of the block as AgentErrors without the secrets, with `prefix` before them."""
+    """Reraise the block's errors as AgentErrors, with `prefix` added and the secrets masked."""
     try:
         yield
     except AgentUnavailable as error:

@@ -21,20 +21,24 @@ class ProcessBudget:
     ) -> None:
         self._now = now
         self._sleep = sleep
-        self._next: dict[str, float] = {}
-        self._held: dict[str, float] = {}
+        self._next_call_at: dict[str, float] = {}
+        self._blocked_until: dict[str, float] = {}
 
     async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
         """Wait until one call is allowed."""
         interval = 1 / per_second
         now = self._now()
         earliest = now - (burst - 1) * interval
-        due_at = max(self._next.get(name, earliest), earliest, self._held.get(name, earliest))
-        self._next[name] = due_at + interval
+        due_at = max(
+            self._next_call_at.get(name, earliest),
+            earliest,
+            self._blocked_until.get(name, earliest),
+        )
+        self._next_call_at[name] = due_at + interval
         if due_at > now:
             await self._sleep(due_at - now)
 
     async def hold(self, name: str, wait_for: timedelta) -> None:
-        """Allow no calls for that time."""
+        """Block all calls for the duration `wait_for`."""
         until = self._now() + wait_for.total_seconds()
-        self._held[name] = max(self._held.get(name, until), until)
+        self._blocked_until[name] = max(self._blocked_until.get(name, until), until)

@@ -8,7 +8,7 @@ from foretell.ports import Clock
 
 
 class SystemClock:
-    """UTC time that never goes back, also if the machine's clock is set back."""
+    """UTC time that never runs backward, even if the machine's clock is set back."""
 
     def __init__(self) -> None:
         self._latest = datetime.min.replace(tzinfo=UTC)

@@ -1,6 +1,6 @@
 """Start a server as a child process that can outlive this program.
 
-Use `foretell.kit.process` for programs that run to their end, under limits.
+Use `foretell.kit.process` for programs that run to completion, under limits.
 """
 
 import os
@@ -15,7 +15,7 @@ _LOG_TAIL_BYTES = 4_000
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """The user that a child runs as. Numbers need no entry in the password file."""
+    """The user that a child runs as. Numeric ids need no entry in the password file."""
 
     uid: int
     gid: int
@@ -37,7 +37,7 @@ class Daemon:
         return self._child.pid
 
     def read_exit_code(self) -> int | None:
-        """Return None while it runs. A negative number is the signal that ended it."""
+        """Return the exit code, or None while it's running. A negative code is a signal."""
         return self._child.poll()
 
     def read_log_tail(self) -> str:

@@ -31,7 +31,7 @@ _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """Timeouts and retries. `read_for` is the time between two parts of a response."""
+    """Timeouts and retries. `read_for` is the longest wait between two chunks of a response."""
 
     connect_for: timedelta = timedelta(seconds=10)
     read_for: timedelta = timedelta(seconds=60)
@@ -39,8 +39,8 @@ class RetryPolicy:
     first_pause: timedelta = timedelta(milliseconds=250)
     longest_pause: timedelta = timedelta(seconds=30)
 
-    def pause(self, attempt: int, retry_after: str | None = None) -> float:
-        """Return the seconds before the next attempt: `Retry-After`, else doubled with jitter."""
+    def compute_delay(self, attempt: int, retry_after: str | None = None) -> float:
+        """Return the delay in seconds: `Retry-After`, or else exponential backoff with jitter."""
         longest = self.longest_pause.total_seconds()
         if retry_after is not None and retry_after.isdecimal():
             return min(float(retry_after), longest)
@@ -76,7 +76,7 @@ async def _skip_rate_limit(method: str, path: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Options of a client. `secrets` are masked in errors. Without `ca_file`, use the system's."""
+    """Options of a client. `secrets` are masked in errors. `ca_file` replaces the system's CAs."""
 
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
@@ -110,17 +110,17 @@ class Http:
             raise InvalidRequest(f"{error.message}, got {mask_credentials(address)!r}") from None
         self._sleep = sleep
         retry_policy = self._options.retry_policy
-        trust = self._options.tls or _load_certificates(self._options.ca_file)
+        verify = self._options.tls or _load_certificates(self._options.ca_file)
         transport = self._options.transport
         if transport is None and self._options.network.private_hosts is not None:
-            transport = _CheckedTransport(self._options.network, trust)
+            transport = _CheckedTransport(self._options.network, verify)
         self._client = httpx.AsyncClient(
             headers=dict(self._options.headers),
             timeout=httpx.Timeout(
                 retry_policy.read_for.total_seconds(),
                 connect=retry_policy.connect_for.total_seconds(),
             ),
-            verify=trust,
+            verify=verify,
             transport=transport,
         )
 
@@ -137,7 +137,7 @@ class Http:
 
     async def pause(self, attempt: int) -> None:
         """Wait before the next attempt. The first attempt is 0."""
-        await self._sleep(self._options.retry_policy.pause(attempt))
+        await self._sleep(self._options.retry_policy.compute_delay(attempt))
 
     async def close(self) -> None:
         """Close every connection."""
@@ -194,16 +194,16 @@ class Http:
         retry_policy = self._options.retry_policy
         for attempt in range(retry_policy.attempts - 1):
             try:
-                answer = await self._send(request)
+                response = await self._send(request)
             except httpx.TransportError as error:
                 if not idempotent and not isinstance(error, _NOT_SENT):
                     raise self._make_unavailable(request.method, request.url.path, error) from error
                 retry_after = None
             else:
-                if not idempotent or answer.status not in UNAVAILABLE_STATUSES:
-                    return answer
-                retry_after = answer.headers.get("retry-after")
-            await self._sleep(retry_policy.pause(attempt, retry_after))
+                if not idempotent or response.status not in UNAVAILABLE_STATUSES:
+                    return response
+                retry_after = response.headers.get("retry-after")
+            await self._sleep(retry_policy.compute_delay(attempt, retry_after))
         try:
             return await self._send(request)
         except httpx.TransportError as error:
@@ -236,7 +236,7 @@ class Http:
         return f"{self._url}/{path.lstrip('/')}"
 
     def _describe_url(self, path: str) -> str:
-        # Without the query, which can contain a signature.
+        # Omit the query, which can contain a signature.
         return mask_credentials(
             str(replace(self._url, path=f"/{path.partition('?')[0].lstrip('/')}"))
         )
@@ -255,8 +255,8 @@ class Http:
 class _CheckedTransport(httpx.AsyncHTTPTransport):
     """Connects only to servers that the network allows."""
 
-    def __init__(self, network: Network, trust: Any) -> None:
-        super().__init__(verify=trust)
+    def __init__(self, network: Network, verify: Any) -> None:
+        super().__init__(verify=verify)
         self._network = network
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:

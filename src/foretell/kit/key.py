@@ -30,7 +30,7 @@ def read_installation_key(settings: Settings) -> bytes:
 
 
 def _read_or_create(path: Path) -> bytes:
-    """If two processes create the file at once, both use the first one."""
+    """Read the key file, creating it if needed. If two processes create it, the first wins."""
     if not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         draft = path.with_name(f"{FILE_NAME}.{secrets.token_hex(8)}")
@@ -60,7 +60,7 @@ async def check_shared_key(settings: Settings, store: Store) -> bytes:
     Workers compare digests that they make with the key. Raises Conflict if the keys differ.
     """
     key = read_installation_key(settings)
-    key_id = name_installation_key(key)
+    key_id = make_installation_key_id(key)
     async with store.begin() as tx:
         saved_id = await tx.get_installation_key_id(key_id)
     if saved_id != key_id:
@@ -72,6 +72,6 @@ async def check_shared_key(settings: Settings, store: Store) -> bytes:
     return key
 
 
-def name_installation_key(key: bytes) -> str:
+def make_installation_key_id(key: bytes) -> str:
     """Return the id of the key in the database. It reveals nothing about the key."""
     return digest_with_key("key-id", key)

@@ -1,7 +1,7 @@
 """Connect only to allowed servers: public ones, and the private ones that a setting lists.
 
 A name is resolved once, and the connection goes to the address that was checked. Programs such as
-git and helm connect through a proxy that does the same for every server, also after a redirect.
+git and helm connect through a proxy that does the same for every server, even after a redirect.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ class Network:
 
     @classmethod
     def of(cls, settings: AgentSettings, *hosts: str) -> "Network":
-        """Return what the settings allow. `hosts` are names that another setting allows."""
+        """Return the network that the settings allow, extended by `hosts`."""
         return cls(None if settings.trusted else (*settings.private_hosts, *hosts))
 
     async def resolve(self, host: str) -> str:
@@ -71,12 +71,12 @@ class Network:
         if self.private_hosts is not None:
             await self.resolve(host)
 
-    def lists(self, host: str) -> bool:
+    def is_listed(self, host: str) -> bool:
         """Return whether `host` can be reached whatever its addresses are."""
         return self.private_hosts is None or host.rstrip(".").lower() in self.private_hosts
 
     def _allows(self, host: str, address: str) -> bool:
-        if self.private_hosts is None or self.lists(host):
+        if self.private_hosts is None or self.is_listed(host):
             return True
         ip = _find_embedded_address(ipaddress.ip_address(address.partition("%")[0]))
         return is_public(ip) or any(
@@ -105,7 +105,7 @@ class Network:
             completed = await run(
                 argv,
                 limits=replace(limits, only_port=port),
-                env={**env, **proxy.variables()},
+                env={**env, **proxy.make_variables()},
                 cwd=cwd,
                 stdin=stdin,
             )
@@ -125,7 +125,7 @@ def is_public(ip: _IpAddress) -> bool:
 
 
 def _find_embedded_address(ip: _IpAddress) -> _IpAddress:
-    """Return the IPv4 address that an IPv6 address leads to, or else `ip`."""
+    """Return the IPv4 address that an IPv6 address embeds, or else `ip`."""
     if isinstance(ip, ipaddress.IPv4Address):
         return ip
     if ip in _TRANSLATED:
@@ -149,14 +149,14 @@ class _Proxy:
     port: int = 0
     errors: list[InvalidRequest | Unavailable] = field(default_factory=list)
 
-    def variables(self) -> Mapping[str, str]:
+    def make_variables(self) -> Mapping[str, str]:
         """Return the variables for curl, which must not resolve names itself, and for Go."""
         address = f"://127.0.0.1:{self.port}"
         curl = dict.fromkeys(("http_proxy", "https_proxy"), f"socks5h{address}")
         return curl | dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"socks5{address}")
 
     async def serve(self, reader: StreamReader, writer: StreamWriter) -> None:
-        """Connect one client."""
+        """Handle one client's connection."""
         with suppress(OSError, EOFError):
             try:
                 _, methods = await reader.readexactly(2)

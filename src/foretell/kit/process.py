@@ -25,7 +25,7 @@ from typing import Any, Final
 
 from foretell.domain.errors import ForetellError
 from foretell.kit import session
-from foretell.kit.scratch import OWNER, own_folder
+from foretell.kit.scratch import OWNER, get_scratch_folder
 
 NO_VARIABLES: Final[Mapping[str, str]] = MappingProxyType({})
 
@@ -79,7 +79,7 @@ class ProgramMissing(ProgramStopped):
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What one child may use.
+    """Resource limits for one child process.
 
     `output_bytes` is the limit of each of the two streams, `file_bytes` of each file that the child
     writes. With `network` false, the child has no network if the system supports that, see
@@ -129,13 +129,13 @@ async def run(
     stdin: bytes | None = None,
     supervisor: Supervisor | None = None,
 ) -> Completed:
-    """Run a program to its end. Its environment is `env`, PATH, a UTF-8 locale and OWNER only.
+    """Run a program to completion. It only gets `env`, PATH, a UTF-8 locale and OWNER.
 
-    Raises ProgramMissing, TimedOut, MemoryExceeded and OutputTooLarge. A nonzero exit code raises
-    nothing: check `returncode`. Processes that it leaves in its session are killed.
+    Raises ProgramMissing, TimedOut, MemoryExceeded and OutputTooLarge. A nonzero exit code doesn't
+    raise: check `returncode`. Processes that it leaves in its session are killed.
     """
     environment = {"PATH": os.environ.get("PATH", os.defpath), "LANG": "C.UTF-8", **env}
-    environment[OWNER] = str(own_folder())
+    environment[OWNER] = str(get_scratch_folder())
     program = _find_program(argv[0], environment["PATH"])
     command = _add_limits([program, *argv[1:]], limits)
     return await _Child(argv[0], limits, supervisor).run(command, stdin, cwd, environment)
@@ -153,7 +153,7 @@ def _find_program(name: str, path: str) -> str:
 
 def _add_limits(argv: list[str], limits: Limits) -> list[str]:
     resources = []
-    if not session.can_be_watched():
+    if not session.can_measure_memory():
         resources.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
     if limits.file_bytes is not None:
         resources.append(f"FSIZE={limits.file_bytes}")
@@ -166,7 +166,7 @@ def _add_limits(argv: list[str], limits: Limits) -> list[str]:
 
 
 @cache
-def _unshare() -> tuple[str, ...]:
+def _find_unshare_prefix() -> tuple[str, ...]:
     """Return the prefix that removes the network, empty if the system doesn't support it."""
     program = shutil.which("unshare")
     if program is None:
@@ -181,18 +181,18 @@ def _unshare() -> tuple[str, ...]:
 
 def remove_network(argv: Sequence[str]) -> list[str]:
     """Return `argv` in its own network namespace, or unchanged if the system has none."""
-    return [*_unshare(), *argv]
+    return [*_find_unshare_prefix(), *argv]
 
 
 def describe_network_isolation() -> str:
-    """Describe for people whether children have no network, and how."""
-    if _unshare():
+    """Describe how child processes are isolated from the network, for messages."""
+    if _find_unshare_prefix():
         return "unshare (user and network namespaces)"
     return "none (unshare -Urn doesn't work here, so nothing keeps programs off the network)"
 
 
 class _Child:
-    """One program from its start to its end."""
+    """One run of a program."""
 
     def __init__(self, program: str, limits: Limits, supervisor: Supervisor | None) -> None:
         self.name = os.path.basename(program)
@@ -219,10 +219,10 @@ class _Child:
     async def _start(
         self, argv: Sequence[str], source: int, cwd: Path | None, env: Mapping[str, str]
     ) -> asyncio.subprocess.Process:
-        """Use our own pipes: with asyncio's, `wait` also waits for grandchildren that hold them."""
+        """Start the child with our own pipes. With asyncio's, `wait` waits for grandchildren."""
         stdout, stderr = [await self._open_output(stream) for stream in ("stdout", "stderr")]
         try:
-            return await asyncio.create_subprocess_exec(  # noqa: TID251 - this is the one place
+            return await asyncio.create_subprocess_exec(  # noqa: TID251 - the shared wrapper
                 *argv,
                 stdin=source,
                 stdout=stdout,
@@ -239,11 +239,11 @@ class _Child:
             os.close(stderr)
 
     async def _open_output(self, stream: str) -> int:
-        """Start to read a new pipe; return the end for the child."""
+        """Start reading from a new pipe, and return its write end for the child."""
         max_bytes = self.limits.output_bytes
         error = OutputTooLarge(
             f"{self.name} printed more than {max_bytes:,} bytes on {stream} and was stopped: "
-            "let it print less, or raise the output limit"
+            "reduce its output, or raise the output limit"
         )
         read_end, write_end = os.pipe()
         transport, output = await asyncio.get_running_loop().connect_read_pipe(
@@ -268,8 +268,8 @@ class _Child:
                     failure.result()
             if not end.done():
                 raise TimedOut(
-                    f"{self.name} did not end within {wall:g} s and was stopped: "
-                    "raise its timeout, or find out what it waits for"
+                    f"{self.name} did not finish within {wall:g} s and was stopped: "
+                    "raise its timeout, or find out what it's waiting for"
                 )
             return end.result()
         finally:
@@ -295,12 +295,12 @@ class _Child:
     async def _watch_memory(self, leader: int) -> None:
         for poll in itertools.count(1):
             await asyncio.sleep(_MEMORY_POLL_SECONDS)
-            find = (
+            measure = (
                 session.measure_descendants
                 if poll % _POLLS_PER_FULL_SEARCH
                 else session.measure_members
             )
-            if sum(find(leader).values()) > self.limits.memory_bytes:
+            if sum(measure(leader).values()) > self.limits.memory_bytes:
                 session.kill(leader)
                 raise MemoryExceeded(
                     f"{self.name} used more than {self.limits.memory_bytes:,} bytes of memory and "
@@ -308,7 +308,7 @@ class _Child:
                 )
 
     async def _stop(self) -> None:
-        """Stop the child if it still runs."""
+        """Stop the child if it's still running."""
         try:
             if self.process is not None and self.process.returncode is None:
                 await self._terminate(self.process)
@@ -321,7 +321,7 @@ class _Child:
 
     async def _terminate(self, process: asyncio.subprocess.Process) -> None:
         """Send the stop signal, then SIGKILL. A second cancellation kills at once."""
-        session.send(process.pid, self.limits.stop)
+        session.send_signal(process.pid, self.limits.stop)
         try:
             async with asyncio.timeout(self.limits.grace.total_seconds()):
                 await process.wait()

@@ -13,16 +13,17 @@ T = TypeVar("T")
 
 
 class SharedRenders:
-    """Share one call, and for a while its result, between all callers with the same key.
+    """Deduplicates concurrent calls with the same key, and caches their results.
 
     Results stay in the memory of this process, because they contain secrets. Every worker therefore
-    renders an input once. An error is shared with the callers that already wait, then forgotten.
-    `keep` is the number of results to keep: 20 distinct inputs with two sides are 40. `keep_bytes`
-    is their size, pickled.
+    renders an input once. An error is raised in all waiting callers, but isn't cached.
+
+    `max_results` limits the number of cached results: 20 inputs with two sides need 40. `max_bytes`
+    limits their total size when pickled.
     """
 
-    def __init__(self, keep: int = 256, keep_bytes: int = 128 * 1024**2) -> None:
-        self._keep, self._keep_bytes = keep, keep_bytes
+    def __init__(self, max_results: int = 256, max_bytes: int = 128 * 1024**2) -> None:
+        self._max_results, self._max_bytes = max_results, max_bytes
         self._tasks: OrderedDict[str, asyncio.Task[Any]] = OrderedDict()
         self._sizes: dict[str, int] = {}
 
@@ -39,8 +40,8 @@ class SharedRenders:
     def _add(self, key: str, task: "asyncio.Task[Any]") -> None:
         self._tasks[key] = task
         task.add_done_callback(lambda done: self._record_result(key, done))
-        while len(self._tasks) > self._keep:
-            self._forget(next(iter(self._tasks)))
+        while len(self._tasks) > self._max_results:
+            self._evict(next(iter(self._tasks)))
 
     def _record_result(self, key: str, task: "asyncio.Task[Any]") -> None:
         """Remove a failed call from the cache. Evict older results if the cache is too large."""
@@ -48,18 +49,18 @@ class SharedRenders:
         if self._tasks.get(key) is not task:
             return
         if failed:
-            return self._forget(key)
+            return self._evict(key)
         self._sizes[key] = _measure_bytes(task.result())
-        while sum(self._sizes.values()) > self._keep_bytes:
-            self._forget(next(key for key in self._tasks if key in self._sizes))
+        while sum(self._sizes.values()) > self._max_bytes:
+            self._evict(next(key for key in self._tasks if key in self._sizes))
 
-    def _forget(self, key: str) -> None:
+    def _evict(self, key: str) -> None:
         del self._tasks[key]
         self._sizes.pop(key, None)
 
 
-class _Counter:
-    """A file that only counts what is written to it."""
+class _ByteCounter:
+    """A file that only counts the bytes written to it."""
 
     size = 0
 
@@ -69,7 +70,7 @@ class _Counter:
 
 
 def _measure_bytes(result: object) -> int:
-    counter = _Counter()
+    counter = _ByteCounter()
     # Objects that can't be pickled, such as locks, are small. Don't count them.
     with suppress(Exception):
         pickle.Pickler(counter).dump(result)

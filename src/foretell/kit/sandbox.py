@@ -1,6 +1,6 @@
 """Run one of our functions on untrusted content, in a child process that can be killed.
 
-For code that can't be interrupted in our own process, or may need any amount of memory. The child
+Use it for code that can't be interrupted in this process, or may need unbounded memory. The child
 has no inherited environment variables, no network (if the system supports that, see
 `process.describe_network_isolation`) and writes no files unless `Limits.file_bytes` allows it. It
 limits its own memory and CPU time; this module limits the duration.
@@ -34,13 +34,13 @@ from foretell.kit.process import (
     remove_network,
 )
 from foretell.kit.sandbox_child import ANY_FUNCTION
-from foretell.kit.scratch import OWNER, own_folder
+from foretell.kit.scratch import OWNER, get_scratch_folder
 
 _LENGTH_BYTES: Final = 4
 _START_TIMEOUT: Final = timedelta(seconds=30)
-"""To import the function. A call's own limit starts afterwards."""
-_RETIRE_ABOVE: Final = 4
-"""A child isn't reused if it holds more than this part of its memory limit after a call."""
+"""The time limit for importing the function. A call's own limit starts afterward."""
+_REUSE_MEMORY_DIVISOR: Final = 4
+"""A child isn't reused if it still holds over a quarter of its memory limit after a call."""
 FUNCTION_LIMITS: Final = Limits(
     wall=timedelta(seconds=60),
     memory_bytes=1536 * 1024**2,
@@ -48,7 +48,7 @@ FUNCTION_LIMITS: Final = Limits(
     network=False,
     file_bytes=128 * 1024**2,
 )
-"""Limits for one call in `Functions`. Comparing two renders of 20 MB takes about 1 GB."""
+"""Limits for one call in `FunctionSandbox`. Comparing two renders of 20 MB takes about 1 GB."""
 _ENTRY: Final = "from foretell.kit.sandbox_child import main; main()"
 
 
@@ -95,38 +95,42 @@ class Sandbox:
         or ChildDied if the child was stopped: the same payload will fail again.
         """
         request = json.dumps(payload, default=_encode_mapping).encode()
-        answer = json.loads(await self._ask(request, self._target, wall))
-        if "failure" in answer:
-            self._fail(self._target, answer["failure"])
-        return answer["value"]
+        response = json.loads(await self._send_request(request, self._target, wall))
+        if "failure" in response:
+            self._raise_failure(self._target, response["failure"])
+        return response["value"]
 
-    async def _ask(self, request: bytes, name: str, wall: timedelta | None = None) -> bytes:
-        async with self._take_child() as child:
+    async def _send_request(
+        self, request: bytes, name: str, wall: timedelta | None = None
+    ) -> bytes:
+        async with self._acquire_child() as child:
             child.name = name
-            return await child.ask(request, min(wall or self._limits.wall, self._limits.wall))
+            return await child.send_request(
+                request, min(wall or self._limits.wall, self._limits.wall)
+            )
 
     async def aclose(self) -> None:
-        """End the idle children. Busy ones end after their call."""
+        """Kill the idle children. Busy ones are killed after their call."""
         self._closed = True
         while self._idle:
-            await self._idle.pop().end()
+            await self._idle.pop().kill()
 
     @asynccontextmanager
-    async def _take_child(self) -> AsyncIterator["_Child"]:
+    async def _acquire_child(self) -> AsyncIterator["_Child"]:
         """Yield an idle or a new child. It's reused only if it answered."""
         async with self._slots:
             child = self._idle.pop() if self._idle else _Child(self._target, self._limits)
             try:
                 yield child
             except BaseException:
-                await child.end()
+                await child.kill()
                 raise
-            if self._closed or child.is_large():
-                await child.end()
+            if self._closed or child.uses_too_much_memory():
+                await child.kill()
             else:
                 self._idle.append(child)
 
-    def _fail(self, name: str, failure: Mapping[str, str]) -> NoReturn:
+    def _raise_failure(self, name: str, failure: Mapping[str, str]) -> NoReturn:
         if failure["type"] == "MemoryError":
             raise _make_memory_error(name, self._limits)
         if failure["type"] == "AnswerTooLarge":
@@ -136,10 +140,10 @@ class Sandbox:
         raise TargetFailed(failure["type"], failure["message"])
 
 
-class Functions(Sandbox):
+class FunctionSandbox(Sandbox):
     """Runs any of our functions: the `Isolation` of a server.
 
-    Arguments and results are pickled, so a function has to be defined at the top of its module.
+    Arguments and results are pickled, so a function has to be defined at module level.
     """
 
     def __init__(self, limits: Limits = FUNCTION_LIMITS, *, size: int | None = None) -> None:
@@ -148,17 +152,17 @@ class Functions(Sandbox):
     async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:
         """Return the function's result, or raise its ForetellError.
 
-        Raises TargetFailed for any other exception, and ProgramStopped where a limit ended it.
+        Raises TargetFailed for any other exception, and ProgramStopped if it exceeds a limit.
         """
         name = f"the step {function.__name__.strip('_').replace('_', ' ')!r}"
         call = pickle.dumps(partial(function, *arguments, **keywords))
         try:
-            answer = await self._ask(call, name)
+            response = await self._send_request(call, name)
         except (TimedOut, MemoryExceeded) as error:
             raise type(error)(f"{error.message}: its input is too large") from error
-        if answer.startswith(b"{"):
-            self._fail(name, json.loads(answer)["failure"])
-        result: Any = _DataUnpickler(io.BytesIO(answer)).load()
+        if response.startswith(b"{"):
+            self._raise_failure(name, json.loads(response)["failure"])
+        result: Any = _DataUnpickler(io.BytesIO(response)).load()
         if isinstance(result, ForetellError):
             raise result
         returned: T = result
@@ -166,7 +170,7 @@ class Functions(Sandbox):
 
 
 class InThread:
-    """The `Isolation` of a person's own command line, who trusts the content: no child process."""
+    """The `Isolation` for local plans, whose content is trusted. Runs functions in a thread."""
 
     async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:
         """Return the function's result."""
@@ -203,10 +207,10 @@ class _Child:
     def __init__(self, target: str, limits: Limits) -> None:
         self._target, self._limits = target, limits
         self.name = target
-        """What it does, for messages."""
+        """The name of its current task, for messages."""
         self._process: asyncio.subprocess.Process | None = None
 
-    async def ask(self, request: bytes, wall: timedelta) -> bytes:
+    async def send_request(self, request: bytes, wall: timedelta) -> bytes:
         if self._process is None or self._process.returncode is not None:
             self._process = await self._start()
             ready = json.loads(
@@ -217,19 +221,19 @@ class _Child:
                 raise ChildDied(f"{self._target} could not be loaded: {reason}")
         return await self._wait_within(wall, self._exchange(self._process, request))
 
-    def is_large(self) -> bool:
-        """Return whether it holds so much memory that a new child is better."""
+    def uses_too_much_memory(self) -> bool:
+        """Return whether it holds so much memory that it should be replaced."""
         if self._process is None:
             return False
         used_bytes = sum(session.measure_descendants(self._process.pid).values())
-        return used_bytes * _RETIRE_ABOVE > self._limits.memory_bytes
+        return used_bytes * _REUSE_MEMORY_DIVISOR > self._limits.memory_bytes
 
-    async def end(self) -> None:
+    async def kill(self) -> None:
         """Kill the child at once: it has nothing to clean up."""
         if self._process is None:
             return
         session.kill(self._process.pid)
-        # Waits for its end, and closes both pipes even if they still have data.
+        # Wait until it exits, and close both pipes even if they still have data.
         with suppress(BrokenPipeError, ConnectionResetError):
             await self._process.communicate()
 
@@ -243,12 +247,12 @@ class _Child:
             limits.file_bytes or 0,
         )
         python = [sys.executable, "-I", "-B", "-c", _ENTRY]
-        return await asyncio.create_subprocess_exec(  # noqa: TID251 - a child that stays
+        return await asyncio.create_subprocess_exec(  # noqa: TID251 - a long-lived child
             *remove_network([*python, self._target, *map(str, numbers)]),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
-            env={OWNER: str(own_folder())},
+            env={OWNER: str(get_scratch_folder())},
             start_new_session=True,
         )
 
@@ -274,13 +278,13 @@ class _Child:
             head = await process.stdout.readexactly(_LENGTH_BYTES)
             return await process.stdout.readexactly(int.from_bytes(head, "big"))
         except asyncio.IncompleteReadError as error:
-            raise self._explain_end(await process.wait()) from error
+            raise self._make_exit_error(await process.wait()) from error
 
-    def _explain_end(self, returncode: int) -> ProgramStopped:
+    def _make_exit_error(self, returncode: int) -> ProgramStopped:
         if returncode == -signal.SIGXCPU:
             return TimedOut(f"{self.name} used up its CPU time and was killed")
         if returncode in (-signal.SIGABRT, -signal.SIGSEGV):
-            # This is how native code ends if it gets no memory.
+            # This is how native code exits when it runs out of memory.
             return _make_memory_error(self.name, self._limits)
         return ChildDied(f"the child that runs {self.name} ended with status {returncode}")
 

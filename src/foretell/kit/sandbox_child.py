@@ -30,8 +30,11 @@ def main() -> None:
     Arguments: target, memory in bytes, CPU seconds per call, size of a result, size of a written
     file.
     """
-    target, memory, cpu_seconds, answer_bytes, file_bytes = sys.argv[1], *map(int, sys.argv[2:6])
-    requests, answers = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
+    target, memory, cpu_seconds, max_response_bytes, file_bytes = (
+        sys.argv[1],
+        *map(int, sys.argv[2:6]),
+    )
+    requests, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
     _close_standard_streams()
     for limit, value in (
         (resource.RLIMIT_AS, memory),
@@ -42,17 +45,21 @@ def main() -> None:
         resource.setrlimit(limit, (value, value))
     allow_cpu_seconds(cpu_seconds)
     try:
-        answer = _call if target == ANY_FUNCTION else partial(_answer, _load(target))
+        handle = (
+            _handle_pickled_call
+            if target == ANY_FUNCTION
+            else partial(_handle_json_call, _import_function(target))
+        )
     except BaseException as error:
-        return _send(answers, _encode_failure(type(error).__name__, str(error)))
-    _send(answers, b"{}")
+        return _send(responses, _encode_failure(type(error).__name__, str(error)))
+    _send(responses, b"{}")
     while (request := _receive(requests)) is not None:
         allow_cpu_seconds(cpu_seconds)
-        _send(answers, _limit_size(answer(request), answer_bytes))
+        _send(responses, _limit_size(handle(request), max_response_bytes))
 
 
 def allow_cpu_seconds(seconds: int) -> None:
-    """Allow that much CPU time from now on. The kernel counts from the start of the process."""
+    """Allow `seconds` more of CPU time. The kernel counts from the start of the process."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     limit = int(used.ru_utime + used.ru_stime) + seconds + 1
     resource.setrlimit(resource.RLIMIT_CPU, (limit, resource.getrlimit(resource.RLIMIT_CPU)[1]))
@@ -66,20 +73,20 @@ def _close_standard_streams() -> None:
     os.close(null)
 
 
-def _load(target: str) -> Callable[[Any], Any]:
+def _import_function(target: str) -> Callable[[Any], Any]:
     module, _, name = target.partition(":")
     function: Callable[[Any], Any] = getattr(importlib.import_module(module), name)
     return function
 
 
-def _answer(function: Callable[[Any], Any], request: bytes) -> bytes:
+def _handle_json_call(function: Callable[[Any], Any], request: bytes) -> bytes:
     try:
         return json.dumps({"value": function(json.loads(request))}).encode()
     except BaseException as error:
         return _encode_failure(type(error).__name__, str(error)[:4000])
 
 
-def _call(request: bytes) -> bytes:
+def _handle_pickled_call(request: bytes) -> bytes:
     """Call the function in `request` and return a pickle of its result, or of its ForetellError."""
     try:
         return pickle.dumps(pickle.loads(request)())
@@ -93,8 +100,8 @@ def _encode_failure(kind: str, message: str) -> bytes:
     return json.dumps({"failure": {"type": kind, "message": message}}).encode()
 
 
-def _limit_size(answer: bytes, limit: int) -> bytes:
-    return answer if len(answer) <= limit else _encode_failure("AnswerTooLarge", "")
+def _limit_size(response: bytes, limit: int) -> bytes:
+    return response if len(response) <= limit else _encode_failure("AnswerTooLarge", "")
 
 
 def _receive(stream: BinaryIO) -> bytes | None:

@@ -1,6 +1,6 @@
-"""Temporary folders and children that end with this process.
+"""Clean up temporary folders and child processes when this process exits.
 
-Both also hold if this process is killed: another process waits for its end and cleans up. If the
+This works even if it's killed, because a separate process waits for its exit and cleans up. If the
 whole machine stops, the next start removes the folders.
 """
 
@@ -19,19 +19,19 @@ from foretell.kit import session
 from foretell.kit.daemon import spawn
 
 OWNER: Final = "FORETELL_OWNER"
-"""The environment variable by which the children of this process are found: its folder."""
+"""The environment variable that marks this process's children. Its value is the scratch folder."""
 _PREFIX: Final = "foretell-process-"
 LOCK: Final = "lock"
 """The file in a temporary folder that is locked for as long as its process lives."""
 _DRAFT_PARENTS: Final = ("*", "checkouts/mirrors", "checkouts/trees/*", "terraform/*")
-"""Where the cache has drafts. Deeper folders have files of repositories, with any name."""
+"""The cache folders that can contain drafts. Deeper ones hold repository files with any name."""
 _open_files: Final[list[int]] = []
 """The system closes these when this process ends, however it ends."""
 
 
 @cache
-def own_folder() -> Path:
-    """Return the folder, which only this user can read. The first call creates it."""
+def get_scratch_folder() -> Path:
+    """Return this process's private temporary folder. The first call creates it."""
     if inherited := os.environ.get(OWNER):
         return Path(inherited)
     remove_leftovers()
@@ -49,11 +49,12 @@ def own_folder() -> Path:
 def make_draft(parent: Path, prefix: str = ".") -> Iterator[Path]:
     """Create a temporary folder in the cache, with the file `LOCK` in it.
 
-    Unlike in `own_folder`, its content can be moved or hard-linked to the rest of the cache.
+    Unlike files in the scratch folder, its content can be moved or hard-linked to the rest of the
+    cache.
     """
     parent.mkdir(parents=True, exist_ok=True)
     draft = Path(tempfile.mkdtemp(session.DRAFT_SUFFIX, prefix, parent))
-    link = own_folder() / draft.name
+    link = get_scratch_folder() / draft.name
     lock = _lock_folder(draft)
     try:
         link.symlink_to(draft.absolute())

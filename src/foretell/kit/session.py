@@ -21,7 +21,7 @@ DRAFT_SUFFIX: Final = ".draft"
 _PROC: Final = Path("/proc")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _SEARCHES: Final = 10
-"""A process that is just being started doesn't have its own environment yet."""
+"""Search repeatedly, because a process that is still starting doesn't have its environment yet."""
 _SEARCH_SECONDS: Final = 0.1
 
 
@@ -31,7 +31,7 @@ class _Process(NamedTuple):
     memory_bytes: int
 
 
-def can_be_watched() -> bool:
+def can_measure_memory() -> bool:
     """Return whether the system has /proc. macOS doesn't: memory is limited by the kernel there."""
     return _PROC.joinpath("self/stat").exists()
 
@@ -51,10 +51,10 @@ def measure_members(leader: int) -> dict[int, int]:
 
 
 def measure_descendants(leader: int) -> dict[int, int]:
-    """Return `members` without processes whose parent has ended.
+    """Return the memory in bytes of `leader` and each of its descendants.
 
-    Faster, because it reads only these processes. If the kernel doesn't list the children of a
-    process (CONFIG_PROC_CHILDREN), return all `members`.
+    This is faster than `measure_members`, but misses orphaned processes. It falls back to that
+    function if the kernel doesn't list the children of a process (CONFIG_PROC_CHILDREN).
     """
     family: dict[int, int] = {}
     pending = [leader]
@@ -84,15 +84,15 @@ def _read_children(pid: int) -> list[int] | None:
 
 
 def kill(leader: int) -> None:
-    """Send SIGKILL to all members. Ignores processes that have ended."""
+    """Send SIGKILL to all processes of the session. Ignores processes that have ended."""
     pids = measure_members(leader)
-    send(leader, signal.SIGKILL)
+    send_signal(leader, signal.SIGKILL)
     for pid in pids:
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, signal.SIGKILL)
 
 
-def kill_with(variable: str, value: str) -> None:
+def kill_by_variable(variable: str, value: str) -> None:
     """Send SIGKILL to all processes with this environment variable, and to their descendants.
 
     They are left over from a worker that was killed.
@@ -109,7 +109,7 @@ def kill_with(variable: str, value: str) -> None:
                 os.kill(pid, signal.SIGKILL)
 
 
-def send(leader: int, number: signal.Signals) -> None:
+def send_signal(leader: int, number: signal.Signals) -> None:
     """Send a signal to the process group of `leader`."""
     with suppress(ProcessLookupError, PermissionError):
         os.killpg(leader, number)
@@ -148,7 +148,7 @@ def _clean_up(variable: str, folder: str) -> None:
     sys.stdin.buffer.read()
     drafts: set[Path] = set()
     for _ in range(_SEARCHES):
-        kill_with(variable, folder)
+        kill_by_variable(variable, folder)
         drafts |= {link.resolve() for link in Path(folder).glob(f"*{DRAFT_SUFFIX}")}
         for path in (*drafts, Path(folder)):
             remove_folder(path)

@@ -32,7 +32,7 @@ class SourceTree:
 
     @property
     def name(self) -> str:
-        """Return what messages call it, such as `charts/web at v1.2`."""
+        """Return its name for messages, such as `charts/web at v1.2`."""
         return f"{self.path} at {self.revision}" if self.revision else self.path
 
     def resolve(self) -> Path:
@@ -81,8 +81,8 @@ def is_source(address: Address, source: Source | None) -> bool:
 class Sources:
     """Checks out repositories, and reads folders of this machine where the settings allow it.
 
-    A server reads paths only in the folders of `FORETELL_CHART_ROOTS`. The repository that a plan
-    is about may always be read.
+    A server reads paths only in the folders of `FORETELL_CHART_ROOTS`. The repository being planned
+    may always be read.
     """
 
     def __init__(self, settings: AgentSettings) -> None:
@@ -98,7 +98,7 @@ class Sources:
         """Return the tree that `path` is in.
 
         That is the repository `repo_url` at `revision` (HEAD by default). Without a `repo_url` it
-        is `source`, the repository that the plan is about, or else a folder of this machine.
+        is `source`, the repository being planned, or else a folder of this machine.
 
         Raises AgentRejected if it may not be read, AgentUnavailable if the remote doesn't respond.
         """
@@ -116,7 +116,7 @@ class Sources:
         return await asyncio.to_thread(self._find_on_this_machine, path)
 
     async def check_out_source(self, source: Source) -> Path:
-        """Return the tree of the repository that a plan is about."""
+        """Return the tree of the repository being planned."""
         if not source.revision:  # a copy of the work tree, which never changes
             return Path(source.repository)
         return await self._check_out(Path(source.repository), source.revision, source)
@@ -139,7 +139,7 @@ class Sources:
     def _find_on_this_machine(self, path: str) -> SourceTree:
         """Look for a relative path in each of the allowed folders."""
         candidates = [Path(path)] if Path(path).is_absolute() else [r / path for r in self._roots]
-        existing = next((place for place in candidates if place.exists()), Path(path))
+        existing = next((candidate for candidate in candidates if candidate.exists()), Path(path))
         resolved = self._check_path(existing)
         root = next(r.resolve() for r in self._roots if resolved.is_relative_to(r.resolve()))
         return SourceTree(root, str(resolved.relative_to(root)))

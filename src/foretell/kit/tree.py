@@ -55,9 +55,9 @@ def _resolve(path: Path) -> Path:
     try:
         return Path(os.path.realpath(path, strict=True))
     except (FileNotFoundError, NotADirectoryError):
-        guess = path.resolve()
+        resolved = path.resolve()
         # `missing/../name` can lead to something that exists.
-        return guess.resolve(strict=os.path.lexists(guess))
+        return resolved.resolve(strict=os.path.lexists(resolved))
 
 
 def resolve_tree_inside(root: Path, relative: str) -> Path:
@@ -81,7 +81,7 @@ def resolve_tree_inside(root: Path, relative: str) -> Path:
 
 
 def make_private(folder: Path) -> None:
-    """Create the folder, or close an existing one, so that only this user can enter it.
+    """Create the folder, or restrict an existing one, so that only this user can enter it.
 
     A folder of another user, or a shared one such as /tmp, isn't changed.
     """
@@ -92,12 +92,12 @@ def make_private(folder: Path) -> None:
 
 
 def seal(draft: Path, folder: Path) -> Path:
-    """Move `draft` to `folder`, and let only this user read what is in it.
+    """Move `draft` to `folder`, and let only this user read its content.
 
     If another process has created `folder` meanwhile, it isn't changed.
     """
-    _, *below = _walk(draft)
-    for path in below:
+    _, *descendants = _walk(draft)
+    for path in descendants:
         path.chmod(stat.S_IMODE(path.stat().st_mode) & 0o500)
     try:
         draft.rename(folder)
@@ -118,7 +118,7 @@ def remove(folder: Path) -> None:
 
 
 def copy_files(source: Path, names: Iterable[str], destination: Path) -> None:
-    """Copy files and links. Skip names that are folders or don't exist any more."""
+    """Copy files and links. Skip names that are folders or don't exist anymore."""
     for name in names:
         path, copy = source / name, destination / name
         if path.is_symlink() or path.is_file():

@@ -35,7 +35,7 @@ async def unpack_wheel(requirement: str, folder: Path) -> None:
 
 
 async def _find_installer(folder: Path) -> Sequence[str]:
-    """pip where this environment has it, else uv, else pip from a new virtual environment."""
+    """Return the install command: pip if it's available, else uv, else pip in a new venv."""
     if importlib.util.find_spec("pip"):
         return [sys.executable, "-m", "pip", *_PIP_INSTALL]
     uv = os.environ.get("UV") or shutil.which("uv")

@@ -22,7 +22,7 @@ class InvalidAnswer(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What one module answers; with `error` it has failed."""
+    """The denials and warnings of one module, or its `error`."""
 
     denials: tuple[Denial, ...] = ()
     warnings: tuple[str, ...] = ()
@@ -57,7 +57,7 @@ def read_answer(deny: Mapping[str, list[Any]], warn: Mapping[str, list[Any]]) ->
 
 
 def _read_denials(rules: Mapping[str, list[Any]]) -> list[Denial]:
-    """Sorted, so that the order doesn't depend on OPA's."""
+    """Return the denials, sorted so that their order doesn't depend on OPA."""
     denials = [denial for name, values in rules.items() for denial in _read_values(name, values)]
     return sorted(denials, key=lambda denial: (denial.message, json.dumps(denial.details)))
 
@@ -66,7 +66,7 @@ def _read_values(name: str, values: list[Any]) -> Iterator[Denial]:
     for entries in values:
         if not isinstance(entries, list):
             raise InvalidAnswer(
-                f"`{name}` is {_describe(entries)}, expected a set: "
+                f"`{name}` is {_describe_type(entries)}, expected a set: "
                 f"write `{name} contains msg if {{ … }}`"
             )
         if len(entries) > MAX_DENIALS:
@@ -85,7 +85,7 @@ def _read_entry(name: str, entry: Any) -> Denial:
             details = {key: value for key, value in entry.items() if key != "msg"}
         case _:
             raise InvalidAnswer(
-                f"`{name}` contains {_describe(entry)}, expected a string or an object with a "
+                f"`{name}` contains {_describe_type(entry)}, expected a string or an object with a "
                 f"string `msg`: {_shorten(entry)}"
             )
     if len(message) > MAX_MESSAGE_CHARACTERS:
@@ -96,7 +96,7 @@ def _read_entry(name: str, entry: Any) -> Denial:
     size = len(json.dumps(details))
     if size > MAX_DETAIL_BYTES:
         raise InvalidAnswer(
-            f"`{name}` contains an object with {size:,} bytes beside its `msg`, the limit is "
+            f"`{name}` contains an object with {size:,} bytes besides its `msg`, the limit is "
             f"{MAX_DETAIL_BYTES:,}"
         )
     return Denial(message, details)
@@ -107,7 +107,7 @@ def _shorten(value: Any) -> str:
     return text if len(text) <= 100 else f"{text[:100]}…"
 
 
-def _describe(value: Any) -> str:
+def _describe_type(value: Any) -> str:
     match value:
         case None:
             return "null"

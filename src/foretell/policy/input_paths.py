@@ -36,34 +36,41 @@ def find_undefined_paths(module: Module) -> Iterator[tuple[Reference, str]]:
 
 
 def _find_reason(reference: Reference) -> str:
-    """Return "" where the path may exist, or where its wrong step is in a variable's value."""
+    """Explain why the reference is never defined.
+
+    Returns "" if it may be defined, or if the invalid part is in the definition of its variable.
+    """
     _, *steps = reference.path
     example = _make_example_input()
     if steps and isinstance(steps[0], str) and steps[0] not in example:
         if reference.replaced > 2 or _may_be_kind(steps[1:]):
             return ""
         return (
-            f"the input has no `{steps[0]}` (what is planned is in `input.manifest.proposed` or "
+            f"the input has no `{steps[0]}` (the planned state is in `input.manifest.proposed` or "
             f"`input.plan.proposed`): {suggest(steps[0], [*example])}"
         )
     values: Sequence[Any] = [example]
     for position, step in enumerate(steps):
         if {} in values:
             return ""
-        below = [value for parent in values for value in _select(parent, step)]
-        if not below:
+        children = [value for parent in values for value in _select_children(parent, step)]
+        if not children:
             is_new = position + 1 >= reference.replaced
-            return _explain(reference.path[: position + 1], str(step), values) if is_new else ""
-        values = below
+            return (
+                _explain_missing_key(reference.path[: position + 1], str(step), values)
+                if is_new
+                else ""
+            )
+        values = children
     return ""
 
 
 def _may_be_kind(steps: Sequence[Step]) -> bool:
-    """Third-party agents may answer with a kind of any name."""
+    """Return whether `steps` fit below a result kind. Third-party kinds can have any name."""
     return not steps or steps[0] is None or steps[0] in _make_example_input()[PLAN_KIND]
 
 
-def _select(value: Any, step: Step) -> Sequence[Any]:
+def _select_children(value: Any, step: Step) -> Sequence[Any]:
     match value:
         case dict() if isinstance(step, str):
             return [value[step]] if step in value else []
@@ -75,7 +82,7 @@ def _select(value: Any, step: Step) -> Sequence[Any]:
             return []
 
 
-def _explain(parent: Path, key: str, values: Sequence[Any]) -> str:
+def _explain_missing_key(parent: Path, key: str, values: Sequence[Any]) -> str:
     steps = [f".{step}" if isinstance(step, str) else "[_]" for step in parent[1:]]
     name = f"`input{''.join(steps)}`"
     keys = {name for value in values if isinstance(value, dict) for name in value}

@@ -25,7 +25,7 @@ _CACHED_RULES: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Inspection:
-    """A module before it is evaluated. `module` is None if it doesn't compile."""
+    """The result of checking a module. `module` is None if it doesn't compile."""
 
     module: Module | None
     errors: Sequence[RegoError] = ()
@@ -33,7 +33,7 @@ class Inspection:
 
 
 class Opa:
-    """The validator. Use it in one event loop, and close it there."""
+    """The Validator port for OPA. Use it in one event loop, and close it there."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
@@ -51,26 +51,26 @@ class Opa:
         inspections = await asyncio.gather(*(self.inspect(rule.rego) for rule in rules))
         errors, warnings = [], []
         for rule, inspection in zip(rules, inspections, strict=True):
-            errors += [_locate(rule, error) for error in inspection.errors]
-            warnings += [_locate(rule, warning) for warning in inspection.warnings]
+            errors += [_make_problem(rule, error) for error in inspection.errors]
+            warnings += [_make_problem(rule, warning) for warning in inspection.warnings]
         if errors:
             raise InvalidRequest("the rules have errors", errors)
         return warnings
 
     async def inspect(self, rego: str) -> Inspection:
-        """Compile a rule and find what would keep it from ever denying anything.
+        """Compile a rule and find mistakes that would keep it from ever denying anything.
 
-        Raises InvalidRequest without OPA.
+        Raises InvalidRequest if OPA is missing.
         """
         if rego not in self._inspections:
             try:
                 module = await self.compile(rego)
             except EvaluationFailed as error:
                 inspection = Inspection(None, error.errors)
-            except ProgramStopped as error:  # may have another cause than the rule
-                return Inspection(None, [RegoError(0, _explain(error))])
+            except ProgramStopped as error:  # not cached: the rule may not be the cause
+                return Inspection(None, [RegoError(0, _describe_error(error))])
             else:
-                inspection = _inspect(module)
+                inspection = _inspect_module(module)
             if len(self._inspections) >= _CACHED_RULES:
                 self._inspections.clear()
                 self._evaluated_alone.clear()
@@ -80,7 +80,8 @@ class Opa:
     async def compile(self, rego: str, *others: str) -> Module:
         """Compile a module that may import the others.
 
-        Raises EvaluationFailed with its errors, ProgramStopped, and InvalidRequest without OPA.
+        Raises EvaluationFailed with its errors, ProgramStopped, and InvalidRequest if OPA is
+        missing.
         """
         modules = {"module.rego": rego, **_name_files(others)}
         parse = 'rego.parse_module("module.rego", input)'
@@ -102,12 +103,12 @@ class Opa:
     async def query(self, modules: Sequence[str], query: str) -> Sequence[Any]:
         """Evaluate a query on compiled modules; the result is empty if it is undefined.
 
-        Raises EvaluationFailed with OPA's error, also where a limit ended it.
+        Raises EvaluationFailed with OPA's error, or if it exceeds a limit.
         """
         try:
             return await self._runtime.evaluate(_name_files(modules), query, "{}")
         except ProgramStopped as error:
-            raise EvaluationFailed(_explain(error)) from error
+            raise EvaluationFailed(_describe_error(error)) from error
 
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
         """Return one verdict per rule, in order; a rule without an answer is errored."""
@@ -134,7 +135,7 @@ class Opa:
             inspection = await self.inspect(text)
             if inspection.module is None or inspection.errors:
                 answers[text] = Answer(error="; ".join(map(str, inspection.errors[:5])))
-            elif inspection.module.can_move and text not in self._evaluated_alone:
+            elif inspection.module.is_relocatable and text not in self._evaluated_alone:
                 together.append(inspection.module)
             else:
                 alone.append(inspection.module)
@@ -155,25 +156,25 @@ class Opa:
         if len(modules) > 1:
             moved = [module.prefix_package(f"rule{n}") for n, module in enumerate(modules)]
         files = _name_files([module.text for module in moved])
-        query = f"[{', '.join(map(_answer_query, moved))}]"
+        query = f"[{', '.join(map(_build_query, moved))}]"
         try:
             (values,) = await self._runtime.evaluate(files, query, document)
         except (EvaluationFailed, ProgramStopped) as error:
             if len(modules) == 1:
                 self._evaluated_alone.add(modules[0].text)
-                return {modules[0].text: Answer(error=_explain(error))}
+                return {modules[0].text: Answer(error=_describe_error(error))}
         else:
             answers = [read_answer(value["deny"], value["warn"]) for value in values]
             return {module.text: answer for module, answer in zip(modules, answers, strict=True)}
         return await self._evaluate_groups([[module] for module in modules], document)
 
 
-def _inspect(module: Module) -> Inspection:
+def _inspect_module(module: Module) -> Inspection:
     errors = []
     if not module.deny_rules and not module.warn_rules:
         errors.append(RegoError(0, "the module has no `deny` and no `warn` rule"))
     for reference in module.references:
-        if reference.written[0] == "data" and not _is_own(module, reference):
+        if reference.written[0] == "data" and not _is_in_own_package(module, reference):
             name = ".".join(step for step in reference.written if isinstance(step, str))
             message = f"{name} is undefined: a rule can read `input` and its own package only"
             errors.append(RegoError(module.find_line(reference), message))
@@ -181,18 +182,18 @@ def _inspect(module: Module) -> Inspection:
         RegoError(module.find_line(reference), reason)
         for reference, reason in find_undefined_paths(module)
     }
-    return Inspection(module, _sort(errors), _sort(warnings))
+    return Inspection(module, _sort_errors(errors), _sort_errors(warnings))
 
 
-def _is_own(module: Module, reference: Reference) -> bool:
+def _is_in_own_package(module: Module, reference: Reference) -> bool:
     return reference.written[: len(module.package)] == module.package
 
 
-def _sort(errors: Iterable[RegoError]) -> Sequence[RegoError]:
+def _sort_errors(errors: Iterable[RegoError]) -> Sequence[RegoError]:
     return sorted(set(errors), key=lambda error: (error.line, error.message))
 
 
-def _locate(rule: Rule, error: RegoError) -> Problem:
+def _make_problem(rule: Rule, error: RegoError) -> Problem:
     return Problem(f"{rule.policy}/{rule.name}:{error.line or 1}", "rego", error.message)
 
 
@@ -200,16 +201,18 @@ def _name_files(texts: Iterable[str]) -> dict[str, str]:
     return {f"{number}.rego": text for number, text in enumerate(texts)}
 
 
-def _answer_query(module: Module) -> str:
-    """Return an object with the values of the rules; each in a list, as it may be undefined."""
+def _build_query(module: Module) -> str:
+    """Return a query for the rules' values. Each is in a list, because it may be undefined."""
     deny, warn = (
-        ", ".join(f"{json.dumps(rule)}: [x | x := {module.name_rule(rule)}]" for rule in rules)
+        ", ".join(
+            f"{json.dumps(rule)}: [x | x := {module.format_rule_reference(rule)}]" for rule in rules
+        )
         for rules in (module.deny_rules, module.warn_rules)
     )
     return f'{{"deny": {{{deny}}}, "warn": {{{warn}}}}}'
 
 
-def _explain(error: ForetellError) -> str:
+def _describe_error(error: ForetellError) -> str:
     match error:
         case TimedOut():
             return f"timed out after {LIMITS.wall.total_seconds():g} s"

@@ -7,7 +7,7 @@ from functools import cache
 from typing import Any, Final
 
 _CACHED_MODULES: Final = 16
-"""Sets of modules that stay compiled; a set of ten rules holds about 5 MB."""
+"""The number of compiled module sets to cache. A set of ten rules holds about 5 MB."""
 
 _engines: dict[tuple[str, ...], int] = {}
 
@@ -62,7 +62,7 @@ def _load(path: str) -> Any:
 
 
 def _call(opa: Any, function: str, engine: int, *arguments: str | int) -> dict[str, Any]:
-    """Raises ValueError with OPA's message."""
+    """Call a function of the library and parse its result. Raises ValueError with OPA's error."""
     encoded = [
         argument.encode() if isinstance(argument, str) else argument for argument in arguments
     ]

@@ -1,6 +1,7 @@
-"""Read a Rego module's syntax tree: its package, its rules, and what it refers to.
+"""Read a Rego module's syntax tree: its package, its rules, and its references.
 
-The tree is what OPA's `rego.parse_module` returns. It has no line numbers, so a reference is looked
+The tree is the result of OPA's `rego.parse_module`. It has no line numbers, so a reference is
+looked
 up in the text.
 """
 
@@ -42,7 +43,7 @@ class Reference:
 
 @dataclass(frozen=True, slots=True)
 class Module:
-    """`rules` are the names of all rules except functions."""
+    """A parsed Rego module. `rules` are the names of all rules except functions."""
 
     text: str
     package: tuple[str, ...]
@@ -60,8 +61,8 @@ class Module:
         return [name for name in self.rules if _WARN.fullmatch(name)]
 
     @property
-    def can_move(self) -> bool:
-        """Return whether the module means the same in another package."""
+    def is_relocatable(self) -> bool:
+        """Return whether the module behaves the same in another package."""
         fixed = any(
             reference.written[0] == "data" or reference.written[:2] == ("rego", "metadata")
             for reference in self.references
@@ -69,11 +70,11 @@ class Module:
         return not fixed and _PACKAGE.match(self.text) is not None
 
     def prefix_package(self, name: str) -> "Module":
-        """Return the module in the package `name.PACKAGE`; its lines stay where they are."""
+        """Return the module in the package `name.PACKAGE`, with the same line numbers."""
         text = _PACKAGE.sub(lambda match: f"{match[0]}{name}.", self.text, count=1)
         return replace(self, text=text, package=(self.package[0], name, *self.package[1:]))
 
-    def name_rule(self, rule: str) -> str:
+    def format_rule_reference(self, rule: str) -> str:
         """Return the reference to a rule of this module for a query."""
         return "data" + "".join(f"[{json.dumps(part)}]" for part in (*self.package[1:], rule))
 
@@ -95,7 +96,7 @@ def _make_step_pattern(step: Step) -> str:
 
 
 def read_module(tree: Mapping[str, Any], text: str) -> Module:
-    """Raises RecursionError for a tree that is nested too deeply."""
+    """Return the module of a syntax tree. Raises RecursionError if it's nested too deeply."""
     rules = tree.get("rules", [])
     names: dict[str, Path] = {}
     references = []
@@ -115,7 +116,7 @@ def read_module(tree: Mapping[str, Any], text: str) -> Module:
 
 
 def _read_references(node: Any, names: Mapping[str, Path]) -> Iterator[Reference]:
-    """`names` are the variables in scope with what each stands for."""
+    """Yield the references in a node. `names` maps the variables in scope to their paths."""
     if isinstance(node, list):
         for item in node:
             yield from _read_references(item, names)
@@ -205,7 +206,7 @@ def _resolve(path: Path, names: Mapping[str, Path]) -> Reference:
 
 
 def _replaces_input(node: Any) -> bool:
-    """Return whether a `with` gives the rules another input: they may be about that."""
+    """Return whether a `with` replaces `input`, so that references to it can't be checked."""
     if isinstance(node, list):
         return any(map(_replaces_input, node))
     if not isinstance(node, dict):

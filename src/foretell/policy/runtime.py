@@ -22,7 +22,7 @@ import structlog
 from foretell.domain.errors import ForetellError, InvalidRequest, Unavailable
 from foretell.kit.process import Limits, ProgramStopped, run
 from foretell.kit.sandbox import Sandbox, TargetFailed
-from foretell.kit.scratch import own_folder
+from foretell.kit.scratch import get_scratch_folder
 from foretell.kit.wheel import unpack_wheel
 
 _log = structlog.get_logger()
@@ -38,7 +38,7 @@ LIMITS: Final = Limits(
 _LIBRARY_ADDRESS_SPACE_BYTES: Final = 3 * 1024**3
 """The Go runtime reserves 1.7 GB of it when it starts."""
 
-# Go collects garbage in time instead of being killed, and leaves cores to others.
+# Make Go collect garbage before it reaches the memory limit, and use at most two cores.
 _ENVIRONMENT: Final = {"GOMEMLIMIT": "768MiB", "GOMAXPROCS": "2", "HOME": "/nonexistent"}
 
 _WHEEL: Final = """\
@@ -81,7 +81,7 @@ class EvaluationFailed(ForetellError):
 
 
 def _read_errors(output: str) -> Sequence[RegoError]:
-    """OPA repeats the location of an error in `rego.parse_module` as that of the query."""
+    """Parse OPA's errors without duplicates, which `rego.parse_module` can cause."""
     located = [RegoError(int(line), text[:300]) for line, text in _LOCATED.findall(output)]
     return list(dict.fromkeys(located)) or [
         RegoError(0, " ".join(output.split())[:300] or "unknown error")
@@ -89,18 +89,18 @@ def _read_errors(output: str) -> Sequence[RegoError]:
 
 
 class Runtime(Protocol):
-    """OPA. `modules` are texts by file name, `document` is the input as JSON."""
+    """A way to run OPA. `modules` are texts by file name, `document` is the input as JSON."""
 
     async def evaluate(
         self, modules: Mapping[str, str], query: str, document: str
     ) -> Sequence[Any]:
         """Return the query's values, or none if it is undefined.
 
-        Raises EvaluationFailed, or ProgramStopped where a limit ended it.
+        Raises EvaluationFailed, or ProgramStopped if it exceeds a limit.
         """
 
     async def aclose(self) -> None:
-        """End its children."""
+        """Stop its child processes."""
 
 
 class OpaProgram:
@@ -119,7 +119,7 @@ class OpaProgram:
         argv += [*(f"--data={name}" for name in modules), query]
         files = {**modules, _CAPABILITIES_FILE: await self._read_capabilities()}
         async with self._slots:
-            with tempfile.TemporaryDirectory(dir=own_folder()) as folder:
+            with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
                 for name, text in files.items():
                     Path(folder, name).write_text(text, encoding="utf-8")
                 completed = await run(
@@ -196,34 +196,34 @@ def _format_errors(answer: Mapping[str, Any]) -> str:
     lines = []
     for error in answer.get("errors", ()):
         location = error.get("location") or {}
-        place = f"{location['file']}:{location['row']}: " if location.get("file") else ""
-        lines.append(f"{place}{error.get('code', 'error')}: {error.get('message', '')}")
+        prefix = f"{location['file']}:{location['row']}: " if location.get("file") else ""
+        lines.append(f"{prefix}{error.get('code', 'error')}: {error.get('message', '')}")
     return "\n".join(lines)
 
 
 class InstalledOpa:
-    """The `program`, else the first `opa` on PATH, else the library, downloaded once.
+    """Runs `program`, or else the first `opa` on PATH, or else the downloaded library.
 
-    Looks for it, and downloads it, when the first rule is evaluated. Raises InvalidRequest that
-    says what to install if there is none.
+    The choice is made when the first rule is evaluated. If none is available, it raises
+    InvalidRequest with installation instructions.
     """
 
     def __init__(self, program: Path | None, cache_dir: Path) -> None:
         self._program, self._cache_dir = program, cache_dir
-        self._finding = asyncio.Lock()
-        self._found: Runtime | None = None
+        self._lock = asyncio.Lock()
+        self._runtime: Runtime | None = None
         self._error: InvalidRequest | None = None
         self._retry_at = 0.0
 
     async def evaluate(
         self, modules: Mapping[str, str], query: str, document: str
     ) -> Sequence[Any]:
-        async with self._finding:
-            runtime = self._found = self._found or await self._find()
+        async with self._lock:
+            runtime = self._runtime = self._runtime or await self._find_runtime()
         return await runtime.evaluate(modules, query, document)
 
-    async def _find(self) -> Runtime:
-        """After a failed download, fail at once for a minute: many targets may wait for it."""
+    async def _find_runtime(self) -> Runtime:
+        """Choose the runtime. A failed download is cached for a minute, so targets fail fast."""
         program = self._program or shutil.which("opa")
         if program:
             return OpaProgram(Path(program))
@@ -236,8 +236,8 @@ class InstalledOpa:
             raise
 
     async def aclose(self) -> None:
-        if self._found is not None:
-            await self._found.aclose()
+        if self._runtime is not None:
+            await self._runtime.aclose()
 
 
 async def find_library(cache_dir: Path) -> Path:

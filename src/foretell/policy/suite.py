@@ -1,8 +1,8 @@
 """Run the tests of rules.
 
-Tests of `NAME.rego` are `test_` rules in `NAME_test.rego` (any package; they import the rule's and
-give it `input` by `with`) and examples `NAME.CASE.yaml`: a map of `input`, `deny` and `warn`, the
-expected messages in any order.
+`NAME.rego` can have two kinds of tests. `NAME_test.rego` has `test_` rules, which import the rule's
+package and set `input` using `with`. An example `NAME.CASE.yaml` has an `input`, and the expected
+messages in `deny` and `warn`, in any order.
 """
 
 from collections.abc import AsyncIterator, Iterable, Mapping
@@ -24,7 +24,7 @@ _EXAMPLE_KEYS = {"input", "deny", "warn"}
 
 @dataclass(frozen=True, slots=True)
 class TestResult:
-    """`failure` is empty where the test passed."""
+    """The result of one test. `failure` is empty if it passed."""
 
     file: str
     name: str
@@ -89,7 +89,7 @@ async def _run_test_module(
         yield TestResult(name, "has tests", "the file has no rule `test_…`")
     for test in tests:
         try:
-            values = await opa.query([rule_text, text], module.name_rule(test))
+            values = await opa.query([rule_text, text], module.format_rule_reference(test))
         except EvaluationFailed as error:
             yield TestResult(name, test, error.message)
         else:
@@ -109,8 +109,8 @@ async def _run_example(opa: Opa, rule: Rule, name: str, text: str) -> str:
         return verdict.message
     denials = [denial.message for denial in verdict.denials]
     differences = [
-        _compare("deny", denials, example.get("deny")),
-        _compare("warn", verdict.warnings, example.get("warn")),
+        _compare_messages("deny", denials, example.get("deny")),
+        _compare_messages("warn", verdict.warnings, example.get("warn")),
     ]
     return "; ".join(filter(None, differences))
 
@@ -125,6 +125,6 @@ def _read_example(text: str, name: str) -> Mapping[str, Any]:
     return value
 
 
-def _compare(rule: str, messages: Iterable[str], expected: Iterable[str] | None) -> str:
+def _compare_messages(rule: str, messages: Iterable[str], expected: Iterable[str] | None) -> str:
     actual, expected = sorted(messages), sorted(expected or ())
     return "" if actual == expected else f"{rule} is {actual}, expected {expected}"

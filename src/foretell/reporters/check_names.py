@@ -14,7 +14,9 @@ _SCOPE_DIGITS = 8
 def make_external_id(report: PlanReport, row: TargetRollup | None, request: PlanRequest) -> str:
     """Return the id of a target's check, or of the check for all targets if `row` is None.
 
-    `DEPLOYMENT/ENVIRONMENT/RESOURCE` or `DEPLOYMENT[?SCOPE]`, with ids that no plan changes.
+    It's `DEPLOYMENT/ENVIRONMENT/RESOURCE` or `DEPLOYMENT[?SCOPE]`, with ids that are the same in
+    every
+    plan.
     """
     if row is not None:
         target = row.target
@@ -26,7 +28,7 @@ def make_external_id(report: PlanReport, row: TargetRollup | None, request: Plan
 def choose_deployment_name(report: PlanReport, *, has_duplicate_name: bool) -> str:
     """Return the deployment's name, with its workspace if another one has the same name.
 
-    Of two checks with the same name, GitHub shows only the newer one.
+    If two checks have the same name, GitHub shows only the newer one.
     """
     name = report.deployment_name
     return f"{name} ({report.workspace}/{report.deployment_slug})" if has_duplicate_name else name
@@ -40,10 +42,10 @@ def name_target_checks(
     `deployment` is "" if the repository has only one.
     """
     start = [prefix, deployment] if deployment else [prefix]
-    places = name_targets(report.targets)
+    names = name_targets(report.targets)
     return [
-        (shorten(" / ".join([*start, place]), NAME_LIMIT), row)
-        for place, row in zip(places, report.targets, strict=True)
+        (shorten(" / ".join([*start, name]), NAME_LIMIT), row)
+        for name, row in zip(names, report.targets, strict=True)
     ]
 
 

@@ -20,8 +20,8 @@ def make_marker(thread: Thread, key: bytes) -> str:
 
     It is signed, because others can comment with the same account, such as a workflow's other jobs.
     """
-    place = f"{thread.deployment_id} {thread.owner}/{thread.repo}#{thread.pr_number}".lower()
-    signature = hmac.new(key, place.encode(), hashlib.sha256).hexdigest()[:_SIGNATURE_DIGITS]
+    subject = f"{thread.deployment_id} {thread.owner}/{thread.repo}#{thread.pr_number}".lower()
+    signature = hmac.new(key, subject.encode(), hashlib.sha256).hexdigest()[:_SIGNATURE_DIGITS]
     return f"<!-- foretell {thread.deployment_id} {signature} -->"
 
 
@@ -43,17 +43,17 @@ class Comments(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class CommentWriter:
-    """Updates Foretell's comment that begins with `marker`. With `creates`, adds a missing one."""
+    """Updates the comment that begins with `marker`. If `may_create`, adds a missing one."""
 
     comments: Comments
     marker: str
-    creates: bool = True
+    may_create: bool = True
 
     async def write(self, comment_id: int | None, body: Callable[[int], str]) -> int | None:
-        """Write the text that `body` returns for a length, and return the comment's id.
+        """Write the text that `body` returns for a length limit, and return the comment's id.
 
         Idempotent: it updates the comment, or looks for one on all pages before it creates a new
-        one, because an earlier answer can be lost.
+        one, because an earlier response may have been lost.
         """
         try:
             return await self._write(comment_id, body(COMMENT_LIMIT))
@@ -63,22 +63,22 @@ class CommentWriter:
     async def _write(self, comment_id: int | None, body: str) -> int | None:
         if comment_id is not None and await self._update(comment_id, body):
             return comment_id
-        own_ids = await self._find_own()
+        own_ids = await self._find_marked_comments()
         if own_ids and await self._update(own_ids[0], body):
             for duplicate in own_ids[1:]:
                 await self.comments.delete(duplicate)
             return own_ids[0]
-        return await self.comments.create(body) if self.creates else None
+        return await self.comments.create(body) if self.may_create else None
 
     async def _update(self, comment_id: int, body: str) -> bool:
-        """Return False if the comment was deleted or belongs to another account."""
+        """Update a comment. Returns False if it was deleted or belongs to another account."""
         try:
             await self.comments.update(comment_id, body)
         except (NotFound, Forbidden):
             return False
         return True
 
-    async def _find_own(self) -> list[int]:
+    async def _find_marked_comments(self) -> list[int]:
         return [
             comment_id
             for comment_id, body in (await self.comments.list_own()).items()

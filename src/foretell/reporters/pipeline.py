@@ -55,7 +55,7 @@ class PullRequestClient(Protocol):
         """Write a finished check. It replaces an earlier one with this name."""
 
     async def write_result(self, *, passed: bool) -> None:
-        """Write the result of all deployments, if the forge has a place for it."""
+        """Write the result of all deployments, if the forge supports an overall result."""
 
 
 def require_variable(environ: Mapping[str, str], name: str) -> str:
@@ -99,8 +99,10 @@ def _list_writes(
 ) -> Iterator[Callable[[], Awaitable[object]]]:
     names = Counter(report.deployment_name for report in reports)
     for report in reports:
-        creates = len(reports) == 1 or is_noteworthy(report.status, report.reason, report.summary)
-        yield partial(_write_comment, client, report, creates=creates)
+        may_create = len(reports) == 1 or is_noteworthy(
+            report.status, report.reason, report.summary
+        )
+        yield partial(_write_comment, client, report, may_create=may_create)
         deployment = choose_deployment_name(
             report, has_duplicate_name=names[report.deployment_name] > 1
         )
@@ -109,18 +111,20 @@ def _list_writes(
     yield partial(client.write_result, passed=passed)
 
 
-async def _write_comment(client: PullRequestClient, report: PlanReport, *, creates: bool) -> None:
+async def _write_comment(
+    client: PullRequestClient, report: PlanReport, *, may_create: bool
+) -> None:
     ref = client.job.ref
     thread = Thread(DeploymentId(report.deployment_id), ref.owner, ref.repo, ref.pr_number, ref.sha)
     # Jobs share no key, and the next job has to find this comment.
     marker = make_marker(thread, key=b"")
     footer = f"*See the [job's log]({client.job.url}) for more.*"
 
-    def body(limit: int) -> str:
+    def format_body(limit: int) -> str:
         text = write_comment(replace(report, github=ref), limit - MARKER_LENGTH, footer=footer)
         return f"{marker}\n{text}"
 
-    await CommentWriter(client.comments, marker, creates).write(None, body)
+    await CommentWriter(client.comments, marker, may_create).write(None, format_body)
 
 
 async def _retry(request: Callable[[], Awaitable[T]]) -> T:

@@ -19,7 +19,7 @@ from foretell.reporters.github.actions import (
 )
 from foretell.reporters.github.auth import Access, AppAccess, TokenAccess, check_key
 from foretell.reporters.github.client import Github
-from foretell.reporters.github.reporter import GithubReporter, Style
+from foretell.reporters.github.reporter import GithubReporter, ReporterOptions
 from foretell.reporters.gitlab.merge_request import open_merge_request
 from foretell.reporters.pipeline import PullRequestClient
 from foretell.settings import Settings
@@ -27,7 +27,7 @@ from foretell.settings import Settings
 _RETRY_POLICY = RetryPolicy(
     read_for=timedelta(seconds=20), attempts=3, longest_pause=timedelta(seconds=10)
 )
-"""Short, because the queue repeats failed reports."""
+"""The timeouts are short, because the queue retries failed reports."""
 
 
 def make_reporters(
@@ -36,20 +36,20 @@ def make_reporters(
     """Return the installation's reporters. Its `key` signs the comments."""
     if github is None:
         return []
-    style = Style(
+    options = ReporterOptions(
         prefix=settings.github_check_prefix,
         checks_limit=settings.github_checks_limit,
         public_url=settings.public_url,
         key=derive_key(key, "github marker"),
     )
-    return [GithubReporter(store, github, RandomIds(), style)]
+    return [GithubReporter(store, github, RandomIds(), options)]
 
 
 @asynccontextmanager
 async def open_github(
     settings: Settings, budget: Budget, clock: Clock
 ) -> AsyncIterator[Github | None]:
-    """Open a client for the GitHub of the settings, or None without credentials.
+    """Open a client for the configured GitHub, or yield None without credentials.
 
     Raises InvalidRequest for wrong credentials.
     """
@@ -64,7 +64,7 @@ async def open_github(
         if token:
             access = TokenAccess(http, token)
         else:
-            keys = _read_keys(settings)
+            keys = _make_key_reader(settings)
             check_key(keys())
             access = AppAccess(http, settings.github_app_id, keys, clock)
         yield Github(http, access, budget, clock)
@@ -122,16 +122,16 @@ def _check_credentials(settings: Settings) -> None:
         raise InvalidRequest("a GitHub App's key is set, but not FORETELL_GITHUB_APP_ID")
 
 
-def _read_keys(settings: Settings) -> Callable[[], str]:
+def _make_key_reader(settings: Settings) -> Callable[[], str]:
     """Return a function that reads the key each time, so a replaced file needs no restart."""
     if settings.github_private_key is not None:
         return settings.github_private_key.get_secret_value
     path = settings.github_private_key_file
     assert path is not None, "one of them is set"
-    return lambda: _read(path)
+    return lambda: _read_key_file(path)
 
 
-def _read(path: Path) -> str:
+def _read_key_file(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8")
     except (OSError, UnicodeDecodeError) as error:

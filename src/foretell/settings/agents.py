@@ -24,7 +24,7 @@ def _read_entry_points() -> Any:  # its type differs between versions of Python
 
 
 def find_entry_points(group: str) -> list[EntryPoint]:
-    """Return the entry points of a group, by name. Reads the installed packages only once."""
+    """Return a group's entry points, sorted by name. Reads the installed packages only once."""
     points = _read_entry_points().select(group=group)
     return sorted(points, key=lambda point: (point.name, point.value))
 
@@ -51,7 +51,7 @@ def make_settings_model() -> type[Settings]:
 
 
 def make_settings(**values: Any) -> Settings:
-    """Return settings with these values, also of agents, and defaults for everything else."""
+    """Return the default settings, overridden by `values`, which can include agents' settings."""
     return make_settings_model()(**values)
 
 

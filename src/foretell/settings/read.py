@@ -25,7 +25,7 @@ _MIN_SIMILARITY: Final = 65
 
 
 def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
-    """Return the settings. Raises InvalidRequest that names each wrong one, without its value."""
+    """Return the settings. Raises InvalidRequest with the names of invalid ones, never values."""
     file = environ.get("FORETELL_CONFIG", "")
     variables = dict(_read_variables(environ))
     _warn_about_typos(environ)
@@ -41,22 +41,25 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
 
 def _read_variables(environ: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
     for name, field in make_settings_model().model_fields.items():
-        text = environ.get(_name_variable(name))
+        text = environ.get(_get_variable_name(name))
         if text is None or _is_service_link(text):
             continue
         if get_origin(field.annotation) is tuple:
             yield name, _parse_list(name, text)
         elif text or name == "github_webhook_secret":
-            # An empty variable is ignored, except for the secret: anyone could sign with it.
+            # An empty variable is ignored, but an empty secret must fail validation.
             yield name, text
 
 
-def _name_variable(name: str) -> str:
+def _get_variable_name(name: str) -> str:
     return f"{PREFIX}{name.upper()}"
 
 
 def _is_service_link(text: str) -> bool:
-    """Kubernetes sets FORETELL_PORT=tcp://10.0.0.1:80 in pods if there is a Service `foretell`."""
+    """Return whether a value is a Kubernetes service link rather than a setting.
+
+    If there is a Service named `foretell`, pods get FORETELL_PORT=tcp://10.0.0.1:80.
+    """
     return text.startswith("tcp://")
 
 
@@ -67,9 +70,9 @@ def _parse_list(name: str, text: str) -> Any:
     try:
         return json.loads(text)
     except json.JSONDecodeError as error:
-        where = f"line {error.lineno}, column {error.colno}"
+        position = f"line {error.lineno}, column {error.colno}"
         raise InvalidRequest(
-            f"{_name_variable(name)} is not a JSON list: {error.msg} ({where})"
+            f"{_get_variable_name(name)} is not a JSON list: {error.msg} ({position})"
         ) from None
 
 
@@ -83,7 +86,7 @@ def _warn_about_typos(environ: Mapping[str, str]) -> None:
             and (match := _find_similar(name, names))
         ):
             _log.warning(
-                f"warning: {variable} is not a setting; did you mean {_name_variable(match)}?"
+                f"warning: {variable} is not a setting; did you mean {_get_variable_name(match)}?"
             )
 
 
@@ -114,7 +117,7 @@ def _read_file(path: str) -> Mapping[str, Any]:
 def _make_problem(error: ErrorDetails, file: str) -> Problem:
     """Return the problem of a setting in `file`, or of a variable if `file` is ""."""
     name, *nested = map(str, error["loc"])
-    field = ".".join([name if file else _name_variable(name), *nested])
+    field = ".".join([name if file else _get_variable_name(name), *nested])
     if error["type"] == "extra_forbidden":
         match = "" if nested else _find_similar(name, make_settings_model().model_fields)
         message = f"unknown setting; did you mean {match}?" if match else "unknown setting"

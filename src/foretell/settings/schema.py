@@ -39,12 +39,12 @@ def find_cache_dir() -> Path:
 
 
 def _parse_seconds(value: Any) -> Any:
-    """Return a number of seconds from text, as environment variables have it."""
+    """Convert a string of digits, such as an environment variable, to a number of seconds."""
     return float(value) if isinstance(value, str) and value.strip().isdecimal() else value
 
 
 def _parse_map(value: Any) -> Any:
-    """Return a map from JSON text, as environment variables have it."""
+    """Parse a JSON string, such as an environment variable. Other values are unchanged."""
     try:
         return json.loads(value) if isinstance(value, str) else value
     except json.JSONDecodeError as error:
@@ -52,7 +52,7 @@ def _parse_map(value: Any) -> Any:
 
 
 def _check_host(value: str) -> str:
-    """Return a name or a network such as 10.0.0.0/8 in lower case."""
+    """Validate a host name or a network such as 10.0.0.0/8, and return it in lowercase."""
     if re.fullmatch(r"[\w.-]+|[\da-fA-F:.]+(?:/\d+)?", value, re.ASCII) is None:
         raise ValueError("expected names such as git.internal, or networks such as 10.0.0.0/8")
     return value.lower()
@@ -136,7 +136,7 @@ class ServerSettings(_Group):
 
 
 class ProgramSettings(_Group):
-    """What a server may read, and the program that evaluates rules.
+    """The folders and hosts that a server may access, and the program that evaluates rules.
 
     Agents declare their own settings: see `foretell.settings.agents`.
     """
@@ -148,7 +148,7 @@ class ProgramSettings(_Group):
     private_hosts: tuple[PrivateHost, ...] = ()
     """Servers without a public address that an inventory may name, by name, address or network."""
     opa: Path | None = None
-    """The opa program; else the first on PATH, else OPA as a library, which is downloaded."""
+    """The opa program. Default: the first one on PATH, or else a downloaded OPA library."""
 
 
 _LIMITS = PlanLimits()
@@ -170,7 +170,7 @@ class PlanSettings(_Group):
     plan_retention: Duration = _LIMITS.retention
     github_plan_retention: Duration = _LIMITS.github_retention
 
-    def plan_limits(self) -> PlanLimits:
+    def make_plan_limits(self) -> PlanLimits:
         """Return the limits for new plans."""
         return PlanLimits(
             deployment_per_minute=self.plans_per_minute,
@@ -207,7 +207,7 @@ class GithubSettings(_Group):
 
     @field_validator("github_webhook_secret")
     @classmethod
-    def _not_empty(cls, value: SecretStr | None) -> SecretStr | None:
+    def _check_not_empty(cls, value: SecretStr | None) -> SecretStr | None:
         if value is not None and not value.get_secret_value().strip():
             raise ValueError("empty; set the secret, or remove the setting")
         return value
@@ -219,7 +219,7 @@ class GithubSettings(_Group):
             raise ValueError(f"expected OWNER/NAME or OWNER/*, found {', '.join(invalid_names)}")
         return {name.lower(): workspace for name, workspace in value.items()}
 
-    def pull_request_filters(self) -> PullRequestFilters:
+    def make_pull_request_filters(self) -> PullRequestFilters:
         """Return the filters for pull requests that the webhook plans."""
         return PullRequestFilters(
             self.github_drafts, self.github_forks, self.github_labels, self.github_paths

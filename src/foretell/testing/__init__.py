@@ -1,1 +1,1 @@
-"""Tests for the authors of agent plug-ins: the contract suite, a clock and a scripted agent."""
+"""Test tools for authors of agent plug-ins: the contract suite, a clock and a scripted agent."""

@@ -1,13 +1,13 @@
-"""The contract suite of agents, and the tools and questions that it needs.
+"""The contract suite of agents, and the tools and contexts that it needs.
 
-To test an agent, subclass `AgentContract` and give it the fixture `question`. Run it with pytest
+To test an agent, subclass `AgentContract` and give it the fixture `case`. Run it with pytest
 and pytest-asyncio in automatic mode:
 
     class TestMyAgent(AgentContract):
         @pytest.fixture
-        async def question(self) -> AsyncIterator[AgentQuestion]:
+        async def case(self) -> AsyncIterator[AgentCase]:
             async with agent_tools(environ={"TOKEN": "canary"}) as tools:
-                yield AgentQuestion(MyAgent(tools), answered, refused, ("canary",))
+                yield AgentCase(MyAgent(tools), valid, invalid, ("canary",))
 """
 
 import asyncio
@@ -41,7 +41,7 @@ MAX_CALLS = 100
 """After this many calls of `plan`, a test stops waiting for the agent's result."""
 
 
-class FreeBudget:
+class UnlimitedBudget:
     """A rate limit that never waits. `taken` counts the calls, `held` has the last pauses."""
 
     def __init__(self) -> None:
@@ -98,7 +98,7 @@ async def agent_tools(
             templates=templates,
             renders=SharedRenders(),
             isolation=_LocalIsolation(),
-            budget=FreeBudget(),
+            budget=UnlimitedBudget(),
             key=b"a key of this test installation, 40 bytes",
             settings=make_agent_settings(settings, trusted=trusted),
         )
@@ -141,28 +141,28 @@ def make_context(
 
 
 @dataclass(frozen=True, slots=True)
-class AgentQuestion:
+class AgentCase:
     """An agent with a context that it can plan and one whose config it refuses.
 
-    `secrets` are the values that references in the `answered` context resolve to.
+    `secrets` are the values that references in the `valid` context resolve to.
     """
 
     agent: Agent
-    answered: DispatchContext
-    refused: DispatchContext
+    valid: DispatchContext
+    invalid: DispatchContext
     secrets: tuple[str, ...] = ()
 
 
 async def ask(agent: Agent, context: DispatchContext) -> tuple[Done, list[Pending]]:
     """Call `plan` until it is done, without waiting; return the result and every Pending."""
     state: Any = None
-    rounds: list[Pending] = []
+    pending_outcomes: list[Pending] = []
     for _ in range(MAX_CALLS):
         match await agent.plan(context, state):
             case Done() as done:
-                return done, rounds
+                return done, pending_outcomes
             case Pending() as pending:
-                rounds.append(pending)
+                pending_outcomes.append(pending)
                 state = pending.state
             case Unsupported(message=message):
                 raise AssertionError(f"the agent doesn't support this context: {message}")
@@ -174,81 +174,77 @@ def _remove_timing(done: Done) -> tuple[Any, ...]:
 
 
 class AgentContract:
-    """What `foretell.ports.Agent` requires of every agent. Subclass it and override `question`."""
+    """Tests that every `foretell.ports.Agent` must pass. Subclass it and override `case`."""
 
     @pytest.fixture
-    def question(self) -> AgentQuestion:
+    def case(self) -> AgentCase:
         """Return the agent under test and its contexts."""
-        raise NotImplementedError("override the fixture `question`")
+        raise NotImplementedError("override the fixture `case`")
 
-    async def test_the_agent_finishes_with_results(self, question: AgentQuestion) -> None:
-        done, _ = await ask(question.agent, question.answered)
+    async def test_the_agent_finishes_with_results(self, case: AgentCase) -> None:
+        done, _ = await ask(case.agent, case.valid)
         assert done.results
 
     async def test_result_kinds_are_unique_not_empty_and_not_reserved(
-        self, question: AgentQuestion
+        self, case: AgentCase
     ) -> None:
-        done, _ = await ask(question.agent, question.answered)
+        done, _ = await ask(case.agent, case.valid)
         assert find_kind_problem(done.results, RESERVED) is None
 
-    async def test_the_same_context_gives_the_same_result(self, question: AgentQuestion) -> None:
-        first, _ = await ask(question.agent, question.answered)
-        second, _ = await ask(question.agent, question.answered)
+    async def test_the_same_context_gives_the_same_result(self, case: AgentCase) -> None:
+        first, _ = await ask(case.agent, case.valid)
+        second, _ = await ask(case.agent, case.valid)
         assert _remove_timing(first) == _remove_timing(second)
 
-    async def test_planning_can_resume_from_any_earlier_state(
-        self, question: AgentQuestion
-    ) -> None:
-        done, rounds = await ask(question.agent, question.answered)
-        for earlier in rounds:
+    async def test_planning_can_resume_from_any_earlier_state(self, case: AgentCase) -> None:
+        done, pending_outcomes = await ask(case.agent, case.valid)
+        for earlier in pending_outcomes:
             state: Any = earlier.state
             for _ in range(MAX_CALLS):
-                outcome = await question.agent.plan(question.answered, state)
+                outcome = await case.agent.plan(case.valid, state)
                 if not isinstance(outcome, Pending):
                     break
                 state = outcome.state
             assert isinstance(outcome, Done)
             assert _remove_timing(outcome) == _remove_timing(done)
 
-    async def test_states_are_json_and_delays_are_not_negative(
-        self, question: AgentQuestion
-    ) -> None:
-        _, rounds = await ask(question.agent, question.answered)
-        for pending in rounds:
+    async def test_states_are_json_and_delays_are_not_negative(self, case: AgentCase) -> None:
+        _, pending_outcomes = await ask(case.agent, case.valid)
+        for pending in pending_outcomes:
             assert json.loads(json.dumps(dict(pending.state))) == dict(pending.state)
             assert pending.after >= timedelta(0)
 
-    async def test_abandon_can_be_repeated(self, question: AgentQuestion) -> None:
-        outcome = await question.agent.plan(question.answered, None)
+    async def test_abandon_can_be_repeated(self, case: AgentCase) -> None:
+        outcome = await case.agent.plan(case.valid, None)
         state = outcome.state if isinstance(outcome, Pending) else None
-        await question.agent.abandon(question.answered, state)
-        await question.agent.abandon(question.answered, state)
+        await case.agent.abandon(case.valid, state)
+        await case.agent.abandon(case.valid, state)
 
-    async def test_abandon_without_a_plan_does_nothing(self, question: AgentQuestion) -> None:
-        await question.agent.abandon(question.answered, None)
+    async def test_abandon_without_a_plan_does_nothing(self, case: AgentCase) -> None:
+        await case.agent.abandon(case.valid, None)
 
-    async def test_sweep_keeps_live_invocations(self, question: AgentQuestion) -> None:
-        context = question.answered
-        await question.agent.plan(context, None)
-        leftovers = await question.agent.sweep(
+    async def test_sweep_keeps_live_invocations(self, case: AgentCase) -> None:
+        context = case.valid
+        await case.agent.plan(context, None)
+        leftovers = await case.agent.sweep(
             context.side.agent_config, timedelta(0), frozenset({context.invocation_id})
         )
         assert leftovers.removed == 0
-        await ask(question.agent, context)
+        await ask(case.agent, context)
 
-    async def test_a_refused_config_raises_an_agent_error(self, question: AgentQuestion) -> None:
-        with pytest.raises(AgentError) as refusal:
-            await ask(question.agent, question.refused)
-        assert refusal.value.message.strip()
-        assert refusal.value.reason
+    async def test_a_refused_config_raises_an_agent_error(self, case: AgentCase) -> None:
+        with pytest.raises(AgentError) as raised:
+            await ask(case.agent, case.invalid)
+        assert raised.value.message.strip()
+        assert raised.value.reason
 
-    async def test_results_states_and_errors_contain_no_secret(
-        self, question: AgentQuestion
-    ) -> None:
-        done, rounds = await ask(question.agent, question.answered)
-        output = f"{done!r}{rounds!r}{[dict(pending.state) for pending in rounds]!r}"
-        with pytest.raises(AgentError) as refusal:
-            await ask(question.agent, question.refused)
-        output += f"{refusal.value.message}{refusal.value!r}"
-        for secret in question.secrets:
+    async def test_results_states_and_errors_contain_no_secret(self, case: AgentCase) -> None:
+        done, pending_outcomes = await ask(case.agent, case.valid)
+        output = (
+            f"{done!r}{pending_outcomes!r}{[dict(pending.state) for pending in pending_outcomes]!r}"
+        )
+        with pytest.raises(AgentError) as raised:
+            await ask(case.agent, case.invalid)
+        output += f"{raised.value.message}{raised.value!r}"
+        for secret in case.secrets:
             assert secret not in output

@@ -1,4 +1,4 @@
-"""An agent that returns what a test tells it to, and records its calls."""
+"""An agent that returns scripted outcomes, and records its calls."""
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
@@ -60,12 +60,12 @@ class ScriptedAgent(Agent):
         """Return or raise the next entry of the script for this invocation."""
         self.asked.append((context.invocation_id, state))
         self.contexts.append(context)
-        place = self._calls[context.invocation_id]
+        index = self._calls[context.invocation_id]
         self._calls[context.invocation_id] += 1
-        line = self.script[min(place, len(self.script) - 1)]
-        if isinstance(line, Exception):
-            raise line
-        return await line(context, state) if callable(line) else line
+        entry = self.script[min(index, len(self.script) - 1)]
+        if isinstance(entry, Exception):
+            raise entry
+        return await entry(context, state) if callable(entry) else entry
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Record the call."""

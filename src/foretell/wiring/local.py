@@ -82,6 +82,6 @@ async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[P
             ids=RandomIds(),
             secrets=tools.secrets,
             concurrency=asyncio.Semaphore(settings.worker_concurrency),
-            limits=settings.plan_limits(),
+            limits=settings.make_plan_limits(),
             plan_ttl=settings.plan_ttl,
         )

@@ -9,7 +9,7 @@ from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.template import Templates
 from foretell.kit.clock import RandomIds
 from foretell.kit.key import check_shared_key
-from foretell.kit.sandbox import Functions
+from foretell.kit.sandbox import FunctionSandbox
 from foretell.kit.scratch import remove_leftovers
 from foretell.kit.tree import make_private
 from foretell.policy.opa import Opa
@@ -63,8 +63,8 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
     async with (
         open_database(settings) as (dsn, store),
         Templates() as templates,
-        Functions() as isolation,
-        Functions() as request_isolation,
+        FunctionSandbox() as isolation,
+        FunctionSandbox() as request_isolation,
         Opa(InstalledOpa(settings.opa, settings.cache_dir)) as validator,
     ):
         key = await check_shared_key(settings, store)
@@ -86,8 +86,8 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 ids=RandomIds(),
                 key=key,
                 forge=GithubForge(github) if github else None,
-                limits=settings.plan_limits(),
-                pull_requests=settings.pull_request_filters(),
+                limits=settings.make_plan_limits(),
+                pull_requests=settings.make_pull_request_filters(),
                 plan_ttl=settings.plan_ttl,
                 templates=templates,
                 isolation=isolation,

@@ -11,7 +11,7 @@ import pytest
 
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import KEPT, Action
-from foretell.testing.agents import FreeBudget, ask, make_context, make_side
+from foretell.testing.agents import UnlimitedBudget, ask, make_context, make_side
 from tests.integration.agents.argocd_world import (
     TOKEN,
     URL,
@@ -543,7 +543,7 @@ async def test_all_workers_share_the_rate_and_its_pauses(world: World) -> None:
     world.argocd.faults.calls.append(Fault("plan-.*/manifests", busy))
     await world.plan(template)
     budget = world.tools.budget
-    assert isinstance(budget, FreeBudget)
+    assert isinstance(budget, UnlimitedBudget)
     name = "argocd argo.example.test"
     assert budget.taken[name] == 3  # the original, the refused one and its repetition
     assert budget.held == {name: timedelta(0)}

@@ -24,7 +24,7 @@ from foretell.domain.plan import CommitRef, PlanId
 from foretell.domain.result import Action, Done, Leftovers, Pending, Unsupported
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import to_result
-from foretell.kit.sandbox import FUNCTION_LIMITS, Functions
+from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.services.in_process import call_in_process
 from tests.services.terraform_cloud.archivist import OBJECTS
 from tests.services.terraform_cloud.faults import Break, Fault
@@ -77,7 +77,7 @@ async def test_the_head_commit_is_uploaded_and_planned(world: World) -> None:
 
 
 async def test_packing_has_the_limits_of_a_child_process(world: World) -> None:
-    async with Functions(replace(FUNCTION_LIMITS, output_bytes=100)) as isolation:
+    async with FunctionSandbox(replace(FUNCTION_LIMITS, output_bytes=100)) as isolation:
         tools = replace(world.agent._tools, isolation=isolation)
         agent = TerraformCloudAgent(tools, call_in_process(world.fake))
         with pytest.raises(AgentRejected, match="'pack' returned more than 100 bytes"):

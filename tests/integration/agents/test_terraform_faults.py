@@ -27,8 +27,8 @@ from foretell.kit.terraform.settings import TerraformRepositorySettings
 from foretell.ports import AgentTools
 from foretell.settings import make_settings
 from foretell.testing.agents import (
+    AgentCase,
     AgentContract,
-    AgentQuestion,
     agent_tools,
     make_context,
     make_side,
@@ -111,11 +111,11 @@ async def faulty(tmp_path: Path) -> AsyncIterator[Faulty]:
 
 class TestContract(AgentContract):
     @pytest.fixture
-    def question(self, faulty: Faulty) -> AgentQuestion:
+    def case(self, faulty: Faulty) -> AgentCase:
         config = {"repository": {"url": "."}, "env": ["VALUE"], "planKey": {"env": "KEY"}}
         answered = make_side(config, source=faulty.source)
         refused = make_side({**config, "varFiles": ["gone.tfvars"]}, source=faulty.source)
-        return AgentQuestion(
+        return AgentCase(
             faulty.agent,
             make_context("terraform", current=None, proposed=answered),
             make_context("terraform", current=None, proposed=refused),

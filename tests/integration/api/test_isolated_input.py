@@ -10,7 +10,7 @@ from foretell.domain.plan import PlanRequest
 from foretell.domain.target import select_from_inventory
 from foretell.inventory.load import parse_inventory, parse_untrusted_inventory
 from foretell.inventory.selectors import CelSelectors
-from foretell.kit.sandbox import FUNCTION_LIMITS, Functions
+from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.fakes import FakeAgents
 from tests.integration.api.installation import Site
 
@@ -31,7 +31,7 @@ async def test_a_child_gives_the_same_inventory_errors_and_targets(
     expected = parse_inventory({"a.yaml": TEXT}, agents=FakeAgents())
     monkeypatch.delattr("foretell.inventory.selectors.compile_selector")
     monkeypatch.delattr("foretell.inventory.load.read.read_source")
-    async with Functions(size=1) as children:
+    async with FunctionSandbox(size=1) as children:
         loaded = await parse_untrusted_inventory({"a.yaml": TEXT}, FakeAgents(), children)
         for old, new in (("github-actions", "missing"), ("type", "typo")):
             files = {"a.yaml": TEXT.replace(old, new)}
@@ -50,7 +50,7 @@ async def test_a_child_gives_the_same_inventory_errors_and_targets(
 
 async def test_an_inventory_that_exceeds_a_limit_is_invalid(quiet_site: Site) -> None:
     limits, state = replace(FUNCTION_LIMITS, wall=timedelta(0)), quiet_site.app.state
-    async with Functions(limits) as children, quiet_site.client("admin") as client:
+    async with FunctionSandbox(limits) as children, quiet_site.client("admin") as client:
         state.services = replace(state.services, isolation=children)
         response = await client.put("/v1/workspaces/shop/inventory", content=TEXT)
     assert response.status_code == 422

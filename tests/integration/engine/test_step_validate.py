@@ -12,7 +12,7 @@ from foretell.domain.plan import JsonObject, PlanStatus
 from foretell.domain.result import Done, KindResult, PolicySides, ResourceChange, Status
 from foretell.domain.summary import Conclusion, choose_conclusion, choose_exit_code
 from foretell.domain.verdict import Denial, Rule, Verdict, VerdictStatus
-from foretell.kit.sandbox import FUNCTION_LIMITS, Functions
+from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import OpaProgram
 from foretell.ports import Step
@@ -227,6 +227,6 @@ async def test_manifests_are_parsed_within_limits(
     plan = await world.fanned_out()
     await world.run(Step.INVOKE)
     invocation = await world.the_invocation(plan)
-    async with Functions(replace(FUNCTION_LIMITS, output_bytes=output_bytes)) as isolation:
+    async with FunctionSandbox(replace(FUNCTION_LIMITS, output_bytes=output_bytes)) as isolation:
         await replace(world.tasks, isolation=isolation).validate(invocation.id)
     assert [verdict.status for verdict in (await world.the_invocation(plan)).verdicts] == [status]

@@ -473,11 +473,11 @@ async def test_folders_in_use_are_not_pruned_to_make_room(
 ) -> None:
     where = repository.path
     folders = [await checkouts.check_out(where, repository.commit({"a": str(n)})) for n in range(4)]
-    assert await checkouts.prune(timedelta(days=9), most=1) == 0
+    assert await checkouts.prune(timedelta(days=9), max_folders=1) == 0
     for hours, folder in enumerate(folders):
         time = folder.stat().st_mtime - 3600 * hours - 60
         os.utime(folder, (time, time))
-    assert await checkouts.prune(timedelta(days=9), most=2) == 2
+    assert await checkouts.prune(timedelta(days=9), max_folders=2) == 2
     assert [folder.exists() for folder in folders] == [True, True, False, False]
 
 

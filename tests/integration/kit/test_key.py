@@ -10,7 +10,7 @@ from foretell.domain.errors import Conflict, InvalidRequest
 from foretell.kit.key import (
     FILE_NAME,
     check_shared_key,
-    name_installation_key,
+    make_installation_key_id,
     read_installation_key,
 )
 from foretell.settings import Settings
@@ -66,7 +66,7 @@ async def test_a_worker_with_a_different_key_does_not_start(tmp_path: Path, data
         with pytest.raises(Conflict, match="a different secret key"):
             await check_shared_key(_settings(tmp_path, GIVEN + "!"), store)
         async with store.begin() as tx:
-            await tx.replace_installation_key_id(name_installation_key(f"{GIVEN}!".encode()))
+            await tx.replace_installation_key_id(make_installation_key_id(f"{GIVEN}!".encode()))
         assert await check_shared_key(_settings(tmp_path, GIVEN + "!"), store)
     finally:
         await store.close()

@@ -99,7 +99,7 @@ async def test_too_much_output_is_an_error(descriptor: int) -> None:
 async def test_a_timeout_kills_grandchildren_too(fifo: Path) -> None:
     ids = asyncio.ensure_future(read_fifo(fifo))
     short = limits(wall=timedelta(seconds=1), grace=timedelta(milliseconds=200))
-    with pytest.raises(process.TimedOut, match=r"did not end within 1 s.*raise its timeout"):
+    with pytest.raises(process.TimedOut, match=r"did not finish within 1 s.*raise its timeout"):
         await run(python(FAMILY, str(fifo)), limits=short)
     async with asyncio.timeout(5):
         for pid in (await ids).split():
@@ -146,7 +146,7 @@ async def test_background_processes_are_killed_when_the_program_ends() -> None:
         await gone(int(process.stdout))
 
 
-@pytest.mark.skipif(not session.can_be_watched(), reason="no /proc: memory is capped instead")
+@pytest.mark.skipif(not session.can_measure_memory(), reason="no /proc: memory is capped instead")
 async def test_the_memory_limit_includes_descendants() -> None:
     halves = """
 import os, time
@@ -159,7 +159,7 @@ while True: time.sleep(100)
 
 
 async def test_without_proc_the_address_space_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(session, "can_be_watched", lambda: False)
+    monkeypatch.setattr(session, "can_measure_memory", lambda: False)
     process = await run(python("b'x' * (3 * 1024 ** 3)"), limits=LIMITS)
     assert process.returncode == 1
     assert b"MemoryError" in process.stderr

@@ -12,7 +12,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.yaml import Document, load_documents
 from foretell.kit import process
 from foretell.kit.process import Limits, MemoryExceeded
-from foretell.kit.sandbox import ChildDied, Functions, Sandbox, TargetFailed
+from foretell.kit.sandbox import ChildDied, FunctionSandbox, Sandbox, TargetFailed
 from foretell.kit.scratch import OWNER
 
 MIB = 1024**2
@@ -134,35 +134,35 @@ async def test_the_result_of_a_cancelled_call_is_discarded(evaluate: Sandbox) ->
 
 
 @pytest.fixture
-async def functions() -> AsyncIterator[Functions]:
+async def functions() -> AsyncIterator[FunctionSandbox]:
     limits = Limits(timedelta(seconds=20), 512 * MIB, MIB, network=False)
-    async with Functions(limits, size=1) as functions:
+    async with FunctionSandbox(limits, size=1) as functions:
         yield functions
 
 
-async def test_any_function_runs_with_its_own_types(functions: Functions) -> None:
+async def test_any_function_runs_with_its_own_types(functions: FunctionSandbox) -> None:
     (document,) = await functions.run(load_documents, "a: 1", source="x")
     assert isinstance(document, Document)
     assert document.value == {"a": 1}
 
 
-async def test_errors_for_users_are_raised_as_they_are(functions: Functions) -> None:
+async def test_errors_for_users_are_raised_as_they_are(functions: FunctionSandbox) -> None:
     with pytest.raises(InvalidRequest, match=r"document 1 of x\.yaml, line 2: invalid YAML"):
         await functions.run(load_documents, "a: [", source="x.yaml")
 
 
-async def test_a_child_can_only_return_data(functions: Functions) -> None:
+async def test_a_child_can_only_return_data(functions: FunctionSandbox) -> None:
     with pytest.raises(pickle.UnpicklingError, match=r"system isn't data"):
         await functions.run(eval, "__import__('os').system")
 
 
-async def test_a_step_that_needs_too_much_memory_is_named(functions: Functions) -> None:
+async def test_a_step_that_needs_too_much_memory_is_named(functions: FunctionSandbox) -> None:
     with pytest.raises(MemoryExceeded, match="the step 'eval' needed more than 536,870,912 bytes"):
         await functions.run(eval, "len(bytes(2**40))")
     assert await functions.run(eval, "1 + 1") == 2
 
 
-async def test_a_child_that_keeps_much_memory_is_replaced(functions: Functions) -> None:
+async def test_a_child_that_keeps_much_memory_is_replaced(functions: FunctionSandbox) -> None:
     first = await functions.run(os.getpid)
     assert await functions.run(os.getpid) == first
     await functions.run(eval, "len(globals().setdefault('kept', b'x' * 200 * 1024**2))")

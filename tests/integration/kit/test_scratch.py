@@ -22,14 +22,14 @@ from pathlib import Path
 from foretell.agents.terraform.running_plans import create_working_directory
 from datetime import timedelta
 from foretell.kit.process import Limits, run
-from foretell.kit.sandbox import Functions
-from foretell.kit.scratch import own_folder
+from foretell.kit.sandbox import FunctionSandbox
+from foretell.kit.scratch import get_scratch_folder
 
 async def main():
-    (own_folder() / "password").write_text("canary")
-    print(own_folder(), flush=True)
+    (get_scratch_folder() / "password").write_text("canary")
+    print(get_scratch_folder(), flush=True)
     limits = Limits(timedelta(minutes=10), 2**30, 1000, network=False)
-    async with Functions(size=1) as functions:
+    async with FunctionSandbox(size=1) as functions:
         await asyncio.gather(
             run(["sh", "-c", "sleep 600 & (exec env -i sleep 601) & wait"], limits=limits),
             functions.run(eval, "all(True for _ in iter(int, 1))"),

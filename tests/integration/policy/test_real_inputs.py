@@ -13,7 +13,7 @@ from foretell.cli.app import run
 from foretell.domain.inventory import PolicyRule
 from foretell.domain.summary import PlanReport
 from foretell.formats.yaml import load_documents
-from foretell.kit.sandbox import FUNCTION_LIMITS, Functions
+from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.ports import Role
 from tests.integration.policy.gate import Gate, policy
 from tests.integration.policy.test_overrides import People
@@ -149,7 +149,7 @@ async def test_the_api_parses_manifests_within_limits(gate: Gate, served: None) 
     people = People(gate)
     path = f"/v1/workspaces/shop/deployments/web/plan/{plan.id}/invocations/{invocation.id}"
     async with (
-        Functions(replace(FUNCTION_LIMITS, output_bytes=10)) as isolation,
+        FunctionSandbox(replace(FUNCTION_LIMITS, output_bytes=10)) as isolation,
         people.person("reader", Role.VIEWER) as client,
     ):
         people.app.state.services = replace(people.app.state.services, isolation=isolation)

@@ -33,9 +33,9 @@ from foretell.kit.clock import RandomIds
 from foretell.ports import Store
 from foretell.reporters.github.auth import Access, TokenAccess
 from foretell.reporters.github.client import Github
-from foretell.reporters.github.reporter import GithubReporter, Style
+from foretell.reporters.github.reporter import GithubReporter, ReporterOptions
 from foretell.store.postgres import open_store
-from foretell.testing.agents import FreeBudget
+from foretell.testing.agents import UnlimitedBudget
 from foretell.testing.clock import ManualClock
 from tests.contract.store.world import World as Rows
 from tests.contract.store.world import new_id
@@ -101,7 +101,7 @@ class ReporterWorld:
     rows: Rows
     fake: FakeGithub
     github: Github
-    style: Style = field(default_factory=lambda: Style(key=KEY))
+    style: ReporterOptions = field(default_factory=lambda: ReporterOptions(key=KEY))
     clock: ManualClock = field(default_factory=ManualClock)
 
     @property
@@ -186,6 +186,6 @@ async def open_world(database: str, *, token: str = "") -> AsyncIterator[Reporte
     rows = await Rows(store).write()
     async with reach(fake) as http:
         access: Access = TokenAccess(http, token) if token else by_app(fake, http)
-        github = Github(http, access, FreeBudget(), fake.clock)
+        github = Github(http, access, UnlimitedBudget(), fake.clock)
         yield ReporterWorld(store, rows, fake, github)
     await store.close()

@@ -12,7 +12,7 @@ from foretell.domain.plan import EnvironmentId, PlanReason, WebhookContext
 from foretell.domain.result import Status
 from foretell.domain.verdict import Denial
 from foretell.reporters.github.auth import INSTALLATION_PERMISSIONS
-from foretell.reporters.github.reporter import Style
+from foretell.reporters.github.reporter import ReporterOptions
 from tests.github_wire import SHA
 from tests.integration.reporters.reporter_world import (
     DENIED,
@@ -388,7 +388,7 @@ async def test_a_pending_status_is_completed_after_a_change_of_its_name(
 
 async def test_the_fields_of_a_status_fit_their_limits(world_with_token: ReporterWorld) -> None:
     world = world_with_token
-    world.style = Style(prefix="p" * 300, key=world.style.key)
+    world.style = ReporterOptions(prefix="p" * 300, key=world.style.key)
     await world.report_completed(world.plan(), target("a" * 300), target("a" * 299 + "b"))
     contexts = world.fake.statuses_of("acme/shop", SHA)
     assert len(contexts) == 2

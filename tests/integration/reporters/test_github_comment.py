@@ -11,7 +11,7 @@ from foretell.domain.plan import PlanReason, PlanRequest
 from foretell.domain.result import Status
 from foretell.ports.reports import Thread
 from foretell.reporters.comment import make_marker
-from foretell.reporters.github.reporter import Style
+from foretell.reporters.github.reporter import ReporterOptions
 from tests.contract.store.world import World as Rows
 from tests.github_wire import SHA
 from tests.integration.reporters.reporter_world import OTHER_SHA, ReporterWorld, superseded, target
@@ -105,7 +105,7 @@ async def test_a_duplicate_comment_is_deleted(world: ReporterWorld) -> None:
 async def test_installations_do_not_change_comments_of_each_other(world: ReporterWorld) -> None:
     await world.report_completed(world.plan(), target("eu"))
     world.rows = await Rows(world.store).write()
-    world.style = Style(key=b"another" * 5)
+    world.style = ReporterOptions(key=b"another" * 5)
     await world.report_completed(world.plan(), target("us"))
     first, second = world.bodies
     assert "production | eu" in first

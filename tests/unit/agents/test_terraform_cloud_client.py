@@ -31,7 +31,7 @@ from foretell.agents.terraform_cloud.run import (
 )
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.kit.http import Response
-from foretell.testing.agents import FreeBudget
+from foretell.testing.agents import UnlimitedBudget
 
 
 def run_of(status: str, **attributes: Any) -> Any:
@@ -136,7 +136,7 @@ def test_errors_are_retryable_or_not_by_their_status(
 
 
 async def test_the_rate_follows_the_headers() -> None:
-    budget = FreeBudget()
+    budget = UnlimitedBudget()
     rate_limit = RateLimit(budget, "h", "id")
     assert await rate_limit.follow(
         answer(200, {}, x_ratelimit_limit="10", x_ratelimit_remaining="3")
@@ -163,12 +163,12 @@ async def test_the_rate_follows_the_headers() -> None:
     ],
 )
 async def test_a_429_pauses_for_the_requested_time(headers: dict[str, str], seconds: float) -> None:
-    wait_for = await RateLimit(FreeBudget(), "h", "t").follow(answer(429, {}, **headers))
+    wait_for = await RateLimit(UnlimitedBudget(), "h", "t").follow(answer(429, {}, **headers))
     assert wait_for == timedelta(seconds=seconds)
 
 
 async def test_lists_of_runs_have_their_own_rate() -> None:
-    budget = FreeBudget()
+    budget = UnlimitedBudget()
     await RateLimit(budget, "h", "t").take("GET", "/api/v2/workspaces/ws-1/runs")
     assert len(budget.taken) == 2
     await RateLimit(budget, "h", "t").take("POST", "/api/v2/runs")
@@ -176,9 +176,11 @@ async def test_lists_of_runs_have_their_own_rate() -> None:
 
 
 def test_each_token_has_one_budget_for_all_workers() -> None:
-    names = {RateLimit(FreeBudget(), *key).name for key in (("h", "a"), ("h", "b"), ("i", "a"))}
+    names = {
+        RateLimit(UnlimitedBudget(), *key).name for key in (("h", "a"), ("h", "b"), ("i", "a"))
+    }
     assert len(names) == 3
-    assert RateLimit(FreeBudget(), "h", "a").name in names
+    assert RateLimit(UnlimitedBudget(), "h", "a").name in names
 
 
 def test_pauses_grow_to_a_limit_with_random_differences() -> None:

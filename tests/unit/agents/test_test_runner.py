@@ -14,8 +14,8 @@ from foretell.domain.plan import JsonObject
 from foretell.domain.result import Action, Done, KindResult, Outcome, Pending
 from foretell.ports import AgentTools
 from foretell.testing.agents import (
+    AgentCase,
     AgentContract,
-    AgentQuestion,
     agent_tools,
     make_context,
     make_side,
@@ -31,13 +31,13 @@ async def tools() -> AsyncIterator[AgentTools]:
 
 class TestContract(AgentContract):
     @pytest.fixture
-    def question(self, tools: AgentTools) -> AgentQuestion:
+    def case(self, tools: AgentTools) -> AgentCase:
         config = {"pendingRounds": 3, "size": 500}
         answered = make_context(
             "test-runner", current=make_side(config, tag="v1"), proposed=make_side(config, tag="v2")
         )
         refused = make_context("test-runner", current=None, proposed=make_side({"fail": True}))
-        return AgentQuestion(TestRunner(tools), answered, refused)
+        return AgentCase(TestRunner(tools), answered, refused)
 
 
 async def planned(tools: AgentTools, config: JsonObject, **sides: str | None) -> Outcome:

@@ -130,10 +130,10 @@ async def test_a_too_large_response_is_an_error() -> None:
 def test_pauses_double_up_to_a_limit_or_follow_retry_after() -> None:
     retry_policy = RetryPolicy(first_pause=timedelta(seconds=1), longest_pause=timedelta(seconds=8))
     for attempt, most in enumerate((1, 2, 4, 8, 8)):
-        assert most / 2 <= retry_policy.pause(attempt) <= most
-    assert retry_policy.pause(10_000) <= 8
-    assert (retry_policy.pause(0, "3"), retry_policy.pause(0, "3000")) == (3, 8)
-    assert retry_policy.pause(0, "Wed, 21 Oct 2015 07:28:00 GMT") <= 1
+        assert most / 2 <= retry_policy.compute_delay(attempt) <= most
+    assert retry_policy.compute_delay(10_000) <= 8
+    assert (retry_policy.compute_delay(0, "3"), retry_policy.compute_delay(0, "3000")) == (3, 8)
+    assert retry_policy.compute_delay(0, "Wed, 21 Oct 2015 07:28:00 GMT") <= 1
 
 
 @pytest.mark.parametrize(

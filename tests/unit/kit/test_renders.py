@@ -60,7 +60,7 @@ async def test_cancelling_one_caller_does_not_cancel_the_others() -> None:
 
 
 async def test_only_the_latest_results_are_kept() -> None:
-    renders, making = SharedRenders(keep=2), Making()
+    renders, making = SharedRenders(max_results=2), Making()
     making.go.set()
     for key in ("a", "b", "c", "a"):
         await renders.once(key, making)
@@ -90,7 +90,7 @@ async def test_the_error_of_one_side_is_raised() -> None:
 
 
 async def test_large_results_replace_older_ones() -> None:
-    renders, calls = SharedRenders(keep_bytes=1_000), list[str]()
+    renders, calls = SharedRenders(max_bytes=1_000), list[str]()
 
     async def render(name: str, size: int) -> bytes:
         calls.append(name)

@@ -12,7 +12,7 @@ from foretell.formats.address import Address, parse_address
 from foretell.kit.git import Checkouts
 from foretell.kit.renders import SharedRenders
 from foretell.kit.sources import AllowList
-from foretell.kit.terraform.repositories import Place, Repositories
+from foretell.kit.terraform.repositories import Repositories, RepositoryLocation
 from foretell.testing.agents import make_side
 
 PLAN = PlanId("p-1")
@@ -30,7 +30,7 @@ async def _refused(
     allowed: list[str] | None, url: str, side: Side, cache: Path, head: CommitRef | None = None
 ) -> str:
     with pytest.raises(AgentRejected) as caught:
-        await _repositories(cache, allowed).find(Place(url), PLAN, side, head)
+        await _repositories(cache, allowed).find(RepositoryLocation(url), PLAN, side, head)
     return caught.value.message
 
 
@@ -79,7 +79,7 @@ async def test_a_missing_commit_is_an_error(tmp_path: Path) -> None:
 async def test_a_local_plan_reads_its_own_folder(tmp_path: Path) -> None:
     repositories = _repositories(tmp_path / "cache")
     side = make_side({}, source=Source(str(tmp_path), ""))
-    commit = await repositories.find(Place("."), PLAN, side, None)
+    commit = await repositories.find(RepositoryLocation("."), PLAN, side, None)
     assert commit.name == "uncommitted"
     assert await repositories.check_out(commit) == tmp_path
 
@@ -109,7 +109,9 @@ async def test_the_head_counts_only_for_its_own_repository(
     side = make_side({}, tag=deployed)
     for name, sha in (("infra", proposed), ("web", deployed)):
         head = CommitRef("acme", name, proposed, 7)
-        commit = await _repositories(tmp_path).find(Place(str(repository)), PLAN, side, head)
+        commit = await _repositories(tmp_path).find(
+            RepositoryLocation(str(repository)), PLAN, side, head
+        )
         assert commit.sha == sha
 
 
@@ -117,11 +119,17 @@ async def test_all_targets_of_a_plan_use_the_same_commit_of_a_branch(
     tmp_path: Path, repository: Path
 ) -> None:
     repositories, url = _repositories(tmp_path), f"{repository}?ref=main"
-    first = await repositories.find(Place(url), PLAN, make_side({}, resource={"id": "1"}), None)
+    first = await repositories.find(
+        RepositoryLocation(url), PLAN, make_side({}, resource={"id": "1"}), None
+    )
     newer = commit_again(repository)
-    second = await repositories.find(Place(url), PLAN, make_side({}, resource={"id": "2"}), None)
+    second = await repositories.find(
+        RepositoryLocation(url), PLAN, make_side({}, resource={"id": "2"}), None
+    )
     assert second == first
-    assert (await repositories.find(Place(url), PlanId("p-2"), make_side({}), None)).sha == newer
+    assert (
+        await repositories.find(RepositoryLocation(url), PlanId("p-2"), make_side({}), None)
+    ).sha == newer
 
 
 async def test_a_revision_in_the_config_takes_precedence(tmp_path: Path, repository: Path) -> None:
@@ -129,7 +137,7 @@ async def test_a_revision_in_the_config_takes_precedence(tmp_path: Path, reposit
     side = make_side({}, source=Source(str(repository), older))
     repositories = _repositories(tmp_path)
     for url, sha in ((".", older), (".?ref=main", newer), (str(repository), older)):
-        assert (await repositories.find(Place(url), PLAN, side, None)).sha == sha
+        assert (await repositories.find(RepositoryLocation(url), PLAN, side, None)).sha == sha
 
 
 class Asked(Checkouts):
@@ -159,7 +167,7 @@ async def test_a_token_needs_https_and_is_in_no_repr(
     tmp_path: Path, url: str, expected: str
 ) -> None:
     checkouts = Asked(tmp_path)
-    place = Place(f"{url}?ref=main", "t/k")
+    place = RepositoryLocation(f"{url}?ref=main", "t/k")
     repositories = _repositories(tmp_path, checkouts=checkouts)
     commit = await repositories.find(place, PLAN, make_side({}), None)
     assert checkouts.asked.pop() == parse_address(expected)
@@ -170,5 +178,7 @@ async def test_a_token_is_sent_only_to_allowed_addresses(tmp_path: Path) -> None
     checkouts = Asked(tmp_path)
     repositories = _repositories(tmp_path, ["https://git.test/acme"], checkouts)
     with pytest.raises(AgentRejected, match="is not allowed"):
-        await repositories.find(Place("https://evil.test/acme", "t"), PLAN, make_side({}), None)
+        await repositories.find(
+            RepositoryLocation("https://evil.test/acme", "t"), PLAN, make_side({}), None
+        )
     assert checkouts.asked == []

@@ -49,7 +49,7 @@ def test_an_error_counts_more_than_a_denial() -> None:
         ([{"msg": 1}], "contains an object, expected"),
         (["x"] * (MAX_DENIALS + 1), "1,001 entries"),
         (["x" * (MAX_MESSAGE_CHARACTERS + 1)], "10,001 characters"),
-        ([{"msg": "x", "more": "y" * MAX_DETAIL_BYTES}], "bytes beside its `msg`"),
+        ([{"msg": "x", "more": "y" * MAX_DETAIL_BYTES}], "bytes besides its `msg`"),
     ],
 )
 @pytest.mark.parametrize("name", ["deny", "warn"])

@@ -156,7 +156,7 @@ async def test_a_personal_token_writes_as_its_owner_without_checks() -> None:
     async with reach(fake) as http:
         access = TokenAccess(http, "ghp_1")
         assert await access.get_author() == Author("octocat")
-        assert not access.can_check
+        assert not access.can_create_check_runs
 
 
 async def test_a_workflows_token_belongs_to_an_app() -> None:
@@ -165,5 +165,5 @@ async def test_a_workflows_token_belongs_to_an_app() -> None:
     async with reach(fake) as http:
         access = TokenAccess(http, "ghs_1")
         assert await access.get_author() == Author("github-actions[bot]")
-        assert access.can_check
+        assert access.can_create_check_runs
     assert fake.calls == []

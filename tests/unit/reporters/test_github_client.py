@@ -16,7 +16,7 @@ from foretell.domain.errors import (
 )
 from foretell.reporters.github.auth import Repository, TokenAccess
 from foretell.reporters.github.client import Github
-from foretell.testing.agents import FreeBudget
+from foretell.testing.agents import UnlimitedBudget
 from foretell.testing.clock import ManualClock
 from tests.github_wire import APP, SHA, client, reach, world
 from tests.services.github import Fault, Limits
@@ -89,7 +89,7 @@ async def test_a_missing_permission_is_named() -> None:
 
 async def test_retry_after_pauses_all_calls_of_the_account() -> None:
     fake = world()
-    budget = FreeBudget()
+    budget = UnlimitedBudget()
     fake.faults.append(
         Fault("POST", "comments", 403, {"retry-after": "42"}, message="secondary rate limit")
     )
@@ -121,7 +121,7 @@ async def test_a_wrong_clock_does_not_change_the_wait(minutes: int) -> None:
     fake.meter = Meter(Limits(calls_per_hour=0))
     wrong = ManualClock(fake.clock.now() + timedelta(minutes=minutes))
     async with reach(fake) as http:
-        github = Github(http, TokenAccess(http, "ghp_1"), FreeBudget(), wrong)
+        github = Github(http, TokenAccess(http, "ghp_1"), UnlimitedBudget(), wrong)
         with pytest.raises(RateLimited) as caught:
             await github.get(APP, "pulls/7")
     assert timedelta(minutes=59) < caught.value.retry_after <= timedelta(hours=1)
@@ -154,7 +154,7 @@ async def test_a_secondary_limit_without_a_time_takes_a_minute() -> None:
 
 
 async def test_a_long_wait_for_the_rate_limit_frees_the_worker() -> None:
-    class Full(FreeBudget):
+    class Full(UnlimitedBudget):
         async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
             await asyncio.Event().wait()
 

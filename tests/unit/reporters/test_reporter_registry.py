@@ -9,13 +9,13 @@ from foretell.domain.errors import InvalidRequest
 from foretell.kit.clock import SystemClock
 from foretell.reporters.registry import open_github
 from foretell.settings import Settings
-from foretell.testing.agents import FreeBudget
+from foretell.testing.agents import UnlimitedBudget
 from tests.github_wire import world
 from tests.services.github import app_key, listening
 
 
 async def opened(**settings: Any) -> Any:
-    async with open_github(Settings(**settings), FreeBudget(), SystemClock()) as github:
+    async with open_github(Settings(**settings), UnlimitedBudget(), SystemClock()) as github:
         return github
 
 
@@ -26,9 +26,9 @@ async def test_without_credentials_there_is_no_github() -> None:
 async def test_a_token_makes_no_checks_and_an_app_does(tmp_path: Path) -> None:
     file = tmp_path / "app.pem"
     file.write_text(app_key())
-    assert not (await opened(github_token="ghp_1")).can_check
-    assert (await opened(github_app_id="7", github_private_key=app_key())).can_check
-    assert (await opened(github_app_id="7", github_private_key_file=file)).can_check
+    assert not (await opened(github_token="ghp_1")).can_create_check_runs
+    assert (await opened(github_app_id="7", github_private_key=app_key())).can_create_check_runs
+    assert (await opened(github_app_id="7", github_private_key_file=file)).can_create_check_runs
 
 
 @pytest.mark.parametrize(
@@ -66,6 +66,6 @@ async def test_the_settings_can_name_an_enterprise_server() -> None:
     fake.add_token("ghp_1", "octocat", {"pull_requests": "read"})
     async with listening(fake) as address:
         settings = Settings(github_token="ghp_1", github_api_url=address)  # type: ignore[arg-type]
-        async with open_github(settings, FreeBudget(), SystemClock()) as github:
+        async with open_github(settings, UnlimitedBudget(), SystemClock()) as github:
             assert github is not None
             assert (await github.get_author()).login == "octocat"

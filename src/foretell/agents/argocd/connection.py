@@ -205,7 +205,7 @@ class Connection:
 
     async def _pause(self, attempt: int, response: Response | None) -> None:
         retry_after = response.headers.get("retry-after") if response else None
-        pause = RETRY_POLICY.pause(attempt, retry_after)
+        pause = RETRY_POLICY.compute_delay(attempt, retry_after)
         if retry_after is not None:
             await self._pace.hold(timedelta(seconds=pause))
         await self._sleep(pause)

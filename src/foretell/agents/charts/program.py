@@ -20,7 +20,7 @@ from foretell.kit.cache import NO_CACHE_LIMIT, CacheLimit
 from foretell.kit.network import Network
 from foretell.kit.output import tail
 from foretell.kit.process import Completed, Limits, ProgramMissing, ProgramStopped, TimedOut, run
-from foretell.kit.scratch import make_draft, own_folder
+from foretell.kit.scratch import get_scratch_folder, make_draft
 
 OUTPUT_BYTES = 20 * 1024 * 1024
 MEMORY_BYTES = 1024**3
@@ -191,7 +191,7 @@ async def pull_chart(
 
     Raises AgentUnavailable if a retry may help, else AgentRejected.
     """
-    with tempfile.TemporaryDirectory(dir=own_folder()) as name:
+    with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         folder = Path(name)
         try:
             await network.check(reference.url.host)

@@ -25,7 +25,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidReque
 from foretell.formats.yaml import load_documents
 from foretell.kit.network import Network
 from foretell.kit.process import Completed
-from foretell.kit.scratch import own_folder
+from foretell.kit.scratch import get_scratch_folder
 from foretell.kit.tree import resolve_inside
 
 _GUESSABLE_RENDERS = 6
@@ -155,7 +155,7 @@ class Renderer:
 
     async def _run_template(self, program: HelmProgram, inputs: Inputs) -> str:
         async with self._slots:
-            with tempfile.TemporaryDirectory(dir=own_folder()) as folder:
+            with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
                 self.runs += 1
                 call = HelmCall(program, Path(folder), inputs.timeout)
                 completed = await _run_template(call, inputs)
@@ -221,7 +221,7 @@ async def read_live_release(
     """
     kubeconfig = config.kubeconfig or ""
     check_kubeconfig(kubeconfig)
-    with tempfile.TemporaryDirectory(dir=own_folder()) as name:
+    with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         folder = Path(name)
         file = folder / "kubeconfig"
         call = HelmCall(program, folder, config.timeout).allow_network(network)

@@ -20,7 +20,7 @@ from foretell.formats.yaml import dump
 from foretell.kit.agent_errors import RendererError
 from foretell.kit.output import tail
 from foretell.kit.process import Limits, TimedOut, run
-from foretell.kit.scratch import own_folder
+from foretell.kit.scratch import get_scratch_folder
 from foretell.ports import AgentTools
 
 _ORIGIN = "config.kubernetes.io/origin"
@@ -37,7 +37,7 @@ async def run_kustomize(tools: AgentTools, build: Build, timeout: timedelta) -> 
     """Return each object with its file. Raises AgentRejected with kustomize's message."""
     argv = _find_command(tools.settings.of(KustomizeSettings).kustomize)
     limits = Limits(timeout, MEMORY_BYTES, OUTPUT_BYTES, network=False, stop=signal.SIGKILL)
-    with tempfile.TemporaryDirectory(dir=own_folder()) as name:
+    with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         folder = Path(name).resolve()
         await asyncio.to_thread(_write_files, folder, build)
         env = {"HOME": name, "TMPDIR": name, "GOMEMLIMIT": str(MEMORY_BYTES * 9 // 10)}

@@ -32,7 +32,7 @@ from foretell.kit.agent_errors import mask_errors
 from foretell.kit.clock import Phases
 from foretell.kit.terraform.fingerprints import save_fingerprint
 from foretell.kit.terraform.program import PROGRAMS, Program, find_program
-from foretell.kit.terraform.repositories import Place, Repositories
+from foretell.kit.terraform.repositories import Repositories, RepositoryLocation
 from foretell.kit.tree import resolve_inside
 from foretell.ports import Agent, AgentTools, Secrets
 
@@ -132,7 +132,7 @@ class TerraformAgent(Agent):
         with mask_errors(prepared.references):
             program = await self._find_program(prepared.config.binary)
             repository = prepared.config.repository
-            place = Place(repository.url, repository.token or "")
+            place = RepositoryLocation(repository.url, repository.token or "")
             head = context.head if context.proposed else None
             commit = await self._repositories.find(place, context.plan_id, side, head)
             tree = await self._repositories.check_out(commit)

@@ -208,7 +208,7 @@ def discard(top: Path, *, stop: bool = True) -> bool:
         return False
     except FileNotFoundError:
         return False
-    session.kill_with(DATA_DIR, str(top / _DATA))
+    session.kill_by_variable(DATA_DIR, str(top / _DATA))
     session.remove_folder(top)
     return not top.exists()
 

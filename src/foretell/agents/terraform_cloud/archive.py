@@ -155,7 +155,7 @@ class Archives:
     def __init__(self, repositories: Repositories, isolation: Isolation) -> None:
         self._isolation = isolation
         self._repositories = repositories
-        self._packed = SharedRenders(keep=4)
+        self._packed = SharedRenders(max_results=4)
 
     async def pack(self, commit: Commit, path: str, working_directory: str) -> Archive:
         """Return the archive for a workspace with this working directory."""

@@ -19,7 +19,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.result import Pending
 from foretell.inventory.validation import format_duration
 from foretell.kit.terraform.hcl import write_literal
-from foretell.kit.terraform.repositories import Place
+from foretell.kit.terraform.repositories import RepositoryLocation
 
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,255}")
 
@@ -67,7 +67,7 @@ async def upload_configuration(
 ) -> Progress:
     """Pack the commit's files, and upload them as a configuration version."""
     repository, context = invocation.config.repository, invocation.context
-    place = Place(repository.url, repository.token or "")
+    place = RepositoryLocation(repository.url, repository.token or "")
     commit = await invocation.repositories.find(
         place, context.plan_id, invocation.side, context.head
     )

@@ -62,7 +62,7 @@ class RunQueue:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._read = SharedRenders(keep=64)
+        self._read = SharedRenders(max_results=64)
         self._last: dict[str, _Capacity] = {}
         self._places: dict[InvocationId, _Place] = {}
 

@@ -7,8 +7,8 @@ from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
 from foretell.api.responses import (
     HealthDocument,
-    describe_answer,
     describe_problems,
+    describe_success,
     make_json_response,
 )
 from foretell.api.services import get_services
@@ -25,10 +25,10 @@ _OK = encode(HealthDocument(status="ok"))
 @router.get(
     "/healthz",
     operation_id="health",
-    summary="Check that the process answers",
-    responses={200: describe_answer(HealthDocument, "The process answers.")},
+    summary="Check that the process responds",
+    responses={200: describe_success(HealthDocument, "The process responds.")},
 )
-async def health() -> Response:
+async def check_health() -> Response:
     """Needs no token."""
     return make_json_response(_OK)
 
@@ -36,14 +36,14 @@ async def health() -> Response:
 @router.get(
     "/readyz",
     operation_id="ready",
-    summary="Check that the database answers",
+    summary="Check that the database responds",
     responses={
-        200: describe_answer(HealthDocument, "The database answers."),
+        200: describe_success(HealthDocument, "The database responds."),
         **describe_problems(503),
     },
 )
-async def ready(request: Request) -> Response:
-    """Needs no token. 503 if the database doesn't answer within 2 seconds."""
+async def check_readiness(request: Request) -> Response:
+    """Needs no token. Returns 503 if the database doesn't respond within 2 seconds."""
     try:
         async with asyncio.timeout(READY_SECONDS), get_services(request).store.begin() as tx:
             await tx.find_workspace("")
@@ -61,7 +61,7 @@ async def ready(request: Request) -> Response:
         **describe_problems(401),
     },
 )
-async def metrics(caller: AnyViewer) -> Response:
+async def get_metrics(caller: AnyViewer) -> Response:
     """The metrics of this process. They contain no names of workspaces or deployments."""
     return Response(generate_latest(), media_type=CONTENT_TYPE_LATEST)
 
@@ -72,6 +72,6 @@ async def metrics(caller: AnyViewer) -> Response:
     summary="Get this description",
     responses={200: {"description": "OpenAPI 3.1."}, **describe_problems(401)},
 )
-async def openapi(request: Request, caller: AnyViewer) -> Response:
+async def get_openapi(request: Request, caller: AnyViewer) -> Response:
     """The same as docs/reference/openapi.json."""
     return make_json_response(encode(request.app.openapi()))

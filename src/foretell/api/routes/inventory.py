@@ -1,4 +1,4 @@
-"""Workspaces and their inventories: single items, or everything as a file has it."""
+"""Routes for workspaces, inventories and single inventory items."""
 
 from typing import Annotated, Any
 
@@ -15,13 +15,13 @@ from foretell.api.requests import (
     read_object,
 )
 from foretell.api.responses import (
-    READING,
-    WRITING,
+    READ_ERRORS,
+    WRITE_ERRORS,
     InventoryChangesDocument,
     ItemDocument,
-    describe_answer,
     describe_body,
     describe_problems,
+    describe_success,
     make_json_response,
 )
 from foretell.api.routes.plans import DeploymentRef
@@ -40,13 +40,13 @@ from foretell.ports import InventoryKind, Tx, Workspace
 router = APIRouter(prefix="/v1/workspaces")
 
 MAX_RECORDED_BYTES = 128 * 1024**2
-"""For all targets of a deployment together, because each plan loads all their records."""
+"""The total for all targets of a deployment, because each plan loads all their records."""
 _MIN_BYTES_PER_RECORD = 16 * 1024
 _YAML_TYPES = ("application/yaml", "application/x-yaml", "text/yaml", "text/x-yaml")
 _TYPES = {
     "",
     "application/json",
-    "application/x-www-form-urlencoded",  # what `curl --data-binary @file` sends
+    "application/x-www-form-urlencoded",  # sent by `curl --data-binary @file`
     "text/plain",
     *_YAML_TYPES,
 }
@@ -61,9 +61,9 @@ ItemRef = Annotated[
     operation_id="putWorkspace",
     summary="Create or rename a workspace",
     responses={
-        200: describe_answer(Workspace, "The workspace."),
-        201: describe_answer(Workspace, "The new workspace."),
-        **describe_problems(*WRITING),
+        200: describe_success(Workspace, "The workspace."),
+        201: describe_success(Workspace, "The new workspace."),
+        **describe_problems(*WRITE_ERRORS),
     },
     openapi_extra=describe_body(WorkspaceBody),
     tags=["workspaces"],
@@ -103,8 +103,8 @@ def _change_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> W
     operation_id="putInventory",
     summary="Replace the whole inventory",
     responses={
-        200: describe_answer(InventoryChangesDocument, "What changed, or would change."),
-        **describe_problems(*WRITING),
+        200: describe_success(InventoryChangesDocument, "The changes, or those of a dry run."),
+        **describe_problems(*WRITE_ERRORS),
     },
     openapi_extra=describe_body(InventoryPart, media=("application/yaml", "application/json")),
     tags=["inventory"],
@@ -116,7 +116,7 @@ async def put_inventory(
 ) -> Response:
     """Items that aren't in the body are deleted with their plans. All others keep their ids.
 
-    Rules must be in the body as text (`rego`). An empty inventory is 422: use DELETE instead.
+    Rules must be in the body as text (`rego`). An empty inventory returns 422: use DELETE instead.
     """
     kind = read_media_type(request)
     if kind not in _TYPES:
@@ -137,7 +137,7 @@ async def put_inventory(
     summary="Delete the whole inventory",
     status_code=204,
     response_class=Response,
-    responses={**describe_problems(*READING)},
+    responses={**describe_problems(*READ_ERRORS)},
     tags=["inventory"],
 )
 async def delete_inventory(request: Request, access: Admin) -> Response:
@@ -153,10 +153,10 @@ async def delete_inventory(request: Request, access: Admin) -> Response:
 @router.put(
     "/{workspaceId}/deployments/{deploymentId}/targets/{environment}/{resource:path}/current",
     operation_id="putCurrent",
-    summary="Record what is deployed on a target",
+    summary="Record the version deployed on a target",
     status_code=204,
     response_class=Response,
-    responses={**describe_problems(*WRITING)},
+    responses={**describe_problems(*WRITE_ERRORS)},
     openapi_extra=describe_body(CurrentBody),
     tags=["inventory"],
 )
@@ -199,7 +199,7 @@ def _check_record_size(body: CurrentBody, possible_targets: int) -> None:
 
 def _add_item_routes(kind: InventoryKind) -> None:
     """Add the routes that get, put and delete an item of this kind."""
-    # Only slugs can't contain slashes.
+    # Names and identifiers can contain slashes, unlike slugs.
     parameter = "{itemId}" if kind is InventoryKind.DEPLOYMENT else "{itemId:path}"
     path = f"/{{workspaceId}}/{kind}/{parameter}"
     name = {InventoryKind.AGENT: "job agent", InventoryKind.POLICY: "policy"}.get(
@@ -228,21 +228,21 @@ def _add_item_routes(kind: InventoryKind) -> None:
         return Response(status_code=204)
 
     existing, new = (
-        describe_answer(ItemDocument, "The item."),
-        describe_answer(ItemDocument, "The new item."),
+        describe_success(ItemDocument, "The item."),
+        describe_success(ItemDocument, "The new item."),
     )
     router.get(
         path,
         operation_id=f"get{operation}",
         summary=f"Get a {name}",
-        responses={200: existing, **describe_problems(*READING)},
+        responses={200: existing, **describe_problems(*READ_ERRORS)},
         tags=["inventory"],
     )(get_item)
     router.put(
         path,
         operation_id=f"put{operation}",
         summary=f"Add or replace a {name}",
-        responses={200: existing, 201: new, **describe_problems(*WRITING)},
+        responses={200: existing, 201: new, **describe_problems(*WRITE_ERRORS)},
         openapi_extra=describe_body(MODELS[kind]),
         tags=["inventory"],
     )(put_item)
@@ -252,7 +252,7 @@ def _add_item_routes(kind: InventoryKind) -> None:
         summary=f"Delete a {name}",
         status_code=204,
         response_class=Response,
-        responses={**describe_problems(*READING)},
+        responses={**describe_problems(*READ_ERRORS)},
         tags=["inventory"],
     )(delete_item)
 

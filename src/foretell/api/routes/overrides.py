@@ -6,14 +6,14 @@ from fastapi import APIRouter, Request, Response
 
 from foretell.api.requests import OverrideBody, read_model
 from foretell.api.responses import (
-    READING,
-    WRITING,
+    READ_ERRORS,
+    WRITE_ERRORS,
     OverriddenDocument,
     OverrideEntryDocument,
     OverridePageDocument,
-    describe_answer,
     describe_body,
     describe_problems,
+    describe_success,
     make_json_response,
 )
 from foretell.api.routes.plans import (
@@ -25,7 +25,7 @@ from foretell.api.routes.plans import (
 )
 from foretell.api.services import find_plan, get_services, require_uuid
 from foretell.auth.dependencies import Admin, Viewer
-from foretell.auth.tokens import Caller, includes
+from foretell.auth.tokens import Caller, includes_role
 from foretell.domain.errors import Forbidden
 from foretell.engine.override import Overridden, OverrideRequest, Person, override
 from foretell.formats.document import encode
@@ -39,8 +39,8 @@ router = APIRouter(prefix="/v1/workspaces/{workspaceId}", tags=["plans"])
     operation_id="overrideRule",
     summary="Override a rule's denial",
     responses={
-        201: describe_answer(OverriddenDocument, "The override."),
-        **describe_problems(*WRITING),
+        201: describe_success(OverriddenDocument, "The override."),
+        **describe_problems(*WRITE_ERRORS),
     },
     openapi_extra=describe_body(OverrideBody),
 )
@@ -64,12 +64,15 @@ async def override_rule(
 
 
 def read_person(caller: Caller) -> Person:
-    """Return the caller. Raises Forbidden for a pipeline, whose branches would count as people."""
+    """Return the caller as a person who can override denials.
+
+    Raises Forbidden for a pipeline, because each of its branches would count as another person.
+    """
     if caller.is_pipeline:
         raise Forbidden("pipelines can't override denials; use the token of a person")
 
     def has_role(role: str) -> bool:
-        return role in set(Role) and includes(caller.role, Role(role))
+        return role in set(Role) and includes_role(caller.role, Role(role))
 
     return Person(caller.name, caller.token_id, has_role)
 
@@ -101,8 +104,8 @@ def _list_override_fields(record: OverrideRecord) -> dict[str, Any]:
     operation_id="listOverrides",
     summary="List all overrides, newest first",
     responses={
-        200: describe_answer(OverridePageDocument, "One page."),
-        **describe_problems(*READING),
+        200: describe_success(OverridePageDocument, "One page."),
+        **describe_problems(*READ_ERRORS),
     },
 )
 async def list_overrides(

@@ -9,7 +9,7 @@ import structlog
 from fastapi import APIRouter, Header, Path, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from foretell.api.events import END, follow
+from foretell.api.events import END, stream_plan_events
 from foretell.api.requests import (
     NestedPlanBody,
     PlanBody,
@@ -19,14 +19,14 @@ from foretell.api.requests import (
     read_wait_seconds,
 )
 from foretell.api.responses import (
-    READING,
-    WRITING,
+    READ_ERRORS,
+    WRITE_ERRORS,
     PolicyInputDocument,
     TaggedDocument,
     add_etag,
-    describe_answer,
     describe_body,
     describe_problems,
+    describe_success,
     make_etag_response,
     make_json_response,
 )
@@ -73,7 +73,7 @@ router = APIRouter(prefix="/v1/workspaces/{workspaceId}/deployments/{deploymentI
 
 POLL_SECONDS = 2
 READ_SECONDS = 10
-"""How long reading a new plan may take before the response goes without its targets."""
+"""If reading a new plan takes longer, the response omits its targets."""
 DEFAULT_PAGE_SIZE = 20
 MAX_PAGE_SIZE = 100
 EVENT_STREAM = "text/event-stream"
@@ -102,9 +102,9 @@ _log = structlog.get_logger()
     operation_id="createPlan",
     summary="Request a plan for a version that doesn't exist yet",
     responses={
-        200: describe_answer(PlanDocument, "The plan has ended.", "ETag"),
-        202: describe_answer(PlanDocument, "The plan is computing.", "Location", "Retry-After"),
-        **describe_problems(*WRITING, 429),
+        200: describe_success(PlanDocument, "The plan has ended.", "ETag"),
+        202: describe_success(PlanDocument, "The plan is computing.", "Location", "Retry-After"),
+        **describe_problems(*WRITE_ERRORS, 429),
     },
     openapi_extra=describe_body(PlanBody, NestedPlanBody),
 )
@@ -133,11 +133,11 @@ async def create_plan(
     except Unavailable as error:
         if created.status is not PlanStatus.COMPUTING:
             raise
-        # The plan is saved: after an error, the client would request another one.
+        # Don't fail: the plan is saved, and the client would request another one.
         _log.warning("request.without_targets", plan=created.id, error=error.message)
         plan, document = created, _make_document(access, deployment, created)
     if plan.status is not PlanStatus.COMPUTING:
-        return _link_page(services, access, plan, make_etag_response(request, document))
+        return _add_page_link(services, access, plan, make_etag_response(request, document))
     workspace, slug = (
         quote(ref, safe="") for ref in (request.path_params["workspaceId"], deployment_ref)
     )
@@ -146,11 +146,11 @@ async def create_plan(
         "Retry-After": str(POLL_SECONDS),
         "Preference-Applied": f"wait={seconds}",
     }
-    return _link_page(services, access, plan, make_json_response(document.body, 202, headers))
+    return _add_page_link(services, access, plan, make_json_response(document.body, 202, headers))
 
 
-def _link_page(services: Services, access: Access, plan: Plan, response: Response) -> Response:
-    """Name the plan's page in a header: a stored document can't follow a change of the address."""
+def _add_page_link(services: Services, access: Access, plan: Plan, response: Response) -> Response:
+    """Link to the plan's page in a header. A URL in the stored document could become stale."""
     if services.public_url and access.deployment_slug:
         path = make_page_path(access.workspace.slug, access.deployment_slug, plan.id)
         response.headers["Link"] = f'<{services.public_url}{path}>; rel="alternate"'
@@ -207,11 +207,11 @@ async def _check_config(
 @router.get(
     "/plan/{planId}",
     operation_id="getPlan",
-    summary="Get a plan, also while it is computing",
+    summary="Get a plan, even while it is computing",
     responses={
-        200: describe_answer(PlanDocument, "The plan.", "ETag"),
+        200: describe_success(PlanDocument, "The plan.", "ETag"),
         304: _NOT_MODIFIED,
-        **describe_problems(*READING),
+        **describe_problems(*READ_ERRORS),
     },
 )
 async def get_plan(
@@ -221,11 +221,11 @@ async def get_plan(
     access: Viewer,
     diff: Diff = DiffMode.FULL,
 ) -> Response:
-    """404 after the plan has expired: after an hour, or with its pull request."""
+    """Returns 404 once the plan has expired: after an hour, or with its pull request."""
     services = get_services(request)
     plan = find_plan(services, access, deployment_ref, ref)
     document = await read_plan_document(services, plan, diff)
-    return _link_page(services, access, plan, make_etag_response(request, document))
+    return _add_page_link(services, access, plan, make_etag_response(request, document))
 
 
 @router.delete(
@@ -233,10 +233,10 @@ async def get_plan(
     operation_id="cancelPlan",
     summary="Cancel a plan",
     responses={
-        200: describe_answer(
-            PlanDocument, "The cancelled plan, or the plan as it had ended before."
+        200: describe_success(
+            PlanDocument, "The cancelled plan, or the unchanged plan if it had already ended."
         ),
-        **describe_problems(*READING),
+        **describe_problems(*READ_ERRORS),
     },
 )
 async def cancel_plan(
@@ -261,7 +261,10 @@ async def cancel_plan(
     "/plans",
     operation_id="listPlans",
     summary="List the plans of a deployment, newest first",
-    responses={200: describe_answer(PlanPageDocument, "One page."), **describe_problems(*READING)},
+    responses={
+        200: describe_success(PlanPageDocument, "One page."),
+        **describe_problems(*READ_ERRORS),
+    },
 )
 async def list_plans(
     request: Request,
@@ -270,7 +273,7 @@ async def list_plans(
     cursor: Cursor = "",
     limit: PageSize = DEFAULT_PAGE_SIZE,
 ) -> Response:
-    """Without targets, and without expired plans."""
+    """Omits expired plans, and the targets of each plan."""
     services = get_services(request)
     async with services.store.begin() as tx:
         deployment = await find_deployment(tx, access, deployment_ref)
@@ -297,7 +300,7 @@ async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
 @router.get(
     "/plan/{planId}/events",
     operation_id="followPlan",
-    summary="Follow a plan by server-sent events",
+    summary="Follow a plan with server-sent events",
     responses={
         200: {
             "description": "`event: target` (a TargetDocument) for each settled target, then "
@@ -305,7 +308,7 @@ async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
             "content": {EVENT_STREAM: {"schema": {"type": "string"}}},
         },
         204: {"description": "`Last-Event-ID` is that of the summary, so nothing is left."},
-        **describe_problems(*READING),
+        **describe_problems(*READ_ERRORS),
     },
 )
 async def follow_plan(
@@ -321,7 +324,7 @@ async def follow_plan(
     plan = find_plan(services, access, deployment_ref, ref)
     if last_event_id == END:
         return Response(status_code=204)
-    events = follow(services, plan, diff, last_event_id)
+    events = stream_plan_events(services, plan, diff, last_event_id)
     return StreamingResponse(events, media_type=EVENT_STREAM, headers=STREAM_HEADERS)
 
 
@@ -330,9 +333,9 @@ async def follow_plan(
     operation_id="getPolicyInput",
     summary="Get the input of policy rules for one agent on one target",
     responses={
-        200: describe_answer(PolicyInputDocument, "The redacted input.", "ETag"),
+        200: describe_success(PolicyInputDocument, "The redacted input.", "ETag"),
         304: _NOT_MODIFIED,
-        **describe_problems(*READING, 409),
+        **describe_problems(*READ_ERRORS, 409),
     },
 )
 async def get_policy_input(
@@ -345,7 +348,7 @@ async def get_policy_input(
     ],
     access: Viewer,
 ) -> Response:
-    """docs/reference/policy-input.md describes it. 409 if the rules couldn't be evaluated."""
+    """See docs/reference/policy-input.md. Returns 409 if the rules couldn't be evaluated."""
     services = get_services(request)
     plan = find_plan(services, access, deployment_ref, ref)
     async with services.store.begin() as tx:
@@ -367,9 +370,9 @@ async def get_policy_input(
     operation_id="getResult",
     summary="Get one result of a target with its full texts",
     responses={
-        200: describe_answer(ResultTextsDocument, "The result.", "ETag"),
+        200: describe_success(ResultTextsDocument, "The result.", "ETag"),
         304: _NOT_MODIFIED,
-        **describe_problems(*READING),
+        **describe_problems(*READ_ERRORS),
     },
 )
 async def get_result(

@@ -20,7 +20,7 @@ MAX_TEXT_BYTES = 1024**2
 
 @dataclass(frozen=True, slots=True)
 class CommitFiles:
-    """The files of a commit. `links` and `texts` are by path; `texts` has the requested files."""
+    """The files of a commit. `links` and the requested `texts` are keyed by path."""
 
     files: tuple[str, ...]
     links: Mapping[str, str]
@@ -41,13 +41,15 @@ async def list_changed_files(repository: Path, base: str, head: str) -> tuple[st
 
 
 async def read_commit_files(
-    repository: Path, revision: str, reads: Callable[[str], bool]
+    repository: Path, revision: str, should_read: Callable[[str], bool]
 ) -> CommitFiles:
-    """Return all file names, and the texts of files for which `reads` is true."""
+    """Return all file names, and the texts of files for which `should_read` is true."""
     options = ("-r", "-l", "-z", "--full-tree", "--end-of-options")
     output = await _run_git(repository, "ls-tree", *options, revision)
     entries = [_Entry.parse(line) for line in output.split(b"\0") if line]
-    to_read = [entry for entry in entries if entry.is_link or (entry.is_text and reads(entry.path))]
+    to_read = [
+        entry for entry in entries if entry.is_link or (entry.is_text and should_read(entry.path))
+    ]
     contents = await _read_blobs(repository, to_read)
     texts = dict(zip((entry.path for entry in to_read), contents, strict=True))
     links = {entry.path: texts.pop(entry.path) for entry in to_read if entry.is_link}

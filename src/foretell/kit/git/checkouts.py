@@ -36,7 +36,7 @@ from foretell.kit.process import NO_VARIABLES, Completed
 from foretell.kit.scratch import make_draft
 from foretell.kit.tree import is_inside_any, resolve_tree_inside
 
-# A small repository can contain itself many times over, so both limits are needed.
+# A small repository can expand to a huge tree (a "git bomb"), so both limits are needed.
 MAX_TREE_BYTES: Final = 1024**3
 MAX_FILES: Final = 200_000
 _MAX_DEPTH: Final = 200
@@ -59,7 +59,7 @@ class Checkouts:
 
     `env` has variables for git, such as SSH_AUTH_SOCK, or HOME for known_hosts. On a server,
     `roots` are the folders that a local repository has to be in, with everything that it uses. Then
-    a revision must be a branch, a tag or a commit, and no expression such as `main~1`. Folders stay
+    a revision must be a branch, a tag or a commit, not an expression such as `main~1`. Folders stay
     in the cache until they have been unused for a week, or until `limit` needs their space.
     """
 
@@ -92,7 +92,7 @@ class Checkouts:
             raise AgentRejected(f"{revision!r} is not a revision: name a branch, a tag or a commit")
         if isinstance(repository, Path):
             await self._find_objects(repository)
-            sha = await self._parse(("-C", str(repository)), revision)
+            sha = await self._resolve_commit(("-C", str(repository)), revision)
         else:
             sha = await self._resolve_remote(repository, revision)
         if sha is None and revision == "HEAD":
@@ -109,7 +109,7 @@ class Checkouts:
         """
         if not _SHA.fullmatch(sha):
             raise AgentRejected(f"{sha!r} is not a full commit id: resolve it first")
-        folder = self._trees / _name_folder(repository) / sha
+        folder = self._trees / _make_folder_name(repository) / sha
         try:
             os.utime(folder)
         except FileNotFoundError:
@@ -119,7 +119,7 @@ class Checkouts:
         return folder
 
     async def is_on_a_branch(self, repository: Address, sha: str) -> bool:
-        """Return whether a branch or tag contains the commit. A server also has those of forks."""
+        """Return whether a branch or tag contains the commit. Forks' commits aren't on any."""
         if isinstance(repository, Path):
             return await self._is_contained(("-C", str(repository)), sha)
         async with self._lock_mirror(repository) as mirror:
@@ -148,23 +148,23 @@ class Checkouts:
             await asyncio.to_thread(tree.copy_files, source, names, content)
             return await asyncio.to_thread(tree.seal, content, folder / draft.stem.lstrip("."))
 
-    async def prune(self, older_than: timedelta, *, most: int = _MAX_FOLDERS) -> int:
+    async def prune(self, older_than: timedelta, *, max_folders: int = _MAX_FOLDERS) -> int:
         """Delete folders that were unused for `older_than`, and the oldest if there are too many.
 
         Return how many were deleted.
         """
-        return await asyncio.to_thread(_prune, self._trees, self._mirrors, older_than, most)
+        return await asyncio.to_thread(_prune, self._trees, self._mirrors, older_than, max_folders)
 
     async def _prune_if_due(self) -> None:
         if time.monotonic() >= self._prune_at:
             self._prune_at = time.monotonic() + _PRUNE_EVERY.total_seconds()
-            with suppress(OSError):  # the next time tries again
+            with suppress(OSError):  # retried at the next interval
                 await self.prune(_KEEP_UNUSED_FOR)
 
     async def _run_git(self, *arguments: str, **env: str) -> Completed:
         return await run_git(*arguments, env={**self._env, **env})
 
-    async def _parse(self, path_options: tuple[str, ...], revision: str) -> str | None:
+    async def _resolve_commit(self, path_options: tuple[str, ...], revision: str) -> str | None:
         name = f"{revision}^{{commit}}"
         completed = await self._run_git(*path_options, "rev-parse", "--verify", name)
         if b"not a git repository" in completed.stderr:
@@ -180,7 +180,7 @@ class Checkouts:
         async with self._lock_mirror(repository) as mirror:
             path_options = (f"--git-dir={mirror}",)
             if _SHA.fullmatch(revision):
-                fetched = await self._parse(path_options, revision)
+                fetched = await self._resolve_commit(path_options, revision)
                 return fetched or await self._fetch_commit(mirror, repository, revision)
             completed = await self._call_remote(mirror, repository, "ls-remote", REMOTE)
             if completed.returncode != 0:
@@ -190,7 +190,7 @@ class Checkouts:
                 if name in refs:
                     return refs[name]
             await self._fetch_all(mirror, repository)
-            return await self._parse(path_options, revision)
+            return await self._resolve_commit(path_options, revision)
 
     async def _call_remote(self, mirror: Path, repository: Url, *arguments: str) -> Completed:
         if arguments[0] == "fetch":
@@ -211,7 +211,7 @@ class Checkouts:
         completed = await self._call_remote(mirror, repository, *shallow)
         if completed.returncode != 0:
             await self._fetch_all(mirror, repository)
-        return await self._parse((f"--git-dir={mirror}",), sha)
+        return await self._resolve_commit((f"--git-dir={mirror}",), sha)
 
     async def _fetch_all(self, mirror: Path, repository: Url) -> None:
         refs = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
@@ -226,9 +226,9 @@ class Checkouts:
     async def _lock_mirror(self, repository: Url) -> AsyncIterator[Path]:
         """Lock the mirror against all workers of this machine: git itself would fail, not wait."""
         self._mirrors.mkdir(parents=True, exist_ok=True)
-        mirror = self._mirrors / f"{_name_folder(repository)}.git"
+        mirror = self._mirrors / f"{_make_folder_name(repository)}.git"
         with open(mirror.with_suffix(".lock"), "w") as lock:
-            await _lock(lock)
+            await _acquire_lock(lock)
             if _must_rebuild(mirror):
                 await asyncio.to_thread(tree.remove, mirror)
             if not (mirror / "HEAD").exists():
@@ -243,21 +243,23 @@ class Checkouts:
         task = self._running.get(key)
         if task is None:
             task = self._running[key] = asyncio.create_task(extract())
-            task.add_done_callback(lambda done: self._finish(key, done))
+            task.add_done_callback(lambda done: self._finish_extraction(key, done))
         return await asyncio.shield(task)
 
-    def _finish(self, key: tuple[Address, str], task: asyncio.Task[Path]) -> None:
+    def _finish_extraction(self, key: tuple[Address, str], task: asyncio.Task[Path]) -> None:
         del self._running[key]
         if not task.cancelled():
             task.exception()  # otherwise asyncio logs an unretrieved exception
 
     async def _extract(self, repository: Address, sha: str, folder: Path) -> Path:
         if isinstance(repository, Path):
-            return await self._write(await self._find_objects(repository), repository, sha, folder)
+            return await self._write_tree(
+                await self._find_objects(repository), repository, sha, folder
+            )
         async with self._lock_mirror(repository) as mirror:
-            if await self._parse((f"--git-dir={mirror}",), sha) is None:
+            if await self._resolve_commit((f"--git-dir={mirror}",), sha) is None:
                 await self._fetch_commit(mirror, repository, sha)
-            return await self._write(mirror / "objects", repository, sha, folder)
+            return await self._write_tree(mirror / "objects", repository, sha, folder)
 
     async def _find_objects(self, repository: Path) -> Path:
         """Return the folder with the objects of a local repository.
@@ -277,7 +279,7 @@ class Checkouts:
             await asyncio.to_thread(_check_inside, objects, self._roots)
         return objects
 
-    async def _write(self, objects: Path, repository: Address, sha: str, folder: Path) -> Path:
+    async def _write_tree(self, objects: Path, repository: Address, sha: str, folder: Path) -> Path:
         """Check out `sha` from an empty repository that only borrows the objects.
 
         The configuration and attributes of the real one may name programs, which git would run.
@@ -286,7 +288,7 @@ class Checkouts:
         await self._limit.make_room()
         with make_draft(folder.parent) as draft:
             git_dir, content = draft / "git", draft / "tree"
-            _make_borrowing_repository(git_dir, objects, sha)
+            _make_shared_repository(git_dir, objects, sha)
             content.mkdir()
             await self._check_size(git_dir, repository, sha)
             path_options = (f"--git-dir={git_dir}", f"--work-tree={content}")
@@ -328,7 +330,7 @@ def _must_rebuild(mirror: Path) -> bool:
     )
 
 
-def _make_borrowing_repository(git_dir: Path, objects: Path, sha: str) -> None:
+def _make_shared_repository(git_dir: Path, objects: Path, sha: str) -> None:
     """Make an empty bare repository that uses the objects in another one's folder.
 
     The layout is that of gitrepository-layout(5). `git init` would be one more process.
@@ -356,7 +358,7 @@ def _check_inside(folder: Path, roots: Sequence[Path]) -> None:
     raise AgentRejected(f"{folder} is not in a folder that the server may read")
 
 
-def _name_folder(repository: Address) -> str:
+def _make_folder_name(repository: Address) -> str:
     """Return a folder name for a repository.
 
     Credentials are part of it, so that a caller only gets what its own credentials can fetch.
@@ -368,8 +370,8 @@ def _name_folder(repository: Address) -> str:
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
 
 
-async def _lock(file: IO[str]) -> None:
-    """Wait without a thread: the holder of the lock may need the last one of the pool."""
+async def _acquire_lock(file: IO[str]) -> None:
+    """Poll for the lock. Blocking in a thread could take the last one, which the holder needs."""
     while True:
         try:
             return fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -377,8 +379,8 @@ async def _lock(file: IO[str]) -> None:
             await asyncio.sleep(0.05)
 
 
-def _prune(trees: Path, mirrors: Path, older_than: timedelta, most: int) -> int:
-    """Delete old folders. A copy of a work tree is used only once, so it goes after an hour."""
+def _prune(trees: Path, mirrors: Path, older_than: timedelta, max_folders: int) -> int:
+    """Delete old folders. Work tree copies are used only once, so they expire after an hour."""
     now = time.time()
     by_age = sorted(
         (timedelta(seconds=now - folder.stat().st_mtime), str(folder))
@@ -388,7 +390,10 @@ def _prune(trees: Path, mirrors: Path, older_than: timedelta, most: int) -> int:
         Path(folder)
         for index, (age, folder) in enumerate(by_age)
         if age > older_than
-        or (age > MAYBE_IN_USE_FOR and (index >= most or Path(folder).parent.name == _SNAPSHOTS))
+        or (
+            age > MAYBE_IN_USE_FOR
+            and (index >= max_folders or Path(folder).parent.name == _SNAPSHOTS)
+        )
     ]
     for folder in to_delete:
         tree.remove(folder)

@@ -1,4 +1,4 @@
-"""Run git safely: without the machine's configuration, and with credentials in no argument."""
+"""Run git safely: without the machine's configuration, and without credentials in arguments."""
 
 import base64
 import shlex
@@ -84,14 +84,14 @@ class Remote:
     ) -> Completed:
         """Run git so that it reaches only servers that the network allows.
 
-        Raises InvalidRequest if another one is needed.
+        Raises InvalidRequest if it needs any other server.
         """
         url, network = self.url, self.network
         if url.scheme in WEB or network.private_hosts is None:
             return await network.run(argv, limits=limits, env=env, stdin=stdin)
         if url.scheme != "ssh":
             raise InvalidRequest(f"{url}: use https or ssh, because {url.scheme} isn't encrypted")
-        if not network.lists(url.host):  # a listed name can also be one of ~/.ssh/config
+        if not network.is_listed(url.host):  # a listed name can also be an alias in ~/.ssh/config
             # ssh has no proxy for this, but it can connect to the address that was checked.
             address = await network.resolve(url.host)
             name = url.host if url.port in (None, 22) else f"[{url.host}]:{url.port}"

@@ -135,7 +135,9 @@ class Client:
             if answer.status == 401 and attempt == 0:
                 self._token = None
             elif answer.status == 429:
-                await asyncio.sleep(_RETRIES.pause(attempt, answer.headers.get("retry-after")))
+                await asyncio.sleep(
+                    _RETRIES.compute_delay(attempt, answer.headers.get("retry-after"))
+                )
             else:
                 break
         if answer.status >= 300:

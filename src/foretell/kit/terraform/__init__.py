@@ -1,4 +1,4 @@
-"""What the Terraform agents and the runner share: programs, repositories, keys and errors.
+"""Code shared by the Terraform agents and the runner: programs, repositories, keys and errors.
 
 A Terraform plan runs code of the configuration: providers, external data sources and modules.
 """

@@ -14,7 +14,7 @@ from foretell.formats.secrets.masking import MASK, mask_credentials
 from foretell.formats.secrets.names import DEFAULT_NAMES
 
 MAX_CHARS: Final = 1500
-NOWHERE: Final[Mapping[Path, str]] = {}
+NO_ALIASES: Final[Mapping[Path, str]] = {}
 _BOX: Final = re.compile(r"(?m)^[╷│╵] ?|\x1b\[[0-9;]*m")
 _RULER: Final = re.compile(r"(?m)^ *├─+\n")
 _PREAMBLE: Final = re.compile(
@@ -54,14 +54,14 @@ _ADVICE: Final[tuple[tuple[str, str], ...]] = (
 
 
 def make_error(
-    command: str, output: str, places: Mapping[Path, str], hide: Callable[[str], str] = str
+    command: str, output: str, aliases: Mapping[Path, str], mask: Callable[[str], str] = str
 ) -> AgentError:
     """Return the error for a failed command: AgentUnavailable if a retry may help.
 
-    `command` is for example "terraform init". `places` maps paths of this machine to shorter names.
-    `hide` masks known secrets.
+    `command` is a name such as "terraform init". `aliases` maps local paths to shorter names.
+    `mask` masks known secrets.
     """
-    text = read_diagnostics(output, places, hide)
+    text = read_diagnostics(output, aliases, mask)
     message = f"{command} failed: {text or 'no reason given'}"
     if _LOCKED in output:
         return AgentUnavailable(f"{message}\nanother run has locked the state; trying again")
@@ -72,15 +72,15 @@ def make_error(
 
 
 def read_diagnostics(
-    output: str, places: Mapping[Path, str] = NOWHERE, hide: Callable[[str], str] = str
+    output: str, aliases: Mapping[Path, str] = NO_ALIASES, mask: Callable[[str], str] = str
 ) -> str:
     """Return the errors in `output`, without boxes, warnings, paths and secrets."""
     text = _PREAMBLE.sub("", _RULER.sub("", _BOX.sub("", output)))
-    for path, name in sorted(places.items(), key=lambda place: -len(str(place[0]))):
+    for path, name in sorted(aliases.items(), key=lambda alias: -len(str(alias[0]))):
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
     if first := _FIRST_ERROR.search(text):
         text = _WARNING.sub("", text[first.start() :])
-    text = mask_credentials(hide(_ASSIGNED.sub(_mask_secret, text)))
+    text = mask_credentials(mask(_ASSIGNED.sub(_mask_secret, text)))
     text = _BLANKS.sub("\n", text).strip().removeprefix("Error: ")
     return text if len(text) <= MAX_CHARS else text[:MAX_CHARS].rsplit("\n", 1)[0] + "\n…"
 
@@ -88,7 +88,7 @@ def read_diagnostics(
 def _mask_secret(match: re.Match[str]) -> str:
     """Mask `password = "…"` in a quoted line, or `var.password is "…"` below it.
 
-    An unquoted value needs a digit: "the token is expired" is a reason.
+    An unquoted value is only masked if it has a digit, so "the token is expired" stays readable.
     """
-    name, between, _ = match.groups()
-    return f"{name}{between}{MASK}" if DEFAULT_NAMES.is_secret(name.split(".")[-1]) else match[0]
+    name, separator, _ = match.groups()
+    return f"{name}{separator}{MASK}" if DEFAULT_NAMES.is_secret(name.split(".")[-1]) else match[0]

@@ -13,27 +13,27 @@ import msgspec
 
 from foretell.formats.tfplan.fingerprint import Fingerprint
 
-_KEPT_FOR: Final = timedelta(days=30)
+_RETENTION: Final = timedelta(days=30)
 
 
 def save_fingerprint(cache_dir: Path, fingerprint: Fingerprint) -> None:
     """Write the fingerprint, and remove those that are older than 30 days."""
-    file = _locate(cache_dir, fingerprint.hash)
+    file = _get_path(cache_dir, fingerprint.hash)
     with suppress(OSError):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(msgspec.json.encode(fingerprint))
         for other in file.parent.glob("*.json"):
-            if time.time() - other.stat().st_mtime > _KEPT_FOR.total_seconds():
+            if time.time() - other.stat().st_mtime > _RETENTION.total_seconds():
                 other.unlink()
 
 
 def load_fingerprint(cache_dir: Path, plan_hash: str) -> Fingerprint | None:
     """Return the fingerprint of the plan with this hash, or None."""
     try:
-        return msgspec.json.decode(_locate(cache_dir, plan_hash).read_bytes(), type=Fingerprint)
+        return msgspec.json.decode(_get_path(cache_dir, plan_hash).read_bytes(), type=Fingerprint)
     except (OSError, msgspec.DecodeError):
         return None
 
 
-def _locate(cache_dir: Path, plan_hash: str) -> Path:
+def _get_path(cache_dir: Path, plan_hash: str) -> Path:
     return cache_dir / "fingerprints" / f"{plan_hash.replace(':', '-')}.json"

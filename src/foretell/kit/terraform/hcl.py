@@ -1,6 +1,6 @@
 """Write values as HCL, for run variables and for the configuration of backends.
 
-Terraform evaluates `${…}` in what it gets, so templates are escaped. HCL is used instead of JSON,
+Terraform evaluates `${…}` in these values, so templates are escaped. HCL is used instead of JSON,
 because OpenTofu evaluates templates in JSON strings and Terraform doesn't.
 """
 
@@ -33,56 +33,56 @@ def write_backend_file(config: Mapping[str, Any]) -> str:
     return "".join(lines)
 
 
-def write_literal(value: Any, where: str) -> str:
+def write_literal(value: Any, path: str) -> str:
     """Return the HCL expression of a JSON value or Decimal, on one line.
 
-    Strings come back in Unicode form NFC, because Terraform normalises them. Raises AgentRejected
-    for other values; the message starts with `where`.
+    Strings come back in Unicode form NFC, because Terraform normalizes them. Raises AgentRejected
+    for other values; the message starts with `path`.
     """
-    return _write_literal(value, where, 0)
+    return _write_literal(value, path, 0)
 
 
-def _write_literal(value: Any, where: str, depth: int) -> str:
+def _write_literal(value: Any, path: str, depth: int) -> str:
     if depth > _MAX_DEPTH:
-        raise AgentRejected(f"{where[:80]} is nested deeper than {_MAX_DEPTH} levels")
+        raise AgentRejected(f"{path[:80]} is nested deeper than {_MAX_DEPTH} levels")
     match value:
         case None:
             return "null"
         case bool():
             return "true" if value else "false"
         case str():
-            return _quote(value, where)
+            return _quote(value, path)
         case int() | float() | Decimal():
-            return _write_number(value, where)
+            return _write_number(value, path)
         case Mapping():
             members = (
-                f"{_quote(key, where)} = {_write_literal(member, f'{where}.{key}', depth + 1)}"
+                f"{_quote(key, path)} = {_write_literal(member, f'{path}.{key}', depth + 1)}"
                 for key, member in value.items()
             )
             return "{ " + ", ".join(members) + " }" if value else "{}"
         case list() | tuple():
             items = (
-                _write_literal(item, f"{where}[{place}]", depth + 1)
-                for place, item in enumerate(value)
+                _write_literal(item, f"{path}[{index}]", depth + 1)
+                for index, item in enumerate(value)
             )
             return "[" + ", ".join(items) + "]"
         case _:
-            raise AgentRejected(f"{where} is not a JSON value but {type(value).__name__}")
+            raise AgentRejected(f"{path} is not a JSON value but {type(value).__name__}")
 
 
-def _quote(text: str, where: str) -> str:
+def _quote(text: str, path: str) -> str:
     r"""Return a quoted string without templates.
 
     HCL rejects the surrogate pairs of ASCII JSON, and doesn't know `\b` and `\f`.
     """
     if any("\ud800" <= character <= "\udfff" for character in text):
-        raise AgentRejected(f"{where} contains a lone surrogate, which is invalid Unicode")
-    written = json.dumps(text, ensure_ascii=False)
-    written = _ESCAPE.sub(lambda match: _JSON_ONLY_ESCAPES.get(match[1], match[0]), written)
-    return written.replace("${", "$${").replace("%{", "%%{")
+        raise AgentRejected(f"{path} contains a lone surrogate, which is invalid Unicode")
+    quoted = json.dumps(text, ensure_ascii=False)
+    quoted = _ESCAPE.sub(lambda match: _JSON_ONLY_ESCAPES.get(match[1], match[0]), quoted)
+    return quoted.replace("${", "$${").replace("%{", "%%{")
 
 
-def _write_number(value: float | Decimal, where: str) -> str:
+def _write_number(value: float | Decimal, path: str) -> str:
     if not math.isfinite(value):
-        raise AgentRejected(f"{where} is {value}, which Terraform does not support")
+        raise AgentRejected(f"{path} is {value}, which Terraform does not support")
     return str(value)

@@ -20,7 +20,7 @@ QUIET: Final[Mapping[str, str]] = {
     "CHECKPOINT_DISABLE": "1",
     "TF_INPUT": "0",
 }
-"""No hints for people, no update check and no questions."""
+"""Variables that turn off usage hints, the update check and prompts."""
 
 _MIN_VERSION: Final = (1, 0)
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)\.\S+")
@@ -32,7 +32,7 @@ CHANGES: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """A program. `name` is `terraform` or `tofu`."""
+    """An installed Terraform or OpenTofu. `name` is `terraform` or `tofu`."""
 
     path: Path
     name: str
@@ -49,7 +49,7 @@ class Program:
 
 
 async def find_program(program: str) -> Program:
-    """Return the program with this name or path, or with "" the first one on PATH.
+    """Return the program with this name or path. If it's empty, search PATH for `PROGRAMS`.
 
     Raises AgentRejected if there is none, or if it is older than 1.0.
     """

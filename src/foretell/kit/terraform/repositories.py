@@ -15,18 +15,18 @@ from foretell.kit.terraform.settings import TerraformRepositorySettings
 from foretell.ports import AgentTools, Renders
 
 CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
-"""How the names of Terraform's configuration files end."""
-OWN: Final = "."
-"""`repository.url` for the repository that a local plan is about."""
+"""The suffixes of Terraform's configuration files."""
+LOCAL_REPOSITORY: Final = "."
+"""The value of `repository.url` that refers to the repository of a local plan."""
 COMMIT: Final = "git/sha"
-"""The metadata of a version that contains its commit."""
+"""The metadata key of a version that contains its commit."""
 _REVISION: Final = "?ref="
 _SHA_LENGTHS: Final = (40, 64)
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """`repository` of a config. `url` may end in `?ref=REVISION`, `token` is for https."""
+class RepositoryLocation:
+    """A config's `repository`. `url` may end in `?ref=REVISION`, `token` is for https."""
 
     url: str
     token: str = field(default="", repr=False)
@@ -34,7 +34,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """A commit of a repository. `sha` "" is a folder outside of git."""
+    """A commit of a repository. An empty `sha` means a folder outside of git."""
 
     repository: Address = field(repr=False)
     sha: str
@@ -58,12 +58,14 @@ class Repositories:
 
     @classmethod
     def of(cls, tools: AgentTools) -> "Repositories":
-        """Return those that the settings allow, also on private servers."""
+        """Return the repositories that the settings allow, including those on private servers."""
         names = tools.settings.of(TerraformRepositorySettings).terraform_repositories
         allowed = AllowList.of(tools.settings, map(parse_address, names))
         return cls(allowed.make_checkouts(tools.settings), allowed, tools.renders)
 
-    async def find(self, place: Place, plan: PlanId, side: Side, head: CommitRef | None) -> Commit:
+    async def find(
+        self, location: RepositoryLocation, plan: PlanId, side: Side, head: CommitRef | None
+    ) -> Commit:
         """Return the commit to plan for `side`. `head` is the head of the plan's pull request.
 
         All targets of a plan get the same commit, even if a branch moves. Raises AgentRejected if
@@ -76,8 +78,8 @@ class Repositories:
             [head.owner, head.repo, head.sha] if head else [],
             [version.tag, version.metadata.get(COMMIT)],
         )
-        key = digest("terraform-commit", plan, place.url, place.token, revision_inputs)
-        return await self.renders.once(key, lambda: self._find(place, side, head))
+        key = digest("terraform-commit", plan, location.url, location.token, revision_inputs)
+        return await self.renders.once(key, lambda: self._find(location, side, head))
 
     async def check_out(self, commit: Commit) -> Path:
         """Return a read-only folder with the commit's files."""
@@ -85,13 +87,15 @@ class Repositories:
             return commit.repository
         return await self.checkouts.check_out(commit.repository, commit.sha)
 
-    async def _find(self, place: Place, side: Side, head: CommitRef | None) -> Commit:
-        url, _, revision = place.url.partition(_REVISION)
+    async def _find(
+        self, location: RepositoryLocation, side: Side, head: CommitRef | None
+    ) -> Commit:
+        url, _, revision = location.url.partition(_REVISION)
         source = _match_source(url, side.source)
-        if source is None and url == OWN:
+        if source is None and url == LOCAL_REPOSITORY:
             raise AgentRejected(
-                f"repository.url {OWN!r} works only with `foretell plan --local`. Set the "
-                "repository's URL"
+                f"repository.url {LOCAL_REPOSITORY!r} works only with `foretell plan --local`. "
+                "Set the repository's URL"
             )
         repository = Path(source.repository) if source else parse_address(url)
         self._check_repository(repository)
@@ -101,7 +105,7 @@ class Repositories:
             )
         if not revision:
             return Commit(repository, "")
-        repository = _add_token(repository, place.token)
+        repository = _add_token(repository, location.token)
         sha = await self.checkouts.resolve(repository, revision)
         await self._check_commit(repository, sha)
         return Commit(repository, sha)
@@ -115,7 +119,7 @@ class Repositories:
         )
 
     async def _check_commit(self, repository: Address, sha: str) -> None:
-        """Reject commits of forks. The server of a repository also serves those."""
+        """Reject commits of forks, which a forge also serves under the parent repository."""
         if self.allowed.entries is None or await self.checkouts.is_on_a_branch(repository, sha):
             return
         raise AgentRejected(
@@ -133,14 +137,14 @@ def _add_token(repository: Address, token: str) -> Address:
 
 def _match_source(url: str, source: Source | None) -> Source | None:
     """Return `source` if `url` refers to it."""
-    return source if url == OWN or is_source(parse_address(url), source) else None
+    return source if url == LOCAL_REPOSITORY or is_source(parse_address(url), source) else None
 
 
 def _choose_revision(repository: Address, version: Version, head: CommitRef | None) -> str:
     """Return the commit to plan. Never guess a branch: another one may be deployed."""
-    named = _find_head(repository, head) or version.metadata.get(COMMIT)
-    if isinstance(named, str) and named:
-        return named
+    revision = _find_head(repository, head) or version.metadata.get(COMMIT)
+    if isinstance(revision, str) and revision:
+        return revision
     if len(version.tag) in _SHA_LENGTHS and not set(version.tag) - set("0123456789abcdef"):
         return version.tag
     raise AgentRejected(

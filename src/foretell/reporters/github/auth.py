@@ -35,7 +35,7 @@ _KEY = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """A repository by owner and name, in any case."""
+    """A repository by owner and name, which are case-insensitive."""
 
     owner: str
     name: str
@@ -57,8 +57,8 @@ class Author:
 class Access(Protocol):
     """Credentials for a repository."""
 
-    can_check: bool
-    """Whether these credentials can create check runs, which takes a GitHub App."""
+    can_create_check_runs: bool
+    """Whether these credentials can create check runs, which requires a GitHub App."""
 
     async def get_token(self, repository: Repository) -> str:
         """Return a valid token.
@@ -83,7 +83,7 @@ class TokenAccess:
         self._http = http
         self._token = token
         self._author: Author | None = None
-        self.can_check = token.startswith("ghs_")
+        self.can_create_check_runs = token.startswith("ghs_")
 
     async def get_token(self, repository: Repository) -> str:
         """Return the token."""
@@ -99,7 +99,7 @@ class TokenAccess:
 
     async def get_author(self) -> Author:
         """Return the token's owner. A workflow's token can't ask GitHub for it."""
-        if self.can_check:
+        if self.can_create_check_runs:
             return Author("github-actions[bot]")
         if self._author is None:
             response = await self._http.request("GET", "user", headers=make_headers(self._token))
@@ -121,7 +121,7 @@ class AppAccess:
     rejects a key, the next one in the text is tried. If the clocks differ, GitHub's time is used.
     """
 
-    can_check = True
+    can_create_check_runs = True
 
     def __init__(self, http: Http, app_id: str, keys: Callable[[], str], clock: Clock) -> None:
         self._http = http
@@ -135,18 +135,18 @@ class AppAccess:
 
     async def get_token(self, repository: Repository) -> str:
         """Return the installation's token. Concurrent calls create only one."""
-        key = _lower_names(repository)
+        key = _lowercase_names(repository)
         async with self._locks.setdefault(key, asyncio.Lock()):
             installation = self._installations.get(key)
             if installation is None:
-                installation = self._installations[key] = await self._find(repository)
+                installation = self._installations[key] = await self._find_installation(repository)
             if installation.expires_at <= self._get_github_time() + _RENEW_BEFORE:
-                await self._renew(installation, repository)
+                await self._renew_token(installation, repository)
             return installation.token
 
     def forget_token(self, repository: Repository) -> bool:
         """Forget the token and the installation, which may have been replaced."""
-        return self._installations.pop(_lower_names(repository), None) is not None
+        return self._installations.pop(_lowercase_names(repository), None) is not None
 
     def get_account(self, repository: Repository) -> str:
         """Return the owner: each has one installation with its own limits."""
@@ -159,7 +159,7 @@ class AppAccess:
             self._author = Author(f"{app['slug']}[bot]", int(app["id"]))
         return self._author
 
-    async def _find(self, repository: Repository) -> _Installation:
+    async def _find_installation(self, repository: Repository) -> _Installation:
         name = f"the App's installation on {repository.owner}/{repository.name}"
         try:
             installation = await self._request("GET", f"{repository.path}/installation", name)
@@ -167,7 +167,7 @@ class AppAccess:
             raise NotFound(f"{error.message}; install the App on this repository") from error
         return _Installation(int(installation["id"]))
 
-    async def _renew(self, installation: _Installation, repository: Repository) -> None:
+    async def _renew_token(self, installation: _Installation, repository: Repository) -> None:
         response = await self._request(
             "POST",
             f"app/installations/{installation.id}/access_tokens",
@@ -193,7 +193,7 @@ class AppAccess:
     async def _send_signed(
         self, method: str, path: str, key: str, body: Mapping[str, Any] | None
     ) -> Response:
-        signed = _sign(key, self._app_id, self._get_github_time())
+        signed = _sign_jwt(key, self._app_id, self._get_github_time())
         return await self._http.request(
             method, path, body=body, headers=make_headers(signed), idempotent=True
         )
@@ -203,7 +203,7 @@ class AppAccess:
 
     def _correct_clock(self, response: Response) -> bool:
         """Adopt GitHub's time. Return whether the difference explains a rejected signature."""
-        github_time = read_answer_time(response)
+        github_time = read_response_time(response)
         if github_time is None:
             return False
         skew = github_time - self._clock.now()
@@ -213,7 +213,7 @@ class AppAccess:
         return differs
 
 
-def read_answer_time(response: Response) -> datetime | None:
+def read_response_time(response: Response) -> datetime | None:
     """Return the time in the response's `Date` header, or None."""
     try:
         time = parsedate_to_datetime(response.headers.get("date", ""))
@@ -226,10 +226,10 @@ def read_answer_time(response: Response) -> datetime | None:
 def check_key(text: str) -> None:
     """Raise InvalidRequest for a PEM text that can't sign."""
     for key in _read_pem_keys(text):
-        _sign(key, "0", _LONG_AGO + _BACKDATE_BY)
+        _sign_jwt(key, "0", _LONG_AGO + _BACKDATE_BY)
 
 
-def _sign(key: str, app_id: str, now: datetime) -> str:
+def _sign_jwt(key: str, app_id: str, now: datetime) -> str:
     claims = {"iat": now - _BACKDATE_BY, "exp": now + _JWT_LIFETIME, "iss": app_id}
     try:
         return jwt.encode(claims, _load_key(key), algorithm="RS256")
@@ -252,7 +252,7 @@ def make_headers(token: str) -> dict[str, str]:
     return {**ACCEPT, "Authorization": f"Bearer {token}"}
 
 
-def _lower_names(repository: Repository) -> Repository:
+def _lowercase_names(repository: Repository) -> Repository:
     return Repository(repository.owner.lower(), repository.name.lower())
 
 

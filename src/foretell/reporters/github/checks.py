@@ -22,8 +22,8 @@ CANCELLED = Check(
 )
 DROPPED = Check(
     "Not planned any more",
-    "The newest plan of this commit has no check of this name: the target is gone from it, or is in"
-    " the one check for all targets.",
+    "The newest plan of this commit has no check with this name: the target was removed, or is"
+    " included in the combined check for all targets.",
     "",
     Conclusion.SKIPPED,
 )
@@ -136,7 +136,11 @@ class Statuses:
 
 def make_check_writer(github: Github, repository: Repository) -> CheckWriter:
     """Return a writer of check runs if the credentials allow them, else of commit statuses."""
-    return CheckRuns(github, repository) if github.can_check else Statuses(github, repository)
+    return (
+        CheckRuns(github, repository)
+        if github.can_create_check_runs
+        else Statuses(github, repository)
+    )
 
 
 def _is_in_progress(previous: ShownCheck) -> bool:

@@ -25,17 +25,17 @@ from foretell.reporters.github.auth import (
     Author,
     Repository,
     make_headers,
-    read_answer_time,
+    read_response_time,
 )
 
 READS_PER_SECOND = 10.0
-"""GitHub allows 900 reads per minute and account, which others use too."""
+"""GitHub allows 900 reads per minute per account, shared with other clients."""
 WRITES_PER_SECOND = 1.0
-"""GitHub allows 80 new items per minute and account, and asks for one second between writes."""
+"""GitHub allows 80 new items per minute per account, and asks for one second between writes."""
 READ_BURST = 30
 WRITE_BURST = 10
 DEFAULT_WAIT = timedelta(minutes=1)
-"""The wait after a secondary rate limit without a time."""
+"""The wait after a secondary rate limit that doesn't specify one."""
 _MAX_WAIT = timedelta(hours=1)
 PAGE_SIZE = 100
 """The largest page size of GitHub."""
@@ -56,7 +56,7 @@ class Github:
     """Sends requests about a repository with its credentials.
 
     Every method raises NotFound, Forbidden (401, 403), Conflict (409), InvalidRequest (400, 422),
-    Unavailable (5xx, no answer), and RateLimited with GitHub's waiting time, which then holds for
+    Unavailable (5xx, no answer), and RateLimited with GitHub's waiting time, which applies to
     all workers. A request waits up to `max_wait` for Foretell's own rate limit, then raises
     RateLimited, so that the worker can do something else.
     """
@@ -76,9 +76,9 @@ class Github:
         self._max_wait = max_wait
 
     @property
-    def can_check(self) -> bool:
+    def can_create_check_runs(self) -> bool:
         """Return whether these credentials can create check runs."""
-        return self._access.can_check
+        return self._access.can_create_check_runs
 
     async def get_author(self) -> Author:
         """Return the account of these credentials."""
@@ -167,7 +167,7 @@ class Github:
 
     async def _wait_for_limit(self, repository: Repository, *, writes: bool) -> None:
         rate, burst = (WRITES_PER_SECOND, WRITE_BURST) if writes else (READS_PER_SECOND, READ_BURST)
-        name = self._name_budget(repository, writes=writes)
+        name = self._get_budget_name(repository, writes=writes)
         try:
             async with asyncio.timeout(self._max_wait.total_seconds()):
                 await self._budget.take(name, per_second=rate, burst=burst)
@@ -176,24 +176,25 @@ class Github:
                 f"{name}: rate limit reached; try again later", self._max_wait
             ) from error
 
-    def _name_budget(self, repository: Repository, *, writes: bool) -> str:
+    def _get_budget_name(self, repository: Repository, *, writes: bool) -> str:
         account = self._access.get_account(repository)
         return f"github {self._http.host} {account} {'write' if writes else 'read'}"
 
     async def _make_error(
         self, method: str, repository: Repository, path: str, response: Response
     ) -> ForetellError:
-        message = f"GitHub refused {method} {path} (status {response.status}): {_explain(response)}"
+        reason = _describe_error(response)
+        message = f"GitHub refused {method} {path} (status {response.status}): {reason}"
         wait = read_requested_wait(response, self._clock.now())
         if wait is None:
             return choose_error(response, message)
         # GitHub limits the account, not the kind of request.
         for writes in (True, False):
-            await self._budget.hold(self._name_budget(repository, writes=writes), wait)
+            await self._budget.hold(self._get_budget_name(repository, writes=writes), wait)
         return RateLimited(message, wait)
 
 
-def _explain(response: Response) -> str:
+def _describe_error(response: Response) -> str:
     permissions = response.headers.get("x-accepted-github-permissions", "")
     hint = (
         f"; it needs the permission {permissions}" if permissions and response.status == 403 else ""
@@ -204,8 +205,8 @@ def _explain(response: Response) -> str:
 def read_requested_wait(response: Response, now: datetime) -> timedelta | None:
     """Return how long GitHub asks to wait, or None if the request wasn't rate-limited.
 
-    GitHub also answers 403 for missing permissions. Its reset time is by its own clock; `now` is
-    used if the answer has no date.
+    GitHub also returns 403 for missing permissions. The reset time refers to GitHub's clock.
+    `now` is used if the response has no date.
     """
     if response.status not in (403, 429):
         return None
@@ -214,7 +215,7 @@ def read_requested_wait(response: Response, now: datetime) -> timedelta | None:
         return _cap_wait(timedelta(seconds=int(retry_after)))
     if response.headers.get("x-ratelimit-remaining") == "0":
         reset = response.headers.get("x-ratelimit-reset", "")
-        return _cap_wait(_compute_time_until(reset, read_answer_time(response) or now))
+        return _cap_wait(_compute_time_until(reset, read_response_time(response) or now))
     text = response.text().lower()
     if response.status == 429 or "rate limit" in text or "abuse detection" in text:
         return DEFAULT_WAIT

@@ -1,4 +1,4 @@
-"""Read pull requests from GitHub: their state, files and heads, and who may write."""
+"""Read pull requests from GitHub: their state, files and heads, and users' permissions."""
 
 from dataclasses import dataclass
 
@@ -10,7 +10,7 @@ from foretell.reporters.github.auth import Repository
 from foretell.reporters.github.client import Github
 
 MAX_LISTED_FILES = 3000
-"""GitHub lists no more files of a pull request (REST docs, "List pull requests files")."""
+"""The maximum number of files that GitHub lists (REST docs, "List pull requests files")."""
 
 
 class GithubForge:
@@ -76,9 +76,8 @@ async def find_head(github: Github, ref: CommitRef, shown_sha: str = "") -> Head
     """Return the head commit and pull request that a plan belongs to.
 
     Without a number, the newest open pull request with this head is used. Nothing is shown on other
-    commits of open pull requests. A workflow checks out a
-    merge commit, which GitHub replaces when the base moves: `shown_sha` is the head where the plan
-    was shown before.
+    commits of open pull requests. A workflow checks out a merge commit, which GitHub replaces when
+    the base moves. `shown_sha` is the head on which the plan was shown before.
     """
     repository = Repository(ref.owner, ref.repo)
     if ref.pr_number is not None:

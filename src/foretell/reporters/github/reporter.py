@@ -42,7 +42,7 @@ LEASE_TIMEOUT = timedelta(minutes=3)
 """How long a plan can write before its lease ends. One call with its retries takes less."""
 _BUSY_DELAY = timedelta(seconds=5)
 _CREATING = "begun"
-"""The comment's digest while it is created."""
+"""The comment's digest while it's being created."""
 _PERMANENT_ERRORS = (InvalidRequest, NotFound, Forbidden, Conflict)
 """These are logged, and the rest of the report continues."""
 _UNCHECKED = (
@@ -54,7 +54,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Style:
+class ReporterOptions:
     """Settings of comments and checks.
 
     `prefix` is the first word of each check's name. If a plan has more than `checks_limit` targets,
@@ -71,11 +71,11 @@ class Style:
 class GithubReporter:
     """The Reporter port for GitHub. It ignores plans without a commit on GitHub."""
 
-    def __init__(self, store: Store, github: Github, ids: Ids, style: Style) -> None:
+    def __init__(self, store: Store, github: Github, ids: Ids, options: ReporterOptions) -> None:
         self._store = store
         self._github = github
         self._ids = ids
-        self._style = style
+        self._options = options
 
     async def report(self, plan: Plan, report: PlanReport) -> None:
         """Write the plan's comment and checks.
@@ -86,9 +86,9 @@ class GithubReporter:
         ref = plan.request.github
         if ref is None:
             return
-        if self._style.public_url:
+        if self._options.public_url:
             path = make_page_path(report.workspace, report.deployment_slug, plan.id)
-            report = replace(report, url=self._style.public_url + path)
+            report = replace(report, url=self._options.public_url + path)
         with structlog.contextvars.bound_contextvars(plan=plan.id):
             if plan.request.webhook.neighbours is None:
                 _log.warning("report.refused", what="repository", error=_UNCHECKED)
@@ -97,25 +97,25 @@ class GithubReporter:
                 shown_sha = await tx.get_shown_head(plan)
             head = await _log_refusal(find_head(self._github, ref, shown_sha), "head")
             if head is not None:
-                await self._show(plan, report, head)
+                await self._publish(plan, report, head)
 
-    async def _show(self, plan: Plan, report: PlanReport, head: Head) -> None:
+    async def _publish(self, plan: Plan, report: PlanReport, head: Head) -> None:
         repository = head.repository
         thread = Thread(
             plan.deployment_id, repository.owner, repository.name, head.pr_number, head.commit
         )
         async with self._hold_lease(thread, plan) as (lease, holder):
-            writing = _PlanWriter(
-                self._store, self._github, self._style, plan, head, thread, holder
+            writer = _PlanWriter(
+                self._store, self._github, self._options, plan, head, thread, holder
             )
             superseded = plan.reason is PlanReason.SUPERSEDED
             if superseded or head.has_moved:
-                await writing.close(own=True)
+                await writer.cancel_checks(own=True)
                 return
-            await writing.close(own=False)
+            await writer.cancel_checks(own=False)
             if head.pr_number is not None and lease.is_newest:
-                await writing.write_comment(report, lease, head.pr_number)
-            await writing.write_checks(report, lease)
+                await writer.write_comment(report, lease, head.pr_number)
+            await writer.write_checks(report, lease)
 
     @asynccontextmanager
     async def _hold_lease(self, thread: Thread, plan: Plan) -> AsyncIterator[tuple[Lease, str]]:
@@ -137,7 +137,7 @@ class _PlanWriter:
 
     store: Store
     github: Github
-    style: Style
+    options: ReporterOptions
     plan: Plan
     head: Head
     thread: Thread
@@ -149,17 +149,17 @@ class _PlanWriter:
         A silent plan updates it, but creates one only for noteworthy results.
         """
         webhook = self.plan.request.webhook
-        creates = not webhook.is_silent or is_noteworthy(
+        may_create = not webhook.is_silent or is_noteworthy(
             report.status, report.reason, report.summary, is_untouched=webhook.is_untouched
         )
-        if not creates and not lease.comment_digest:
+        if not may_create and not lease.comment_digest:
             return
-        line = make_marker(self.thread, self.style.key)
+        marker = make_marker(self.thread, self.options.key)
 
-        def body(limit: int) -> str:
-            return f"{line}\n{write_comment(report, limit - MARKER_LENGTH)}"
+        def format_body(limit: int) -> str:
+            return f"{marker}\n{write_comment(report, limit - MARKER_LENGTH)}"
 
-        body_digest = digest("comment1", body(COMMENT_LIMIT))
+        body_digest = digest("comment1", format_body(COMMENT_LIMIT))
         unchanged = report.status is PlanStatus.COMPUTING and body_digest == lease.comment_digest
         if unchanged or not await self._is_still_newest():
             return
@@ -167,8 +167,8 @@ class _PlanWriter:
             # If the response to its creation is lost, later plans must look for the comment.
             await self._save_comment(None, _CREATING)
         comments = GithubComments(self.github, self.head.repository, pr_number)
-        writer = CommentWriter(comments, line, creates)
-        comment_id = await _log_refusal(writer.write(lease.comment_id, body), "comment")
+        writer = CommentWriter(comments, marker, may_create)
+        comment_id = await _log_refusal(writer.write(lease.comment_id, format_body), "comment")
         if comment_id is not None:
             await self._save_comment(comment_id, body_digest)
 
@@ -188,7 +188,7 @@ class _PlanWriter:
                     # If the response to its creation is lost, later plans must look for the check.
                     await tx.save_check(self.thread, replace(previous, name=name))
             if previous is not None:
-                await self._write(previous, name, check)
+                await self._write_check(previous, name, check)
         if report.status is PlanStatus.COMPLETED:
             await self._end_removed_checks()
 
@@ -203,16 +203,16 @@ class _PlanWriter:
         async with self.store.begin() as tx:
             dropped = await tx.list_dropped_checks(self.thread, self.plan)
         for previous in dropped:
-            await self._write(previous, previous.name, DROPPED)
+            await self._write_check(previous, previous.name, DROPPED)
 
-    async def close(self, *, own: bool) -> None:
+    async def cancel_checks(self, *, own: bool) -> None:
         """Cancel the open checks of older plans, or those of this plan if `own` is true."""
         async with self.store.begin() as tx:
             outdated = await tx.list_outdated_checks(self.thread, self.plan, own=own)
         for previous in outdated:
-            await self._write(previous, previous.name, CANCELLED)
+            await self._write_check(previous, previous.name, CANCELLED)
 
-    async def _write(self, previous: ShownCheck, name: str, check: Check) -> None:
+    async def _write_check(self, previous: ShownCheck, name: str, check: Check) -> None:
         writer = make_check_writer(self.github, self.head.repository)
         written = await _log_refusal(writer.write(previous, name, check), f"check {name}")
         if written is not None and written != previous:
@@ -220,14 +220,14 @@ class _PlanWriter:
                 await tx.save_check(self.thread, written)
 
     def _make_checks(self, report: PlanReport, lease: Lease) -> list[tuple[str, str, Check]]:
-        request, prefix = self.plan.request, self.style.prefix
-        limit = self.style.checks_limit
+        request, prefix = self.plan.request, self.options.prefix
+        limit = self.options.checks_limit
         deployment = choose_deployment_name(report, has_duplicate_name=lease.has_duplicate_name)
-        neighbours = request.webhook.neighbours or 0
-        if not 0 < len(report.targets) <= limit or neighbours >= limit:
+        neighbors = request.webhook.neighbours or 0
+        if not 0 < len(report.targets) <= limit or neighbors >= limit:
             name = name_plan_check(prefix, deployment, request)
             return [(make_external_id(report, None, request), name, make_plan_check(report))]
-        named = name_target_checks(prefix, report, deployment if neighbours else "")
+        named = name_target_checks(prefix, report, deployment if neighbors else "")
         return [
             (make_external_id(report, row, request), name, make_target_check(report, row))
             for name, row in named

@@ -75,7 +75,7 @@ class MergeRequest:
 async def open_merge_request(
     settings: Settings, environ: Mapping[str, str]
 ) -> AsyncIterator[MergeRequest]:
-    """Open a client for the job's merge request. Raises InvalidRequest without one, or a token."""
+    """Open a client for the job's merge request. Raises InvalidRequest if it isn't set up."""
     if not environ.get("CI_MERGE_REQUEST_IID"):
         raise InvalidRequest(
             "--comment needs a merge request pipeline: add"

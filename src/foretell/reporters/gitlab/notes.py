@@ -27,8 +27,8 @@ class Notes:
         }
 
     async def create(self, body: str) -> int:
-        answer = await self.gitlab.send("POST", self.path, {"body": _escape_quick_actions(body)})
-        return int(answer.json()["id"])
+        response = await self.gitlab.send("POST", self.path, {"body": _escape_quick_actions(body)})
+        return int(response.json()["id"])
 
     async def update(self, comment_id: int, body: str) -> None:
         path = f"{self.path}/{comment_id}"
