@@ -111,7 +111,7 @@ def test_an_ephemeral_variable_reaches_the_apply(foretell: Foretell) -> None:
 def test_a_refusal_says_why_it_cannot_list_differences(foretell: Foretell, monkeypatch) -> None:
     command = f"apply infra --expect-plan {hash_plan(foretell)}"
     monkeypatch.setenv("PLAN_KEY", "x" * 32)
-    assert "another plan key" in foretell(command, 1)
+    assert "a different plan key" in foretell(command, 1)
     shutil.rmtree("cache")
     refusal = foretell(command, 1)
     assert "no fingerprint" in refusal

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from foretell.cli import tfplan
-from foretell.cli.options import Ending
+from foretell.cli.options import CommandExit
 from foretell.cli.tfplan import read_plan
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.tfplan.compare import compare
@@ -120,7 +120,7 @@ def test_a_real_plan_has_the_right_verdict_and_shows_no_secret(
     outputs = {}
     for form in ("json", "text", "markdown", "html"):
         arguments = ["show", "second", "--program", program, "--detailed-exitcode", "-o", form]
-        with pytest.raises(Ending) as ending:
+        with pytest.raises(CommandExit) as ending:
             tfplan.app(args=arguments, standalone_mode=False)
         assert ending.value.code == code
         outputs[form] = capsys.readouterr().out

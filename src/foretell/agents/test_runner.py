@@ -13,7 +13,7 @@ from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import JsonObject
 from foretell.domain.result import Action, Done, Kind, KindResult, Outcome, Pending, ResourceChange
-from foretell.inventory.agent_config import ConfigReader, is_open
+from foretell.inventory.agent_config import ConfigReader, is_unresolved
 from foretell.inventory.validation import STRICT, FieldError
 from foretell.ports import Agent, AgentTools
 
@@ -70,7 +70,7 @@ class TestRunner(Agent):
     async def _render_config(self, side: Side) -> Any:
         """Render templates only if there are any: that needs another process."""
         config = dict(side.agent_config)
-        if not any(map(is_open, config.values())):
+        if not any(map(is_unresolved, config.values())):
             return config
         return await self._tools.templates.render(config, side.build_template_variables())
 

@@ -1,1 +1,1 @@
-"""The command line: one module or folder per command. `app.py` is the program."""
+"""The command line: one module or folder per command. `app.py` is the entry point."""

@@ -2,7 +2,7 @@
 
 import typer
 
-from foretell.cli.options import Ending
+from foretell.cli.options import CommandExit
 from foretell.settings import read_settings
 
 
@@ -19,7 +19,7 @@ def agents() -> None:
     for name in installed.list_types():
         typer.echo(name)
     typer.echo(f"Network isolation of renders: {describe_network_isolation()}")
-    for point, problem in installed.list_problems().items():
-        typer.echo(f"foretell: {point} can't be loaded: {problem}", err=True)
+    for entry_point, problem in installed.list_problems().items():
+        typer.echo(f"foretell: {entry_point} can't be loaded: {problem}", err=True)
     if installed.list_problems():
-        raise Ending(1)
+        raise CommandExit(1)

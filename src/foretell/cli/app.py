@@ -1,4 +1,4 @@
-"""The program: find and import the command, run it, and return its exit code."""
+"""The entry point: find and import the command, run it, and return its exit code."""
 
 import gc
 import os
@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperGroup
 
-from foretell.cli.options import Ending
+from foretell.cli.options import CommandExit
 from foretell.domain.errors import ForetellError
 
 COMMANDS: Final = {
@@ -19,11 +19,11 @@ COMMANDS: Final = {
     "init": ("init.command", "Write an inventory for this repository, and show the first plan."),
     "diff": ("diff.command", "Compare Kubernetes manifests and show what changes."),
     "plan": ("plan.command", "Show what a version would change on every target."),
-    "show": ("show", "Show a plan that a server has."),
+    "show": ("show", "Show a plan that is stored on a server."),
     "apply": ("apply", "Apply exactly the Terraform or OpenTofu plan that was approved."),
     "serve": ("service", "Run the API, the pages and a worker in one process."),
     "worker": ("service", "Run an additional worker for a server."),
-    "migrate": ("service", "Update the tables of the database."),
+    "migrate": ("service", "Migrate the database schema."),
     "agents": ("agents", "List the installed agents."),
     "inventory": ("inventory.command", "Check inventory files, and apply them to a server."),
     "policy": ("policy.app", "Check and test policy rules, and override denials."),
@@ -33,10 +33,11 @@ COMMANDS: Final = {
     "operator": ("operator", "Run the Kubernetes operator for TerraformPlans."),
     "token": ("token", "Create, list and revoke API tokens."),
 }
-"""Modules below `foretell.cli` and the first sentence of their help, in the order of the help.
+"""The module in `foretell.cli` and the help summary of each command, in display order.
 
-A module has a function with the name of the command, or `app`, a group of commands, or
-`register(app)`, which adds the command."""
+Each module defines one of these: a function named after the command, a command group called `app`,
+or `register(app)`, which adds the command.
+"""
 
 
 class Commands(TyperGroup):
@@ -44,12 +45,12 @@ class Commands(TyperGroup):
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
-        self.commands = dict.fromkeys(COMMANDS)  # type: ignore[assignment]  # only names, at first
+        self.commands = dict.fromkeys(COMMANDS)  # type: ignore[assignment]  # loaded lazily
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        """Import and return a command, None if there is none of that name."""
+        """Import and return a command, or None if the name is unknown."""
         if cmd_name in self.commands and self.commands[cmd_name] is None:
-            self.commands[cmd_name] = _load(cmd_name, self.rich_markup_mode)
+            self.commands[cmd_name] = _load_command(cmd_name, self.rich_markup_mode)
         return self.commands.get(cmd_name)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
@@ -58,20 +59,20 @@ class Commands(TyperGroup):
             formatter.write_dl([(name, summary) for name, (_, summary) in COMMANDS.items()])
 
 
-def _load(name: str, markup_mode: Any) -> Any:
+def _load_command(name: str, markup_mode: Any) -> Any:
     module = import_module(f"foretell.cli.{COMMANDS[name][0]}")
-    holder = typer.Typer(rich_markup_mode=markup_mode)
+    parent = typer.Typer(rich_markup_mode=markup_mode)
     if hasattr(module, "register"):
-        module.register(holder)
+        module.register(parent)
     elif hasattr(module, "app"):
-        holder.add_typer(module.app, name=name)
+        parent.add_typer(module.app, name=name)
     else:
-        holder.command(name)(getattr(module, name))
-    return typer.main.get_group(holder).commands[name]
+        parent.command(name)(getattr(module, name))
+    return typer.main.get_group(parent).commands[name]
 
 
 FAILED = 1
-WRONG_USAGE = 2
+USAGE_ERROR = 2
 
 app = typer.Typer(
     cls=Commands,
@@ -94,7 +95,7 @@ def _print_version(is_requested: bool) -> None:
 
 
 @app.callback()
-def top(
+def read_global_options(
     version: Annotated[
         bool,
         typer.Option(
@@ -107,8 +108,7 @@ def top(
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run the program and exit with its code."""
-    # Files of private repositories and secrets: only this user may read what we and our children
-    # create.
+    # Files that we and our child processes create may contain secrets or private source code.
     os.umask(0o077)
     # Fewer garbage collections: imports create many objects and leave no garbage.
     gc.set_threshold(100_000, 20, 20)
@@ -121,12 +121,12 @@ def main(arguments: Sequence[str] | None = None) -> None:
 def run(arguments: Sequence[str] | None = None) -> int:
     """Run one command line and return its exit code. Prints errors on standard error.
 
-    1 is an error or wrong usage. Only commands that document them return 2 and 3.
+    Errors, including usage errors, return 1. Commands that return 2 or 3 document their meaning.
     """
     try:
         app(args=arguments)
-    except Ending as ending:
-        return ending.code
+    except CommandExit as command_exit:
+        return command_exit.code
     except SystemExit as error:
         return _convert_exit_code(error)
     except ForetellError as error:
@@ -152,7 +152,7 @@ def _escape_control_characters(error: object) -> str:
 
 
 def _describe_bug(error: Exception) -> object:
-    """Return where the error comes from, without its message, which may contain a secret."""
+    """Return the error's type and location, without its message, which may contain a secret."""
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
     if isinstance(error, ForetellError | OSError):
@@ -169,5 +169,5 @@ def _describe_bug(error: Exception) -> object:
 
 
 def _convert_exit_code(error: SystemExit) -> int:
-    """Replace typer's code for wrong usage, 2, which means "changes" here."""
-    return FAILED if error.code == WRONG_USAGE else int(error.code or 0)
+    """Map typer's exit code for usage errors to 1, because 2 means "changes" here."""
+    return FAILED if error.code == USAGE_ERROR else int(error.code or 0)

@@ -11,16 +11,16 @@ from typing import Annotated, Final
 
 import typer
 
-from foretell.cli.options import Ending
+from foretell.cli.options import CommandExit
 from foretell.cli.runner import FAILED, BackendConfig, LockTimeout, StopTimeout, describe_error, log
 from foretell.cli.signals import stop_on_signal
 from foretell.cli.tfplan import (
+    HideOption,
     KeyEnv,
     KeyFile,
-    Masked,
+    MaskEnvOption,
+    MaskOption,
     Output,
-    Paths,
-    Patterns,
     Schemas,
     format_plan,
     read_key,
@@ -72,9 +72,9 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     mask_names: Annotated[
         list[str] | None, typer.Option(metavar="GLOB", help="Also mask values with this name.")
     ] = None,
-    mask_env: Masked = [],  # noqa: B006 - typer copies the list
-    mask: Patterns = [],  # noqa: B006
-    hide: Paths = [],  # noqa: B006
+    mask_env: MaskEnvOption = [],  # noqa: B006 - typer copies the list
+    mask: MaskOption = [],  # noqa: B006
+    hide: HideOption = [],  # noqa: B006
     schemas: Schemas = None,
     lock_timeout: LockTimeout,
     stop_timeout: StopTimeout,
@@ -82,9 +82,9 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     """Apply exactly the Terraform or OpenTofu plan that was approved.
 
     Plans again, and applies the new plan only if it has the approved hash. Otherwise it changes
-    nothing, and shows what differs. The hash doesn't cover values that are known after apply.
+    nothing, and shows what differs. The hash doesn't cover values that are known only after apply.
 
-    Exit codes: 0 if the plan was applied, else 1.
+    Exit codes: 0 if the plan was applied, otherwise 1.
 
     Example:  foretell apply infra --expect-plan p2:… --key-env PLAN_KEY
     """
@@ -127,7 +127,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         _explain_refusal(expect_plan, plan, key, masker.rules, cache_dir)
     else:
         log(describe_error(result.error))
-    raise Ending(FAILED)
+    raise CommandExit(FAILED)
 
 
 def _check_arguments(folder: Path, expect_plan: str) -> None:
@@ -176,6 +176,6 @@ def _list_differences(approved: Fingerprint | None, current: Fingerprint) -> Ite
         yield "Cannot list the differences: the cache has no fingerprint of the approved plan."
         yield "Compare the plans yourself. If they look the same, a secret or the plan key differs."
     elif approved.changes and approved.key_id != current.key_id:
-        yield "The approved hash was computed with another plan key. Use the same key for both."
+        yield "The approved hash was computed with a different plan key. Use the same key for both."
     else:
         yield from map(str, compare_fingerprints(approved, current))

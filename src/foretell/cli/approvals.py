@@ -20,7 +20,9 @@ from foretell.kit.kubernetes.plans import approve_plan, fetch_plan, list_plans
 app = typer.Typer(help="List, show and approve TerraformPlans in Kubernetes.", no_args_is_help=True)
 
 Name = Annotated[str, typer.Argument(help="The name of the TerraformPlan.")]
-Namespace = Annotated[str, typer.Option("--namespace", "-n", help="Default: that of the context.")]
+Namespace = Annotated[
+    str, typer.Option("--namespace", "-n", help="Defaults to the context's namespace.")
+]
 ContextName = Annotated[str, typer.Option("--context", help="The kubeconfig context to use.")]
 
 
@@ -33,7 +35,7 @@ def list_approvals(
     ] = False,
     finished: Annotated[bool, typer.Option("--finished", help="Include finished plans.")] = False,
 ) -> None:
-    """List the plans that wait, destructive ones first.
+    """List pending and approved plans, destructive ones first.
 
     Example:  foretell approvals list -A
     """
@@ -68,7 +70,7 @@ def show(name: Name, namespace: Namespace = "", context: ContextName = "") -> No
 
 @app.command()
 def approve(name: Name, namespace: Namespace = "", context: ContextName = "") -> None:
-    """Approve a plan in your name. You can't withdraw an approval.
+    """Approve a plan as the current user. You can't withdraw an approval.
 
     Example:  foretell approvals approve demo-3f9a1c07be
     """

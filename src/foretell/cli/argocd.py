@@ -1,4 +1,4 @@
-"""Connect to an Argo CD, and read the Applications that use a repository."""
+"""Connect to an Argo CD server, and read the Applications that use a repository."""
 
 import os
 from collections.abc import Collection, Mapping
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ArgoServer:
-    """The address of an Argo CD, and the token to use there."""
+    """The address of an Argo CD server, and its API token."""
 
     url: str
     token: str = field(repr=False)
@@ -30,7 +30,7 @@ class ArgoServer:
 def find_argo_server(
     address: str, ca_file: str = "", environ: Mapping[str, str] = os.environ
 ) -> ArgoServer:
-    """Return the server at `address`. `https://` is optional, as for Argo CD's own program.
+    """Return the server at `address`. `https://` is optional, as in the `argocd` CLI.
 
     Raises InvalidRequest if the environment has no token. There is no option for the token, because
     everybody on the machine can read command lines.
@@ -45,10 +45,10 @@ def find_argo_server(
     return ArgoServer(url.rstrip("/"), token, os.path.abspath(ca_file) if ca_file else "")
 
 
-async def read_applications_of(server: ArgoServer, repository: str) -> list[Application]:
-    """Return the Applications with a source in `repository`, by name.
+async def fetch_applications(server: ArgoServer, repository: str) -> list[Application]:
+    """Return the Applications with a source in `repository`, sorted by name.
 
-    Raises NotFound if this token sees none.
+    Raises NotFound if the token can't see any.
     """
     from foretell.agents.argocd.discovery import convert_applications  # imports the HTTP library
 
@@ -60,7 +60,10 @@ async def read_applications_of(server: ArgoServer, repository: str) -> list[Appl
 def select_by_source(
     server: ArgoServer, repository: str, applications: Collection[Application]
 ) -> list[Application]:
-    """Return the Applications with a source in `repository`, by name. Raises NotFound if none."""
+    """Return the Applications with a source in `repository`, sorted by name.
+
+    Raises NotFound if there are none.
+    """
     selected = [application for application in applications if application.local_sources]
     if not selected:
         raise NotFound(

@@ -1,6 +1,6 @@
-"""The client of the API, for `foretell plan`, `foretell show` and other commands.
+"""The API client, for `foretell plan`, `foretell show` and other commands.
 
-A problem document is raised as the error that it was on the server, so that a command ends the same
+Error responses are raised as the exception type that the server raised, so a command fails the same
 way with and without a server.
 """
 
@@ -31,8 +31,8 @@ from foretell.kit.http import Http, Options, Response
 
 STREAM_IDLE_TIMEOUT = timedelta(seconds=45)
 """Three heartbeats of the stream. After that the connection is considered dead."""
-RECONNECTS = 30
-"""Attempts without an event in between, at most 30 s apart: a server may be restarting."""
+MAX_RECONNECTS = 30
+"""The maximum number of consecutive reconnects, at most 30 s apart. This outlasts a restart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,23 +53,28 @@ class DeploymentAddress:
 
     @property
     def path(self) -> str:
-        """The path below the server's address."""
+        """The path relative to the server's URL."""
         workspace, deployment = quote(self.workspace, safe=""), quote(self.deployment, safe="")
         return f"v1/workspaces/{workspace}/deployments/{deployment}"
 
-    def locate_plan(self, plan_id: PlanId) -> str:
+    def make_plan_path(self, plan_id: PlanId) -> str:
         """Return the path of one of the deployment's plans."""
         return f"{self.path}/plan/{quote(plan_id, safe='')}"
 
 
 class Client:
-    """The calls to one server, with one connection pool."""
+    """A client for one server, with its own connection pool."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     async def submit(
-        self, where: DeploymentAddress, body: Mapping[str, Any], *, key: str, wait_seconds: int = 0
+        self,
+        deployment: DeploymentAddress,
+        body: Mapping[str, Any],
+        *,
+        key: str,
+        wait_seconds: int = 0,
     ) -> PlanReport:
         """Request a plan and return it, finished or not, after at most `wait_seconds`.
 
@@ -77,7 +82,7 @@ class Client:
         """
         response = await self._http.request(
             "POST",
-            f"{where.path}/plan",
+            f"{deployment.path}/plan",
             body=dict(body),
             headers={"Idempotency-Key": key, "Prefer": f"wait={wait_seconds}"},
             idempotent=True,
@@ -85,32 +90,32 @@ class Client:
         return _read_plan(response)
 
     async def get(
-        self, where: DeploymentAddress, plan_id: PlanId, mode: DiffMode = DiffMode.FULL
+        self, deployment: DeploymentAddress, plan_id: PlanId, mode: DiffMode = DiffMode.FULL
     ) -> PlanReport:
         """Return the plan, finished or not."""
-        path = where.locate_plan(plan_id)
+        path = deployment.make_plan_path(plan_id)
         response = await self._http.request("GET", path, params={"diff": mode.value})
         return _read_plan(response)
 
     async def read_changes(
-        self, where: DeploymentAddress, plan_id: PlanId, result_id: ResultId
+        self, deployment: DeploymentAddress, plan_id: PlanId, result_id: ResultId
     ) -> tuple[ResourceChange, ...]:
         """Return the changes of one result with their texts before and after."""
-        path = f"{where.locate_plan(plan_id)}/results/{quote(result_id, safe='')}"
+        path = f"{deployment.make_plan_path(plan_id)}/results/{quote(result_id, safe='')}"
         return read_changes(_read_document(await self._http.request("GET", path)))
 
     async def override(
-        self, where: DeploymentAddress, plan_id: PlanId, body: Mapping[str, str]
+        self, deployment: DeploymentAddress, plan_id: PlanId, body: Mapping[str, str]
     ) -> Mapping[str, Any]:
         """Override a denial. `body` has `rule`, `reason`, `policy` and `target`."""
-        path = f"{where.locate_plan(plan_id)}/overrides"
+        path = f"{deployment.make_plan_path(plan_id)}/overrides"
         return _read_document(await self._http.request("POST", path, body=dict(body)))
 
     async def read_policy_input(
-        self, where: DeploymentAddress, plan_id: PlanId, invocation: InvocationId
+        self, deployment: DeploymentAddress, plan_id: PlanId, invocation: InvocationId
     ) -> Mapping[str, Any]:
         """Return the redacted document that rules evaluate for an invocation."""
-        plan = where.locate_plan(plan_id)
+        plan = deployment.make_plan_path(plan_id)
         path = f"{plan}/invocations/{quote(invocation, safe='')}/policy-input"
         return _read_document(await self._http.request("GET", path))
 
@@ -133,16 +138,16 @@ class Client:
         return _read_document(response)
 
     async def stream_events(
-        self, where: DeploymentAddress, plan_id: PlanId
+        self, deployment: DeploymentAddress, plan_id: PlanId
     ) -> AsyncIterator[Event]:
         """Yield an event for each target when it is done, without its diffs, then the summary.
 
-        Reconnects and continues if the connection breaks. Raises Unavailable after `RECONNECTS`
+        Reconnects and continues if the connection breaks. Raises Unavailable after `MAX_RECONNECTS`
         attempts, and NotFound if the plan no longer exists.
         """
-        path = f"{where.locate_plan(plan_id)}/events?diff={DiffMode.NONE}"
+        path = f"{deployment.make_plan_path(plan_id)}/events?diff={DiffMode.NONE}"
         last_id, attempts = "", 0
-        while attempts <= RECONNECTS:
+        while attempts <= MAX_RECONNECTS:
             try:
                 async for event in self._read_stream(path, last_id):
                     yield event
@@ -150,7 +155,7 @@ class Client:
                     if event.name == "summary":
                         return
             except Unavailable:
-                if attempts == RECONNECTS:
+                if attempts == MAX_RECONNECTS:
                     raise
             await self._http.pause(attempts)
             attempts += 1
@@ -158,8 +163,8 @@ class Client:
             f"cannot follow plan {plan_id}: the connection to the server keeps breaking"
         )
 
-    async def _read_stream(self, path: str, last: str) -> AsyncIterator[Event]:
-        headers = {"Accept": "text/event-stream", **({"Last-Event-ID": last} if last else {})}
+    async def _read_stream(self, path: str, last_id: str) -> AsyncIterator[Event]:
+        headers = {"Accept": "text/event-stream", **({"Last-Event-ID": last_id} if last_id else {})}
         async with self._http.stream_lines(path, headers=headers, read_for=STREAM_IDLE_TIMEOUT) as (
             status,
             lines,
@@ -190,7 +195,7 @@ async def open_client(address: str, token: str) -> AsyncIterator[Client]:
 
 
 async def parse_events(lines: AsyncIterator[str]) -> AsyncIterator[Event]:
-    """Parse server-sent events (HTML standard, section 9.2.6) without an incomplete last one."""
+    """Parse server-sent events (HTML standard, section 9.2.6) and drop an incomplete last one."""
     fields: dict[str, str] = {}
     async for line in lines:
         if not line:
@@ -240,8 +245,8 @@ def make_error(response: Response) -> ForetellError:
     if response.status >= 500:
         id = f" (id {problem['id']})" if problem.get("id") else ""
         return Unavailable(f"the server failed: {detail}{id}")
-    kind = _ERRORS.get(response.status)
-    return kind(detail) if kind else InvalidRequest(detail, _read_places(problem))
+    error_type = _ERRORS.get(response.status)
+    return error_type(detail) if error_type else InvalidRequest(detail, _read_field_errors(problem))
 
 
 def _explain_unknown_response(response: Response) -> str:
@@ -261,7 +266,7 @@ def _read_problem(response: Response) -> Mapping[str, Any]:
     return {"detail": f"the server answered {response.status}: {response.text(200)}"}
 
 
-def _read_places(problem: Mapping[str, Any]) -> list[Problem]:
+def _read_field_errors(problem: Mapping[str, Any]) -> list[Problem]:
     return [
         Problem(*(str(error.get(name, "")) for name in ("where", "field", "message")))
         for error in problem.get("errors", ())

@@ -15,11 +15,11 @@ from foretell.settings import Settings
 def start_log(settings: Settings) -> None:
     """Set up logging for this process.
 
-    Uses plain tracebacks: those of structlog print local variables, which may contain secrets.
+    Uses plain tracebacks, because structlog's own print local variables, which may contain secrets.
     """
     level = logging.getLevelNamesMapping()[settings.log_level.upper()]
     logging.basicConfig(stream=sys.stderr, level=max(level, logging.WARNING), format="%(message)s")
-    # It warns about each connection that the store closes.
+    # The pool warns about each connection that the store closes.
     logging.getLogger("psycopg.pool").setLevel(logging.ERROR)
     plain = structlog.dev.plain_traceback
     renderer: Processor = (
@@ -50,6 +50,6 @@ def start_log(settings: Settings) -> None:
             renderer,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(level),
-        # Looked up for each line, because a calling program may replace it.
+        # Looked up for each line, because a calling program may replace `sys.stderr`.
         logger_factory=lambda *_: structlog.PrintLogger(sys.stderr),
     )

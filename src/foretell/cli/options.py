@@ -19,7 +19,7 @@ TokenOption = Annotated[
     typer.Option(
         "--token",
         envvar="FORETELL_TOKEN",
-        help="The API token. It's safer in the environment variable.",
+        help="The API token. Prefer the environment variable: other users can see arguments.",
     ),
 ]
 WorkspaceOption = Annotated[
@@ -60,35 +60,35 @@ class Output(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A server's address and the token to use there."""
+    """A server's address and its API token."""
 
     url: str
     token: str = field(repr=False)
 
 
-def require_options(*, otherwise: str = "", **options: str) -> None:
-    """Raise InvalidRequest if an option is empty; `otherwise` says what else to do."""
+def require_options(*, hint: str = "", **options: str) -> None:
+    """Raise InvalidRequest if an option is empty. `hint` is appended to the message."""
     missing = [f"--{name}" for name, value in options.items() if not value]
     if missing:
-        raise InvalidRequest(f"to use a server, pass {', '.join(missing)}{otherwise}")
+        raise InvalidRequest(f"to use a server, pass {', '.join(missing)}{hint}")
 
 
-class Ending(Exception):
-    """Ends the program with an exit code, after the command has printed everything."""
+class CommandExit(Exception):
+    """Exits the program with an exit code, after the command has printed everything."""
 
     def __init__(self, code: int) -> None:
         super().__init__(code)
         self.code = code
 
 
-def find_program_name(*, elsewhere: bool = False) -> str:
-    """Return what to type to call this program: its name if that is on PATH, else its path.
+def find_program_name(*, absolute: bool = False) -> str:
+    """Return the command that runs this program: its name if it's on PATH, otherwise its path.
 
-    `elsewhere` means another terminal, which may be in another folder.
+    Set `absolute` if the command has to work in another folder.
     """
-    called, installed = sys.argv[0], shutil.which("foretell")
-    if os.path.basename(called) != "foretell":
+    invoked, installed = sys.argv[0], shutil.which("foretell")
+    if os.path.basename(invoked) != "foretell":
         return "foretell"
-    if installed is not None and os.path.realpath(installed) == os.path.realpath(called):
+    if installed is not None and os.path.realpath(installed) == os.path.realpath(invoked):
         return "foretell"
-    return os.path.abspath(called) if elsewhere else called
+    return os.path.abspath(invoked) if absolute else invoked

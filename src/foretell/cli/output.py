@@ -33,9 +33,9 @@ R = TypeVar("R")
 
 
 LINES_SHOWN = 500
-"""The most lines of one diff that `--output table` prints."""
+"""The maximum number of lines per diff that `--output table` prints."""
 MAX_LISTED_TARGETS = 10
-"""The most targets that are named at a diff or finding. The table lists all."""
+"""The maximum number of targets listed for a diff or finding. The table lists all."""
 PIPE_WIDTH = 160
 """Width of tables outside a terminal. Rich's default, 80, would wrap names."""
 
@@ -61,7 +61,7 @@ _LINE_STYLES = {"@": "cyan", "+": "green", "-": "red", "!": "yellow"}
 
 def write_reports(reports: Sequence[PlanReport], output: Output) -> None:
     """Write all reports to standard output. In JSON, several reports are a list."""
-    # Each format is imported only when it's needed, because that takes a while.
+    # Each format is imported only when it's needed, because the imports are slow.
     match output:
         case Output.JSON:
             from foretell.formats.document import make_report_document
@@ -88,7 +88,7 @@ def write_json(document: Any) -> None:
 
 
 def write(text: str) -> None:
-    """Write a text with a line end to standard output."""
+    """Write `text` and a newline to standard output."""
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 
@@ -102,16 +102,16 @@ def make_console(*, stderr: bool = False) -> Console:
 
 
 def _print_reports(console: Console, reports: Sequence[PlanReport]) -> None:
-    """Print the reports, and then once each note that several of them have."""
+    """Print the reports. Notes that several of them share are printed once, at the end."""
     sections = [collect_findings(report.targets) for report in reports]
     deployments = defaultdict[Finding, list[str]](list)
-    for report, own_sections in zip(reports, sections, strict=True):
-        for finding in (finding for section in own_sections for finding in section.findings):
+    for report, report_sections in zip(reports, sections, strict=True):
+        for finding in (finding for section in report_sections for finding in section.findings):
             if finding.tone == "note":
                 deployments[finding].append(report.deployment_name)
     shared = {note: tuple(names) for note, names in deployments.items() if len(names) > 1}
-    for report, own_sections in zip(reports, sections, strict=True):
-        _print_report(console, report, own_sections, shared)
+    for report, report_sections in zip(reports, sections, strict=True):
+        _print_report(console, report, report_sections, shared)
     _print_section(console, Section("Notes for several deployments", "*", shared))
 
 
@@ -202,11 +202,11 @@ def _format_line(line: DiffLine) -> Text:
     return text
 
 
-def print_missing_lines(console: Console, number: int, full_output: str) -> None:
-    """Say how many lines are missing and which output has them."""
-    if number:
+def print_missing_lines(console: Console, count: int, full_output: str) -> None:
+    """Print the number of omitted lines, and the output format that shows them."""
+    if count:
         console.print(
-            Text(f"… {number:,} more lines; --output {full_output} shows all", style="bold")
+            Text(f"… {count:,} more lines; --output {full_output} shows all", style="bold")
         )
 
 
@@ -216,8 +216,10 @@ def _list_target_names(target_names: Sequence[str]) -> str:
     environments = groupby(
         target_names[:MAX_LISTED_TARGETS], key=lambda name: "".join(name.rpartition(" / ")[:2])
     )
-    named = "; ".join(
+    listing = "; ".join(
         prefix + ", ".join(name.removeprefix(prefix) for name in names)
         for prefix, names in environments
     )
-    return escape_invisible(f"  in {named} and {others} more" if others > 0 else f"  in {named}")
+    return escape_invisible(
+        f"  in {listing} and {others} more" if others > 0 else f"  in {listing}"
+    )

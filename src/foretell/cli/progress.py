@@ -1,4 +1,4 @@
-"""Show the progress of plans on standard error: bars in a terminal, else a few lines."""
+"""Show the progress of plans on standard error: bars in a terminal, otherwise a few lines."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from rich.progress import Progress, TaskID
 
 ProgressCallback = Callable[[str, int, int, str], None]
-"""(deployment name, settled invocations, all invocations, what the plan waits for or "")."""
+"""Takes the deployment's name, the settled and total invocations, and a wait reason or ""."""
 _LINES = 4
 """How many lines a plan prints outside a terminal."""
 
@@ -38,11 +38,11 @@ class _Bars:
         self._tasks: dict[str, TaskID] = {}
         self._wait_reasons = _WaitReasons(progress.console)
 
-    def update(self, name: str, done: int, total: int, waits_for: str) -> None:
+    def update(self, name: str, done: int, total: int, wait_reason: str) -> None:
         if name not in self._tasks:
             self._tasks[name] = self._progress.add_task(name, total=total or None)
         self._progress.update(self._tasks[name], completed=done, total=total or None)
-        self._wait_reasons.print(name, waits_for)
+        self._wait_reasons.print(name, wait_reason)
 
 
 class _Lines:
@@ -51,22 +51,22 @@ class _Lines:
         self._printed_parts: dict[str, int] = {}
         self._wait_reasons = _WaitReasons(console)
 
-    def update(self, name: str, done: int, total: int, waits_for: str) -> None:
+    def update(self, name: str, done: int, total: int, wait_reason: str) -> None:
         part = done * _LINES // total if total else 0
         if part > self._printed_parts.get(name, 0):
             self._printed_parts[name] = part
             self._console.print(f"{name}: {done} of {total} targets")
-        self._wait_reasons.print(name, waits_for)
+        self._wait_reasons.print(name, wait_reason)
 
 
 class _WaitReasons:
-    """Prints each reason to wait only once, although agents are polled."""
+    """Prints each wait reason only once, even though every poll repeats it."""
 
     def __init__(self, console: Console) -> None:
         self._console = console
         self._printed: set[str] = set()
 
-    def print(self, name: str, waits_for: str) -> None:
-        if waits_for and waits_for not in self._printed:
-            self._printed.add(waits_for)
-            self._console.print(f"{name} is waiting: {escape_invisible(waits_for)}")
+    def print(self, name: str, wait_reason: str) -> None:
+        if wait_reason and wait_reason not in self._printed:
+            self._printed.add(wait_reason)
+            self._console.print(f"{name} is waiting: {escape_invisible(wait_reason)}")

@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperCommand
 
-from foretell.cli.options import Ending
+from foretell.cli.options import CommandExit
 from foretell.cli.signals import stop_on_signal
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.runner_result import (
@@ -28,7 +28,7 @@ from foretell.runner.operations import Operation, Request
 from foretell.runner.steps import Control
 
 FAILED: Final = 1
-WRONG_USAGE: Final = 2
+USAGE_ERROR: Final = 2
 _IMAGE: Final = Path("/captf")
 _TERMINATION_LOG: Final = Path("/dev/termination-log")
 _HEADINGS: Final = {
@@ -65,7 +65,7 @@ BackendConfig = Annotated[
 
 
 class _RunnerCommand(TyperCommand):
-    """Writes a result for wrong usage too, because the owner of a Job reads nothing else."""
+    """Writes a result for usage errors too, because the owner of a Job reads nothing else."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         # The parser stops at the first error, which may come before --result.
@@ -79,7 +79,7 @@ class _RunnerCommand(TyperCommand):
             failure = RunError(ErrorKind.STEP, "flags", message)
             op = flags["--op"] if flags.get("--op") in tuple(Operation) else ""
             _report(make_result(op, failure), Path(flags.get("--result", _TERMINATION_LOG)))
-            raise Ending(WRONG_USAGE) from None
+            raise CommandExit(USAGE_ERROR) from None
         return remaining
 
 
@@ -134,7 +134,7 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
 
     Writes a JSON result of at most 4,096 bytes, which has addresses, counts and the plan hash.
 
-    Exit codes: 0 for success, 1 if the run failed or an apply was refused, 2 for wrong usage.
+    Exit codes: 0 for success, 1 if the run failed or an apply was refused, 2 for a usage error.
 
     Example:  foretell runner --op apply --guard-deletes --expect-plan p2:…
     """
@@ -156,7 +156,7 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
     async def run() -> RunResult:
         return await run_job(request, pod, os.environ, Control(log, stop_timeout, stop_on_signal()))
 
-    raise Ending(_report(asyncio.run(run()), result))
+    raise CommandExit(_report(asyncio.run(run()), result))
 
 
 def _report(result: RunResult, file: Path) -> int:

@@ -39,12 +39,12 @@ async def run_service(backend: "Backend") -> None:
 
 
 def _log_broken_agents(backend: "Backend") -> None:
-    for point, problem in backend.agents.list_problems().items():
-        _log.warning("agent.not_loaded", entry_point=point, problem=problem)
+    for entry_point, problem in backend.agents.list_problems().items():
+        _log.warning("agent.not_loaded", entry_point=entry_point, problem=problem)
 
 
 async def _sweep_until(stopping: asyncio.Event, backend: "Backend") -> None:
-    """Sweep at once, because an earlier process may have left something, and then regularly."""
+    """Sweep at startup, to clean up after earlier processes, and then at regular intervals."""
     interval_seconds = backend.settings.sweep_every.total_seconds()
     gc.freeze()  # so that collections skip the imported modules
     while not stopping.is_set():
@@ -100,7 +100,7 @@ async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
     async with open_backend(settings) as backend, serve_api(backend) as address:
         token = await ensure_first_token(backend.store, backend.clock) if first_token else None
         if token is not None and not demo:
-            typer.echo(f"The first admin token, shown this once:\n\n    {token}\n")
+            typer.echo(f"The first admin token, shown only once:\n\n    {token}\n")
         typer.echo(f"Foretell listens on {address}")
         if demo:
             typer.echo(write_next_steps(address, token, await create_example(backend)))
@@ -144,7 +144,7 @@ def migrate(
         ),
     ] = False,
 ) -> None:
-    """Update the tables of the database.
+    """Migrate the database schema.
 
     Uses FORETELL_DATABASE_URL. `serve` and `worker` also do this when they start.
 

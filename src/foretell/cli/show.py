@@ -1,4 +1,4 @@
-"""`foretell show PLAN_ID`: show a plan that a server has."""
+"""`foretell show PLAN_ID`: show a plan that is stored on a server."""
 
 import asyncio
 from typing import Annotated
@@ -8,9 +8,9 @@ import typer
 from foretell.cli.client import DeploymentAddress
 from foretell.cli.options import (
     DEFAULT_SERVER,
+    CommandExit,
     ContextOption,
     DeploymentOption,
-    Ending,
     Output,
     Server,
     ServerOption,
@@ -19,8 +19,8 @@ from foretell.cli.options import (
     require_options,
 )
 from foretell.cli.output import write_reports
-from foretell.cli.plan.command import choose_worst_code
-from foretell.cli.plan.remote import show_remotely
+from foretell.cli.plan.command import choose_worst_exit_code
+from foretell.cli.plan.remote import fetch_report
 
 
 def show(  # noqa: PLR0913 - a command's options are its parameters
@@ -32,7 +32,7 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     output: Annotated[Output, typer.Option("--output", "-o")] = Output.TABLE,
     context: ContextOption = None,
 ) -> None:
-    """Show a plan that a server has.
+    """Show a plan that is stored on a server.
 
     `--output markdown` prints the text of the pull request's comment. The exit codes are
     those of `foretell plan`, and 0 while the plan is computing.
@@ -40,7 +40,9 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     Example:  foretell show 3b1f… --workspace acme --deployment api --output markdown
     """
     require_options(workspace=workspace, deployment=deployment)
-    where = DeploymentAddress(workspace, deployment)
-    report = asyncio.run(show_remotely(Server(server, token), where, plan_id, context))
+    address = DeploymentAddress(workspace, deployment)
+    report = asyncio.run(fetch_report(Server(server, token), address, plan_id, context))
     write_reports([report], output)
-    raise Ending(choose_worst_code([report], detailed=False, allow_empty=True, wait=False))
+    raise CommandExit(
+        choose_worst_exit_code([report], detailed=False, allow_empty=True, wait=False)
+    )

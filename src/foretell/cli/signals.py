@@ -1,4 +1,4 @@
-"""Let long-running commands stop in an orderly way."""
+"""Let long-running commands shut down gracefully."""
 
 import asyncio
 import signal
@@ -11,8 +11,8 @@ def stop_on_signal(*, on_hangup: bool = False) -> asyncio.Event:
     """
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stopping.set)
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signal_number, stopping.set)
     if on_hangup and signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
         loop.add_signal_handler(signal.SIGHUP, stopping.set)
     return stopping

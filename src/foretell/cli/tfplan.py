@@ -15,7 +15,7 @@ from typing import Annotated, Final
 import orjson
 import typer
 
-from foretell.cli.options import Ending
+from foretell.cli.options import CommandExit
 from foretell.cli.output import make_console
 from foretell.domain.digest import MIN_KEY_BYTES
 from foretell.domain.errors import InvalidRequest
@@ -47,14 +47,14 @@ _MESSAGE_CHARS: Final = 1000
 
 FAILED: Final = 1
 DIFFERENT: Final = 2
-_COLOURS: Final = {
+_COLORS: Final = {
     **dict.fromkeys(("+", "+/.", "./+"), 32),  # green
     **dict.fromkeys(("-", "-/+", "+/-", "?"), 31),  # red
     "~": 33,  # yellow
     "<=": 36,  # cyan
     "#": 1,  # bold
 }
-"""ANSI colours by sign."""
+"""ANSI colors by sign."""
 app = typer.Typer(
     help="Show, hash and compare Terraform and OpenTofu plans.",
     no_args_is_help=True,
@@ -72,19 +72,19 @@ Program = Annotated[
         help="The terraform or tofu that reads a binary plan file. Default: the one on PATH."
     ),
 ]
-Masked = Annotated[
+MaskEnvOption = Annotated[
     list[str], typer.Option("--mask-env", help="Mask the value of this environment variable.")
 ]
-Patterns = Annotated[
+MaskOption = Annotated[
     list[str], typer.Option("--mask", help="Mask everything that this regular expression matches.")
 ]
-Paths = Annotated[
+HideOption = Annotated[
     list[str], typer.Option("--hide", help="Mask an attribute: TYPE.attribute.*.member")
 ]
 Schemas = Annotated[
     Path | None,
     typer.Option(
-        help="Mask what this output of `terraform providers schema -json` marks as sensitive."
+        help="The output of `terraform providers schema -json`. Masks its sensitive attributes."
     ),
 ]
 KeyFile = Annotated[
@@ -103,7 +103,7 @@ def read_key(file: Path | None, variable: str) -> bytes:
     if file is not None:
         return read_key_file(file)
     if not os.environ.get(variable):
-        # The argument isn't quoted: by mistake, it may be the key itself.
+        # Don't print the argument: the user may have passed the key itself by mistake.
         raise InvalidRequest("--key-env: the variable is not set. Pass its name, without $")
     return check_key(os.fsencode(os.environ[variable]), variable)
 
@@ -111,8 +111,8 @@ def read_key(file: Path | None, variable: str) -> bytes:
 def read_plan(source: str, program: str = "") -> Plan:
     """Read a plan from a file, or from standard input for "-".
 
-    A binary plan file is read with `program`, else with terraform or tofu. `terraform init` must
-    have run in the current folder or in that of the plan. Raises InvalidRequest with the reason.
+    A binary plan file is read with `program`, by default terraform or tofu. `terraform init` must
+    have run in the current folder or in the plan's folder. Raises InvalidRequest with the reason.
     """
     content = sys.stdin.buffer.read() if source == "-" else read_file(Path(source), "plan")
     if not content.startswith(BINARY_PLAN):
@@ -148,7 +148,7 @@ def _read_binary_plan(path: Path, program: str) -> bytes:
         )
     failures = []
     for name in programs:
-        completed = asyncio.run(_show(path, name))
+        completed = asyncio.run(_run_show_json(path, name))
         if completed.returncode == 0:
             return completed.stdout
         reason = tail(completed.stderr, _MESSAGE_CHARS)
@@ -156,20 +156,20 @@ def _read_binary_plan(path: Path, program: str) -> bytes:
     raise InvalidRequest(f"{path} can't be read; " + "; ".join(failures))
 
 
-async def _show(path: Path, program: str) -> Completed:
-    """Run `show -json`. Warnings go to the other stream, which keeps the JSON valid."""
+async def _run_show_json(path: Path, program: str) -> Completed:
+    """Run `show -json`. Warnings go to standard error, which keeps the JSON valid."""
     environment = {name: os.environ[name] for name in _ENVIRONMENT if name in os.environ}
     command = program if Path(program).name == program else str(Path(program).absolute())
     argv = [command, "show", "-no-color", "-json", str(path.absolute())]
     return await run(
         argv,
         limits=_LIMITS,
-        cwd=_find_initialised_folder(path),
+        cwd=_find_initialized_folder(path),
         env={**environment, "TF_IN_AUTOMATION": "1"},
     )
 
 
-def _find_initialised_folder(plan: Path) -> Path:
+def _find_initialized_folder(plan: Path) -> Path:
     """Return the folder with the providers: the current one, or that of the plan."""
     current, plan_folder = Path.cwd(), plan.absolute().parent
     return (
@@ -179,7 +179,7 @@ def _find_initialised_folder(plan: Path) -> Path:
     )
 
 
-class Comparison(StrEnum):
+class CompareOutput(StrEnum):
     """The output formats of `tfplan compare`."""
 
     TEXT = "text"
@@ -207,20 +207,21 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     plan: Source,
     output: Annotated[Output, typer.Option("--output", "-o")] = Output.TEXT,
     detailed_exitcode: Annotated[
-        bool, typer.Option("--detailed-exitcode", help="Exit with 2 for changes or unknown.")
+        bool,
+        typer.Option("--detailed-exitcode", help="Exit with 2 if there are or may be changes."),
     ] = False,
     program: Program = "",
-    mask_env: Masked = [],  # noqa: B006 - typer's way to say "none given"
-    mask: Patterns = [],  # noqa: B006
-    hide: Paths = [],  # noqa: B006
+    mask_env: MaskEnvOption = [],  # noqa: B006 - typer copies the list
+    mask: MaskOption = [],  # noqa: B006
+    hide: HideOption = [],  # noqa: B006
     schemas: Schemas = None,
 ) -> None:
     """Show what a plan does, without its secrets.
 
     Prints a diff that starts with destructive changes, then counts and a verdict.
 
-    Exit codes: 1 if the plan failed or can't be read, 2 for changes or unknown (only with
-    --detailed-exitcode), else 0.
+    Exit codes: 1 if the plan failed or can't be read, 2 if there are or may be changes (only with
+    --detailed-exitcode), otherwise 0.
 
     Examples:
 
@@ -232,10 +233,12 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     source_plan = read_plan(plan, program)
     verdict = judge(source_plan)
     _write(format_plan(redact(source_plan, rules, for_rules=False), verdict, output))
-    raise Ending(_choose_exit_code(verdict, detailed=detailed_exitcode))
+    raise CommandExit(_choose_exit_code(verdict, detailed=detailed_exitcode))
 
 
-def read_rules(mask_env: Masked, mask: Patterns, hide: Paths, schemas: Schemas) -> Rules:
+def read_rules(
+    mask_env: MaskEnvOption, mask: MaskOption, hide: HideOption, schemas: Schemas
+) -> Rules:
     """Return the masking rules that the options describe."""
     secrets = tuple(_read_variables(mask_env))
     return Rules(
@@ -264,8 +267,8 @@ def format_plan(plan: Plan, verdict: PlanVerdict, output: Output) -> str:
     match output:
         case Output.TEXT:
             console = make_console()
-            colours = console.color_system is not None and not console.no_color
-            format_line = _color_line if colours else Line.format_plain
+            colors = console.color_system is not None and not console.no_color
+            format_line = _color_line if colors else Line.format_plain
             return f"{format_plan_text(plan, verdict, format_line)}\nVerdict: {verdict.word}\n"
         case Output.MARKDOWN:
             return write_markdown(plan, verdict)
@@ -281,9 +284,9 @@ def format_plan(plan: Plan, verdict: PlanVerdict, output: Output) -> str:
 
 
 def _color_line(line: Line) -> str:
-    """Colour the line. Rich is too slow for plans with 100,000 lines."""
-    colour = _COLOURS.get(line.sign or "")
-    return f"\x1b[{colour}m{line.format_plain()}\x1b[0m" if colour else line.format_plain()
+    """Color the line. Rich is too slow for plans with 100,000 lines."""
+    color = _COLORS.get(line.sign or "")
+    return f"\x1b[{color}m{line.format_plain()}\x1b[0m" if color else line.format_plain()
 
 
 def _choose_exit_code(verdict: PlanVerdict, *, detailed: bool) -> int:
@@ -293,13 +296,13 @@ def _choose_exit_code(verdict: PlanVerdict, *, detailed: bool) -> int:
 
 
 @app.command("hash")
-def hash_(
+def print_hash(
     plan: Source,
     key_file: KeyFile = None,
     key_env: KeyEnv = "",
     program: Program = "",
 ) -> None:
-    """Print a hash of what a plan does.
+    """Print a hash of a plan's changes.
 
     The same changes have the same hash. If any value differs, even a secret, so does the hash.
     To apply exactly this plan, pass the hash to `foretell apply`.
@@ -314,32 +317,32 @@ def hash_(
 
 
 @app.command("compare")
-def compare_(
+def compare_plans(
     first: Annotated[str, typer.Argument(metavar="A", help="The plan that was reviewed.")],
     second: Annotated[str, typer.Argument(metavar="B", help="The plan to compare with it.")],
-    output: Annotated[Comparison, typer.Option("--output", "-o")] = Comparison.TEXT,
+    output: Annotated[CompareOutput, typer.Option("--output", "-o")] = CompareOutput.TEXT,
     program: Program = "",
 ) -> None:
-    """Check whether two plans do the same.
+    """Check whether two plans make the same changes.
 
     Prints the addresses and paths that differ, but no values.
 
-    Exit codes: 0 if they do the same, 2 if not, 1 for an error.
+    Exit codes: 0 if the changes are the same, 2 if they differ, 1 for an error.
 
     Example:  foretell tfplan compare reviewed.json fresh.json
     """
     if first == second == "-":
         raise InvalidRequest("only one of the two plans can come from standard input")
     differences = compare(read_plan(first, program), read_plan(second, program))
-    if output is Comparison.JSON:
+    if output is CompareOutput.JSON:
         rows = [
             {"address": d.address, "what": d.description, "paths": d.paths} for d in differences
         ]
         _write(orjson.dumps({"same": not rows, "differences": rows}).decode() + "\n")
     else:
         lines = [str(difference) for difference in differences]
-        _write("\n".join(lines or ["Both plans do the same."]) + "\n")
-    raise Ending(DIFFERENT if differences else 0)
+        _write("\n".join(lines or ["Both plans make the same changes."]) + "\n")
+    raise CommandExit(DIFFERENT if differences else 0)
 
 
 def _write(text: str) -> None:

@@ -34,7 +34,7 @@ def create(
     name: Annotated[
         str, typer.Argument(help="The name of the person or pipeline, shown in lists and logs.")
     ],
-    role: Annotated[Role, typer.Option(help="What the token allows.")] = Role.PLANNER,
+    role: Annotated[Role, typer.Option(help="The token's role.")] = Role.PLANNER,
     workspace: WorkspaceOption = "",
     expires_in_days: Annotated[
         int | None, typer.Option(min=1, max=3660, help="Default: the token doesn't expire.")
@@ -47,7 +47,7 @@ def create(
     Example:  foretell token create ci --workspace acme --role planner
     """
     lifetime = None if expires_in_days is None else timedelta(days=expires_in_days)
-    typer.echo(_run_with_store(lambda store: _create(store, name, role, workspace, lifetime)))
+    typer.echo(_run_with_store(lambda store: _create_token(store, name, role, workspace, lifetime)))
 
 
 @app.command("list")
@@ -56,7 +56,7 @@ def list_tokens(workspace: WorkspaceOption = "") -> None:
 
     Example:  foretell token list --workspace acme
     """
-    _print(*_run_with_store(lambda store: _list(store, workspace)))
+    _print_tokens(*_run_with_store(lambda store: _fetch_tokens(store, workspace)))
 
 
 @app.command("revoke")
@@ -67,7 +67,7 @@ def revoke(
 
     Example:  foretell token revoke 3f0c5f1e-5f0e-4c57-9d0e-0f6f5d1c2b3a
     """
-    _run_with_store(lambda store: _revoke(store, token_id))
+    _run_with_store(lambda store: _revoke_token(store, token_id))
     typer.echo(f"revoked {token_id}")
 
 
@@ -81,7 +81,7 @@ def _run_with_store(work: Callable[[Store], Awaitable[T]]) -> T:
     return asyncio.run(run())
 
 
-async def _create(
+async def _create_token(
     store: Store, name: str, role: Role, workspace: str, lifetime: timedelta | None
 ) -> str:
     from foretell.auth.tokens import Grant, create_token
@@ -109,31 +109,31 @@ async def _find_workspace(tx: Tx, ref: str) -> Workspace | None:
     return workspace
 
 
-async def _list(store: Store, workspace: str) -> tuple[list[Token], dict[str, str]]:
+async def _fetch_tokens(store: Store, workspace: str) -> tuple[list[Token], dict[str, str]]:
     async with store.begin() as tx:
         owner = await _find_workspace(tx, workspace)
         slugs = {str(existing.id): existing.slug for existing in await tx.list_workspaces()}
         return list(await tx.list_tokens(owner.id if owner else None)), slugs
 
 
-def _print(tokens: list[Token], slugs: dict[str, str]) -> None:
+def _print_tokens(tokens: list[Token], slugs: dict[str, str]) -> None:
     table = Table(box=None, pad_edge=False, header_style="bold")
-    for title in ("Id", "Name", "Role", "Workspace", "Created", "Until"):
+    for title in ("Id", "Name", "Role", "Workspace", "Created", "Expires"):
         table.add_column(title, overflow="fold")
     for token in tokens:
-        where = slugs.get(str(token.workspace_id), "") if token.workspace_id else "(all)"
-        cells = (token.id, token.name, token.role, where, f"{token.created_at:%Y-%m-%d}")
-        table.add_row(*(Text(escape_invisible(cell)) for cell in (*cells, _format_end(token))))
+        workspace = slugs.get(str(token.workspace_id), "") if token.workspace_id else "(all)"
+        cells = (token.id, token.name, token.role, workspace, f"{token.created_at:%Y-%m-%d}")
+        table.add_row(*(Text(escape_invisible(cell)) for cell in (*cells, _format_expiry(token))))
     make_console().print(table)
 
 
-def _format_end(token: Token) -> str:
+def _format_expiry(token: Token) -> str:
     if token.revoked_at is not None:
         return "revoked"
-    return f"{token.expires_at:%Y-%m-%d %H:%M}" if token.expires_at else "(no end)"
+    return f"{token.expires_at:%Y-%m-%d %H:%M}" if token.expires_at else "never"
 
 
-async def _revoke(store: Store, token_id: str) -> None:
+async def _revoke_token(store: Store, token_id: str) -> None:
     if parse_uuid(token_id) is None:
         raise InvalidRequest(
             f"expected the id of a token, found {token_id!r}. `foretell token list` shows the ids"

@@ -18,7 +18,7 @@ UNKNOWN_VERSION: Final = Version("")
 """For this instance, templates get a random text in place of every value."""
 _REQUEST_VARIABLES: Final = re.compile(r"\b(?:version|release|variables)\b")
 _REVISION: Final = "?ref="
-"""What follows this in the URL of a repository is what to plan, and not a part of the address."""
+"""In a repository URL, the text after this is the revision, and not part of the address."""
 
 
 async def check_addresses(
@@ -30,7 +30,7 @@ async def check_addresses(
     """Raise AgentRejected if a field depends on the version or on recorded variables.
 
     `config` is the result of `render(side)`. `fields` are paths such as `repository.url`. A path
-    through a list stands for all its items.
+    through a list selects all its items.
     """
     templates = _select_fields(side.agent_config, fields)
     if not _REQUEST_VARIABLES.search(" ".join(str(text) for _, text in _flatten(templates))):

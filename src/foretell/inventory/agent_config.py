@@ -3,7 +3,7 @@
 Templates get placeholders for all secrets. Afterwards, only the keys that are needed to connect to
 another system get the secrets themselves. So a secret is never rendered as a template, and the
 output of a template, which a request for a plan can influence, is never resolved as a reference.
-What the request itself sets is text: it is neither rendered nor resolved.
+Values that the request itself sets are literal: they are neither rendered nor resolved.
 """
 
 import re
@@ -29,13 +29,13 @@ M = TypeVar("M", bound=BaseModel)
 JsonMap = dict[str, Any]
 _TEMPLATE_MARKS = ("{{", "{%")
 _PLAIN_TAG = re.compile(r"\w(?:[\w+-]|\.(?!\.))*")
-"""A tag that can't lead an address or a path somewhere else."""
+"""A tag that is safe inside an address or a path: it has no slashes, spaces or `..`."""
 
 
 class ConfigReader(Generic[M]):
     """Reads the config of one type of agent into a pydantic model.
 
-    `secrets`: paths that take a secret reference and no plain text.
+    `secrets`: paths that require a secret reference instead of plain text.
     `connection_keys`: keys that are needed to connect to another system, besides those of
     `secrets`. All other keys get a placeholder for each secret. Never add a key whose value a chart
     or another renderer can read.
@@ -86,7 +86,7 @@ class ConfigReader(Generic[M]):
     async def reveal(self, side: Side, tools: AgentTools, workspace_id: WorkspaceId) -> Revealed:
         """Return the rendered config of a side, with the secrets that its connections need.
 
-        Raises AgentRejected, without quoting a secret, for a template or a reference that is wrong.
+        Raises AgentRejected, without quoting a secret, for an invalid template or reference.
         """
 
         async def render(other_side: Side) -> JsonObject:
@@ -109,15 +109,15 @@ class ConfigReader(Generic[M]):
             await config.render(for_connections, lambda key: key in self._connection_keys), restored
         )
         others = await config.render(for_renderers, lambda key: key not in self._connection_keys)
-        value = config.put_back_texts(connections | others)
-        own_secrets = {_get_value(value, path) for path in self._secrets}
-        restored |= {secret for secret in own_secrets if isinstance(secret, str) and secret}
+        value = config.restore_literals(connections | others)
+        credentials = {_get_value(value, path) for path in self._secrets}
+        restored |= {secret for secret in credentials if isinstance(secret, str) and secret}
         return Revealed(value, frozenset(restored), for_renderers.used)
 
     def read(self, config: JsonObject) -> M:
         """Return the rendered config as the model.
 
-        Raises AgentRejected that names every wrong key and quotes no value.
+        Raises AgentRejected that names every invalid key and quotes no value.
         """
         try:
             return self._model.model_validate(dict(config))
@@ -129,27 +129,27 @@ class ConfigReader(Generic[M]):
         return AgentRejected(f"the config of the {self._agent} agent is invalid: {details}")
 
 
-def is_open(value: Any) -> bool:
-    """Return whether a template or a reference stands for the value, or for an item of a list."""
+def is_unresolved(value: Any) -> bool:
+    """Return whether the value, or any item of a list, is a template or a secret reference."""
     if isinstance(value, list):
-        return any(is_open(item) for item in value)
+        return any(is_unresolved(item) for item in value)
     if isinstance(value, Mapping):
         return read_secret_reference(value) is not None
     return isinstance(value, str) and any(mark in value for mark in _TEMPLATE_MARKS)
 
 
 def _is_certain(error: FieldError, config: JsonObject, partial: bool) -> bool:
-    """Return whether the error stays, whatever templates and other layers turn out to be."""
+    """Return whether the error remains however templates render and other layers are merged."""
     if error.unknown:
         return True
-    return not partial if error.missing else not _is_open_at(config, error.path)
+    return not partial if error.missing else not _is_unresolved_at(config, error.path)
 
 
 def _find_plain_secrets(config: JsonObject, paths: Sequence[tuple[str, ...]]) -> list[FieldError]:
     return [
         FieldError(path, "expected a reference: {env: NAME} or {file: PATH}")
         for path in paths
-        if (value := _get_value(config, path)) is not None and not is_open(value)
+        if (value := _get_value(config, path)) is not None and not is_unresolved(value)
     ]
 
 
@@ -159,8 +159,8 @@ def _get_value(config: Any, path: tuple[str, ...]) -> Any:
     return config
 
 
-def _is_open_at(config: Any, path: Sequence[str | int]) -> bool:
-    """Return whether the value at the path, or a map around it, is a template or a reference."""
+def _is_unresolved_at(config: Any, path: Sequence[str | int]) -> bool:
+    """Return whether the value at the path, or an enclosing map, is a template or a reference."""
     for step in path:
         if isinstance(config, Mapping) and read_secret_reference(config) is not None:
             return True
@@ -168,7 +168,7 @@ def _is_open_at(config: Any, path: Sequence[str | int]) -> bool:
             config = config[step]
         except (KeyError, IndexError, TypeError):
             break
-    return is_open(config)
+    return is_unresolved(config)
 
 
 class _SideConfig:
@@ -181,20 +181,20 @@ class _SideConfig:
 
     def __init__(self, side: Side, tools: AgentTools, version_keys: Collection[str]) -> None:
         self._side, self._tools, self._version_keys = side, tools, version_keys
-        self._texts: dict[str, str] = {}
-        self._request_config = self._take_texts(side.request_config)
+        self._literals: dict[str, str] = {}
+        self._request_config = self._protect_literals(side.request_config)
 
     async def render(self, placeholders: Placeholders, selects: Callable[[str], bool]) -> JsonMap:
         """Return the selected keys with rendered templates.
 
-        Raises AgentRejected for a wrong template or a missing secret.
+        Raises AgentRejected for an invalid template or a missing secret.
         """
         side, templates = self._side, self._tools.templates
         layers = [
             {key: value for key, value in layer.items() if selects(key)}
             for layer in (side.agent_config, self._request_config)
         ]
-        config: JsonMap = placeholders.put(layers[0])
+        config: JsonMap = placeholders.replace_references(layers[0])
         if layers[1]:
             config = merge_config(config, layers[1])
         if not config:
@@ -205,42 +205,46 @@ class _SideConfig:
             return config
         tag = side.version.tag
         version = {"tag": tag} if _PLAIN_TAG.fullmatch(tag) else {}
-        own_variables = side.inventory_variables
+        inventory_variables = side.inventory_variables
         restricted = self._make_variables(
-            version, side.variables if own_variables is None else own_variables, placeholders
+            version,
+            side.variables if inventory_variables is None else inventory_variables,
+            placeholders,
         )
-        is_open = self._version_keys.__contains__
-        opened = {key: value for key, value in config.items() if is_open(key)}
-        closed = {key: value for key, value in config.items() if not is_open(key)}
-        rendered = await templates.render(opened, variables)
-        return {**rendered, **await self._render_closed(closed, restricted, variables)}
+        version_config = {key: value for key, value in config.items() if key in self._version_keys}
+        other_config = {key: value for key, value in config.items() if key not in version_config}
+        rendered = await templates.render(version_config, variables)
+        return {**rendered, **await self._render_restricted(other_config, restricted, variables)}
 
-    def put_back_texts(self, value: Any) -> Any:
-        """Return `value` with the texts of the request."""
+    def restore_literals(self, value: Any) -> Any:
+        """Undo `_protect_literals`: replace each token with the request's original string."""
         if isinstance(value, Mapping):
-            return {key: self.put_back_texts(item) for key, item in value.items()}
+            return {key: self.restore_literals(item) for key, item in value.items()}
         if isinstance(value, list | tuple):
-            return [self.put_back_texts(item) for item in value]
-        return self._texts.get(value, value) if isinstance(value, str) else value
+            return [self.restore_literals(item) for item in value]
+        return self._literals.get(value, value) if isinstance(value, str) else value
 
-    def _take_texts(self, value: Any) -> Any:
-        """Return `value` with a random name for each text that looks like a template."""
+    def _protect_literals(self, value: Any) -> Any:
+        """Replace each string that looks like a template with a random token."""
         if isinstance(value, Mapping):
-            return {key: self._take_texts(item) for key, item in value.items()}
+            return {key: self._protect_literals(item) for key, item in value.items()}
         if isinstance(value, list | tuple):
-            return [self._take_texts(item) for item in value]
+            return [self._protect_literals(item) for item in value]
         if isinstance(value, str) and "{" in value:
             name = f"text-{token_hex(16)}"
-            self._texts[name] = value
+            self._literals[name] = value
             return name
         return value
 
     def _make_variables(
         self, version: JsonObject | None, variables: JsonObject, placeholders: Placeholders
     ) -> JsonObject:
-        """Return what templates can use. References in the version stay: a request wrote it."""
+        """Return the template variables.
+
+        References in `version` aren't resolved, because they come from the request.
+        """
         side = self._side
-        inventory = placeholders.put(
+        inventory = placeholders.replace_references(
             {
                 "deployment": side.deployment,
                 "environment": side.environment,
@@ -253,7 +257,7 @@ class _SideConfig:
         release = {"version": version, "variables": inventory["variables"]}
         return {**inventory, "version": version, "release": release}
 
-    async def _render_closed(
+    async def _render_restricted(
         self, config: JsonObject, restricted: JsonObject, variables: JsonObject
     ) -> JsonMap:
         templates = self._tools.templates
@@ -261,10 +265,10 @@ class _SideConfig:
             rendered: JsonMap = await templates.render(config, restricted)
             return rendered
         except AgentRejected as error:
-            await templates.render(config, variables)  # raises if the template is wrong anyway
+            await templates.render(config, variables)  # raises if the template itself is invalid
             raise AgentRejected(
                 f"{error.message}. On a server, a request's version can't choose this value, except"
-                " by a tag without slashes and spaces: write the value into the inventory"
+                " by a tag without slashes or spaces: write the value into the inventory"
             ) from error
 
 
@@ -277,7 +281,7 @@ def make_pattern_validator(pattern: str, expected: str) -> AfterValidator:
 
     def check(value: str) -> str:
         if not compiled.fullmatch(value):
-            raise PydanticCustomError("pattern", "expected {what}", {"what": expected})
+            raise PydanticCustomError("pattern", "expected {expected}", {"expected": expected})
         return value
 
     return AfterValidator(check)
@@ -286,7 +290,7 @@ def make_pattern_validator(pattern: str, expected: str) -> AfterValidator:
 def _check_key_length(key: str) -> str:
     if len(key.encode()) < MIN_KEY_BYTES:
         raise PydanticCustomError(
-            "key", "expected a key of at least {least} bytes", {"least": MIN_KEY_BYTES}
+            "key", "expected a key of at least {minimum} bytes", {"minimum": MIN_KEY_BYTES}
         )
     return key
 
@@ -307,4 +311,4 @@ AddressText = Annotated[OneLine, AfterValidator(_check_address)]
 PlanKey = Annotated[str, AfterValidator(_check_key_length)]
 """`planKey`: the key of the hash of a Terraform plan."""
 Token = Annotated[str, make_pattern_validator(r"[\x21-\x7e]+", "one word")]
-"""Text for an HTTP header: no spaces, no line ends."""
+"""Text for an HTTP header: no spaces or line breaks."""

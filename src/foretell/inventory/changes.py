@@ -14,7 +14,7 @@ from foretell.ports import InventoryItem, InventoryKind
 
 
 class ItemAction(StrEnum):
-    """What applying an inventory does to an item."""
+    """The effect of applying an inventory on one item."""
 
     ADD = "add"
     MODIFY = "modify"
@@ -23,7 +23,7 @@ class ItemAction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ItemChange:
-    """An item that differs. `fields` are the keys that differ, one level into maps, sorted."""
+    """An item that differs. `fields` are the changed keys, sorted, such as `metadata.region`."""
 
     kind: InventoryKind
     ref: str
@@ -76,11 +76,11 @@ def _find_differing_keys(old: Mapping[str, Any], new: Mapping[str, Any]) -> set[
 
 
 def _is_same(old: Any, new: Any) -> bool:
-    """Compare types too: for a chart, true and 1 differ."""
-    return _write_text(old) == _write_text(new)
+    """Compare values and their types, because `true` and `1` differ in a chart."""
+    return _dump_json(old) == _dump_json(new)
 
 
-def _write_text(value: Any) -> str:
+def _dump_json(value: Any) -> str:
     return json.dumps(value, sort_keys=True, default=_convert_to_plain)
 
 
@@ -95,7 +95,7 @@ _NESTED: Mapping[str, str] = {
 
 
 def _flatten(item: InventoryItem) -> dict[str, Any]:
-    """Return the item's values by key, as files spell them, including keys of its maps."""
+    """Return the item's values by their keys in inventory files, with maps flattened one level."""
     flat: dict[str, Any] = {}
     for part in fields(item):
         if part.name == "id":

@@ -25,8 +25,8 @@ from foretell.kit.process import Limits, ProgramStopped
 from foretell.kit.sandbox import Sandbox, TargetFailed
 
 _TARGET: Final = "foretell.inventory.jq_child:select_paths"
-DescribePlace = Callable[[int, int], str]
-"""Returns the place of a jq expression, given the index of its rule and its own."""
+DescribeLocation = Callable[[int, int], str]
+"""Returns the location of a jq expression, given its rule's index and its index in that rule."""
 
 LIMITS: Final = Limits(
     wall=timedelta(seconds=5),
@@ -47,7 +47,7 @@ class IgnoreRules:
     def __init__(self, *, limits: Limits = LIMITS) -> None:
         self._limits = limits
         self._sandbox = Sandbox(_TARGET, limits)
-        self._missed: dict[str, list[str]] = {}
+        self._unmatched_objects: dict[str, list[str]] = {}
 
     async def __aenter__(self) -> Self:
         return self
@@ -59,9 +59,9 @@ class IgnoreRules:
     def warnings(self) -> list[str]:
         """Return a line for each jq expression that selected nothing in an object."""
         return [
-            f"{place}: this jq expression selects nothing in {len(titles)} of its objects, such as "
-            f"{titles[0]}"
-            for place, titles in self._missed.items()
+            f"{location}: this jq expression selects nothing in {len(titles)} of its objects, "
+            f"such as {titles[0]}"
+            for location, titles in self._unmatched_objects.items()
         ]
 
     async def read(self, name: str, text: str) -> tuple[IgnoreRule, ...]:
@@ -83,8 +83,8 @@ class IgnoreRules:
         _raise_if_any(problems)
 
         def describe(rule_index: int, index: int) -> str:
-            place = source.make_problem((rule_index, "jq", index), "")
-            return f"{place.where}: {place.field}"
+            location = source.make_problem((rule_index, "jq", index), "")
+            return f"{location.where}: {location.field}"
 
         return tuple(
             rule
@@ -95,7 +95,7 @@ class IgnoreRules:
     async def read_inventory(self, entries: Sequence[IgnoreEntry]) -> tuple[IgnoreRule, ...]:
         """Return the rules of an inventory. Raises InvalidRequest for invalid jq."""
         problems = [
-            Problem("the inventory", _describe_place(rule_index, index), message)
+            Problem("the inventory", _describe_location(rule_index, index), message)
             for rule_index, entry in enumerate(entries)
             async for index, message in self.check_jq(entry.jq)
         ]
@@ -103,11 +103,11 @@ class IgnoreRules:
         return tuple(
             rule
             for rule_index, entry in enumerate(entries)
-            for rule in self._make_rules(_describe_place, rule_index, entry)
+            for rule in self._make_rules(_describe_location, rule_index, entry)
         )
 
     async def check_jq(self, expressions: Sequence[str]) -> AsyncIterator[tuple[int, str]]:
-        """Yield the index of each invalid expression, and what is wrong."""
+        """Yield the index of each invalid expression, and its error message."""
         for index, expression in enumerate(expressions):
             try:
                 await self._sandbox.call({"expression": expression})
@@ -115,7 +115,7 @@ class IgnoreRules:
                 yield index, f"not a jq path expression: {error.message}"
 
     def _make_rules(
-        self, describe: DescribePlace, rule_index: int, entry: IgnoreEntry
+        self, describe: DescribeLocation, rule_index: int, entry: IgnoreEntry
     ) -> list[IgnoreRule]:
         scope = IgnoreRule(
             group=entry.group, kind=entry.kind, namespace=entry.namespace, name=entry.name
@@ -124,36 +124,40 @@ class IgnoreRules:
         if entry.pointers or entry.names:
             rules.append(replace(scope, pointers=entry.pointers, names=entry.names))
         for index, expression in enumerate(entry.jq):
-            rules.append(replace(scope, edit=self._edit(describe(rule_index, index), expression)))
+            rules.append(
+                replace(scope, edit=self._make_jq_filter(describe(rule_index, index), expression))
+            )
         return rules
 
-    def _edit(self, place: str, expression: str) -> Callable[[dict[str, Any]], dict[str, Any]]:
+    def _make_jq_filter(
+        self, location: str, expression: str
+    ) -> Callable[[dict[str, Any]], dict[str, Any]]:
         loop = asyncio.get_running_loop()
 
         def edit(value: dict[str, Any]) -> dict[str, Any]:
-            selection = self._select(place, expression, value)
+            selection = self._select_paths(location, expression, value)
             paths = asyncio.run_coroutine_threadsafe(selection, loop).result()
             edited: dict[str, Any] = replace_at(value, {tuple(path): MISSING for path in paths})
             return edited
 
         return edit
 
-    async def _select(
-        self, place: str, expression: str, value: dict[str, Any]
+    async def _select_paths(
+        self, location: str, expression: str, value: dict[str, Any]
     ) -> list[list[str | int]]:
         try:
             paths: list[list[str | int]] = await self._sandbox.call(
                 {"expression": expression, "value": value}
             )
         except TargetFailed:
-            titles = self._missed.setdefault(place, [])
+            titles = self._unmatched_objects.setdefault(location, [])
             if _make_title(value) not in titles:
                 titles.append(_make_title(value))
             return []
         except ProgramStopped as error:
             wall = self._limits.wall.total_seconds()
             raise InvalidRequest(
-                f"{place}: this jq expression took more than {wall:g} s or "
+                f"{location}: this jq expression took more than {wall:g} s or "
                 f"{self._limits.memory_bytes:,} bytes of memory on {_make_title(value)}. Check it "
                 "for an endless loop"
             ) from error
@@ -161,13 +165,13 @@ class IgnoreRules:
 
 
 async def check_jq(expressions: Sequence[tuple[str, Problem]]) -> None:
-    """Raise InvalidRequest with the place of each invalid expression."""
+    """Raise InvalidRequest with the location of each invalid expression."""
     if not expressions:
         return
     async with IgnoreRules() as rules:
         problems = [
-            replace(place, message=message)
-            for expression, place in expressions
+            replace(location, message=message)
+            for expression, location in expressions
             async for _, message in rules.check_jq([expression])
         ]
     _raise_if_any(problems)
@@ -190,7 +194,7 @@ async def open_compare_options(
 
 
 def choose_names(settings: CompareSettings) -> Names:
-    """Return which names are secret."""
+    """Return the patterns that decide which names are secret."""
     return Names(settings.mask_names, settings.show_names)
 
 
@@ -219,7 +223,7 @@ def _read_parts(source: SourceFile) -> tuple[list[tuple[int, IgnorePart]], list[
     return parts, problems
 
 
-def _describe_place(rule_index: int, index: int) -> str:
+def _describe_location(rule_index: int, index: int) -> str:
     return f"plan.ignore[{rule_index}].jq[{index}]"
 
 

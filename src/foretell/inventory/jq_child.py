@@ -1,6 +1,6 @@
 """The child process that evaluates jq path expressions for `foretell.inventory.ignore`.
 
-Messages never contain a value, which may be a secret, although jq quotes values in its own.
+Unlike jq's own error messages, these never contain a value, because it may be a secret.
 """
 
 import json
@@ -13,7 +13,7 @@ import jq  # type: ignore[import-not-found]
 _MODULES = re.compile(r"\A(?:\s|#[^\n]*\n)*(?:module|import|include)\b")
 
 
-class Refused(Exception):
+class InvalidExpression(Exception):
     """The expression is invalid. The message is for its author."""
 
 
@@ -43,13 +43,13 @@ def select_paths(request: dict[str, Any]) -> list[list[str | int]] | None:
 @lru_cache(maxsize=64)
 def _compile(expression: str) -> Any:
     if _MODULES.match(expression):
-        raise Refused("import, include and module are not available")
+        raise InvalidExpression("import, include and module are not available")
     try:
-        # Alone first: `.a) | (.b` is invalid, but would fit into the brackets below.
+        # Compile it alone first: `.a) | (.b` is invalid, but would be valid inside `path(…)`.
         jq.compile(expression)
         return jq.compile(f"[path({expression}\n)]")
     except ValueError as error:
-        raise Refused(str(error).partition("\n")[0].removeprefix("jq: error: ")) from None
+        raise InvalidExpression(str(error).partition("\n")[0].removeprefix("jq: error: ")) from None
 
 
 def _resolve_path(path: list[Any], value: Any) -> list[str | int] | None:

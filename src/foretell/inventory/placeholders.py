@@ -1,7 +1,7 @@
 """Placeholders for secrets.
 
 A diff only needs to know whether a secret changed. So templates and charts get a keyed hash in
-place of each secret, and whatever they do with it tells nothing about the value.
+place of each secret, and nothing that they do with it can reveal the value.
 """
 
 import re
@@ -28,9 +28,10 @@ _DISTINCTIVE = re.compile(r"(?=.*[^A-Za-z])(?=.*\D).{8,}", re.DOTALL)
 
 
 class Placeholders:
-    """Replaces secret references by placeholders. With the same key, equal secrets get equal ones.
+    """Replaces secret references with placeholders.
 
-    `used` has the secret of each placeholder.
+    The same key and secret always give the same placeholder. `used` maps each placeholder to its
+    secret.
     """
 
     def __init__(self, secrets: Secrets, key: bytes, prefix: str = "") -> None:
@@ -48,27 +49,31 @@ class Placeholders:
 
     @classmethod
     def make_for_connections(cls, secrets: Secrets) -> Self:
-        """Return placeholders that `restore` replaces by the secrets.
+        """Return placeholders that `restore` replaces with the secrets.
 
         They can't be guessed, so a request can't contain one. The colon shows whether a template
         encoded the secret for a URL.
         """
         return cls(secrets, random.token_bytes(MIN_KEY_BYTES), "secret:")
 
-    def put(self, value: Any) -> Any:
+    def replace_references(self, value: Any) -> Any:
         """Return `value` with a placeholder for each reference.
 
-        Raises AgentRejected for a missing secret or a wrong `placeholder`.
+        Raises AgentRejected for a missing secret or an invalid `placeholder`.
         """
         if isinstance(value, Mapping):
             if reference := read_secret_reference(value):
-                form = "" if self._prefix else str(value.get(PLACEHOLDER, ""))
-                key = (*reference, form)
+                pattern = "" if self._prefix else str(value.get(PLACEHOLDER, ""))
+                key = (*reference, pattern)
                 if key not in self._by_reference:
-                    self._by_reference[key] = self._add(self._secrets.reveal(value).value, form)
+                    self._by_reference[key] = self._add(self._secrets.reveal(value).value, pattern)
                 return self._by_reference[key]
-            return {key: self.put(item) for key, item in value.items()}
-        return [self.put(item) for item in value] if isinstance(value, list | tuple) else value
+            return {key: self.replace_references(item) for key, item in value.items()}
+        return (
+            [self.replace_references(item) for item in value]
+            if isinstance(value, list | tuple)
+            else value
+        )
 
     def restore(self, value: Any, restored: set[str]) -> Any:
         """Return `value` with the secret for each placeholder, and add the secret to `restored`."""
@@ -86,41 +91,42 @@ class Placeholders:
                     restored.add(plain)
         return value
 
-    def _add(self, secret: str, form: str) -> str:
+    def _add(self, secret: str, pattern: str) -> str:
         placeholder, other = (
-            self._prefix + _format_hash(digest_with_key(scheme, self._key, secret), form)
+            self._prefix + _format_hash(digest_with_key(scheme, self._key, secret), pattern)
             for scheme in ("placeholder", "other-placeholder")
         )
         self.used[placeholder] = HiddenSecret(secret, other)
         return placeholder
 
 
-def _format_hash(digest: str, form: str) -> str:
-    """Return `form` with digits in place of `#` and letters in place of `?`.
+def _format_hash(digest: str, pattern: str) -> str:
+    """Return `pattern` with digits in place of `#` and letters in place of `?`.
 
-    Without a form, return letters and digits that are also valid base64 of a text.
+    Without a pattern, return letters and digits that are also valid base64 of a text.
     """
     digits = digest.partition(":")[2]
-    if not form:
+    if not pattern:
         return b64encode(digits[:_HASH_DIGITS].encode()).decode()
-    if len(_WILDCARD.findall(form)) < _MIN_WILDCARDS:
+    if len(_WILDCARD.findall(pattern)) < _MIN_WILDCARDS:
         raise AgentRejected(
             f"placeholder: expected at least {_MIN_WILDCARDS} of # (a digit) and ? (a letter) in "
-            f"{form!r}, so that a changed secret gets another text"
+            f"{pattern!r}, so that a changed secret gets a different placeholder"
         )
     numbers = cycle(bytes.fromhex(digits))
     return _WILDCARD.sub(
         lambda match: str(next(numbers) % 10) if match[0] == "#" else chr(97 + next(numbers) % 26),
-        form,
+        pattern,
     )
 
 
 def hide_deployed_secrets(deployed: Any, proposed: Any, hidden: Mapping[str, HiddenSecret]) -> Any:
     """Return `deployed`, which contains secrets, with placeholders wherever `proposed` has some.
 
-    `hidden` has the secret for each placeholder. An older secret gets its own placeholder.
-    Secrets that don't look like ordinary words are hidden everywhere. Others, from 6 characters,
-    are also hidden where the proposed text lacks them: a request can remove a placeholder.
+    `hidden` has the secret for each placeholder. An older secret gets its own placeholder. Secrets
+    that don't look like ordinary words are hidden everywhere. Other secrets of at least 6
+    characters are also hidden if the proposed text doesn't contain them, because a request can
+    remove a placeholder.
     """
     if isinstance(deployed, Mapping):
         others = proposed if isinstance(proposed, Mapping) else {}
@@ -130,11 +136,13 @@ def hide_deployed_secrets(deployed: Any, proposed: Any, hidden: Mapping[str, Hid
         }
     if isinstance(deployed, list | tuple):
         items = proposed if isinstance(proposed, list | tuple) else ()
-        named = {item["name"]: item for item in items if _has_name(item)}
+        items_by_name = {item["name"]: item for item in items if _has_name(item)}
         others = dict(enumerate(items))
         return [
             hide_deployed_secrets(
-                item, named.get(item["name"]) if _has_name(item) else others.get(index), hidden
+                item,
+                items_by_name.get(item["name"]) if _has_name(item) else others.get(index),
+                hidden,
             )
             for index, item in enumerate(deployed)
         ]
@@ -148,31 +156,37 @@ def _has_name(item: Any) -> bool:
 
 
 def _hide_in_text(text: str, proposed: str, hidden: Mapping[str, HiddenSecret]) -> str:
-    placed = [placeholder for placeholder in hidden if placeholder in proposed]
+    placeholders = [placeholder for placeholder in hidden if placeholder in proposed]
     for placeholder, secret in sorted(hidden.items(), key=lambda item: -len(item[1].value)):
         is_removed = len(secret.value) >= _MIN_WORD_LENGTH and secret.value not in proposed
-        if placeholder in placed or is_removed or _DISTINCTIVE.fullmatch(secret.value):
+        if placeholder in placeholders or is_removed or _DISTINCTIVE.fullmatch(secret.value):
             text = text.replace(secret.value, placeholder)
-    if text == proposed or not placed:
+    if text == proposed or not placeholders:
         return text
     lines = proposed.split("\n")
-    starts = {line[: _find_first(line, placed)] for line in lines if _find_first(line, placed) >= 0}
+    prefixes = {
+        line[: _find_first_placeholder(line, placeholders)]
+        for line in lines
+        if _find_first_placeholder(line, placeholders) >= 0
+    }
     if len(lines) > 1:
-        starts.discard("")  # every line begins like that
-    lengths = sorted({len(start) for start in starts})
+        prefixes.discard("")  # an empty prefix would match every line
+    lengths = sorted({len(prefix) for prefix in prefixes})
     return "\n".join(
-        _hide_older_secret(line, starts, lengths) if _find_first(line, placed) < 0 else line
+        _hide_older_secret(line, prefixes, lengths)
+        if _find_first_placeholder(line, placeholders) < 0
+        else line
         for line in text.split("\n")
     )
 
 
-def _find_first(line: str, placeholders: Iterable[str]) -> int:
-    """Return where the first placeholder is, or -1."""
+def _find_first_placeholder(line: str, placeholders: Iterable[str]) -> int:
+    """Return the index of the first placeholder, or -1."""
     return min((line.find(name) for name in placeholders if name in line), default=-1)
 
 
-def _hide_older_secret(line: str, starts: Collection[str], lengths: Iterable[int]) -> str:
-    """Hide what follows one of `starts`, after which the proposed text has a placeholder."""
-    candidates = (line[:length] for length in lengths if line[:length] in starts)
-    start = next(candidates, None)
-    return line if start is None else start + _OLDER_SECRET
+def _hide_older_secret(line: str, prefixes: Collection[str], lengths: Iterable[int]) -> str:
+    """Hide the rest of a line after a prefix that precedes a placeholder in the proposed text."""
+    candidates = (line[:length] for length in lengths if line[:length] in prefixes)
+    prefix = next(candidates, None)
+    return line if prefix is None else prefix + _OLDER_SECRET

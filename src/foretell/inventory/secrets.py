@@ -1,6 +1,6 @@
 """Resolve secret references, `{env: NAME}` and `{file: PATH}`, where a plan runs.
 
-The values stay in memory. What is stored, shown or logged contains the reference.
+The values stay in memory. Only the reference is stored, shown or logged.
 """
 
 import os
@@ -16,13 +16,13 @@ from foretell.ports import Revealed
 
 _OWN_PREFIX = "FORETELL_"
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
-_FILE_BYTES = 1024 * 1024  # Kubernetes' own limit for a Secret
+_MAX_FILE_BYTES = 1024 * 1024  # Kubernetes' own limit for a Secret
 
 
 class References:
     """The Secrets port: environment variables and files of this machine.
 
-    Only files in `roots` can be referenced; None allows all files, for a person's own command line.
+    Only files in `roots` can be referenced; None allows all files, for local plans.
     Foretell's own variables (`FORETELL_…`) can't be referenced.
     """
 
@@ -33,7 +33,7 @@ class References:
     def reveal(self, value: Any) -> Revealed:
         """Return `value` with its references resolved, and the secrets that are now in it.
 
-        The last line end of a file is removed. Raises AgentRejected that names a missing or
+        A file's trailing newline is removed. Raises AgentRejected that names a missing or
         forbidden reference.
         """
         secrets: set[str] = set()
@@ -78,10 +78,10 @@ class References:
             )
         try:
             with path.open("rb") as file:
-                content = file.read(_FILE_BYTES + 1)
-            if len(content) > _FILE_BYTES:
+                content = file.read(_MAX_FILE_BYTES + 1)
+            if len(content) > _MAX_FILE_BYTES:
                 raise AgentRejected(
-                    f"the secret {{file: {name}}} is larger than {_FILE_BYTES:,} bytes"
+                    f"the secret {{file: {name}}} is larger than {_MAX_FILE_BYTES:,} bytes"
                 )
             text = content.decode("utf-8")
         except UnicodeDecodeError:

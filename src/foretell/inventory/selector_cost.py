@@ -1,4 +1,4 @@
-"""Estimate what a CEL selector costs, and find the parts of its variables that it uses.
+"""Estimate the cost of a CEL selector, and find the parts of its variables that it uses.
 
 The CEL engine can't be interrupted and blocks the whole process, so an expensive selector has to be
 rejected before it runs. The engine doesn't give access to the syntax tree either, so this module
@@ -15,7 +15,7 @@ from foretell.domain.errors import InvalidRequest
 
 MAX_TEXT_BYTES: Final = 4096
 MAX_ITEMS: Final = 1000
-# Comparisons of single values in all iterations. Ten million take about a second.
+# The limit on scalar comparisons across all iterations. Ten million take about a second.
 MAX_WORK: Final = 10_000_000
 # `matches` may have to compile its pattern. Each `+` may copy all text before it.
 # `filter` and `map` copy their result for each item, and each `map` may double the result.
@@ -38,11 +38,11 @@ _TOKEN: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A piece of the text; `at` is the index of its first character."""
+    """A token of a selector. `offset` is the index of its first character."""
 
     kind: str
     text: str
-    at: int
+    offset: int
 
 
 @dataclass(slots=True)
@@ -50,13 +50,13 @@ class Path:
     """The part of a value that a selector uses: the whole value, or only some of its keys."""
 
     whole: bool = False
-    below: dict[str, "Path"] = field(default_factory=dict)
+    children: dict[str, "Path"] = field(default_factory=dict)
 
     def select(self, value: Any) -> Any:
         """Return `value` without unused keys."""
         if self.whole or not isinstance(value, Mapping):
             return convert_to_plain(value)
-        return {key: path.select(value[key]) for key, path in self.below.items() if key in value}
+        return {key: path.select(value[key]) for key, path in self.children.items() if key in value}
 
 
 def convert_to_plain(value: Any) -> Any:
@@ -66,28 +66,32 @@ def convert_to_plain(value: Any) -> Any:
     return [convert_to_plain(item) for item in value] if isinstance(value, (list, tuple)) else value
 
 
-def format_position(text: str, at: int) -> str:
+def format_position(text: str, offset: int) -> str:
     """Return an index of the text as `line 2, column 5`."""
-    line = text.count("\n", 0, at) + 1
-    return f"line {line}, column {at - (text.rfind(chr(10), 0, at) + 1) + 1}"
+    line = text.count("\n", 0, offset) + 1
+    return f"line {line}, column {offset - (text.rfind(chr(10), 0, offset) + 1) + 1}"
 
 
 def tokenize(text: str) -> list[Token]:
-    """Return the tokens of a selector. Raises InvalidRequest for a string without an end."""
-    tokens, at = [], 0
-    while at < len(text):
-        match = _TOKEN.match(text, at)
+    """Return the tokens of a selector. Raises InvalidRequest for an unterminated string."""
+    tokens, offset = [], 0
+    while offset < len(text):
+        match = _TOKEN.match(text, offset)
         if match is None:
-            raise InvalidRequest(f"{format_position(text, at)}: the closing quote is missing")
+            raise InvalidRequest(f"{format_position(text, offset)}: the closing quote is missing")
         if match.lastgroup not in (None, "skip"):
-            tokens.append(Token(str(match.lastgroup), match.group(), at))
-        at = match.end()
+            tokens.append(Token(str(match.lastgroup), match.group(), offset))
+        offset = match.end()
     return tokens
 
 
 @dataclass(slots=True)
 class Cost:
-    """`iterated` counts costly operations inside comprehensions, `literals` values in the text."""
+    """The estimated cost of a selector.
+
+    `iterated` counts the costly operations inside comprehensions. `literals` is an upper bound for
+    the number of literal values.
+    """
 
     iterates: bool = False
     iterated: int = 0
@@ -95,23 +99,23 @@ class Cost:
 
 
 def measure_cost(text: str, tokens: Sequence[Token]) -> Cost:
-    """Return what the selector costs. Raises InvalidRequest, with the place, if it is too much."""
+    """Return the selector's cost. Raises InvalidRequest, with the position, if it's too high."""
     cost, counts = Cost(literals=len(tokens)), Counter[str]()
     open_brackets: list[bool] = []
-    inside = 0
+    depth = 0
     for index, token in enumerate(tokens):
         macro, call = _is_macro(tokens, index), is_call(tokens, index)
-        if inside and (macro or token.text == "+" or (call and token.text == "matches")):
+        if depth and (macro or token.text == "+" or (call and token.text == "matches")):
             _reject(text, token, f"{token.text} inside a comprehension")
         counts.update(_list_counted_names(token, macro=macro, call=call))
         _check_counts(text, token, counts)
         cost.iterates |= macro
-        cost.iterated += bool(inside) and (call or token.text in _COSTLY_OPERATORS)
+        cost.iterated += bool(depth) and (call or token.text in _COSTLY_OPERATORS)
         if token.kind == "sign" and token.text in "([{":
             open_brackets.append(_is_macro(tokens, index - 1))
-            inside += open_brackets[-1]
+            depth += open_brackets[-1]
         elif token.kind == "sign" and token.text in ")]}" and open_brackets:
-            inside -= open_brackets.pop()
+            depth -= open_brackets.pop()
     return cost
 
 
@@ -141,8 +145,8 @@ def _check_counts(text: str, token: Token, counts: Mapping[str, int]) -> None:
 
 def _reject(text: str, token: Token, problem: str) -> None:
     raise InvalidRequest(
-        f"{format_position(text, token.at)}: {problem} is not allowed, because it could take too "
-        "long"
+        f"{format_position(text, token.offset)}: {problem} is not allowed, because it could "
+        "take too long"
     )
 
 
@@ -153,14 +157,14 @@ def find_bound_names(tokens: Sequence[Token]) -> frozenset[str]:
 
 
 def find_paths(tokens: Sequence[Token], names: frozenset[str]) -> dict[str, Path]:
-    """Return the part that is used of each variable in `names`, without unused variables."""
+    """Return the parts of each variable in `names` that the selector uses, if any."""
     paths: dict[str, Path] = {}
     for index, token in enumerate(tokens):
         is_member = index > 0 and tokens[index - 1].text == "."
         if token.kind == "name" and token.text in names and not is_member:
             path = paths.setdefault(token.text, Path())
             for key in _read_following_keys(tokens, index + 1):
-                path = path.below.setdefault(key, Path())
+                path = path.children.setdefault(key, Path())
             path.whole = True
     return paths
 
@@ -174,14 +178,14 @@ def _read_following_keys(tokens: Sequence[Token], index: int) -> Iterator[str]:
             ]:
                 yield name
                 index += 2
-            case ["[", key, "]"] if tokens[index + 1].kind == "text" and _is_simple(key):
+            case ["[", key, "]"] if tokens[index + 1].kind == "text" and _is_plain_string(key):
                 yield key[1:-1]
                 index += 3
             case _:
                 return
 
 
-def _is_simple(literal: str) -> bool:
+def _is_plain_string(literal: str) -> bool:
     quote = literal[0]
     return quote in "\"'" and "\\" not in literal and literal[1:2] != quote
 
@@ -190,7 +194,7 @@ def check_work(cost: Cost, variables: Mapping[str, Any]) -> None:
     """Raise InvalidRequest if iterating over these values could take too long."""
     if not cost.iterates:
         return
-    longest, size = _measure(variables)
+    longest, size = _measure_size(variables)
     if longest > MAX_ITEMS:
         raise InvalidRequest(
             f"it iterates over values with a list or map of {longest:,} items, "
@@ -203,7 +207,7 @@ def check_work(cost: Cost, variables: Mapping[str, Any]) -> None:
         )
 
 
-def _measure(value: Any) -> tuple[int, int]:
+def _measure_size(value: Any) -> tuple[int, int]:
     """Return the length of the longest list or map, and the number of all values.
 
     A long string counts as several values.
@@ -214,6 +218,6 @@ def _measure(value: Any) -> tuple[int, int]:
         items = list(value)
     else:
         return 0, 1 + (len(value) // 64 if isinstance(value, (str, bytes)) else 0)
-    sizes = [_measure(item) for item in items]
+    sizes = [_measure_size(item) for item in items]
     longest = max((inner for inner, _ in sizes), default=0)
     return max(longest, len(value)), 1 + sum(size for _, size in sizes)

@@ -1,6 +1,6 @@
 """Selectors: CEL expressions over `deployment`, `environment`, `resource` and `jobAgent`.
 
-If the answer depends on a key that doesn't exist, the selector doesn't match, even with `!=` and
+If the result depends on a key that doesn't exist, the selector doesn't match, even with `!=` and
 `!`. The selector of a policy does match then: a typo must not switch a policy off. See
 docs/reference/selectors.md, which also lists the limits; `selector_cost` enforces them.
 """
@@ -45,7 +45,7 @@ KEYS: Final[Mapping[str, frozenset[str]]] = {
     "resource": frozenset(("id", "identifier", "name", "kind", "version", "config", "metadata")),
     "jobAgent": frozenset(("id", "name", "type")),
 }
-"""What selectors can use: the `describe()` of each class in `domain/inventory.py`."""
+"""The keys of each variable, as returned by `describe()` in `domain/inventory.py`."""
 VARIABLES: Final = frozenset(KEYS)
 _TYPES: Final = {"bool", "bytes", "double", "duration", "int", "list", "map", "null_type"} | {
     *("string", "timestamp", "type", "uint")
@@ -59,7 +59,7 @@ _TIME: Final = {"getDate", "getDayOfMonth", "getDayOfWeek", "getDayOfYear", "get
 _FUNCTIONS: Final = _CONVERSIONS | _TEXT | _EXTENSIONS | _TIME
 _CEL_NAMES: Final = {"str": "string", "float": "double", "dict": "map", "NoneType": "null"}
 _MATCHES: Final = "matchesWithRe2"
-"""Replaces `matches`: the engine's own can take seconds to compile a pattern, in each call."""
+"""Replaces `matches`: the built-in function can take seconds to compile a pattern on each call."""
 _SECONDS_PER_CALL: Final = 0.001
 _SPARE_SECONDS: Final = 1.0
 """The CPU time that all calls of a selector together may take beyond `_SECONDS_PER_CALL`."""
@@ -70,7 +70,7 @@ _POSITION: Final = re.compile(r"ERROR: <input>:(\d+):(\d+): (?:Syntax error: )?(
 class Selector:
     """A compiled selector. Call it with the four variables as maps.
 
-    `references` are the variables that its answer can depend on.
+    `references` are the variables that its result can depend on.
     """
 
     text: str
@@ -94,8 +94,8 @@ class Selector:
             check_work(self._cost, used)
         except InvalidRequest as error:
             _fail(self.text, error.message)
-        answer = _evaluate(self.text, self._program, used)
-        return absent if answer is None else answer
+        result = _evaluate(self.text, self._program, used)
+        return absent if result is None else result
 
 
 class CelSelectors:
@@ -124,13 +124,13 @@ class CelSelectors:
             return await isolation.run(_call_with_matcher, function, deployment, inventory, request)
 
     def make_matcher(self, *, absent: bool = False) -> Matches:
-        """Return a function that matches selectors and remembers its answers.
+        """Return a function that matches selectors and caches its results.
 
         Use it for one version of an inventory only. A selector that uses only the resource is
-        evaluated once for all environments. `absent` is the answer if a key doesn't exist. The
+        evaluated once for all environments. `absent` is the result if a key doesn't exist. The
         function raises InvalidRequest if a selector takes too much CPU time.
         """
-        answers: dict[tuple[str, ...], bool] = {}
+        results: dict[tuple[str, ...], bool] = {}
         excess_seconds = defaultdict[str, float](float)
 
         def matches(text: str, scope: Mapping[str, Any]) -> bool:
@@ -141,13 +141,13 @@ class CelSelectors:
                 f"{name}:{scope[name]['id']}" for name in sorted(selector.references & scope.keys())
             ]
             key = (text, *ids)
-            if key not in answers:
+            if key not in results:
                 if excess_seconds[text] > _SPARE_SECONDS:
                     _fail(text, "it takes too long: simplify it, or select by metadata")
                 started = thread_time()
-                answers[key] = selector(scope, absent=absent)
+                results[key] = selector(scope, absent=absent)
                 excess_seconds[text] += thread_time() - started - _SECONDS_PER_CALL
-            return answers[key]
+            return results[key]
 
         return matches
 
@@ -190,7 +190,7 @@ def compile_selector(text: str | None) -> Selector:
 def _replace_matches(text: str, tokens: Sequence[Token]) -> str:
     for index, token in reversed(list(enumerate(tokens))):
         if token.text == "matches" and is_call(tokens, index):
-            text = text[: token.at] + _MATCHES + text[token.at + len(token.text) :]
+            text = text[: token.offset] + _MATCHES + text[token.offset + len(token.text) :]
     return text
 
 
@@ -201,14 +201,14 @@ def check_selector(text: str | None) -> None:
     """
     selector = compile_selector(text)
     for name, path in sorted(selector._paths.items()):
-        for key in sorted(path.below.keys() - KEYS[name]):
+        for key in sorted(path.children.keys() - KEYS[name]):
             _fail(selector.text, f"{name} has no {key!r}; {suggest(key, sorted(KEYS[name]))}")
 
 
 def _check_result_type(selector: Selector) -> None:
     """Evaluate the selector over empty maps: the result is true, false or "no such key".
 
-    Errors that depend on values, such as a division by zero, are left for real values.
+    Errors that depend on values, such as a division by zero, are ignored here.
     """
     empty: dict[str, Any] = {name: {} for name in VARIABLES}
     check_work(selector._cost, empty)
@@ -236,25 +236,25 @@ def _compile(text: str) -> "cel.Program":
 
 
 def _evaluate(text: str, program: "cel.Program", variables: Mapping[str, Any]) -> bool | None:
-    """Return the answer, or None if it depends on a key that doesn't exist."""
+    """Return the result, or None if it depends on a key that doesn't exist."""
     import cel
 
     try:
-        answer = program.execute(cel.Context(dict(variables), _make_extensions()))
+        result = program.execute(cel.Context(dict(variables), _make_extensions()))
     except LookupError:
         return None
     except Exception as error:
         reason = " ".join(str(error).split(". ")[0].split())
         _fail(text, reason.replace(_MATCHES, "matches"), error)
     except BaseException as error:
-        # A panic of the engine isn't an Exception. A cancellation isn't one either, and must pass.
+        # The engine's panics derive from BaseException. So do cancellations, which must propagate.
         if type(error).__name__ != "PanicException":
             raise
         _fail(text, "the CEL engine can't evaluate it", error)
-    if not isinstance(answer, bool):
-        kind = type(answer).__name__
+    if not isinstance(result, bool):
+        kind = type(result).__name__
         _fail(text, f"the result has the type {_CEL_NAMES.get(kind, kind)}, expected true or false")
-    return answer
+    return result
 
 
 @cache

@@ -54,14 +54,14 @@ class Templates:
     async def render(self, value: Any, variables: Mapping[str, Any], *, where: str = "") -> Any:
         """Return a copy of `value` with every string in it rendered.
 
-        `where` is the path of `value` in messages. Each result can have 1 MiB. Raises AgentRejected
-        with the path of the template and what is wrong.
+        `where` is the path of `value` in messages. Each result is limited to 1 MiB. Raises
+        AgentRejected with the path of the template and the reason.
         """
         texts = {_format_path(where, path): text for path, text in _find_templates(value, ())}
         if not texts:
             return value
         rendered = await self._render(texts, variables)
-        return _replace(value, where, rendered.__getitem__)
+        return _replace_templates(value, where, rendered.__getitem__)
 
     async def _render(
         self, texts: Mapping[str, str], variables: Mapping[str, Any]
@@ -74,14 +74,14 @@ class Templates:
         except ChildDied as error:
             raise AgentUnavailable(f"cannot render templates: {error.message}") from error
         except ProgramStopped as error:
-            raise AgentRejected(self._limit_message(list(texts))) from error
+            raise AgentRejected(self._describe_exceeded_limit(list(texts))) from error
         return dict(zip(texts, values, strict=True))
 
-    def _limit_message(self, paths: list[str]) -> str:
-        place = paths[0] if len(paths) == 1 else f"{paths[0]}, or another one of this config,"
+    def _describe_exceeded_limit(self, paths: list[str]) -> str:
+        location = paths[0] if len(paths) == 1 else f"{paths[0]}, or another one of this config,"
         wall = self._limits.wall.total_seconds()
         return (
-            f"template {place} takes too much time or memory: the limits are {wall:g} s, "
+            f"template {location} takes too much time or memory: the limits are {wall:g} s, "
             f"{self._limits.memory_bytes:,} bytes of memory and {self._limits.output_bytes:,} "
             "bytes of results; look for a long loop"
         )
@@ -104,7 +104,7 @@ def find_absent_template_keys(
 ) -> Iterator[tuple[Path, str]]:
     """Yield the path of each template that uses a key which a variable never has, and the problem.
 
-    `keys` are the keys of each variable. A variable that isn't in there may have any keys.
+    `keys` are the keys of each variable. A variable that isn't listed may have any keys.
     """
     for path, text in _find_templates(value, ()):
         from foretell.inventory.template_child import find_absent_keys  # Jinja loads slowly
@@ -126,23 +126,25 @@ def _find_templates(value: Any, path: Path) -> Iterator[tuple[Path, str]]:
             pass
 
 
-def _format_path(where: str, path: Path) -> str:
+def _format_path(prefix: str, path: Path) -> str:
     for step in path:
-        where = f"{where}[{step}]" if isinstance(step, int) else _append_key(where, step)
-    return where
+        prefix = f"{prefix}[{step}]" if isinstance(step, int) else _append_key(prefix, step)
+    return prefix
 
 
-def _replace(value: Any, path: str, rendered: Callable[[str], Any]) -> Any:
+def _replace_templates(value: Any, path: str, rendered: Callable[[str], Any]) -> Any:
     match value:
         case str() if any(opening in value for opening in _OPENINGS):
             return rendered(path)
         case Mapping():
             return {
-                key: _replace(item, _append_key(path, key), rendered) for key, item in value.items()
+                key: _replace_templates(item, _append_key(path, key), rendered)
+                for key, item in value.items()
             }
         case list() | tuple():
             return [
-                _replace(item, f"{path}[{index}]", rendered) for index, item in enumerate(value)
+                _replace_templates(item, f"{path}[{index}]", rendered)
+                for index, item in enumerate(value)
             ]
         case _:
             return value

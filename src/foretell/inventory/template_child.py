@@ -1,6 +1,6 @@
 """The child process that renders templates for `foretell.inventory.template`.
 
-`find_problem` and `find_absent_keys` only read a template, so they are used outside the child too.
+`find_problem` and `find_absent_keys` only parse a template, so they are used outside the child too.
 """
 
 import json
@@ -19,24 +19,24 @@ from jinja2.meta import find_undeclared_variables
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 from jinja2.utils import missing
 
-# The limit of a ConfigMap (Kubernetes, "ConfigMaps").
+# The size limit of a ConfigMap (Kubernetes, "ConfigMaps").
 MAX_VALUE_BYTES: Final = 1024**2
 _MAX_ITEMS: Final = 100_000
 _NAMES_SHOWN: Final = 20
-_REMEMBERED_LENGTH: Final = 4096
+_MAX_CACHED_LENGTH: Final = 4096
 # An expression begins after these words, so a dot there begins a Go path.
 _OPENERS: Final = frozenset(
     ("if", "elif", "else", "and", "or", "not", "in", "is", "set", "for", "with", "call", "filter")
 )
 _OPERANDS: Final = frozenset(("name", "string", "integer", "float", "rparen", "rbracket", "rbrace"))
 
-_LANGUAGE: Final = (
+_SYNTAX_HINT: Final = (
     "templates are Jinja; Go syntax works only for paths such as {{ .release.version.tag }}"
 )
 _TYPE_NAMES: Final = {"dict": "map", "list": "list", "str": "string", "NoneType": "null"}
 
 
-class Refused(Exception):
+class InvalidTemplate(Exception):
     """A template is invalid. The message is for its author and begins with the path."""
 
 
@@ -67,8 +67,8 @@ class _Missing(StrictUndefined):
 def _list_names(names: Any) -> str:
     ordered = sorted(map(str, names))
     omitted = len(ordered) - _NAMES_SHOWN
-    ending = f" and {omitted} more" if omitted > 0 else ""
-    return ", ".join(ordered[:_NAMES_SHOWN]) + ending if ordered else "nothing"
+    suffix = f" and {omitted} more" if omitted > 0 else ""
+    return ", ".join(ordered[:_NAMES_SHOWN]) + suffix if ordered else "nothing"
 
 
 class _Unknown(str):
@@ -90,14 +90,16 @@ class _GoPaths(Extension):
     """Reads `{{ .release.name }}` as `{{ release.name }}`."""
 
     def filter_stream(self, stream: TokenStream) -> Iterator[Token]:
-        before, operand = "", False
+        previous_type, follows_operand = "", False
         for token in stream:
-            begins = not operand and before != "dot" and stream.current.type == "name"
-            if token.type == "dot" and begins:
+            starts_path = (
+                not follows_operand and previous_type != "dot" and stream.current.type == "name"
+            )
+            if token.type == "dot" and starts_path:
                 continue
-            keyword = before != "dot" and token.type == "name" and token.value in _OPENERS
-            operand = token.type in _OPERANDS and not keyword
-            before = token.type
+            keyword = previous_type != "dot" and token.type == "name" and token.value in _OPENERS
+            follows_operand = token.type in _OPERANDS and not keyword
+            previous_type = token.type
             yield token
 
 
@@ -117,7 +119,7 @@ class _Environment(ImmutableSandboxedEnvironment):
 
 
 def _format_value(value: Any) -> Any:
-    """Return a value as part of a longer text: JSON, and nothing for null."""
+    """Format a value for use inside a string: as JSON, except for strings and null."""
     if isinstance(value, (str, Undefined)):
         return value
     if value is None:
@@ -150,7 +152,7 @@ def _make_environment() -> _Environment:
         extensions=[_GoPaths],
         keep_trailing_newline=True,
     )
-    # The same input must give the same plan, so remove what is random.
+    # The same input must give the same plan, so remove the random functions.
     del environment.globals["lipsum"]
     del environment.filters["random"]
     return environment
@@ -162,24 +164,24 @@ _GLOBALS: Final = frozenset(_ENVIRONMENT.globals)
 
 def _compile_template(text: str) -> Callable[[Mapping[str, Any]], Any]:
     # Long templates are rarely reused, and would fill the memory.
-    compiled = _remembered if len(text) <= _REMEMBERED_LENGTH else _compile
-    return compiled(text)
+    compile_text = _compile_cached if len(text) <= _MAX_CACHED_LENGTH else _compile
+    return compile_text(text)
 
 
 def _compile(text: str) -> Callable[[Mapping[str, Any]], Any]:
     tree = _ENVIRONMENT.parse(text)
     if len(tree.body) == 1 and isinstance(output := tree.body[0], nodes.Output):
-        only = output.nodes[0]
-        if len(output.nodes) == 1 and not isinstance(only, nodes.TemplateData):
-            # As Environment.compile_expression does, which takes a source without the braces.
-            body: list[nodes.Node] = [nodes.Assign(nodes.Name("result", "store"), only, lineno=1)]
+        node = output.nodes[0]
+        if len(output.nodes) == 1 and not isinstance(node, nodes.TemplateData):
+            # This mirrors Environment.compile_expression, which doesn't accept the braces.
+            body: list[nodes.Node] = [nodes.Assign(nodes.Name("result", "store"), node, lineno=1)]
             template = _ENVIRONMENT.from_string(nodes.Template(body, lineno=1))
             expression = TemplateExpression(template, undefined_to_none=False)
             return lambda variables: _convert_to_json(expression(variables))
     return _ENVIRONMENT.from_string(text).render
 
 
-_remembered: Final = lru_cache(maxsize=512)(_compile)
+_compile_cached: Final = lru_cache(maxsize=512)(_compile)
 
 
 def render(request: Mapping[str, Any]) -> list[Any]:
@@ -230,15 +232,15 @@ def _find_used_keys(tree: nodes.Node) -> Iterator[tuple[str, str]]:
 
 def _render_text(path: str, source: str, variables: Mapping[str, Any]) -> Any:
     _Missing.source = source
-    place = f"{path}: " if path else ""
+    prefix = f"{path}: " if path else ""
     try:
         value = _compile_template(source)(variables)
         text = value if isinstance(value, str) else json.dumps(value, allow_nan=False)
         size_bytes = len(text.encode())
     except Exception as error:
-        raise Refused(f"{place}{_explain_error(error)}") from error
+        raise InvalidTemplate(f"{prefix}{_explain_error(error)}") from error
     if size_bytes > MAX_VALUE_BYTES:
-        raise Refused(f"{place}the result is larger than {MAX_VALUE_BYTES:,} bytes")
+        raise InvalidTemplate(f"{prefix}the result is larger than {MAX_VALUE_BYTES:,} bytes")
     return value
 
 
@@ -246,7 +248,7 @@ def _explain_error(error: Exception) -> str:
     """Return the message for the author. Unknown exceptions may quote values, so only name them."""
     match error:
         case TemplateSyntaxError():
-            return f"line {error.lineno}: {error.message} ({_LANGUAGE})"
+            return f"line {error.lineno}: {error.message} ({_SYNTAX_HINT})"
         case SecurityError():
             return f"not allowed in a template: {error}"
         case UndefinedError() | TemplateRuntimeError() | TypeError() | OverflowError():

@@ -43,7 +43,7 @@ Duration = Annotated[timedelta, BeforeValidator(parse_duration)]
 
 
 def format_duration(duration: timedelta) -> str:
-    """Return the duration as files write it: `1h30m`."""
+    """Return the duration in the format of inventory files, such as `1h30m`."""
     minutes, seconds = divmod(int(duration.total_seconds()), 60)
     hours, minutes = divmod(minutes, 60)
     parts = ((hours, "h"), (minutes, "m"), (seconds, "s"))
@@ -67,9 +67,9 @@ _MIN_WORD_SIMILARITY = 65
 
 @dataclass(frozen=True, slots=True)
 class FieldError:
-    """What is wrong with the value at `path`, and what was expected.
+    """A validation error for the value at `path`.
 
-    `missing`: there is no value. `unknown`: the key itself is wrong.
+    `missing` is true if a required value is absent, and `unknown` if the key isn't recognized.
     """
 
     path: tuple[str | int, ...]
@@ -90,7 +90,7 @@ def format_path(path: Sequence[str | int]) -> str:
 
 
 def describe_field_errors(error: ValidationError, model: type[BaseModel]) -> list[FieldError]:
-    """Return pydantic's errors in plain words. None quotes a value, which may be a secret."""
+    """Return pydantic's errors in plain words. They omit values, which may be secrets."""
     return [
         FieldError(
             path=detail["loc"],
@@ -135,8 +135,8 @@ def suggest(word: str, valid: Sequence[str]) -> str:
     """Return "did you mean …?" with the valid word that is most like `word`, or list them all."""
     from rapidfuzz import fuzz, process  # slow to import
 
-    # Compare whole words first: `tga` is `tag`, although it is also like a part of `metadata`.
-    names = [name for name in valid if len(name) > 2]  # `id` is like everything
+    # Compare whole words first: `tga` should suggest `tag`, not a partial match in `metadata`.
+    names = [name for name in valid if len(name) > 2]  # `id` partially matches too many words
     best = process.extractOne(
         word, names, scorer=fuzz.ratio, score_cutoff=_MIN_WORD_SIMILARITY
     ) or process.extractOne(word, names, score_cutoff=_MIN_SIMILARITY)

@@ -125,6 +125,7 @@ async def test_objects_that_a_removed_application_leaves_behind_are_kept(
     assert (change.action, KEPT in change.tags) == (Action.DELETE, not cascades)
     assert ("leaves its objects in the cluster" in outcome.message) is not cascades
     assert "no longer renders any objects" not in outcome.message
+    assert "renders no objects" not in outcome.message
 
 
 async def test_a_renamed_application_is_compared_with_the_old_one(world: World) -> None:

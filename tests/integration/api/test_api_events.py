@@ -9,7 +9,7 @@ import pytest
 
 from foretell.cli.client import Client, DeploymentAddress, Event, open_client, parse_events
 from foretell.cli.options import Server
-from foretell.cli.plan.remote import show_remotely
+from foretell.cli.plan.remote import fetch_report
 from foretell.domain.errors import InvalidRequest, NotFound
 from foretell.domain.plan import PlanId, PlanStatus
 from foretell.domain.summary import choose_exit_code
@@ -99,8 +99,8 @@ async def test_diffs_can_have_more_or_less_context(site: Site) -> None:
     plan = await site.submit()
     async with asyncio.timeout(TIMEOUT), served(site.app) as address:
         server = Server(address, site.tokens["viewer"])
-        stored = await show_remotely(server, WEB, plan["id"])
-        bare = await show_remotely(server, WEB, plan["id"], 0)
+        stored = await fetch_report(server, WEB, plan["id"])
+        bare = await fetch_report(server, WEB, plan["id"], 0)
     assert f" {REST}" in (stored.targets[0].diff or "")
     assert "@@ -1 +1 @@\n-image: v1\n+image: v2\n" in (bare.targets[0].diff or "")
     assert REST not in (bare.targets[0].diff or "")

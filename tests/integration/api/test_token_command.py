@@ -37,7 +37,7 @@ def test_tokens_can_be_created_listed_and_revoked() -> None:
 
 def test_a_token_without_expiry_does_not_look_revoked() -> None:
     run("create", "ci", "--role", "admin")
-    assert "(no end)" in run("list")
+    assert "never" in run("list")
     assert "revoked" not in run("list")
 
 

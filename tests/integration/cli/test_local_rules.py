@@ -144,5 +144,5 @@ def test_an_unusable_output_folder_is_an_error_before_the_plan(
 ) -> None:
     (tmp_path / "file").write_text("")
     assert run(["plan", "--local", "--policy-input", str(tmp_path / "file")]) == 1
-    assert "--policy-input: can't make" in capsys.readouterr().err
+    assert "--policy-input: cannot create" in capsys.readouterr().err
     structlog.reset_defaults()

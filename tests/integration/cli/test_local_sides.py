@@ -130,7 +130,7 @@ async def test_a_note_says_which_version_of_a_changed_policy_is_used(
     commit(repository)
     write(repository / "inventory.yaml", INVENTORY + policy.replace("SELECTOR", "'false'"))
     await sides(repository)
-    assert "policy guard changes: using that of HEAD" in capsys.readouterr().err
+    assert "policy guard changed: using the version at HEAD" in capsys.readouterr().err
 
 
 async def test_a_warning_says_that_the_base_has_new_commits(

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from foretell.cli import tfplan
-from foretell.cli.options import Ending
+from foretell.cli.options import CommandExit
 from foretell.domain.errors import InvalidRequest
 
 SECRET = "Canary-77-of-the-mine"
@@ -40,7 +40,7 @@ def foretell(
         code = 0
         try:
             tfplan.app(args=arguments, standalone_mode=False)
-        except Ending as ending:
+        except CommandExit as ending:
             code = ending.code
         output = capsys.readouterr()
         return code, output.out, output.err

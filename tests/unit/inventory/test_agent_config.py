@@ -111,4 +111,4 @@ def test_an_inventory_opens_only_keys_that_the_agent_declares() -> None:
         parse_inventory({"a.yaml": refused}, agents=Installed())
     message = str(error.value)
     assert "jobAgents[0].requestKeys[1]: a request can't set 'chart'" in message
-    assert "expected some of color, size" in message
+    assert "allowed keys: color, size" in message

@@ -20,7 +20,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Leftovers, Outcome, Pending
-from foretell.inventory.agent_config import is_open
+from foretell.inventory.agent_config import is_unresolved
 from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import reject_unreachable_hosts
 from foretell.kit.clock import Phases
@@ -86,7 +86,7 @@ class ArgoCdAgent(Agent):
     ) -> Leftovers:
         """Sweep the server of `config`, or all used servers if its address is a template."""
         own = {key: config[key] for key in _SERVER_KEYS if key in config}
-        if any(is_open(value) for value in own.values()) or "serverUrl" not in own:
+        if any(is_unresolved(value) for value in own.values()) or "serverUrl" not in own:
             servers, timeout, secrets = self._servers.list_all(), DEFAULT_TIMEOUT, []
         else:
             read = CONFIG.read({**own, "template": "unused"})

@@ -1,4 +1,4 @@
-"""Put the example on a server: its inventory, and a release that is already deployed."""
+"""Set up the example on a server: its inventory, and a release that is already deployed."""
 
 import shutil
 from pathlib import Path
@@ -41,7 +41,7 @@ async def create_example(backend: "Backend") -> Path:
     file = folder / "inventory.yaml"
     file.write_text(add_repository(file.read_text(), folder))
     loaded = load_inventory([file])
-    await _save(backend, loaded)
+    await _save_inventory(backend, loaded)
     await _record_deployments(backend, loaded.inventory)
     return file
 
@@ -70,13 +70,13 @@ def _get_repository_folder(settings: Settings) -> Path:
 
 
 def add_repository(inventory: str, repository: Path) -> str:
-    """Add what a server needs: the chart's repository and revision, and where checks may go."""
-    where = f"      repoURL: {repository}\n      revision: '{{{{ version.tag }}}}'\n"
+    """Add the chart's repository and revision, and the GitHub repository that gets the checks."""
+    source = f"      repoURL: {repository}\n      revision: '{{{{ version.tag }}}}'\n"
     labels = "    metadata: {github/owner: acme, github/repo: shop}\n"
-    return inventory.replace(_CHART, _CHART + where).replace(_SLUG, _SLUG + labels)
+    return inventory.replace(_CHART, _CHART + source).replace(_SLUG, _SLUG + labels)
 
 
-async def _save(backend: "Backend", loaded: LoadedInventory) -> None:
+async def _save_inventory(backend: "Backend", loaded: LoadedInventory) -> None:
     slug = loaded.workspace
     workspace = Workspace(WorkspaceId(make_workspace_id(slug)), slug, "Demo")
     async with backend.store.begin() as tx:
@@ -104,7 +104,7 @@ async def _record_deployments(backend: "Backend", inventory: Inventory) -> None:
 
 def write_next_steps(address: str, token: str | None, inventory: Path) -> str:
     """Return the commands to run next. `token` is None if an earlier start printed it."""
-    name = find_program_name(elsewhere=True)
+    name = find_program_name(absolute=True)
     token_hint = (
         "the first admin token, which is shown only once"
         if token
@@ -124,7 +124,7 @@ or
     curl -X POST $FORETELL_URL/v1/workspaces/demo/deployments/storefront/plan \\
       -H "Authorization: Bearer $FORETELL_TOKEN" -d '{{"tag": "{HEAD_TAG}"}}'
 
-To change what may be planned, edit its inventory and send it:
+To change the targets or the rules, edit the inventory and apply it:
 
     {name} inventory apply {inventory}
 """

@@ -18,7 +18,7 @@ from foretell.cli.diff.sources import (
     read_revision,
     read_side,
 )
-from foretell.cli.options import Ending
+from foretell.cli.options import CommandExit
 from foretell.cli.output import (
     LINES_SHOWN,
     make_console,
@@ -209,7 +209,8 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         bool, typer.Option("--line-numbers", help="Number the lines of side-by-side output.")
     ] = False,
     detailed_exitcode: Annotated[
-        bool, typer.Option("--detailed-exitcode", help="Exit with 2 for changes or unknown.")
+        bool,
+        typer.Option("--detailed-exitcode", help="Exit with 2 if there are or may be changes."),
     ] = False,
 ) -> None:
     """Compare Kubernetes manifests and show what changes.
@@ -237,7 +238,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     comparison, names = asyncio.run(_read_and_compare(request, options))
     write_comparison(comparison, names, Shape(output, context, full, line_numbers))
     differs = comparison.has_changes or comparison.incomparable > 0
-    raise Ending(2 if detailed_exitcode and differs else 0)
+    raise CommandExit(2 if detailed_exitcode and differs else 0)
 
 
 def _check(request: Request) -> None:

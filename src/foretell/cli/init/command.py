@@ -10,9 +10,9 @@ import typer
 from foretell.cli.init.inventory import Deployments, group_targets, write_inventory
 from foretell.cli.init.layout import Layout
 from foretell.cli.init.roots import find_aliases, select_roots
-from foretell.cli.options import Ending, Output, find_program_name
+from foretell.cli.options import CommandExit, Output, find_program_name
 from foretell.cli.output import write_reports
-from foretell.cli.plan.command import choose_worst_code
+from foretell.cli.plan.command import choose_worst_exit_code
 from foretell.cli.plan.local import LocalPlan, plan_locally
 from foretell.cli.progress import show_progress
 from foretell.domain.digest import MIN_KEY_BYTES
@@ -67,7 +67,7 @@ def init(
     option = "" if file == Path(_DEFAULT_FILE) else f" --file {file}"
     typer.echo(f"\nCheck {file} and commit it. Then change a file, and run:\n")
     typer.echo(f"    {find_program_name()} plan --local{option}")
-    raise Ending(code)
+    raise CommandExit(code)
 
 
 async def _find_deployments(root: Path) -> Deployments:
@@ -98,7 +98,7 @@ def _show_first_plan(root: Path, file: Path, deployments: Deployments) -> int:
     with show_progress() as progress:
         reports = asyncio.run(plan_locally(LocalPlan(file, base, WORKTREE), progress))
     write_reports(reports, Output.TABLE)
-    return choose_worst_code(reports, detailed=False, allow_empty=False)
+    return choose_worst_exit_code(reports, detailed=False, allow_empty=False)
 
 
 async def _choose_base(root: Path, deployments: Deployments) -> tuple[str, str]:

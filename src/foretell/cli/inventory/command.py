@@ -40,27 +40,30 @@ def validate(files: Files = DEFAULT_FILES) -> None:
 
     Example:  foretell inventory validate inventory.yaml
     """
-    loaded = _load(files)
+    loaded = _load_and_check(files)
     items = loaded.inventory
-    typer.echo(
-        f"workspace {loaded.workspace}: {_count(items.deployments, 'deployment')}, "
-        f"{_count(items.environments, 'environment')}, {_count(items.resources, 'resource')}, "
-        f"{_count(items.agents, 'job agent')}, {_count(items.policies, 'policy', 'policies')}"
+    counts = (
+        _format_count(items.deployments, "deployment"),
+        _format_count(items.environments, "environment"),
+        _format_count(items.resources, "resource"),
+        _format_count(items.agents, "job agent"),
+        _format_count(items.policies, "policy", "policies"),
     )
+    typer.echo(f"workspace {loaded.workspace}: {', '.join(counts)}")
     for slug in sorted(loaded.targets)[:_MAX_LISTED]:
-        typer.echo(f"{slug}: {_count_targets(loaded.targets[slug])}")
+        typer.echo(f"{slug}: {_describe_targets(loaded.targets[slug])}")
     if len(loaded.targets) > _MAX_LISTED:
         typer.echo(f"and {len(loaded.targets) - _MAX_LISTED} more deployments")
 
 
-def _count_targets(selected: DeploymentTargets) -> str:
+def _describe_targets(selected: DeploymentTargets) -> str:
     """Return a text such as `3 targets (production 2, staging 1)`."""
     counts = Counter(target.environment.name for target in selected.targets)
     numbers = ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
-    return _count(selected.targets, "target") + (f" ({numbers})" if numbers else "")
+    return _format_count(selected.targets, "target") + (f" ({numbers})" if numbers else "")
 
 
-def _count(items: Sized, singular: str, plural: str = "") -> str:
+def _format_count(items: Sized, singular: str, plural: str = "") -> str:
     return f"{len(items)} {singular if len(items) == 1 else plural or f'{singular}s'}"
 
 
@@ -74,7 +77,7 @@ def diff(
 
     Example:  foretell inventory diff inventory.yaml --server https://foretell.example.com
     """
-    _send(files, Server(server, token), dry_run=True)
+    _send_inventory(files, Server(server, token), dry_run=True)
 
 
 @app.command("apply")
@@ -95,26 +98,30 @@ def apply(
 
     Example:  foretell inventory apply inventory.yaml --create-workspace
     """
-    _send(files, Server(server, token), dry_run=False, create=create_workspace)
+    _send_inventory(files, Server(server, token), dry_run=False, create=create_workspace)
 
 
-def _send(files: list[Path], server: Server, *, dry_run: bool, create: bool = False) -> None:
-    loaded = _load(files)
+def _send_inventory(
+    files: list[Path], server: Server, *, dry_run: bool, create: bool = False
+) -> None:
+    loaded = _load_and_check(files)
     text = merge_files(files, loaded.inventory)
-    answer = asyncio.run(_put(server, loaded.workspace, text, dry_run=dry_run, create=create))
-    for change in answer["changes"]:
+    response = asyncio.run(
+        _put_inventory(server, loaded.workspace, text, dry_run=dry_run, create=create)
+    )
+    for change in response["changes"]:
         fields = f" ({', '.join(change['fields'])})" if change["fields"] else ""
         typer.echo(f"{change['action']} {change['kind']}/{change['ref']}{fields}")
-    if not answer["changes"]:
+    if not response["changes"]:
         typer.echo("no changes")
     # The server repeats the warnings that were already printed here.
     printed = {warning.message for warning in loaded.warnings}
-    for warning in answer["warnings"]:
+    for warning in response["warnings"]:
         if warning["message"] not in printed:
             typer.echo(f"warning: {Problem(**warning)}", err=True)
 
 
-async def _put(
+async def _put_inventory(
     server: Server, workspace: str, text: str, *, dry_run: bool, create: bool
 ) -> Mapping[str, Any]:
     async with open_client(server.url, server.token) as client:
@@ -128,7 +135,7 @@ async def _put(
         return await client.put_inventory(workspace, text)
 
 
-def _load(files: list[Path]) -> LoadedInventory:
+def _load_and_check(files: list[Path]) -> LoadedInventory:
     from foretell.wiring.local import find_installed_agents
 
     loaded = load_inventory(files, agents=find_installed_agents(read_settings()))
@@ -141,7 +148,7 @@ def _load(files: list[Path]) -> LoadedInventory:
 
 
 def merge_files(paths: Sequence[Path], inventory: Inventory) -> str:
-    """Return one YAML document with the items of all files, and rules as text, not as files.
+    """Return one YAML document with the items of all files, with rule files inlined.
 
     `inventory` is the valid inventory that was loaded from `paths`.
     """

@@ -1,4 +1,4 @@
-"""`foretell inventory import`: write an inventory from the data of another system."""
+"""`foretell inventory import`: import an inventory from another system."""
 
 import asyncio
 import sys
@@ -8,25 +8,25 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.argocd import find_argo_server, read_applications_of
+from foretell.cli.argocd import fetch_applications, find_argo_server
 from foretell.cli.options import CaFileOption, RepoOption
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.argo_inventory import Application, write_inventory
 from foretell.formats.argo_inventory.inventory import write_manifest
 from foretell.formats.yaml import dump
 
-app = typer.Typer(help="Write an inventory from the data of another system.", no_args_is_help=True)
+app = typer.Typer(help="Import an inventory from another system.", no_args_is_help=True)
 
 STDOUT = "-"
 
 
 @app.callback()
 def _group() -> None:
-    """Write an inventory from the data of another system."""
+    """Import an inventory from another system."""
 
 
 @app.command("argo-cd")
-def argo_cd(
+def import_argo_cd(
     server: Annotated[
         str,
         typer.Option("--server", envvar="ARGOCD_SERVER", help="The address of Argo CD."),
@@ -51,7 +51,7 @@ def argo_cd(
     Example:  foretell inventory import argo-cd --server argocd.example.com --repo shop/platform
     """
     argo_cd_server = find_argo_server(server, ca_file)
-    applications = asyncio.run(read_applications_of(argo_cd_server, repo))
+    applications = asyncio.run(fetch_applications(argo_cd_server, repo))
     document = write_inventory(
         applications,
         server=argo_cd_server.url,
@@ -61,8 +61,10 @@ def argo_cd(
     )
     _write(dump(document), output)
     if output != STDOUT:
-        paths = len({application.path for application in applications})
-        typer.echo(f"{output}: {len(applications)} Applications in {paths} folders", err=True)
+        folder_count = len({application.path for application in applications})
+        typer.echo(
+            f"{output}: {len(applications)} Applications in {folder_count} folders", err=True
+        )
     _warn_about_secrets(applications)
 
 

@@ -15,7 +15,7 @@ from foretell.agents.argocd.config import ProposedCommit
 from foretell.agents.argocd.discovery import Discovery, convert_applications, discover_applications
 from foretell.cli.argocd import ArgoServer, find_argo_server, select_by_source
 from foretell.cli.log import start_log
-from foretell.cli.plan.local import report_with_context, run_plans
+from foretell.cli.plan.local import make_report_with_context, run_plans
 from foretell.cli.progress import ProgressCallback
 from foretell.domain.errors import ForetellError, InvalidRequest
 from foretell.domain.inventory import Deployment, Inventory
@@ -49,10 +49,10 @@ FILES_WITH_REFERENCES = frozenset((*CHART_FILES, *KUSTOMIZATION_FILES))
 
 @dataclass(frozen=True, slots=True)
 class ArgoPlan:
-    """The commit to plan.
+    """The options of `foretell plan --argocd`.
 
-    Without a `repository` and a `sha`, it's what is checked out in the current folder. Without a
-    `base`, all Applications are planned, and without a `branch`, those of all branches.
+    `repository` and `sha` default to the checkout in the current folder. Without `base`, all
+    Applications are planned. Without `branch`, Applications that track any branch are planned.
     """
 
     server: str
@@ -69,7 +69,7 @@ class ArgoPlan:
 class Inventories:
     """The affected Applications, before and after the commit.
 
-    `unknown` has those whose definition at the commit is unknown, by identifier, and why.
+    `unknown` maps an Application's identifier to the reason why its proposed definition is unknown.
     """
 
     current: LoadedInventory
@@ -78,7 +78,7 @@ class Inventories:
 
 
 async def plan_argo_cd(options: ArgoPlan, progress: ProgressCallback) -> list[PlanReport]:
-    """Return a finished report for each folder with affected Applications, by slug.
+    """Return a finished report for each folder with affected Applications, sorted by slug.
 
     Raises ForetellError if Argo CD or the repository can't be read.
     """
@@ -94,16 +94,16 @@ async def plan_argo_cd(options: ArgoPlan, progress: ProgressCallback) -> list[Pl
         return []
     request = PlanRequest(tag=options.sha, metadata={BASE_BRANCH: options.branch})
     async with open_runner(settings, has_rules=False) as runner:
-        # Pipelines are often killed: remove what an earlier run left.
+        # Pipelines are often killed, so delete the temporary Applications of earlier runs.
         await runner.sweep(inventories.proposed.inventory.agents)
         workspace = inventories.proposed.workspace
         plans = await run_plans(runner, workspace, request, bases, (), progress)
-    reports = [report_with_context(plan, options.context) for plan in plans]
+    reports = [make_report_with_context(plan, options.context) for plan in plans]
     return [_mark_unknown(report, inventories.unknown) for report in reports]
 
 
 def _mark_unknown(report: PlanReport, reasons: Mapping[str, str]) -> PlanReport:
-    """Return the report without "no changes" for Applications whose definition is unknown."""
+    """Change "no changes" to "unknown" for Applications whose definition is unknown."""
 
     def mark(target: TargetState) -> TargetState:
         reason = reasons.get(target.resource_identifier)
@@ -132,7 +132,7 @@ async def _complete_options(options: ArgoPlan, checkouts: Checkouts) -> ArgoPlan
     """Take the commit id, the repository and the branch from the clone in the current folder.
 
     Raises InvalidRequest if they are missing there, too. Names such as HEAD can't be sent to the
-    server, where they mean another commit.
+    server, where they may refer to a different commit.
     """
     try:
         clone = find_work_tree(Path.cwd())
@@ -162,7 +162,7 @@ async def _read_inventories(options: ArgoPlan) -> Inventories:
         existing = convert_applications(originals, options.repository)
         current = select_by_source(server, options.repository, existing.values())
         discovery = await discover_applications(argo, originals, commit, change)
-    unknown = _assign_unknown(discovery)
+    unknown = _assign_parent_errors(discovery)
     affected = [item.application for item in discovery.affected]
     _print_affected(discovery.affected, len({*map(make_identifier, (*current, *affected))}))
     before = [item for item in affected if item.key in existing]
@@ -173,10 +173,10 @@ async def _read_inventories(options: ArgoPlan) -> Inventories:
     )
 
 
-def _assign_unknown(discovery: Discovery) -> dict[str, str]:
-    """Return the error of each parent for the parent and its children, by identifier.
+def _assign_parent_errors(discovery: Discovery) -> dict[str, str]:
+    """Map the identifiers of each failed parent and its children to the parent's error.
 
-    Raises InvalidRequest if no Application could show an error.
+    Raises InvalidRequest if there is no Application to report an error on.
     """
     reasons: dict[str, str] = {}
     for parent, reason in discovery.unknown.items():

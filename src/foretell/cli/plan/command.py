@@ -17,8 +17,8 @@ from typer.core import TyperCommand
 from foretell.cli.options import (
     DEFAULT_SERVER,
     CaFileOption,
+    CommandExit,
     ContextOption,
-    Ending,
     Output,
     Server,
     ServerOption,
@@ -52,7 +52,7 @@ class PlanMode(Enum):
         return self.value[1]
 
 
-_MODES_OF_OPTION: Final = {
+_MODES_BY_OPTION: Final = {
     "local": (PlanMode.LOCAL,),
     "file": (PlanMode.LOCAL,),
     "base": (PlanMode.LOCAL, PlanMode.ARGO_CD),
@@ -71,7 +71,7 @@ _MODES_OF_OPTION: Final = {
     "into": (PlanMode.ARGO_CD,),
     "ca_file": (PlanMode.ARGO_CD,),
 }
-"""The modes of each option that not all modes have. The help lists it under the first one."""
+"""The modes that accept each mode-specific option. The help lists it under the first mode."""
 
 
 def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode:
@@ -81,7 +81,7 @@ def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode
     environment variable.
     """
     mode = PlanMode.LOCAL if local else PlanMode.ARGO_CD if argocd else PlanMode.SERVER
-    for name, modes in _MODES_OF_OPTION.items():
+    for name, modes in _MODES_BY_OPTION.items():
         source = context.get_parameter_source(name)
         if mode not in modes and source is not None and source.name == "COMMANDLINE":
             raise InvalidRequest(
@@ -110,21 +110,21 @@ class PlanCommand(TyperCommand):
             records = (
                 option.get_help_record(ctx)
                 for option in self.get_params(ctx)
-                if next(iter(_MODES_OF_OPTION.get(option.name or "", ())), None) is mode
+                if next(iter(_MODES_BY_OPTION.get(option.name or "", ())), None) is mode
             )
             yield mode.heading if mode else "Options", [record for record in records if record]
 
 
 T = TypeVar("T")
 TERMINATED: Final = 128 + signal.SIGTERM
-"""The exit code that shells give a program that SIGTERM ended."""
+"""The exit code that shells report for a program that SIGTERM killed."""
 
 Inventory = Annotated[Path, typer.Option("--file", "-f", help="The inventory: a file or a folder.")]
 Base = Annotated[
     str,
     typer.Option(
         show_default="HEAD with --local",
-        help="The revision to compare with. With --argocd: plan what changed since then.",
+        help="The revision to compare with. With --argocd: plan only affected Applications.",
     ),
 ]
 Head = Annotated[
@@ -135,7 +135,7 @@ Head = Annotated[
     ),
 ]
 
-_NO_SERVER = ". To compare two revisions without a server, add --local"
+_LOCAL_HINT = ". To compare two revisions without a server, add --local"
 
 
 def register(app: typer.Typer) -> None:
@@ -167,7 +167,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     tag: Annotated[str, typer.Option(help="The version's tag.")] = "",
     repo: Annotated[
         str,
-        typer.Option(metavar="OWNER/NAME", help="The repository. With --argocd, also as URL."),
+        typer.Option(metavar="OWNER/NAME", help="The repository. --argocd also accepts a URL."),
     ] = "",
     sha: Annotated[str, typer.Option(help="With --repo or --argocd: the commit to plan.")] = "",
     pr: Annotated[
@@ -199,7 +199,8 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     output: Annotated[Output, typer.Option("--output", "-o")] = Output.TABLE,
     context: ContextOption = None,
     detailed_exitcode: Annotated[
-        bool, typer.Option("--detailed-exitcode", help="Exit with 2 for changes or unknown.")
+        bool,
+        typer.Option("--detailed-exitcode", help="Exit with 2 if there are or may be changes."),
     ] = False,
     allow_empty: Annotated[
         bool, typer.Option("--allow-empty", help="Don't fail if no target matches.")
@@ -208,7 +209,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     """Show what a version would change on every target.
 
     Exit codes: 1 for an error or if no target matches, 3 if a mandatory rule denies the change,
-    2 for changes or unknown (only with --detailed-exitcode), else 0.
+    2 if there are or may be changes (only with --detailed-exitcode), otherwise 0.
 
     Examples:
 
@@ -234,36 +235,36 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 from foretell.cli.plan.comment import select_pull_request
 
                 revisions = asyncio.run(select_pull_request(revisions, base, head or "HEAD"))
-            reports = _run(lambda progress: plan_locally(revisions, progress))
+            reports = _run_with_progress(lambda progress: plan_locally(revisions, progress))
         case PlanMode.ARGO_CD:
             from foretell.cli.plan.argocd import ArgoPlan, plan_argo_cd
 
             commit = ArgoPlan(argocd, repo, sha, base, into, deployment, ca_file, context)
-            reports = _run(lambda progress: plan_argo_cd(commit, progress))
+            reports = _run_with_progress(lambda progress: plan_argo_cd(commit, progress))
         case PlanMode.SERVER:
             from foretell.cli.plan.remote import RemotePlan, make_github_ref, plan_remotely
 
             tag = tag or sha
-            require_options(
-                workspace=workspace, deployment=deployment, tag=tag, otherwise=_NO_SERVER
-            )
+            require_options(workspace=workspace, deployment=deployment, tag=tag, hint=_LOCAL_HINT)
             github = make_github_ref(repo, sha, pr)
             request = RemotePlan(workspace, deployment, tag, wait, context, github)
             address = Server(server, token)
-            reports = [_run(lambda progress: plan_remotely(address, request, progress))]
+            reports = [
+                _run_with_progress(lambda progress: plan_remotely(address, request, progress))
+            ]
     from foretell.cli.output import write_reports
 
     write_reports(reports, output)
     if mode is PlanMode.SERVER:
         _print_show_command(reports[0], workspace, deployment)
-    code = choose_worst_code(
+    code = choose_worst_exit_code(
         reports, detailed=detailed_exitcode, allow_empty=allow_empty, wait=wait
     )
     if comment:
         from foretell.cli.plan.comment import comment_on_pull_request
 
         asyncio.run(comment_on_pull_request(reports, passed=code in (0, 2)))
-    raise Ending(code)
+    raise CommandExit(code)
 
 
 def _print_show_command(report: "PlanReport", workspace: str, deployment: str) -> None:
@@ -274,30 +275,30 @@ def _print_show_command(report: "PlanReport", workspace: str, deployment: str) -
     typer.echo(f"\n{state}: {show}", err=True)
 
 
-def _run(plan: "Callable[[ProgressCallback], Coroutine[Any, Any, T]]") -> T:
+def _run_with_progress(plan: "Callable[[ProgressCallback], Coroutine[Any, Any, T]]") -> T:
     from foretell.cli.progress import show_progress
 
     with show_progress() as progress:
         try:
             return asyncio.run(_cancel_on_signals(plan(progress)))
         except asyncio.CancelledError:
-            raise Ending(TERMINATED) from None
+            raise CommandExit(TERMINATED) from None
 
 
 async def _cancel_on_signals(plan: Coroutine[Any, Any, T]) -> T:
-    """Cancel the plan on SIGTERM and SIGHUP, as Ctrl-C does: pipelines end their jobs that way."""
+    """Cancel the plan on SIGTERM and SIGHUP, as Ctrl-C does: CI systems stop jobs that way."""
     task, is_main = asyncio.current_task(), current_thread() is main_thread()
-    for number in (signal.SIGTERM, signal.SIGHUP):
+    for signal_number in (signal.SIGTERM, signal.SIGHUP):
         # In another thread, or with a handler, the calling program handles signals.
-        if task is not None and is_main and signal.getsignal(number) is signal.SIG_DFL:
-            asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+        if task is not None and is_main and signal.getsignal(signal_number) is signal.SIG_DFL:
+            asyncio.get_running_loop().add_signal_handler(signal_number, task.cancel)
     return await plan
 
 
-def choose_worst_code(
+def choose_worst_exit_code(
     reports: "Sequence[PlanReport]", *, detailed: bool, allow_empty: bool, wait: bool = True
 ) -> int:
-    """Return the exit code for all reports: the first of 1, 3 and 2 that one of them has, else 0.
+    """Return the most severe exit code of the reports. The order is 1, 3, 2, 0.
 
     A plan that is still computing counts as failed only if the caller waited for it.
     """

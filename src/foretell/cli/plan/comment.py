@@ -20,8 +20,9 @@ from foretell.settings import read_settings
 async def select_pull_request(options: LocalPlan, base: str, head: str) -> LocalPlan:
     """Return the options with the revisions of the job's pull request. `base` can be "".
 
-    Raises InvalidRequest if the job can't comment, or if the clone lacks the base. Also if `head`
-    is neither the pull request's head nor its merge: the comment would describe another change.
+    Raises InvalidRequest if the job can't comment, if the clone lacks the base, or if `head` is
+    neither the pull request's head nor its merge commit. In the last case, the comment would
+    describe a different change.
     """
     settings = read_settings()
     async with open_pull_request(settings, os.environ) as client:
@@ -56,5 +57,5 @@ async def comment_on_pull_request(reports: Sequence[PlanReport], *, passed: bool
         except Forbidden:
             if not client.job.is_read_only:
                 raise
-            message = "warning: cannot comment, because the job of a fork has a read-only token"
+            message = "warning: cannot comment, because jobs for forks have a read-only token"
     typer.echo(message, err=True)

@@ -67,7 +67,7 @@ async def read_sides(
             f"no inventory at {inventory}: write one with `foretell init`, or use --file"
         )
     root = find_work_tree(inventory.resolve())
-    inside = inventory.resolve().relative_to(root)
+    relative_path = inventory.resolve().relative_to(root)
     base, head, note = await asyncio.gather(
         _check_out_tree(checkouts, root, revisions[0]),
         _check_out_tree(checkouts, root, revisions[1]),
@@ -75,16 +75,18 @@ async def read_sides(
     )
     if note:
         typer.echo(f"warning: {note}", err=True)
-    proposed = _read(head, inside, agents)
+    proposed = _load_inventory_at(head, relative_path, agents)
     for warning in proposed.warnings:
         typer.echo(f"warning: {head.make_relative(warning)}", err=True)
-    if (base.folder / inside).exists():
-        current = _read(base, inside)
+    if (base.folder / relative_path).exists():
+        current = _load_inventory_at(base, relative_path)
     else:
-        typer.echo(f"{base.revision} has no {inside} yet, so both sides use the new one", err=True)
+        typer.echo(
+            f"{base.revision} has no {relative_path} yet, so both sides use the new one", err=True
+        )
         current = _remove_new_deployments(proposed, head.folder, base.folder)
     for name in _find_changed_policies(current, proposed):
-        typer.echo(f"policy {name} changes: using that of {base.revision}", err=True)
+        typer.echo(f"policy {name} changed: using the version at {base.revision}", err=True)
     return InventoryRevision(current, base.source), InventoryRevision(proposed, head.source)
 
 
@@ -107,7 +109,7 @@ async def _check_out_tree(checkouts: Checkouts, root: Path, revision: str) -> _T
 
 
 async def _is_tag(checkouts: Checkouts, root: Path, revision: str, sha: str) -> bool:
-    """Return whether a tag was asked for: then the version has its name in templates."""
+    """Return whether `revision` is a git tag. If so, templates get its name as `version.tag`."""
     if revision == "HEAD":
         return False
     try:
@@ -116,9 +118,11 @@ async def _is_tag(checkouts: Checkouts, root: Path, revision: str, sha: str) -> 
         return False
 
 
-def _read(tree: _Tree, inside: Path, agents: Agents | None = None) -> LoadedInventory:
+def _load_inventory_at(
+    tree: _Tree, relative_path: Path, agents: Agents | None = None
+) -> LoadedInventory:
     try:
-        return load_inventory([tree.folder / inside], agents=agents)
+        return load_inventory([tree.folder / relative_path], agents=agents)
     except ForetellError as error:
         raise InvalidRequest(f"at {tree.revision}: {tree.make_relative(error)}") from error
 
@@ -131,30 +135,31 @@ def _remove_new_deployments(loaded: LoadedInventory, head: Path, base: Path) -> 
         layers = (
             merge_config(agent.config, deployment.job_agent_config) for agent in inventory.agents
         )
-        names = [name for layer in layers for name in _find_texts(layer)]
+        names = [name for layer in layers for name in _find_strings(layer)]
         return all(os.path.exists(base / name) for name in names if os.path.exists(head / name))
 
     deployments = tuple(filter(existed, inventory.deployments))
     return replace(loaded, inventory=replace(inventory, deployments=deployments))
 
 
-def _find_texts(value: object) -> Iterator[str]:
+def _find_strings(value: object) -> Iterator[str]:
     if isinstance(value, str):
         yield value
     elif isinstance(value, Mapping):
-        yield from _find_texts(tuple(value.values()))
+        yield from _find_strings(tuple(value.values()))
     elif isinstance(value, Sequence):
         for item in value:
-            yield from _find_texts(item)
+            yield from _find_strings(item)
 
 
 @dataclass(frozen=True, slots=True)
 class LocalPlan:
-    """What to compare.
+    """The options of `foretell plan --local`.
 
-    `deployment` "" plans all of them; `tag` "" takes the head's revision. `context` is the number
-    of equal lines around each change, None for the usual three. `policy_input` is a folder for
-    what the rules see. `pull_request` is passed to the agents, as on a server.
+    An empty `deployment` plans all deployments, and `tag` defaults to the head's revision.
+    `context` is the number of unchanged lines around each change, or None for the default.
+    `policy_input` is the folder to write the policy input to. `pull_request` is passed to the
+    agents, as on a server.
     """
 
     inventory: Path
@@ -170,7 +175,7 @@ class LocalPlan:
 async def plan_locally(
     options: LocalPlan, progress: ProgressCallback, settings: Settings | None = None
 ) -> list[PlanReport]:
-    """Return a finished report for each deployment, by slug.
+    """Return a finished report for each deployment, sorted by slug.
 
     Raises ForetellError if the inventory or a revision can't be read.
     """
@@ -199,10 +204,10 @@ async def plan_locally(
         from foretell.cli.policy.plan_input import write_policy_inputs  # slow to import
 
         await write_policy_inputs(plans, options.policy_input)
-    # Files that aren't committed have the base's version: only what was edited changes.
-    shown_tag = options.tag or head.source.revision or WORKTREE
+    # Uncommitted files are planned with the base's version, so that only the edits show as changes.
+    display_tag = options.tag or head.source.revision or WORKTREE
     return [
-        replace(report_with_context(plan, options.context), tag=shown_tag, github=None)
+        replace(make_report_with_context(plan, options.context), tag=display_tag, github=None)
         for plan in plans
     ]
 
@@ -228,8 +233,8 @@ async def run_plans(
     return [task.result() for task in tasks]
 
 
-def report_with_context(plan: FinishedPlan, context: int | None) -> PlanReport:
-    """Return the plan's report with `context` equal lines around each change."""
+def make_report_with_context(plan: FinishedPlan, context: int | None) -> PlanReport:
+    """Return the plan's report with `context` unchanged lines around each change."""
     if context is None:
         return plan.report
     texts = {id: plan.results[id].resources for id in find_results_to_read(plan.report)}
@@ -237,11 +242,11 @@ def report_with_context(plan: FinishedPlan, context: int | None) -> PlanReport:
 
 
 def _make_folder(folder: Path) -> None:
-    """Make the folder before anything is planned. Raises InvalidRequest if that fails."""
+    """Create the folder before anything is planned. Raises InvalidRequest if that fails."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise InvalidRequest(f"--policy-input: can't make {folder}: {error.strerror}") from error
+        raise InvalidRequest(f"--policy-input: cannot create {folder}: {error.strerror}") from error
 
 
 def _select_deployments(
@@ -272,7 +277,7 @@ def _make_basis(
 
 
 async def _print_rule_warnings(validator: Validator, policies: Iterable[Policy]) -> None:
-    """Warn about rules that can never deny anything. A rule that fails is in the report."""
+    """Warn about rules that can never deny anything. The report already shows rule errors."""
     for rule in (rule for policy in policies for rule in list_rules(policy)):
         with suppress(InvalidRequest):
             for warning in await validator.check([rule]):

@@ -13,12 +13,15 @@ from foretell.domain.summary import PlanReport
 from foretell.formats.recontext import change_context, find_results_to_read
 
 FIRST_WAIT_SECONDS = 5
-"""Seconds that the first call waits, in which plans of quick agents finish."""
+"""How long the first request waits. Plans with fast agents finish within this time."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemotePlan:
-    """What to plan. `github` is the commit at which the server shows the plan, too."""
+    """The options of a plan on a server.
+
+    `github` is the commit that gets the comment and checks.
+    """
 
     workspace: str
     deployment: str
@@ -45,51 +48,52 @@ async def plan_remotely(
 
     Raises ForetellError with the server's error. If interrupted, the plan continues on the server.
     """
-    where = DeploymentAddress(options.workspace, options.deployment)
+    deployment = DeploymentAddress(options.workspace, options.deployment)
     key = str(uuid4())
     async with open_client(server.url, server.token) as client:
         seconds = FIRST_WAIT_SECONDS if options.wait else 0
-        report = await client.submit(where, options.make_body(), key=key, wait_seconds=seconds)
+        report = await client.submit(deployment, options.make_body(), key=key, wait_seconds=seconds)
         if options.wait and report.status is PlanStatus.COMPUTING:
-            await _follow(client, where, report, progress)
-            report = await client.get(where, report.id)
-        return await _change_context(client, where, report, options.context)
+            await _wait_for_plan(client, deployment, report, progress)
+            report = await client.get(deployment, report.id)
+        return await _change_context(client, deployment, report, options.context)
 
 
 async def _change_context(
-    client: Client, where: DeploymentAddress, report: PlanReport, context: int | None
+    client: Client, deployment: DeploymentAddress, report: PlanReport, context: int | None
 ) -> PlanReport:
     if context is None:
         return report
     texts = {
-        id: await client.read_changes(where, report.id, id) for id in find_results_to_read(report)
+        id: await client.read_changes(deployment, report.id, id)
+        for id in find_results_to_read(report)
     }
     return change_context(report, texts, context)
 
 
-async def _follow(
-    client: Client, where: DeploymentAddress, report: PlanReport, progress: ProgressCallback
+async def _wait_for_plan(
+    client: Client, deployment: DeploymentAddress, report: PlanReport, progress: ProgressCallback
 ) -> None:
     settled: set[str] = set()
     total = report.summary.total if report.summary else 0
-    async for event in client.stream_events(where, report.id):
+    async for event in client.stream_events(deployment, report.id):
         if event.name != "target":
             continue
         settled.add(event.id)
         progress(report.deployment_name, len(settled), max(total, len(settled)), "")
 
 
-async def show_remotely(
-    server: Server, where: DeploymentAddress, plan_id: str, context: int | None = None
+async def fetch_report(
+    server: Server, deployment: DeploymentAddress, plan_id: str, context: int | None = None
 ) -> PlanReport:
     """Return the report of a plan in its current state."""
     async with open_client(server.url, server.token) as client:
-        report = await client.get(where, PlanId(plan_id))
-        return await _change_context(client, where, report, context)
+        report = await client.get(deployment, PlanId(plan_id))
+        return await _change_context(client, deployment, report, context)
 
 
 def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:
-    """Return the commit at which the plan is shown, None without a repository.
+    """Return the commit that gets the comment and checks, or None without a repository.
 
     Raises InvalidRequest for an invalid repository, or one without a commit.
     """
@@ -101,5 +105,5 @@ def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:
     if not owner or not name or "/" in name or ":" in repo:
         raise InvalidRequest(f"--repo: expected OWNER/NAME, found {repo!r}")
     if not sha:
-        raise InvalidRequest("--repo needs the commit that is planned: --sha")
+        raise InvalidRequest("--repo needs --sha, the commit to plan")
     return CommitRef(owner, name, sha, pr)

@@ -10,8 +10,8 @@ import typer
 from foretell.cli.client import DeploymentAddress, open_client
 from foretell.cli.options import (
     DEFAULT_SERVER,
+    CommandExit,
     DeploymentOption,
-    Ending,
     Server,
     ServerOption,
     TokenOption,
@@ -83,14 +83,14 @@ def check(files: Files = DEFAULT_FILES) -> None:
     inventory = read_inventory(files)
     policies = [*read_rules(files), *inventory.policies]
     rules = [rule for policy in policies for rule in list_rules(policy)]
-    for warning in asyncio.run(_check(rules)):
+    for warning in asyncio.run(_check_rules(rules)):
         typer.echo(f"warning: {warning}", err=True)
     typer.echo("1 rule is valid" if len(rules) == 1 else f"{len(rules)} rules are valid")
     for policy in inventory.policies:
         typer.echo(_describe_targets(policy, inventory))
 
 
-async def _check(rules: Sequence[Rule]) -> Sequence[Problem]:
+async def _check_rules(rules: Sequence[Rule]) -> Sequence[Problem]:
     async with _open_opa() as opa:
         return await opa.check(rules)
 
@@ -106,11 +106,11 @@ def _describe_targets(policy: Policy, inventory: Inventory) -> str:
             for agent in select_agents(deployment, target, inventory.agents, matches):
                 total += 1
                 if matches(policy.selector, make_policy_scope(deployment, target, agent)):
-                    place = f"{target.environment.name} / {target.resource.identifier}"
-                    names.append(f"{deployment.slug} on {place}")
+                    target_name = f"{target.environment.name} / {target.resource.identifier}"
+                    names.append(f"{deployment.slug} on {target_name}")
     listed = [*names[:_LISTED_TARGETS], *(["…"] if len(names) > _LISTED_TARGETS else [])]
-    places = f" ({', '.join(listed)})" if listed else ""
-    return f"policy {policy.name}: {len(names)} of {total} targets{places}"
+    listing = f" ({', '.join(listed)})" if listed else ""
+    return f"policy {policy.name}: {len(names)} of {total} targets{listing}"
 
 
 @app.command("test")
@@ -142,7 +142,7 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
     if record:
         require_options(workspace=workspace, deployment=deployment)
         plan = PlanAddress(DeploymentAddress(workspace, deployment), PlanId(record), target)
-        for path in asyncio.run(_record(folder, rule, Server(server, token), plan)):
+        for path in asyncio.run(_record_examples(folder, rule, Server(server, token), plan)):
             typer.echo(f"saved {path}")
     files = {str(path.relative_to(folder)): read_text(path) for path in find_files(folder)}
     if not any(name.endswith(RULE_SUFFIX) for name in files):
@@ -150,10 +150,12 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
     tests, failures = asyncio.run(_run_tests(files))
     typer.echo(f"{tests - failures} of {tests} passed")
     if failures:
-        raise Ending(1)
+        raise CommandExit(1)
 
 
-async def _record(folder: Path, rule: str, server: Server, plan: PlanAddress) -> list[Path]:
+async def _record_examples(
+    folder: Path, rule: str, server: Server, plan: PlanAddress
+) -> list[Path]:
     names = (str(path.relative_to(folder)) for path in find_files(folder))
     rules = {
         name: read_text(folder / name)
@@ -187,9 +189,9 @@ def evaluate(  # noqa: PLR0913 - a command's options are its parameters
     server: ServerOption = DEFAULT_SERVER,
     token: TokenOption = "",
 ) -> None:
-    """Evaluate local rules on a plan that a server has.
+    """Evaluate local rules on a plan that is stored on a server.
 
-    Policies of an inventory apply to the targets that they select. Rules without an inventory
+    Policies in an inventory apply to the targets that they select. Rules without an inventory
     (.rego) apply to all targets.
 
     Exits with 1 if a rule fails to evaluate, and with 3 if a mandatory rule denies.
@@ -199,7 +201,7 @@ def evaluate(  # noqa: PLR0913 - a command's options are its parameters
     require_options(workspace=workspace, deployment=deployment, plan=plan)
     address = PlanAddress(DeploymentAddress(workspace, deployment), PlanId(plan), target)
     policies = [*read_rules(files), *read_inventory(files).policies]
-    raise Ending(asyncio.run(_evaluate(Server(server, token), address, policies)))
+    raise CommandExit(asyncio.run(_evaluate(Server(server, token), address, policies)))
 
 
 async def _evaluate(server: Server, plan: PlanAddress, policies: Sequence[Policy]) -> int:
@@ -207,14 +209,16 @@ async def _evaluate(server: Server, plan: PlanAddress, policies: Sequence[Policy
     codes = {0}
     async with _open_opa() as opa:
         async for plan_input in read_plan_inputs(server, plan):
-            for verdict in await _judge(opa, policies, plan_input):
+            for verdict in await _evaluate_policies(opa, policies, plan_input):
                 codes.add(_choose_exit_code(verdict))
                 for line in _describe_verdict(verdict):
-                    typer.echo(escape_invisible(f"{plan_input.place}: {line}"))
+                    typer.echo(escape_invisible(f"{plan_input.target_name}: {line}"))
     return next(code for code in (1, 3, 0) if code in codes)
 
 
-async def _judge(opa: Opa, policies: Sequence[Policy], plan_input: PlanInput) -> Sequence[Verdict]:
+async def _evaluate_policies(
+    opa: Opa, policies: Sequence[Policy], plan_input: PlanInput
+) -> Sequence[Verdict]:
     rules = find_rules(policies, plan_input.scope, CelSelectors().make_matcher(absent=True))
     if plan_input.error:
         return make_errored_verdicts(rules, plan_input.error)
@@ -228,7 +232,7 @@ def _choose_exit_code(verdict: Verdict) -> int:
 
 
 def _describe_verdict(verdict: Verdict) -> Iterator[str]:
-    yield from (f"warning of {verdict.rule}: {warning}" for warning in verdict.warnings)
+    yield from (f"warning from {verdict.rule}: {warning}" for warning in verdict.warnings)
     match verdict.status:
         case VerdictStatus.PASSED:
             yield f"{verdict.rule} passed"
@@ -241,7 +245,7 @@ def _describe_verdict(verdict: Verdict) -> Iterator[str]:
 @app.command("override")
 def override(  # noqa: PLR0913 - a command's options are its parameters
     plan_id: Annotated[str, typer.Argument(help="The plan's id.")],
-    rule: Annotated[str, typer.Option(help="The rule that denied.")] = "",
+    rule: Annotated[str, typer.Option(help="The rule that denied the change.")] = "",
     reason: Annotated[str, typer.Option(help="Why the change may be deployed anyway.")] = "",
     target: Annotated[
         str,
@@ -267,7 +271,7 @@ def override(  # noqa: PLR0913 - a command's options are its parameters
     require_options(workspace=workspace, deployment=deployment, rule=rule, reason=reason)
     body = {"rule": rule, "reason": reason, "target": target, "policy": policy}
     address = DeploymentAddress(workspace, deployment)
-    result = asyncio.run(_override(Server(server, token), address, PlanId(plan_id), body))
+    result = asyncio.run(_send_override(Server(server, token), address, PlanId(plan_id), body))
     state = "it still blocks" if result["blocks"] else "it no longer blocks"
     typer.echo(
         f"{result['by']} overrides rule {result['rule']} of policy {result['policy']}: "
@@ -275,7 +279,7 @@ def override(  # noqa: PLR0913 - a command's options are its parameters
     )
 
 
-async def _override(
+async def _send_override(
     server: Server, address: DeploymentAddress, plan_id: PlanId, body: Mapping[str, str]
 ) -> Mapping[str, Any]:
     async with open_client(server.url, server.token) as client:
@@ -283,7 +287,7 @@ async def _override(
 
 
 def read_rules(paths: Sequence[Path]) -> list[Policy]:
-    """Return a policy for each folder of rules without an inventory: it applies everywhere."""
+    """Return a policy for each folder of rules without an inventory. It applies to all targets."""
     files = [file for path in paths for file in _find_rules(path)]
     folders = dict.fromkeys(str(file.parent) for file in sorted(files))
     return [
@@ -301,7 +305,7 @@ def read_rules(paths: Sequence[Path]) -> list[Policy]:
 
 
 def read_inventory(paths: Sequence[Path]) -> Inventory:
-    """Read the inventory from the paths that have no rules of their own."""
+    """Read the inventory from the paths that aren't rules or folders of rules."""
     others = [path for path in paths if not _find_rules(path)]
     return load_inventory(others).inventory if others else Inventory()
 
@@ -316,7 +320,7 @@ def _find_rules(path: Path) -> list[Path]:
 
 
 def find_files(folder: Path) -> list[Path]:
-    """Return rules, their tests and their examples, also from subfolders, but no hidden files."""
+    """Return the rules, tests and examples in a folder and its subfolders, except hidden files."""
     if not folder.is_dir():
         raise InvalidRequest(f"{folder} is not a folder")
     suffixes = (RULE_SUFFIX, *EXAMPLE_SUFFIXES)

@@ -40,11 +40,11 @@ class PlanAddress:
 class PlanInput:
     """The policy input of one agent on one target.
 
-    `place` is the target as reports show it, `case` a name for a file, `scope` what selectors of
-    policies see, and `error` why there is no `document`.
+    `target_name` is the target as reports show it, and `case` is the same name made safe for a file
+    name. `scope` has the variables for policy selectors. `error` explains why `document` is empty.
     """
 
-    place: str
+    target_name: str
     case: str
     scope: Mapping[str, Any]
     document: Mapping[str, Any]
@@ -79,40 +79,40 @@ def _find_completed(
 ) -> Iterator[tuple[TargetRollup, InvocationState]]:
     for row in report.targets:
         for invocation in row.target.invocations:
-            is_answered = invocation.status is Status.COMPLETED and invocation.results
-            if is_answered and (not target or row.target.has_name(target)):
+            has_results = invocation.status is Status.COMPLETED and invocation.results
+            if has_results and (not target or row.target.has_name(target)):
                 yield row, invocation
 
 
 async def _read_input(read: ReadInput, row: TargetRollup, invocation: InvocationState) -> PlanInput:
     agent, target = invocation.agent, row.target
     parts = [target.environment_name, target.resource_identifier]
-    place_name = name_target(row)
+    target_name = name_target(row)
     if len(target.invocations) > 1:
         parts.append(agent.name)
-        place_name = f"{place_name} ({agent.name})"
+        target_name = f"{target_name} ({agent.name})"
     case = "-".join(re.sub(r"[^A-Za-z0-9]+", "-", part).strip("-") or "x" for part in parts)
     try:
         document = await read(invocation.id)
     except (Conflict, InvalidRequest) as error:
-        return PlanInput(place_name, case, {}, {}, error.message)
+        return PlanInput(target_name, case, {}, {}, error.message)
     scope = {key: document[key] for key in ("deployment", "environment", "resource")}
     scope["jobAgent"] = {"id": agent.id, "name": agent.name, "type": agent.type}
-    return PlanInput(place_name, case, scope, document)
+    return PlanInput(target_name, case, scope, document)
 
 
 async def record_examples(
     opa: Opa, folder: Path, rules: Mapping[str, str], inputs: AsyncIterator[PlanInput]
 ) -> list[Path]:
-    """Write an example for each rule (texts by path in `folder`) and each input.
+    """Write an example for each rule and each input, and return the new files.
 
-    The rule's current messages are the expected ones. Returns the files. Raises InvalidRequest
-    where a file exists, and where a rule fails.
+    `rules` maps paths in `folder` to Rego source. A rule's current messages become the expected
+    ones. Raises InvalidRequest if a file already exists or a rule fails.
     """
     written = []
     async for plan_input in inputs:
         if plan_input.error:
-            raise InvalidRequest(f"{plan_input.place}: {plan_input.error}")
+            raise InvalidRequest(f"{plan_input.target_name}: {plan_input.error}")
         for name, text in rules.items():
             path = folder / f"{name.removesuffix('.rego')}.{plan_input.case}.yaml"
             if path.exists():
@@ -125,7 +125,7 @@ async def record_examples(
 async def _make_example(opa: Opa, name: str, text: str, plan_input: PlanInput) -> str:
     (verdict,) = await opa.evaluate([Rule("", name, text)], plan_input.document)
     if verdict.status is VerdictStatus.ERRORED:
-        raise InvalidRequest(f"{plan_input.place}: {name} failed: {verdict.message}")
+        raise InvalidRequest(f"{plan_input.target_name}: {name} failed: {verdict.message}")
     example: dict[str, Any] = {
         "input": dict(plan_input.document),
         "deny": [denial.message for denial in verdict.denials],
@@ -146,7 +146,7 @@ async def write_policy_inputs(plans: Iterable[FinishedPlan], folder: Path) -> No
 
         async for rule_input in read_report_inputs(plan.report, read_input):
             if rule_input.error:
-                typer.echo(f"warning: {rule_input.place}: {rule_input.error}", err=True)
+                typer.echo(f"warning: {rule_input.target_name}: {rule_input.error}", err=True)
                 continue
             name = f"{plan.report.deployment_slug}-{rule_input.case}"
             if folder / f"{name}.yaml" in written:  # identifiers that differ in punctuation only

@@ -101,10 +101,10 @@ def _find_config_errors(
 def _find_request_key_errors(
     agent: Agent, spec: AgentSpec, file: str, path: Path
 ) -> Iterator[ConfigProblem]:
-    possible = agent.request_keys | agent.optional_request_keys
-    choices = f"expected some of {', '.join(sorted(possible))}" if possible else "remove it"
+    allowed_keys = agent.request_keys | agent.optional_request_keys
+    choices = f"allowed keys: {', '.join(sorted(allowed_keys))}" if allowed_keys else "remove it"
     for index, key in enumerate(spec.request_keys or ()):
-        if key not in possible:
+        if key not in allowed_keys:
             message = (
                 f"a request can't set {key!r} of the {spec.type} agent, because addresses, paths "
                 f"and credentials come only from the inventory; {choices}"

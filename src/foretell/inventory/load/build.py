@@ -59,7 +59,7 @@ class SourceFile:
     text: str = field(repr=False)
 
     def make_problem(self, path: Path, message: str) -> Problem:
-        """Return a problem of the value at `path`, with its line."""
+        """Return a problem with the value at `path`, with its line."""
         return Problem(f"{self.name}:{self.find_line(path)}", format_path(path), message)
 
     def find_line(self, path: Path) -> int:
@@ -108,7 +108,7 @@ ReadRule = Callable[[SourceFile, str], str]
 
 
 def get_slug(part: DeploymentPart) -> str:
-    """Return the deployment's slug, which is made of its name by default."""
+    """Return the deployment's slug, which is derived from its name by default."""
     return part.slug or re.sub(r"[^a-z0-9]+", "-", part.name.lower()).strip("-")[:63].rstrip("-")
 
 
@@ -143,8 +143,8 @@ class Parts:
             for i, entry in enumerate(deployment.plan.ignore):
                 yield source, (*item_path, "plan", "ignore", i), entry
 
-    def compare(self, part: PlanPart) -> CompareSettings:
-        """Return the settings of the whole inventory and then of the deployment."""
+    def merge_compare_settings(self, part: PlanPart) -> CompareSettings:
+        """Merge the inventory's comparison settings with those of a deployment."""
         ignore = [entry for _, _, entry in self.ignore] + part.ignore
         return CompareSettings(
             ignore=tuple(entry.to_domain() for entry in ignore),
@@ -161,15 +161,15 @@ def build_inventory(workspace: str, parts: Parts, read_rule: ReadRule) -> Invent
     """Return the inventory, with the items of each kind sorted by ref."""
     return Inventory(
         deployments=_sort_by_ref(
-            _build_deployment(workspace, p, parts) for _, _, p in parts.deployments
+            _build_deployment(workspace, part, parts) for _, _, part in parts.deployments
         ),
         environments=_sort_by_ref(
-            _build_environment(workspace, p) for _, _, p in parts.environments
+            _build_environment(workspace, part) for _, _, part in parts.environments
         ),
-        resources=_sort_by_ref(_build_resource(workspace, p) for _, _, p in parts.resources),
-        agents=_sort_by_ref(_build_agent(workspace, p) for _, _, p in parts.agents),
+        resources=_sort_by_ref(_build_resource(workspace, part) for _, _, part in parts.resources),
+        agents=_sort_by_ref(_build_agent(workspace, part) for _, _, part in parts.agents),
         policies=_sort_by_ref(
-            _build_policy(workspace, f, p, read_rule) for f, _, p in parts.policies
+            _build_policy(workspace, source, part, read_rule) for source, _, part in parts.policies
         ),
     )
 
@@ -189,7 +189,9 @@ def _build_deployment(workspace: str, part: DeploymentPart, parts: Parts) -> Dep
         job_agent_config=part.job_agent_config,
         variables=tuple(_build_variable(variable) for variable in part.variables),
         metadata=part.metadata,
-        plan=PlanSettings(part.plan.enabled, part.plan.timeout, parts.compare(part.plan)),
+        plan=PlanSettings(
+            part.plan.enabled, part.plan.timeout, parts.merge_compare_settings(part.plan)
+        ),
     )
 
 

@@ -1,7 +1,7 @@
-"""Check an inventory: problems that stop it, and warnings about probable mistakes.
+"""Check an inventory for errors and probable mistakes.
 
-The schema is checked before. This module checks names, selectors, templates and files of rules,
-and looks for items that are never used.
+The schema has already been validated. This module checks names, selectors, templates and rule
+files, and looks for items that are never used.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -26,7 +26,7 @@ _Named = tuple[SourceFile, Path, str]
 
 @dataclass(frozen=True, slots=True)
 class DeploymentTargets:
-    """The targets of a deployment, and the agents that plan any of them, by name."""
+    """The targets of a deployment, and the agents that plan any of them, sorted by name."""
 
     targets: tuple[Target, ...]
     agents: tuple[AgentSpec, ...]
@@ -37,7 +37,7 @@ Targets = Mapping[str, DeploymentTargets]
 
 
 def find_targets(inventory: Inventory) -> Targets:
-    """Return the targets of each deployment, except of those whose selectors fail."""
+    """Return the targets of each deployment, skipping deployments whose selectors fail."""
     targets_by_slug = {}
     matches = CelSelectors().make_matcher()
     for deployment in inventory.deployments:
@@ -69,7 +69,7 @@ def make_policy_scope(deployment: Deployment, target: Target, agent: AgentSpec) 
 
 
 def find_problems(parts: Parts, check_file: CheckFile) -> list[Problem]:
-    """Return everything that is wrong with the items themselves."""
+    """Return the problems that can be found without the installed agents."""
     return [
         *_find_duplicate_names(parts),
         *_find_invalid_selectors(parts),
@@ -80,7 +80,7 @@ def find_problems(parts: Parts, check_file: CheckFile) -> list[Problem]:
 
 
 def find_warnings(parts: Parts, inventory: Inventory, targets: Targets) -> list[Problem]:
-    """Return what is valid, and probably a mistake."""
+    """Return warnings about settings that are valid but probably mistakes."""
     return [
         *_find_unreached_items(parts, targets),
         *_find_unused_policies(parts, inventory, targets),
@@ -99,13 +99,13 @@ def _find_duplicate_names(parts: Parts) -> Iterator[Problem]:
     )
     for source, item_path, part in parts.deployments:
         if not get_slug(part):
-            message = "required here: the name has no letters or digits to make a slug of"
+            message = "required here: the name has no letters or digits to derive a slug from"
             yield source.make_problem((*item_path, "slug"), message)
         yield from _find_duplicates(
             "variable",
             [
-                (source, (*item_path, "variables", i, "key"), v.key)
-                for i, v in enumerate(part.variables)
+                (source, (*item_path, "variables", i, "key"), variable.key)
+                for i, variable in enumerate(part.variables)
             ],
         )
     for source, item_path, policy in parts.policies:
@@ -115,9 +115,9 @@ def _find_duplicate_names(parts: Parts) -> Iterator[Problem]:
                 (
                     source,
                     (*item_path, "rules", i, "planValidationOpa", "name"),
-                    r.plan_validation_opa.name,
+                    rule.plan_validation_opa.name,
                 )
-                for i, r in enumerate(policy.rules)
+                for i, rule in enumerate(policy.rules)
             ],
         )
 
@@ -133,9 +133,9 @@ def _find_duplicates(kind: str, names: Iterable[_Named]) -> Iterator[Problem]:
     for source, path, name in names:
         if name in seen:
             first, item_path = seen[name]
-            place = f"{first.name}:{first.find_line(item_path)}"
+            location = f"{first.name}:{first.find_line(item_path)}"
             yield source.make_problem(
-                path, f"{kind} {name!r} already exists at {place}; rename or remove one of them"
+                path, f"{kind} {name!r} already exists at {location}; rename or remove one of them"
             )
         seen.setdefault(name, (source, path))
 
@@ -205,10 +205,12 @@ def _find_unreached_items(parts: Parts, targets: Targets) -> Iterator[Problem]:
     if not parts.resources or not parts.environments:
         return
     for source, item_path, deployment in parts.deployments:
-        own = targets.get(get_slug(deployment))
-        if own is not None and not own.targets:
+        selection = targets.get(get_slug(deployment))
+        if selection is not None and not selection.targets:
             yield source.make_problem(item_path, "has no targets: the selectors match no resource")
-    reached = {target.environment.name for own in targets.values() for target in own.targets}
+    reached = {
+        target.environment.name for selection in targets.values() for target in selection.targets
+    }
     if len(targets) == len(parts.deployments) and reached:
         for source, item_path, environment in parts.environments:
             if environment.name not in reached:
@@ -220,7 +222,7 @@ def _find_unreached_items(parts: Parts, targets: Targets) -> Iterator[Problem]:
 def _find_unused_policies(
     parts: Parts, inventory: Inventory, targets: Targets
 ) -> Iterator[Problem]:
-    """Yield policies whose selector matches no target, which is mostly a misspelled name."""
+    """Yield policies whose selector matches no target, which usually means a misspelled name."""
     if len(targets) < len(inventory.deployments) or not any(s.agents for s in targets.values()):
         return
     matches = CelSelectors().make_matcher(absent=True)
@@ -239,12 +241,14 @@ def _matches_any(selector: str, inventory: Inventory, targets: Targets, matches:
             for agent in targets[deployment.slug].agents
         )
     except InvalidRequest:
-        return True  # a selector that fails applies the policy: the plan reports the error
+        return True  # the policy applies if its selector fails, and the plan reports the error
 
 
 def _find_undefined_keys(parts: Parts) -> Iterator[Problem]:
     """Yield templates that use a key which never exists: they fail for every target."""
-    all_variables = frozenset(v.key for _, _, part in parts.deployments for v in part.variables)
+    all_variables = frozenset(
+        variable.key for _, _, part in parts.deployments for variable in part.variables
+    )
     configs = [
         (s, (*item_path, "config"), part.config, all_variables)
         for s, item_path, part in parts.agents
@@ -254,7 +258,7 @@ def _find_undefined_keys(parts: Parts) -> Iterator[Problem]:
             s,
             (*item_path, "jobAgentConfig"),
             part.job_agent_config,
-            frozenset(v.key for v in part.variables),
+            frozenset(variable.key for variable in part.variables),
         )
         for s, item_path, part in parts.deployments
     ]

@@ -40,9 +40,9 @@ ReadFile = Callable[[str], str]
 
 @dataclass(frozen=True, slots=True)
 class LoadedInventory:
-    """An inventory with what else its files say.
+    """An inventory with its workspace and the results of its checks.
 
-    `workspace` is a slug. `jq` are the expressions of ignore rules with their places, for
+    `workspace` is a slug. `jq` are the expressions of ignore rules with their locations, for
     `check_jq`. `warnings` and `targets` are empty if no agents were given.
     """
 
@@ -57,7 +57,7 @@ def load_inventory(paths: Sequence[Path], *, agents: Agents | None = None) -> Lo
     """Load YAML files and folders as one inventory.
 
     Subfolders are included, hidden ones aren't. With `agents`, the configs of job agents are
-    checked too. Raises InvalidRequest whose `problems` name every wrong place.
+    checked too. Raises InvalidRequest whose `problems` locate every error.
     """
     texts = {str(file): _read_text(file) for file in find_inventory_files(paths)}
     roots = [path if path.is_dir() else path.parent for path in paths]
@@ -67,21 +67,21 @@ def load_inventory(paths: Sequence[Path], *, agents: Agents | None = None) -> Lo
 
 
 def find_inventory_files(paths: Sequence[Path]) -> list[Path]:
-    """Return the files that `load` reads. Raises InvalidRequest if there are none."""
+    """Return the files that `load_inventory` reads. Raises InvalidRequest if there are none."""
     return list(dict.fromkeys(file for path in paths for file in _find_yaml_files(path)))
 
 
 def has_inventory(folder: Path) -> bool:
-    """Return whether the folder contains a file that `load` would read."""
+    """Return whether the folder contains a file that `load_inventory` would read."""
     return any(_find_files(folder))
 
 
 def parse_inventory(
     files: Mapping[str, str], *, agents: Agents | None = None, read_file: ReadFile | None = None
 ) -> LoadedInventory:
-    """Load the inventory from texts by file name, as `load` does from files.
+    """Parse an inventory from a mapping of file names to their contents.
 
-    `read_file` reads the files of rules. Without it, they must be among `files`.
+    `read_file` reads rule files. Without it, they must be among `files`.
     """
     loaded, parts = _parse_files(files, read_file)
     if agents is None:
@@ -176,7 +176,7 @@ def _validate(sources: Sequence[SourceFile]) -> tuple[Parts, str]:
 
 
 def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> bool:
-    """Return whether no key of the file belongs to an inventory, or is a misspelled one."""
+    """Return whether all top-level keys are unknown, and none looks like a typo."""
     unknown = {
         error.path[0]
         for error in errors
@@ -247,11 +247,11 @@ def _find_files(folder: Path) -> Iterator[Path]:
             yield file
 
 
-def _is_excluded(file: Path, top: Path) -> bool:
+def _is_excluded(file: Path, root: Path) -> bool:
     """Return whether the file is hidden, belongs to a chart, or is a test input beside its rule."""
-    folders = [folder for folder in file.parents if folder.is_relative_to(top)]
+    folders = [folder for folder in file.parents if folder.is_relative_to(root)]
     return (
-        any(part.startswith(".") for part in file.relative_to(top).parts)
+        any(part.startswith(".") for part in file.relative_to(root).parts)
         or any((folder / "Chart.yaml").exists() for folder in folders)
         or (file.parent / f"{file.name.partition('.')[0]}.rego").exists()
     )

@@ -14,7 +14,7 @@ from foretell.domain.inventory import IgnoreEntry
 from foretell.inventory.validation import STRICT, Duration
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
-_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes has
+_MAX_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes allows
 
 
 def _check_slug(value: str) -> str:
@@ -27,7 +27,7 @@ def _check_slug(value: str) -> str:
 
 
 def _check_name(value: str) -> str:
-    if not value.strip() or len(value) > _NAME_LENGTH or not value.isprintable():
+    if not value.strip() or len(value) > _MAX_NAME_LENGTH or not value.isprintable():
         raise PydanticCustomError("name", "expected 1 to 253 printable characters")
     return value
 
@@ -64,7 +64,7 @@ class IgnorePart(Part):
     name: str = "*"
 
     def to_domain(self) -> IgnoreEntry:
-        """Return the entry for the domain."""
+        """Convert it to the domain type."""
         return IgnoreEntry(
             pointers=tuple(self.pointers),
             names=tuple(self.names),
@@ -76,7 +76,7 @@ class IgnorePart(Part):
         )
 
     def find_problems(self) -> Iterator[tuple[tuple[str | int, ...], str]]:
-        """Yield the path and the message of each problem. Only jq can check `jq`."""
+        """Yield the path and the message of each problem. jq expressions are checked elsewhere."""
         if not (self.pointers or self.names or self.jq):
             yield (), "ignores nothing; expected at least one of pointers, names, jq"
         for index, pointer in enumerate(self.pointers):
