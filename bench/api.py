@@ -60,7 +60,7 @@ _CLOCK, _IDS = SystemClock(), RandomIds()
 _BEFORE, _AFTER = "image: v1\nreplicas: 2\n", "image: v2\nreplicas: 2\n"
 
 
-class Instant(Agent):
+class InstantAgent(Agent):
     """Answers at once with one changed object."""
 
     type = "instant"
@@ -74,14 +74,14 @@ class Instant(Agent):
         return Done((result,))
 
 
-class OnlyInstant:
-    """The Agents port with `Instant` as its only agent."""
+class InstantAgents:
+    """The Agents port with `InstantAgent` as its only agent."""
 
     def find(self, type: str) -> Agent | None:
-        return Instant()
+        return InstantAgent()
 
     def list_types(self) -> Sequence[str]:
-        return [Instant.type]
+        return [InstantAgent.type]
 
     def list_problems(self) -> Mapping[str, str]:
         return {}
@@ -117,12 +117,15 @@ async def _measure(data: Path, file: Path) -> Line:
         file.write_bytes(document)
         headers = f"Authorization: Bearer {token}\r\n"
         with start_server("memory", str(file)) as port:
-            floor = await measure_load(port, path, headers)
+            baseline = await measure_load(port, path, headers)
         with start_server("api", dsn) as port:
             ours = await measure_load(port, path, headers)
     note = f"{TARGETS} targets, {ours.body_bytes:,} bytes, {CONNECTIONS} connections: {ours}"
     return Line(
-        "api-get-plan", floor.per_second / ours.per_second, GOAL, f"{note}\nfrom memory: {floor}"
+        "api-get-plan",
+        baseline.per_second / ours.per_second,
+        GOAL,
+        f"{note}\nfrom memory: {baseline}",
     )
 
 
@@ -160,7 +163,7 @@ def _make_items() -> list[Any]:
 
 
 async def _complete_plan(store: PostgresStore, workspace: Workspace, deployment: Deployment) -> Any:
-    selectors, agents = CelSelectors(), OnlyInstant()
+    selectors, agents = CelSelectors(), InstantAgents()
     submission = Submission(workspace.id, deployment.id, PlanRequest("v2"))
     plan = await submit(store, selectors, _CLOCK, _IDS, PlanLimits(), submission)
     await fan_out(store, agents, selectors, _CLOCK, _IDS, plan.id)
@@ -193,13 +196,13 @@ async def measure_load(port: int, path: str, headers: str) -> Load:
     request = f"GET {path} HTTP/1.1\r\nHost: bench\r\n{headers}\r\n".encode()
     await _send_requests(port, request, REQUESTS // 10 // CONNECTIONS, [])
     times: list[float] = []
-    began = time.perf_counter()
+    started = time.perf_counter()
     sizes = await asyncio.gather(
         *(_send_requests(port, request, REQUESTS // CONNECTIONS, times) for _ in range(CONNECTIONS))
     )
-    took = time.perf_counter() - began
-    cuts = statistics.quantiles(times, n=100)
-    return Load(len(times) / took, cuts[49] * 1000, cuts[98] * 1000, sizes[0])
+    elapsed = time.perf_counter() - started
+    percentiles = statistics.quantiles(times, n=100)
+    return Load(len(times) / elapsed, percentiles[49] * 1000, percentiles[98] * 1000, sizes[0])
 
 
 async def _send_requests(port: int, request: bytes, number: int, times: list[float]) -> int:
@@ -207,13 +210,13 @@ async def _send_requests(port: int, request: bytes, number: int, times: list[flo
     reader, writer = await asyncio.open_connection("127.0.0.1", port, limit=2**24)
     size = 0
     for _ in range(number):
-        began = time.perf_counter()
+        started = time.perf_counter()
         writer.write(request)
         head = await reader.readuntil(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 200"), head
         size = int(head.lower().partition(b"content-length: ")[2].split(b"\r\n")[0])
         await reader.readexactly(size)
-        times.append(time.perf_counter() - began)
+        times.append(time.perf_counter() - started)
     writer.close()
     await writer.wait_closed()
     return size
@@ -234,7 +237,7 @@ async def _open_app(kind: str, argument: str) -> AsyncIterator[Any]:
                 clock=_CLOCK,
                 ids=_IDS,
                 limits=PlanLimits(),
-                agents=OnlyInstant(),
+                agents=InstantAgents(),
                 repositories=RepositoryDeployments(CelSelectors()),
             )
         )

@@ -46,7 +46,7 @@ async def _measure(work: Awaitable[Any]) -> _Seconds:
 
 
 @dataclass(frozen=True, slots=True)
-class _World:
+class _Setup:
     argocd: FakeArgoCD
     agent: ArgoCdAgent
 
@@ -73,7 +73,7 @@ class _World:
 
 
 @asynccontextmanager
-async def _make_world() -> AsyncIterator[_World]:
+async def _open_setup() -> AsyncIterator[_Setup]:
     argocd = FakeArgoCD({TOKEN: ADMIN})
     for branch in ("main", "head"):
         argocd.repository(URL).commit(
@@ -82,22 +82,22 @@ async def _make_world() -> AsyncIterator[_World]:
     settings = make_settings(argocd_renders_per_second=10_000)
     async with agent_tools(settings, environ={"TOKEN": TOKEN}) as tools:
         agent = ArgoCdAgent(tools, transport=httpx.ASGITransport(app=argocd.app))
-        world = _World(argocd, agent)
+        setup = _Setup(argocd, agent)
         # Warm up: start the template process and open the connection.
-        await world.wait_for_plans([await world.deploy("warm", "app-599")])
+        await setup.wait_for_plans([await setup.deploy("warm", "app-599")])
         argocd.repo_server.renders.clear()
-        yield world
+        yield setup
         await agent.close()
 
 
 async def _measure_slow_renders(*, targets: int, render_for: timedelta) -> Line:
     """Compare the plans with the render time alone. Each target needs one uncached render."""
     baseline = targets / CONCURRENCY * render_for.total_seconds()
-    async with _make_world() as world:
-        contexts = [await world.deploy(f"web-{n}", f"app-{n}") for n in range(targets)]
-        world.argocd.faults.render_for = render_for
-        seconds = await world.wait_for_plans(contexts)
-        peak = world.argocd.repo_server.peak
+    async with _open_setup() as setup:
+        contexts = [await setup.deploy(f"web-{n}", f"app-{n}") for n in range(targets)]
+        setup.argocd.faults.render_for = render_for
+        seconds = await setup.wait_for_plans(contexts)
+        peak = setup.argocd.repo_server.peak
     note = (
         f"{targets} targets of {render_for.total_seconds():.0f} s, {peak} at a time: "
         f"{seconds.wall:.2f} s; baseline {baseline:.2f} s"
@@ -107,10 +107,10 @@ async def _measure_slow_renders(*, targets: int, render_for: timedelta) -> Line:
 
 async def _measure_instant_renders(*, targets: int) -> Line:
     """Compare the CPU time of the plans with that of the same calls made by httpx alone."""
-    async with _make_world() as world:
-        contexts = [await world.deploy(f"web-{n}", f"app-{n}") for n in range(targets)]
-        plans = await world.wait_for_plans(contexts)
-        calls = await _call_with_httpx(world.argocd, targets)
+    async with _open_setup() as setup:
+        contexts = [await setup.deploy(f"web-{n}", f"app-{n}") for n in range(targets)]
+        plans = await setup.wait_for_plans(contexts)
+        calls = await _call_with_httpx(setup.argocd, targets)
     note = (
         f"{targets} targets: {plans.cpu:.2f} s of CPU time; "
         f"{targets} times {CALLS_PER_TARGET} calls alone: {calls.cpu:.2f} s"
@@ -141,13 +141,13 @@ async def _make_calls(client: httpx.AsyncClient, name: str, path: str) -> None:
 
 async def _measure_shared_renders(*, sources: int, distinct: int) -> Line:
     """Count the renders if many targets share a few sources."""
-    async with _make_world() as world:
+    async with _open_setup() as setup:
         contexts = [
-            world.make_context(f"web-{n}", f"app-{n % distinct}", releaseName="web")
+            setup.make_context(f"web-{n}", f"app-{n % distinct}", releaseName="web")
             for n in range(sources)
         ]
-        seconds = await world.wait_for_plans(contexts)
-        render_count = sum(world.argocd.repo_server.renders.values())
+        seconds = await setup.wait_for_plans(contexts)
+        render_count = sum(setup.argocd.repo_server.renders.values())
     note = f"{sources} sources of {distinct} inputs: {render_count} renders in {seconds.wall:.2f} s"
     return Line("argocd.renders", render_count / distinct, 1.0, note)
 

@@ -74,9 +74,9 @@ def _measure_best(function: Callable[[PlanReport], None]) -> float:
     seconds = []
     for number in range(ROUNDS):
         report = _make_large_report(number)
-        began = time.perf_counter()
+        started = time.perf_counter()
         function(report)
-        seconds.append(time.perf_counter() - began)
+        seconds.append(time.perf_counter() - started)
     return min(seconds)
 
 
@@ -140,10 +140,10 @@ class _SimulatedBudget:
 
     async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
         now, interval = self.clock.now().timestamp(), 1 / per_second
-        turn = max(self.free_at.get(name, 0.0), now - (burst - 1) * interval)
-        self.free_at[name] = turn + interval
-        if turn > now:
-            self.clock.advance(timedelta(seconds=turn - now))
+        due_at = max(self.free_at.get(name, 0.0), now - (burst - 1) * interval)
+        self.free_at[name] = due_at + interval
+        if due_at > now:
+            self.clock.advance(timedelta(seconds=due_at - now))
 
     async def hold(self, name: str, wait_for: timedelta) -> None:
         raise AssertionError(f"exceeded the rate limit {name}")
@@ -161,13 +161,13 @@ async def _measure_burst() -> list[Line]:
             if make_first_report_job(plan)
         ]
         heapify(due)
-        began, completed = clock.now(), 0
+        started, completed = clock.now(), 0
         while due:
             at, number = heappop(due)
             clock.advance(max(at - clock.now(), timedelta(0)))
-            share = min((clock.now() - began) / SETTLED_IN, 1.0)
+            share = min((clock.now() - started) / SETTLED_IN, 1.0)
             plan = replace(plans[number], fanned_out_at=clock.now())
-            asked_at = clock.now()
+            reported_at = clock.now()
             if share >= 1.0:
                 plan = plan.complete(clock.now())
                 completed += 1
@@ -175,10 +175,10 @@ async def _measure_burst() -> list[Line]:
             if share < 1.0:
                 # Targets settle continuously, so schedule the next update now. The final report is
                 # due as soon as the plan completes.
-                (job,) = make_progress_job(plan, asked_at)
-                heappush(due, (min(asked_at + job.after, began + SETTLED_IN), number))
+                (job,) = make_progress_job(plan, reported_at)
+                heappush(due, (min(reported_at + job.after, started + SETTLED_IN), number))
         assert completed == PULLS
-        return _make_lines(fake, clock.now() - began)
+        return _make_lines(fake, clock.now() - started)
 
 
 def _make_lines(fake: FakeGithub, elapsed: timedelta) -> list[Line]:
@@ -200,7 +200,7 @@ def _make_lines(fake: FakeGithub, elapsed: timedelta) -> list[Line]:
 
 
 def _make_targets(number: int, share: float) -> list[TargetState]:
-    """Return targets of which `share` are settled. Every ten of them have the same diff."""
+    """Return targets of which `share` are settled. Groups of ten share a diff."""
     settled = int(share * TARGETS)
     return [
         _make_target(n, f"-a {number}\n+b {n // 10}\n")

@@ -26,7 +26,7 @@ SIDES = 2
 
 
 @dataclass(frozen=True, slots=True)
-class _Measured:
+class _Measurement:
     seconds: float
     renders: int
 
@@ -74,24 +74,24 @@ async def _run_bare_helm(program: Path, repository: DemoRepository, folder: Path
             await child.communicate()
         assert child.returncode == 0
 
-    began = time.perf_counter()
+    started = time.perf_counter()
     await asyncio.gather(*(render(tree, n) for tree in trees for n in range(DISTINCT)))
-    return time.perf_counter() - began
+    return time.perf_counter() - started
 
 
-async def _run_agent(program: Path, repository: DemoRepository, folder: Path) -> _Measured:
+async def _run_agent(program: Path, repository: DemoRepository, folder: Path) -> _Measurement:
     async with agent_tools(make_settings(helm=program, cache_dir=folder / "ours")) as tools:
         agent = HelmAgent(tools)
         # Warm up: check helm's version and start the template process.
         await agent.plan(_make_context(repository, DISTINCT + 1), None)
         before = agent.helm_renderer.runs
-        began = time.perf_counter()
+        started = time.perf_counter()
         outcomes = await asyncio.gather(
             *(agent.plan(context, None) for context in _make_contexts(repository))
         )
-        seconds = time.perf_counter() - began
+        seconds = time.perf_counter() - started
     assert all(isinstance(outcome, Done) for outcome in outcomes)
-    return _Measured(seconds, agent.helm_renderer.runs - before)
+    return _Measurement(seconds, agent.helm_renderer.runs - before)
 
 
 def _make_contexts(repository: DemoRepository) -> Sequence[DispatchContext]:

@@ -1,4 +1,4 @@
-"""Memory after several waves of plans that have expired, in a server and a worker."""
+"""Measure the memory of a server and a worker after several waves of plans have expired."""
 
 import os
 import subprocess
@@ -9,10 +9,18 @@ from collections.abc import Iterable
 import psycopg
 
 from bench import Line
-from tests.e2e.program import PLAN, Home, Server, ask, fill, home, inventory
+from tests.e2e.program import (
+    PLAN,
+    Home,
+    Server,
+    make_inventory,
+    open_home,
+    put_inventory,
+    request_plan,
+)
 
 TARGETS = int(os.environ.get("BENCH_TARGETS", "5000"))
-"""Targets of a wave. 50,000 take some minutes."""
+"""The number of targets per wave. 50,000 take several minutes."""
 WAVES = 4
 SETTINGS = {
     "FORETELL_LOG_LEVEL": "error",
@@ -24,11 +32,11 @@ SETTINGS = {
 
 def run() -> Iterable[Line]:
     """Compare the memory after the last wave with that after the wave before."""
-    with home() as folder:
+    with open_home() as folder:
         folder.env |= SETTINGS
         server = folder.serve()
         processes = {"server": server.process.pid, "worker": folder.work().process.pid}
-        fill(server, inventory(places=TARGETS))
+        put_inventory(server, make_inventory(places=TARGETS))
         waves = [_plan_once(folder, server, processes) for _ in range(WAVES)]
     for name in processes:
         sizes = [wave[name] for wave in waves]
@@ -39,7 +47,7 @@ def run() -> Iterable[Line]:
 def _plan_once(folder: Home, server: Server, processes: dict[str, int]) -> dict[str, float]:
     """Plan all targets, let the plan expire, and return the memory of each process in MB."""
     started = time.monotonic()
-    id = ask(server)["id"]
+    id = request_plan(server)["id"]
     with psycopg.connect(folder.dsn(), autocommit=True) as connection:
         while connection.execute("SELECT FROM deployment_plan WHERE status = 'computing'").rowcount:
             time.sleep(0.5)
@@ -51,13 +59,13 @@ def _plan_once(folder: Home, server: Server, processes: dict[str, int]) -> dict[
         while connection.execute("SELECT FROM deployment_plan").rowcount:
             time.sleep(0.5)
     time.sleep(3)  # Each process returns memory after its next sweep.
-    sizes = {name: _resident_mb(pid) for name, pid in processes.items()}
+    sizes = {name: _read_resident_mb(pid) for name, pid in processes.items()}
     seconds = time.monotonic() - started
     description = ", ".join(f"{name} {size:.1f} MB" for name, size in sizes.items())
     print(f"{seconds:.0f} s: {description}", file=sys.stderr, flush=True)
     return sizes
 
 
-def _resident_mb(pid: int) -> float:
+def _read_resident_mb(pid: int) -> float:
     output = subprocess.check_output(["ps", "-o", "rss=", "-p", str(pid)])
     return int(output) / 1024

@@ -1,6 +1,7 @@
-"""How the operator's cost per plan grows from 50 to 500 targets. Needs Linux and the real programs.
+"""Measure how the operator's cost per plan grows from 50 to 500 targets.
 
-The operator's process and the API server are real. Jobs end at once, with a fixed result.
+The operator's process and the API server are real. Jobs end at once, with a fixed result. Needs
+Linux and the real programs.
 """
 
 import re
@@ -21,7 +22,7 @@ FEW, MANY = 50, 500
 
 
 class Cost(NamedTuple):
-    """What one plan costs from its Job until it's applied, and the memory at the end."""
+    """The cost of one plan, from its first Job until it's applied, and the final memory use."""
 
     calls: float
     cpu_ms: float
@@ -42,7 +43,10 @@ def run() -> Iterable[Line]:
 def _measure(targets: int) -> Cost:
     with start_cluster() as cluster:
         cluster.start_operator()
-        namespace, startup = cluster.create_namespace(), _read(cluster, "process_cpu_seconds_total")
+        namespace, startup = (
+            cluster.create_namespace(),
+            _read_metric(cluster, "process_cpu_seconds_total"),
+        )
         for name in (f"cluster-{number}" for number in range(targets)):
             state = f"tfstate-default-{Target(CLUSTER, namespace.name, name).state_suffix}"
             namespace.create("Secret", state, data=encode_data({"tfstate": encode_state({})}))
@@ -56,16 +60,16 @@ def _measure(targets: int) -> Cost:
         assert phases == ["Applied"] * targets, cluster.children.read_log_tail("operator")
         return Cost(
             _count_calls(cluster) / targets,
-            1000 * (_read(cluster, "process_cpu_seconds_total") - startup) / targets,
-            _read(cluster, "captf_reconcile_op_decisions_total") / targets,
-            _read(cluster, "process_resident_memory_bytes") / 1e6,
+            1000 * (_read_metric(cluster, "process_cpu_seconds_total") - startup) / targets,
+            _read_metric(cluster, "captf_reconcile_op_decisions_total") / targets,
+            _read_metric(cluster, "process_resident_memory_bytes") / 1e6,
         )
 
 
 def _finish_jobs(cluster: Cluster, namespace: Namespace, count: int, result: str) -> None:
     """End `count` Jobs as they appear, and wait until the operator has read their results."""
-    total = _read(cluster, "captf_jobs_total") + count
-    while _read(cluster, "captf_jobs_total") < total:
+    total = _read_metric(cluster, "captf_jobs_total") + count
+    while _read_metric(cluster, "captf_jobs_total") < total:
         for job in namespace.list_startable_jobs() if count else ():
             namespace.end_pod(job, 0, result)
             namespace.end_job(job, SystemClock().now())
@@ -79,7 +83,7 @@ def _count_calls(cluster: Cluster) -> float:
     return _sum_samples(cluster.api.http.get("/metrics").text, metric)
 
 
-def _read(cluster: Cluster, metric: str) -> float:
+def _read_metric(cluster: Cluster, metric: str) -> float:
     response = httpx.get(f"http://127.0.0.1:{cluster.metrics_port}/metrics", timeout=60)
     return _sum_samples(response.text, metric)
 

@@ -1,4 +1,4 @@
-"""The page of a stored plan with 1,000 targets: on the server, and in Chromium."""
+"""Measure the page of a stored plan with 1,000 targets: on the server, and in Chromium."""
 
 import asyncio
 import re
@@ -61,12 +61,12 @@ async def _measure_server(page: httpx.Response, session: str, file: Path) -> Lin
     headers = f"Cookie: {_COOKIE}={session}\r\n"
     ours = await measure_load(page.url.port or 0, page.url.path, headers)
     with start_server("memory", str(file)) as port:
-        floor = await measure_load(port, page.url.path, headers)
+        baseline = await measure_load(port, page.url.path, headers)
     note = (
-        f"{ours.body_bytes:,} bytes, cached: {ours}\nfrom memory: {floor}\n"
+        f"{ours.body_bytes:,} bytes, cached: {ours}\nfrom memory: {baseline}\n"
         f"the first request of a new process: {page.elapsed.total_seconds() * 1000:.0f} ms"
     )
-    return Line("page-server", floor.per_second / ours.per_second, SERVER_GOAL, note)
+    return Line("page-server", baseline.per_second / ours.per_second, SERVER_GOAL, note)
 
 
 async def _measure_browser(chromium: str, page: httpx.Response, session: str, file: Path) -> Line:

@@ -54,7 +54,7 @@ async def _serve(backend: Backend) -> AsyncIterator[httpx.AsyncClient]:
     """Run the API and a worker as `foretell serve` does, and yield an authenticated client."""
     token = await ensure_first_token(backend.store, backend.clock)
     queue = backend.make_queue()
-    working = asyncio.create_task(queue.run())
+    worker = asyncio.create_task(queue.run())
     await queue.listening.wait()
     headers = {"Authorization": f"Bearer {token}", "Prefer": "wait=30"}
     async with (
@@ -63,18 +63,18 @@ async def _serve(backend: Backend) -> AsyncIterator[httpx.AsyncClient]:
     ):
         yield client
     await queue.stop()
-    await working
+    await worker
 
 
 async def _create_inventory(backend: Backend) -> None:
-    new = backend.ids.new
-    workspace = Workspace(WorkspaceId(new()), "bench", "Bench")
+    new_id = backend.ids.new
+    workspace = Workspace(WorkspaceId(new_id()), "bench", "Bench")
     items: list[InventoryItem] = [
-        Deployment(DeploymentId(new()), "api", "API"),
-        Environment(EnvironmentId(new()), "production"),
-        AgentSpec(AgentId(new()), "instant", "test-runner"),
+        Deployment(DeploymentId(new_id()), "api", "API"),
+        Environment(EnvironmentId(new_id()), "production"),
+        AgentSpec(AgentId(new_id()), "instant", "test-runner"),
         *(
-            Resource(ResourceId(new()), f"cluster-{number}", f"cluster-{number}")
+            Resource(ResourceId(new_id()), f"cluster-{number}", f"cluster-{number}")
             for number in range(TARGETS)
         ),
     ]
@@ -85,13 +85,13 @@ async def _create_inventory(backend: Backend) -> None:
 
 async def _request_plan(client: httpx.AsyncClient) -> float:
     path, key = "/v1/workspaces/bench/deployments/api/plan", {"Idempotency-Key": str(uuid4())}
-    began = time.perf_counter()
-    answer = await client.post(path, json={"tag": "v2"}, headers=key)
-    while answer.status_code == 202:  # a slow machine: the same request waits for the same plan
-        answer = await client.post(path, json={"tag": "v2"}, headers=key)
-    elapsed = time.perf_counter() - began
-    assert answer.status_code == 200, answer.text[:1000]
-    assert answer.json()["summary"]["changed"] == TARGETS
+    started = time.perf_counter()
+    response = await client.post(path, json={"tag": "v2"}, headers=key)
+    while response.status_code == 202:  # a slow machine: the same request waits for the same plan
+        response = await client.post(path, json={"tag": "v2"}, headers=key)
+    elapsed = time.perf_counter() - started
+    assert response.status_code == 200, response.text[:1000]
+    assert response.json()["summary"]["changed"] == TARGETS
     return elapsed
 
 

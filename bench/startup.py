@@ -1,4 +1,4 @@
-"""How long the command line takes to start, and to plan one small chart."""
+"""Measure how long the command line takes to start, and to plan one small chart."""
 
 import asyncio
 import subprocess

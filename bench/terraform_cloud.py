@@ -33,7 +33,7 @@ another host, without a limit."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Measured:
+class _Measurement:
     seconds: float
     calls: int
     refused: int
@@ -61,7 +61,7 @@ def run() -> Iterable[Line]:
     )
 
 
-async def _measure(folder: Path) -> _Measured:
+async def _measure(folder: Path) -> _Measurement:
     (folder / "repository").mkdir()
     (folder / "repository" / "main.tf").write_text("# a configuration\n")
     fake = FakeTerraformCloud(SystemClock(), {"token": Access.ADMIN})
@@ -78,7 +78,7 @@ async def _measure(folder: Path) -> _Measured:
         await asyncio.gather(*(_plan(agent, _make_context(folder, name), slots) for name in names))
         seconds = time.perf_counter() - start
     calls = sum(not call.path.startswith(OBJECTS) for call in fake.calls)
-    return _Measured(seconds, calls, fake.limit.refused)
+    return _Measurement(seconds, calls, fake.limit.refused)
 
 
 def _make_script() -> Script:

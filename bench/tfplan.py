@@ -61,14 +61,16 @@ def run() -> Iterator[Line]:
 
 def _make_lines(program: str, folder: Path) -> Iterator[Line]:
     _create_plan(program, folder)
-    document = json.loads(_call(program, folder, "show", "-json", "plan"))
+    document = json.loads(_run_program(program, folder, "show", "-json", "plan"))
     paths = {
         number: _write_truncated_plan(document, number, folder) for number in (RESOURCES, *GROWTH)
     }
     del document
     baselines, ours = [], []
     for _ in range(ROUNDS):
-        baselines.append(_measure_seconds(lambda: _call(program, folder, "show", "-json", "plan")))
+        baselines.append(
+            _measure_seconds(lambda: _run_program(program, folder, "show", "-json", "plan"))
+        )
         ours.append(_measure_in_child(paths[RESOURCES]))
     baseline, seconds = min(baselines), min(sample["seconds"] for sample in ours)
     description = f"{Path(program).name} show -json {baseline:.2f} s"
@@ -105,11 +107,11 @@ def _measure_growth(paths: dict[int, Path], large: float) -> Iterator[Line]:
 
 def _create_plan(program: str, folder: Path) -> None:
     (folder / "main.tf").write_text(CONFIGURATION.replace("COUNT", str(RESOURCES)))
-    _call(program, folder, "init", "-input=false")
-    _call(program, folder, "plan", "-input=false", "-out=plan")
+    _run_program(program, folder, "init", "-input=false")
+    _run_program(program, folder, "plan", "-input=false", "-out=plan")
 
 
-def _call(program: str, folder: Path, *arguments: str) -> bytes:
+def _run_program(program: str, folder: Path, *arguments: str) -> bytes:
     environment = {**os.environ, "TF_CLI_CONFIG_FILE": os.devnull, "CHECKPOINT_DISABLE": "1"}
     argv = [program, *arguments]
     return subprocess.run(

@@ -8,7 +8,7 @@ _NO_NEWLINE = "\\ No newline at end of file"
 
 
 def apply_diff(text: str, diff: str) -> str:
-    """Return the text that the diff makes of `text`. Fails if the diff doesn't fit."""
+    """Return `text` with the diff applied. Fails if the diff doesn't match."""
     old, new, position = re.findall(r"[^\n]*\n|[^\n]+", text), list[str](), 0
     rows = [*diff.removesuffix("\n").split("\n")[2:], ""]
     for row, next_row in pairwise(rows):

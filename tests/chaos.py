@@ -17,12 +17,12 @@ from typing import Any
 import httpx
 import psycopg
 
-from tests.e2e.program import PLAN, Home, Server, fill, home, inventory
+from tests.e2e.program import PLAN, Home, Server, make_inventory, open_home, put_inventory
 
 ROUNDS = 30
 TARGETS = 6
 PLANS_PER_ROUND = 4
-PATIENCE_SECONDS = 900
+TIMEOUT_SECONDS = 900
 SETTINGS = {
     "FORETELL_LOG_LEVEL": "warning",
     "FORETELL_PLANS_PER_MINUTE": "10000",
@@ -46,23 +46,23 @@ class Installation:
     def start(self) -> None:
         self.servers = [self.folder.serve(), self.folder.serve()]
         self.workers = [self.folder.work(), self.folder.work()]
-        fill(self.servers[0], inventory(delay=0.2, places=TARGETS, pendingRounds=2))
+        put_inventory(self.servers[0], make_inventory(delay=0.2, places=TARGETS, pendingRounds=2))
 
     def kill_server(self) -> None:
-        self._replace(self.servers, self.folder.serve)
+        self._restart_random(self.servers, self.folder.serve)
         self.kills["server"] += 1
 
     def kill_worker(self) -> None:
-        self._replace(self.workers, self.folder.work)
+        self._restart_random(self.workers, self.folder.work)
         self.kills["worker"] += 1
 
-    def _replace(self, processes: list[Server], start: Callable[[], Server]) -> None:
-        place = self.random.randrange(len(processes))
-        processes[place].kill()
-        processes[place] = _until_done(start)
+    def _restart_random(self, processes: list[Server], start: Callable[[], Server]) -> None:
+        index = self.random.randrange(len(processes))
+        processes[index].kill()
+        processes[index] = _retry(start)
 
     def kill_connection(self) -> None:
-        _until_done(self._kill_connection)
+        _retry(self._kill_connection)
         self.kills["connection"] += 1
 
     def _kill_connection(self) -> None:
@@ -74,9 +74,9 @@ class Installation:
             connection.execute("SELECT pg_terminate_backend(%s)", self.random.choice(pids))
 
 
-def _until_done(action: Callable[[], Any]) -> Any:
+def _retry(action: Callable[[], Any]) -> Any:
     """Repeat the action while the database or the program is down."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while True:
         try:
             return action()
@@ -96,21 +96,21 @@ class Client:
 
     def request_until_accepted(self, tag: str) -> None:
         """Repeat the request with the same idempotency key, as the docs recommend."""
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while time.monotonic() < deadline:
-            answer = self._request(tag, {"Idempotency-Key": tag})
-            if answer is not None and answer.status_code < 500:
-                answer.raise_for_status()
-                self.ids[tag] = answer.json()["id"]
+            response = self._request(tag, {"Idempotency-Key": tag})
+            if response is not None and response.status_code < 500:
+                response.raise_for_status()
+                self.ids[tag] = response.json()["id"]
                 return
             time.sleep(0.1)
         raise AssertionError(f"no server accepted {tag}")
 
     def request_once(self, tag: str) -> None:
-        answer = self._request(tag, {})
-        if answer is not None and answer.is_success:
-            self.ids[tag] = answer.json()["id"]
-        elif answer is not None and answer.status_code == 503:
+        response = self._request(tag, {})
+        if response is not None and response.is_success:
+            self.ids[tag] = response.json()["id"]
+        elif response is not None and response.status_code == 503:
             self.refused.add(tag)
 
     def _request(self, tag: str, headers: dict[str, str]) -> httpx.Response | None:
@@ -122,9 +122,9 @@ class Client:
 
 
 def run(seed: int) -> list[str]:
-    """Return what is wrong afterwards."""
+    """Run all rounds, and return the problems found afterward."""
     random = Random(seed)
-    with home() as folder, ThreadPoolExecutor(2 * PLANS_PER_ROUND) as pool:
+    with open_home() as folder, ThreadPoolExecutor(2 * PLANS_PER_ROUND) as pool:
         folder.env |= SETTINGS
         installation = Installation(folder, random)
         installation.start()
@@ -151,7 +151,7 @@ def run(seed: int) -> list[str]:
 
 def find_problems(folder: Home, client: Client) -> list[str]:
     """Wait until no plan is computing, and compare the database with the client's responses."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     with psycopg.connect(folder.dsn(), autocommit=True) as connection:
 
         def read(statement: str) -> list[Any]:

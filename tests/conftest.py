@@ -53,7 +53,7 @@ WHERE datname = current_database() AND pid <> pg_backend_pid()
 """
 
 
-def _url(server: str, database: str) -> str:
+def _make_url(server: str, database: str) -> str:
     return urlsplit(server)._replace(path=f"/{database}").geturl()
 
 
@@ -81,7 +81,7 @@ def template(postgres: str) -> Iterator[str]:
     """Create a migrated database that others are copied from."""
     name = f"foretell_template_{os.getpid()}"
     _execute(postgres, f"CREATE DATABASE {name}")
-    migrate(_url(postgres, name))
+    migrate(_make_url(postgres, name))
     yield name
     _execute(postgres, f"DROP DATABASE {name} WITH (FORCE)")
 
@@ -91,22 +91,22 @@ def new_database(postgres: str, template: str) -> Iterator[str]:
     """Create a database for a test that changes its tables."""
     name = f"foretell_test_{os.getpid()}_{next(_numbers)}"
     _execute(postgres, f"CREATE DATABASE {name} TEMPLATE {template}")
-    yield _url(postgres, name)
+    yield _make_url(postgres, name)
     _execute(postgres, f"DROP DATABASE {name} WITH (FORCE)")
 
 
 @pytest.fixture(scope="session")
 def shared_database(postgres: str, template: str) -> Iterator[str]:
-    """Create the database that `database` gives to one test after the other."""
+    """Create the database that the `database` fixture reuses for each test."""
     name = f"foretell_shared_{os.getpid()}"
     _execute(postgres, f"CREATE DATABASE {name} TEMPLATE {template}")
-    yield _url(postgres, name)
+    yield _make_url(postgres, name)
     _execute(postgres, f"DROP DATABASE {name} WITH (FORCE)")
 
 
 @pytest.fixture
 def database(shared_database: str) -> Iterator[str]:
-    """Give an empty, migrated database that no other test uses at the same time."""
+    """Provide an empty, migrated database that no other test uses at the same time."""
     yield shared_database
     _execute(shared_database, DISCONNECT, EMPTY_TABLES)
 

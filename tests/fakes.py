@@ -49,10 +49,10 @@ class ScriptedValidator:
         self.documents.append(document)
         if self._faults:
             raise self._faults.pop(0)
-        return [self._answers.get(rule.name) or _passed(rule) for rule in rules]
+        return [self._answers.get(rule.name) or _make_passed_verdict(rule) for rule in rules]
 
 
-def _passed(rule: Rule) -> Verdict:
+def _make_passed_verdict(rule: Rule) -> Verdict:
     return Verdict(rule.policy, rule.name, VerdictStatus.PASSED, rule.mandatory)
 
 

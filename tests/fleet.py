@@ -51,7 +51,7 @@ CLUSTERS = {
     "af-south-01": "expired",
     "me-central-01": "slow",
 }
-"""What the release does to each cluster."""
+"""The effect of the release on each cluster."""
 _ERRORS = {
     "expired": "Argo CD rejected the token: it has expired",
     "slow": "Argo CD didn't render the Application within 60 s",
@@ -198,8 +198,8 @@ class Fleet:
     async def sign_in(self, token_name: str = "admin") -> httpx.AsyncClient:
         client = self.site.client("")
         client.headers.update(SAME_ORIGIN)
-        answer = await client.post("/login", data={"token": self.site.tokens[token_name]})
-        assert answer.status_code == 303, answer.text
+        response = await client.post("/login", data={"token": self.site.tokens[token_name]})
+        assert response.status_code == 303, response.text
         return client
 
     async def _answer(self, context: DispatchContext, state: JsonObject | None) -> Outcome:

@@ -14,7 +14,7 @@ from typing import Any
 
 import schemathesis
 
-from tests.e2e.program import ask, fill, home, inventory
+from tests.e2e.program import make_inventory, open_home, put_inventory, request_plan
 
 WEBHOOK_SECRET = "the secret of the webhook"
 SETTINGS = {
@@ -44,12 +44,12 @@ def _sign(request: Any) -> Any:
 
 def main(arguments: list[str]) -> int:
     """Return the exit code of schemathesis."""
-    with home() as folder:
+    with open_home() as folder:
         folder.env |= SETTINGS
         server = folder.serve()
         for workspace in ("shop", "scratch"):
-            fill(server, {**inventory(), "workspace": workspace})
-        plan = ask(server, wait=30)
+            put_inventory(server, {**make_inventory(), "workspace": workspace})
+        plan = request_plan(server, wait=30)
         agent = plan["targets"][0]["agents"][0]
         variables = {
             "FUZZ_TOKEN": server.token,

@@ -18,18 +18,18 @@ SHA = "a" * 40
 API = "https://api.github.com"
 
 
-def wire(fake: FakeGithub) -> httpx.MockTransport:
+def make_transport(fake: FakeGithub) -> httpx.MockTransport:
     """Return an HTTP transport to the stand-in. Its faults can break the connection."""
 
     async def respond(request: httpx.Request) -> httpx.Response:
         headers = {name.lower(): value for name, value in request.headers.items()}
         query = request.url.query.decode()
-        answer = await fake.answer(
+        response = await fake.answer(
             request.method, request.url.path, query, headers, await request.aread()
         )
-        if answer.status == 0:
+        if response.status == 0:
             raise httpx.ReadError("the connection broke", request=request)
-        return httpx.Response(answer.status, headers=answer.headers, content=answer.content)
+        return httpx.Response(response.status, headers=response.headers, content=response.content)
 
     return httpx.MockTransport(respond)
 
@@ -38,11 +38,11 @@ async def at_once(_: float) -> None:
     """Retry without waiting."""
 
 
-def reach(fake: FakeGithub, address: str = API) -> Http:
-    return Http(address, Options(transport=wire(fake)), sleep=at_once)
+def make_http(fake: FakeGithub, address: str = API) -> Http:
+    return Http(address, Options(transport=make_transport(fake)), sleep=at_once)
 
 
-def world(clock: Clock | None = None) -> FakeGithub:
+def make_fake_github(clock: Clock | None = None) -> FakeGithub:
     """Return GitHub with one repository, one pull request and an installed App."""
     fake = FakeGithub(clock)
     fake.add_repository("acme/shop")
@@ -51,16 +51,16 @@ def world(clock: Clock | None = None) -> FakeGithub:
     return fake
 
 
-def by_app(fake: FakeGithub, http: Http) -> AppAccess:
+def make_app_access(fake: FakeGithub, http: Http) -> AppAccess:
     return AppAccess(http, "77", app_key, fake.clock)
 
 
 @asynccontextmanager
-async def client(
+async def open_client(
     fake: FakeGithub, token: str = "", budget: UnlimitedBudget | None = None
 ) -> AsyncIterator[Github]:
-    async with reach(fake) as http:
-        access: Access = TokenAccess(http, token) if token else by_app(fake, http)
+    async with make_http(fake) as http:
+        access: Access = TokenAccess(http, token) if token else make_app_access(fake, http)
         yield Github(
             http, access, budget or UnlimitedBudget(), fake.clock, max_wait=timedelta(seconds=5)
         )

@@ -117,7 +117,7 @@ INVALID = {
     "no deny and no warn": BadRule('denied contains "x"', "no `deny` and no `warn`"),
     "nested too deeply": BadRule(f"deny contains {'[' * 700}1{']' * 700}", "nested too deeply"),
 }
-"""Can't be saved."""
+"""Rules that are rejected when they're saved."""
 
 FAILING = {
     "wrong type": BadRule('deny contains "x" if {\n\tinput.agent_type + 1 == 2\n}', "number", 3),
@@ -136,7 +136,7 @@ FAILING = {
         "1,001 entries",
     ),
 }
-"""Valid, and fail when they are evaluated."""
+"""Valid rules that fail when they are evaluated."""
 
 EXPENSIVE = {
     "loop": BadRule(
@@ -149,7 +149,7 @@ EXPENSIVE = {
     ),
     "huge range": BadRule("deny contains x if some x in numbers.range(1, 1000000000)"),
 }
-"""Valid, and stopped by a limit when they are evaluated."""
+"""Valid rules that exceed a limit when they are evaluated."""
 
 UNDEFINED_PATHS = """\
 package main
@@ -182,7 +182,7 @@ deny contains "in every kind of expression" if {
 
 f(x) := "a" if x.spec else := "b" if input.resource.labels # `input.resource` has no `labels`
 """
-"""A comment is a part of the warning that its line has."""
+"""Each comment is a substring of the warning that is expected for its line."""
 
 POSSIBLE_PATHS = {
     "content that agents, inventories and requests choose": """\
@@ -236,7 +236,7 @@ def make_rule(rego: str, name: str = "rule", *, mandatory: bool = True) -> Rule:
     return Rule(policy="policy", name=name, rego=rego, mandatory=mandatory)
 
 
-SAYS_NO = 'package main\ndeny contains "no"'
+ALWAYS_DENY = 'package main\ndeny contains "no"'
 
 
 class OpaContract:
@@ -250,7 +250,7 @@ class OpaContract:
     async def test_messages_of_a_rule(self, opa: Opa, case: Case) -> None:
         rule = make_rule(case.text)
         assert not await opa.check([rule])
-        other = make_rule(SAYS_NO, "other")
+        other = make_rule(ALWAYS_DENY, "other")
         for rules in ([rule], [rule, other]):
             verdict = (await opa.evaluate(rules, INPUT))[0]
             denials = tuple(denial.message for denial in verdict.denials)
@@ -302,12 +302,12 @@ class OpaContract:
         assert verdict.status is VerdictStatus.PASSED
 
     @pytest.mark.parametrize("value", [float("nan"), float("inf"), object()])
-    async def test_input_that_is_no_json_is_an_error(self, opa: Opa, value: Any) -> None:
-        (verdict,) = await opa.evaluate([make_rule(SAYS_NO)], {"a": value})
+    async def test_input_that_is_not_json_is_an_error(self, opa: Opa, value: Any) -> None:
+        (verdict,) = await opa.evaluate([make_rule(ALWAYS_DENY)], {"a": value})
         assert verdict.status is VerdictStatus.ERRORED
         assert "JSON" in verdict.message
 
-    async def test_a_reference_that_no_input_has_is_a_warning_at_its_line(self, opa: Opa) -> None:
+    async def test_an_undefined_reference_causes_a_warning_at_its_line(self, opa: Opa) -> None:
         warnings = await opa.check([make_rule(UNDEFINED_PATHS)])
         expected = {
             f"policy/rule:{number}": line.partition("# ")[2]
@@ -315,13 +315,13 @@ class OpaContract:
             if "# " in line
         }
         assert {warning.where for warning in warnings} == expected.keys()
-        for place, message in expected.items():
+        for location, message in expected.items():
             assert any(
-                warning.where == place and message in warning.message for warning in warnings
+                warning.where == location and message in warning.message for warning in warnings
             )
 
     @pytest.mark.parametrize("rego", POSSIBLE_PATHS.values(), ids=POSSIBLE_PATHS)
-    async def test_a_reference_that_an_input_may_have_is_no_warning(
+    async def test_a_possibly_defined_reference_causes_no_warning(
         self, opa: Opa, rego: str
     ) -> None:
         assert not await opa.check([make_rule(f"package main\n{rego}\n")])
@@ -331,10 +331,10 @@ class OpaContract:
         self, opa: Opa, bad: BadRule
     ) -> None:
         with pytest.raises(InvalidRequest) as refused:
-            await opa.check([make_rule(SAYS_NO, "good"), make_rule(bad.text, "bad")])
-        places = {problem.where for problem in refused.value.problems}
-        assert all(place.startswith("policy/bad:") for place in places)
-        assert not bad.line or f"policy/bad:{bad.line}" in places
+            await opa.check([make_rule(ALWAYS_DENY, "good"), make_rule(bad.text, "bad")])
+        locations = {problem.where for problem in refused.value.problems}
+        assert all(location.startswith("policy/bad:") for location in locations)
+        assert not bad.line or f"policy/bad:{bad.line}" in locations
         assert any(bad.message in problem.message for problem in refused.value.problems)
         await self._check_that_only_it_fails(opa, bad)
 
@@ -350,9 +350,9 @@ class OpaContract:
 
     async def _check_that_only_it_fails(self, opa: Opa, bad: BadRule) -> None:
         rules = [
-            make_rule(SAYS_NO, "a"),
+            make_rule(ALWAYS_DENY, "a"),
             make_rule(bad.text, "bad"),
-            make_rule(SAYS_NO + "\n", "b"),
+            make_rule(ALWAYS_DENY + "\n", "b"),
         ]
         before, verdict, after = await opa.evaluate(rules, INPUT)
         assert before.denials == after.denials == (Denial("no"),)

@@ -3,7 +3,7 @@
 Supports the keywords of OpenAPI 3.0 and Swagger 2 that the published schemas use. An unknown
 keyword is an error, so a new one is never ignored.
 
-    answers = published("tfe-openapi-subset.json")  # skips if FORETELL_SCHEMAS isn't set
+    answers = load_published_schema("tfe-openapi-subset.json")  # needs FORETELL_SCHEMAS
     assert answers.problems("GET", "/runs/run-1", 200, body) == []
 """
 
@@ -28,7 +28,7 @@ _ANNOTATIONS = (
     "title description default example examples readOnly writeOnly deprecated discriminator xml "
     "externalDocs"
 )
-_KNOWN = frozenset(f"{_ASSERTIONS} {_ANNOTATIONS}".split())
+_SUPPORTED_KEYWORDS = frozenset(f"{_ASSERTIONS} {_ANNOTATIONS}".split())
 _TYPES: dict[str, tuple[type, ...]] = {
     "object": (Mapping,),
     "array": (list,),
@@ -40,7 +40,7 @@ _TYPES: dict[str, tuple[type, ...]] = {
 }
 
 
-def published(file_name: str, *, nulls_are_absent: bool = False) -> "Answers":
+def load_published_schema(file_name: str, *, nulls_are_absent: bool = False) -> "Answers":
     """Return a schema from the folder in FORETELL_SCHEMAS. Skips the test if it isn't set.
 
     `nulls_are_absent` is for services in Go, which print an empty list or map as null.
@@ -77,7 +77,7 @@ class Answers:
         response = call["responses"].get(str(status)) or call["responses"].get("default")
         if response is None:
             return [f"{method} {template}: status {status} is not published"]
-        schema = self._body_schema(self._resolve(response), body_only)
+        schema = self._get_body_schema(self._resolve(response), body_only)
         where = f"{method} {template} {status}"
         if schema is None:
             return []
@@ -91,7 +91,7 @@ class Answers:
         call = self.document["paths"].get(template or "", {}).get(method.lower())
         if call is None:
             return [f"{method} {path}: no such call is published"]
-        schema = self._request_schema(call)
+        schema = self._get_request_schema(call)
         where = f"{method} {template}"
         if schema is None:
             return [] if body is None else [f"{where}: no body is published"]
@@ -100,26 +100,30 @@ class Answers:
     def template(self, path: str) -> str | None:
         """Return the published path for `path`."""
         requested_path = urlsplit(path).path
-        fitting = [known for known in self.document["paths"] if _fits(known, requested_path)]
-        return min(fitting, key=lambda known: known.count("{"), default=None)
+        matching = [
+            candidate
+            for candidate in self.document["paths"]
+            if _matches_template(candidate, requested_path)
+        ]
+        return min(matching, key=lambda candidate: candidate.count("{"), default=None)
 
     def schema_problems(self, name: str, value: Any) -> list[str]:
         """Return the differences between a value and the schema with this name."""
         folder = "definitions" if "definitions" in self.document else "components/schemas"
         return list(self._check({"$ref": f"#/{folder}/{name}"}, value, name))
 
-    def _body_schema(self, response: Mapping[str, Any], wanted: str) -> Any:
+    def _get_body_schema(self, response: Mapping[str, Any], expected: str) -> Any:
         if "schema" in response:  # Swagger 2
             return response["schema"]
         content = response.get("content") or {}
-        media = content.get(wanted) or next(iter(content.values()), {})
+        media = content.get(expected) or next(iter(content.values()), {})
         return media.get("schema")
 
-    def _request_schema(self, call: Mapping[str, Any]) -> Any:
+    def _get_request_schema(self, call: Mapping[str, Any]) -> Any:
         for parameter in map(self._resolve, call.get("parameters", ())):
             if parameter.get("in") == "body":  # Swagger 2
                 return parameter["schema"]
-        return self._body_schema(self._resolve(call.get("requestBody", {})), "")
+        return self._get_body_schema(self._resolve(call.get("requestBody", {})), "")
 
     def _resolve(self, schema: Mapping[str, Any]) -> Mapping[str, Any]:
         # OpenAPI 3.0 and Swagger 2: siblings of a $ref are ignored.
@@ -132,13 +136,13 @@ class Answers:
 
     def _check(self, schema: Mapping[str, Any], value: Any, where: str) -> Iterator[str]:
         schema = self._resolve(schema)
-        unknown = {k for k in schema if k not in _KNOWN and not k.startswith("x-")}
+        unknown = {k for k in schema if k not in _SUPPORTED_KEYWORDS and not k.startswith("x-")}
         if unknown:
             raise NotImplementedError(f"{where}: schema keywords {sorted(unknown)}")
         if value is None and self._may_be_null(schema):
             return
-        yield from _type_problems(schema, value, where)
-        yield from _scalar_problems(schema, value, where)
+        yield from _check_type(schema, value, where)
+        yield from _check_scalar(schema, value, where)
         yield from self._check_composition(schema, value, where)
         if isinstance(value, Mapping):
             yield from self._check_members(schema, value, where)
@@ -155,15 +159,16 @@ class Answers:
     ) -> Iterator[str]:
         for part in schema.get("allOf", ()):
             yield from self._check(part, value, where)
-        for word in ("oneOf", "anyOf"):
-            if word not in schema:
+        for keyword in ("oneOf", "anyOf"):
+            if keyword not in schema:
                 continue
-            tried = [list(self._check(part, value, where)) for part in schema[word]]
-            fitting = sum(not problems for problems in tried)
-            if not fitting:
-                yield f"{where}: fits none of {len(tried)} ({word}); nearest: {min(tried, key=len)}"
-            elif word == "oneOf" and fitting > 1:
-                yield f"{where}: fits {fitting} of {len(tried)} where exactly one may (oneOf)"
+            results = [list(self._check(part, value, where)) for part in schema[keyword]]
+            matching = sum(not problems for problems in results)
+            if not matching:
+                nearest = min(results, key=len)
+                yield f"{where}: fits none of {len(results)} ({keyword}); nearest: {nearest}"
+            elif keyword == "oneOf" and matching > 1:
+                yield f"{where}: fits {matching} of {len(results)} where exactly one may (oneOf)"
 
     def _check_members(
         self, schema: Mapping[str, Any], value: Mapping[str, Any], where: str
@@ -174,35 +179,35 @@ class Answers:
             if name not in value and not properties.get(name, {}).get("writeOnly"):
                 yield f"{where}: {name} is required and missing"
         for name, member in value.items():
-            below = f"{where}.{name}"
+            member_path = f"{where}.{name}"
             if name in properties:
-                yield from self._check(properties[name], member, below)
+                yield from self._check(properties[name], member, member_path)
             elif schema.get("additionalProperties") is False:
-                yield f"{below}: is not published, and nothing else may be here"
+                yield f"{member_path}: is not published, and nothing else may be here"
             elif isinstance(schema.get("additionalProperties"), Mapping):
-                yield from self._check(schema["additionalProperties"], member, below)
+                yield from self._check(schema["additionalProperties"], member, member_path)
 
     def _check_elements(
         self, schema: Mapping[str, Any], value: list[Any], where: str
     ) -> Iterator[str]:
-        least, most = schema.get("minItems", 0), schema.get("maxItems", len(value))
-        if not least <= len(value) <= most:
-            yield f"{where}: {len(value)} elements, expected {least} to {most}"
+        minimum, maximum = schema.get("minItems", 0), schema.get("maxItems", len(value))
+        if not minimum <= len(value) <= maximum:
+            yield f"{where}: {len(value)} elements, expected {minimum} to {maximum}"
         if "items" in schema:
-            for place, element in enumerate(value):
-                yield from self._check(schema["items"], element, f"{where}[{place}]")
+            for index, element in enumerate(value):
+                yield from self._check(schema["items"], element, f"{where}[{index}]")
 
 
-def _fits(template: str, path: str) -> bool:
+def _matches_template(template: str, path: str) -> bool:
     pattern = re.sub(r"\\\{[^/]*?\\\}", "[^/]+", re.escape(template))
     return re.fullmatch(pattern, path) is not None
 
 
-def _type_problems(schema: Mapping[str, Any], value: Any, where: str) -> Iterator[str]:
-    wanted = schema.get("type")
-    if wanted is None:
+def _check_type(schema: Mapping[str, Any], value: Any, where: str) -> Iterator[str]:
+    expected = schema.get("type")
+    if expected is None:
         return
-    names = wanted if isinstance(wanted, list) else [wanted]
+    names = expected if isinstance(expected, list) else [expected]
     if not any(_has_type(name, value) for name in names):
         yield f"{where}: expected {' or '.join(names)}, found {type(value).__name__}: {value!r:.80}"
 
@@ -215,18 +220,18 @@ def _has_type(name: str, value: Any) -> bool:
     return isinstance(value, _TYPES[name])
 
 
-def _scalar_problems(schema: Mapping[str, Any], value: Any, where: str) -> Iterator[str]:
+def _check_scalar(schema: Mapping[str, Any], value: Any, where: str) -> Iterator[str]:
     if "enum" in schema and value not in schema["enum"]:
         yield f"{where}: {value!r} is none of {schema['enum']}"
     if isinstance(value, str):
-        yield from _text_problems(schema, value, where)
+        yield from _check_string(schema, value, where)
     elif isinstance(value, int | float) and not isinstance(value, bool):
-        least, most = schema.get("minimum", value), schema.get("maximum", value)
-        if not least <= value <= most:
-            yield f"{where}: {value} is not in {least} to {most}"
+        minimum, maximum = schema.get("minimum", value), schema.get("maximum", value)
+        if not minimum <= value <= maximum:
+            yield f"{where}: {value} is not in {minimum} to {maximum}"
 
 
-def _text_problems(schema: Mapping[str, Any], value: str, where: str) -> Iterator[str]:
+def _check_string(schema: Mapping[str, Any], value: str, where: str) -> Iterator[str]:
     if not schema.get("minLength", 0) <= len(value) <= schema.get("maxLength", len(value)):
         yield f"{where}: {len(value)} characters are too few or too many"
     if "pattern" in schema and not re.search(schema["pattern"], value):

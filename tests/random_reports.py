@@ -53,39 +53,39 @@ HOSTILE = (
     '"; drop',
     "   ",
 )
-"""Texts that want out of the place that they are shown in."""
+"""Texts that try to break out of the surrounding Markdown, HTML or terminal output."""
 
 WORDS = ("production", "eu-west-1", "api_gateway", "web", "10.0.0.1", "it's", "*bold*", "x")
 T = TypeVar("T")
 
 
-class Anything:
+class RandomValues:
     """Random values of every kind. The same seed returns the same values."""
 
     def __init__(self, seed: int, names: Sequence[str] = ()) -> None:
         self._random = Random(seed)
         self._names = names
 
-    def some(self, make: Callable[[], T], most: int) -> tuple[T, ...]:
-        return tuple(make() for _ in range(self._random.randint(0, most)))
+    def repeat(self, make: Callable[[], T], max_count: int) -> tuple[T, ...]:
+        return tuple(make() for _ in range(self._random.randint(0, max_count)))
 
-    def one(self, choices: Sequence[T]) -> T:
+    def choose(self, choices: Sequence[T]) -> T:
         return self._random.choice(choices)
 
     def flag(self) -> bool | None:
-        return self.one((True, False, None))
+        return self.choose((True, False, None))
 
     def count(self) -> int:
         return self._random.choice((0, 1, 2, 1000, 2**40))
 
     def word(self) -> str:
-        return self.one(WORDS)
+        return self.choose(WORDS)
 
     def text(self) -> str:
-        return " ".join(self.some(lambda: self.one((*WORDS, *HOSTILE)), 3))
+        return " ".join(self.repeat(lambda: self.choose((*WORDS, *HOSTILE)), 3))
 
     def name(self) -> str:
-        return self.one(self._names) if self._names else self.text() or "nameless"
+        return self.choose(self._names) if self._names else self.text() or "nameless"
 
     def uuid(self) -> str:
         return str(UUID(int=self._random.getrandbits(128), version=4))
@@ -95,34 +95,34 @@ class Anything:
         kind = self._random.randint(0, 3) if depth else 0
         match kind:
             case 2:
-                return list(self.some(lambda: self.json(depth - 1), 2))
+                return list(self.repeat(lambda: self.json(depth - 1), 2))
             case 3:
                 return self.object(depth - 1)
             case _:
-                return self.one(plain)
+                return self.choose(plain)
 
     def object(self, depth: int = 1) -> dict[str, Any]:
         return {self.text(): self.json(depth) for _ in range(self._random.randint(0, 2))}
 
-    def moment(self) -> datetime:
+    def timestamp(self) -> datetime:
         start = datetime(2026, 1, 1, tzinfo=UTC)
         return start + timedelta(microseconds=self._random.getrandbits(50))
 
     def diff(self) -> str | None:
-        lines = self.some(self.text, self.one((0, 1, 5, 40)))
-        return self.one((None, "\n".join(lines), "\n".join(lines) + "\n"))
+        lines = self.repeat(self.text, self.choose((0, 1, 5, 40)))
+        return self.choose((None, "\n".join(lines), "\n".join(lines) + "\n"))
 
     def change(self) -> ResourceChange:
         return ResourceChange(
             kind=self.name(),
             name=self.name(),
-            action=self.one(tuple(Action)),
+            action=self.choose(tuple(Action)),
             namespace=self.text(),
             api_version=self.word(),
             diff=self.diff() or "",
             additions=self.count(),
             deletions=self.count(),
-            tags=self.some(lambda: self.one((KEPT, "reordered", self.text())), 2),
+            tags=self.repeat(lambda: self.choose((KEPT, "reordered", self.text())), 2),
             result_kind=self.word(),
         )
 
@@ -130,40 +130,40 @@ class Anything:
         return KindState(
             id=ResultId(self.uuid()),
             kind=Kind(self.word()),
-            status=self.one((Status.COMPLETED, Status.COMPLETED, *Status)),
+            status=self.choose((Status.COMPLETED, Status.COMPLETED, *Status)),
             has_changes=self.flag(),
             content_hash=self.word(),
-            plan_key_id=self.one(("", "key")),
+            plan_key_id=self.choose(("", "key")),
             diff=self.diff(),
             additions=self.count(),
             deletions=self.count(),
-            resources=self.some(self.change, 6),
-            suppressed=self.one((0, 0, 3)),
+            resources=self.repeat(self.change, 6),
+            suppressed=self.choose((0, 0, 3)),
         )
 
     def verdict(self) -> Verdict:
         return Verdict(
             policy=self.name(),
             rule=self.name(),
-            status=self.one(tuple(VerdictStatus)),
-            mandatory=self.one((True, False)),
-            denials=self.some(lambda: Denial(self.text(), self.object()), 2),
-            warnings=self.some(self.text, 2),
+            status=self.choose(tuple(VerdictStatus)),
+            mandatory=self.choose((True, False)),
+            denials=self.repeat(lambda: Denial(self.text(), self.object()), 2),
+            warnings=self.repeat(self.text, 2),
             message=self.text(),
-            terms=self.one((OverrideTerms(), OverrideTerms(self.word(), 2))),
-            overrides=self.some(lambda: Override(self.word(), self.text(), self.moment()), 3),
+            terms=self.choose((OverrideTerms(), OverrideTerms(self.word(), 2))),
+            overrides=self.repeat(lambda: Override(self.word(), self.text(), self.timestamp()), 3),
         )
 
     def invocation(self) -> InvocationState:
         return InvocationState(
             id=InvocationId(self.uuid()),
             agent=AgentRef(AgentId(self.word()), self.name(), self.word()),
-            status=self.one((Status.COMPLETED, Status.COMPLETED, *Status)),
-            reason=self.one(("", "timeout", "rejected")),
+            status=self.choose((Status.COMPLETED, Status.COMPLETED, *Status)),
+            reason=self.choose(("", "timeout", "rejected")),
             message=self.text(),
-            phases=self.some(lambda: Phase(self.word(), self._random.random() * 1e4), 2),
-            results=self.some(self.kind, 3),
-            verdicts=self.some(self.verdict, 2),
+            phases=self.repeat(lambda: Phase(self.word(), self._random.random() * 1e4), 2),
+            results=self.repeat(self.kind, 3),
+            verdicts=self.repeat(self.verdict, 2),
         )
 
     def target(self) -> TargetState:
@@ -174,26 +174,26 @@ class Anything:
             resource_id=ResourceId(self.uuid()),
             resource_name=self.name(),
             resource_identifier=self.name(),
-            invocations=self.some(self.invocation, 3),
-            change=self.one(("", "", "new", "removed")),
+            invocations=self.repeat(self.invocation, 3),
+            change=self.choose(("", "", "new", "removed")),
         )
 
-    def targets(self, most: int = 6) -> tuple[TargetState, ...]:
+    def targets(self, max_count: int = 6) -> tuple[TargetState, ...]:
         """Return targets with unique pairs of environment and resource."""
-        targets = self.some(self.target, most)
+        targets = self.repeat(self.target, max_count)
         unique = {
             (target.environment_name, target.resource_identifier): target for target in targets
         }
         return tuple(unique.values())
 
     def push(self) -> PushChanges:
-        new, removed, altered = (self.some(self.text, 3) for _ in range(3))
+        new, removed, altered = (self.repeat(self.text, 3) for _ in range(3))
         return PushChanges(self.word(), new, removed, altered, self.count())
 
-    def report(self, most: int = 6) -> PlanReport:
+    def report(self, max_count: int = 6) -> PlanReport:
         """Return a report with matching targets and summary."""
-        targets = aggregate_targets(self.targets(most))
-        status = self.one(tuple(PlanStatus))
+        targets = aggregate_targets(self.targets(max_count))
+        status = self.choose(tuple(PlanStatus))
         report = PlanReport(
             id=PlanId(self.uuid()),
             workspace=self.word(),
@@ -202,16 +202,18 @@ class Anything:
             deployment_name=self.name(),
             tag=self.name(),
             status=status,
-            created_at=self.moment(),
-            expires_at=self.moment(),
-            completed_at=self.one((None, self.moment())),
+            created_at=self.timestamp(),
+            expires_at=self.timestamp(),
+            completed_at=self.choose((None, self.timestamp())),
             summary=summarize(targets) if targets or self.flag() else None,
             targets=targets,
-            github=self.one((None, CommitRef(self.word(), self.word(), self.word(), self.count()))),
-            environment_selector=self.one(("", self.text())),
-            resource_selector=self.one(("", self.text())),
-            push=self.one((None, self.push())),
+            github=self.choose(
+                (None, CommitRef(self.word(), self.word(), self.word(), self.count()))
+            ),
+            environment_selector=self.choose(("", self.text())),
+            resource_selector=self.choose(("", self.text())),
+            push=self.choose((None, self.push())),
         )
         if status is not PlanStatus.FAILED:
             return report
-        return replace(report, reason=self.one(tuple(PlanReason)))
+        return replace(report, reason=self.choose(tuple(PlanReason)))

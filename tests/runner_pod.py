@@ -77,5 +77,5 @@ def list_steps(result: RunResult) -> str:
     return " ".join(step.name for step in result.steps)
 
 
-def name_error(result: RunResult) -> tuple[str, str | None] | None:
+def get_error_kind_and_step(result: RunResult) -> tuple[str, str | None] | None:
     return (result.error.kind, result.error.step) if result.error else None

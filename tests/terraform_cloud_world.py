@@ -1,4 +1,4 @@
-"""A stand-in for HCP Terraform with one workspace, and the agent's questions about it."""
+"""A stand-in for HCP Terraform with one workspace, and contexts for planning it."""
 
 import asyncio
 import subprocess
@@ -70,7 +70,7 @@ def plan_json(*changes: dict[str, Any], **top: Any) -> dict[str, Any]:
 UPDATE = plan_json(change("x.a", "update", {"v": 1}, {"v": 2}))
 
 
-def redacted_of(plan: dict[str, Any]) -> dict[str, Any]:
+def make_redacted_plan(plan: dict[str, Any]) -> dict[str, Any]:
     """Return the redacted form of a plan, which has other names and fewer details."""
     return {
         "plan_format_version": "1.2",
@@ -97,11 +97,11 @@ class World:
 
     def script(self, **changes: Any) -> Script:
         """Change the script of the workspace."""
-        place = self.fake.state.organizations["acme"].workspaces["web-production"]
-        place.script = replace(place.script, **changes)
-        return place.script
+        workspace = self.fake.state.organizations["acme"].workspaces["web-production"]
+        workspace.script = replace(workspace.script, **changes)
+        return workspace.script
 
-    def question(self, *, id: str = "i-1", **config: Any) -> DispatchContext:
+    def make_context(self, *, id: str = "i-1", **config: Any) -> DispatchContext:
         """Return a context for the workspace. Keys with the value None are left out."""
         merged = {**self.config, **config}
         set_values = {key: value for key, value in merged.items() if value is not None}
@@ -184,12 +184,12 @@ async def terraform_cloud(
 
 
 async def follow(
-    world: World, question: DispatchContext, state: Any = None, *, attempt: int = 1
+    world: World, context: DispatchContext, state: Any = None, *, attempt: int = 1
 ) -> tuple[Outcome, list[Pending]]:
     """Plan until the outcome isn't pending, as the engine does, and return all pending ones too."""
     rounds: list[Pending] = []
     for number in range(attempt, attempt + 200):
-        outcome = await world.agent.plan(replace(question, attempt=number), state)
+        outcome = await world.agent.plan(replace(context, attempt=number), state)
         if not isinstance(outcome, Pending):
             return outcome, rounds
         rounds.append(outcome)
@@ -198,8 +198,8 @@ async def follow(
     raise AssertionError("no answer after 200 calls")
 
 
-async def done(world: World, question: DispatchContext, state: Any = None) -> Done:
+async def plan_until_done(world: World, context: DispatchContext, state: Any = None) -> Done:
     """Return the final outcome."""
-    outcome, _ = await follow(world, question, state)
+    outcome, _ = await follow(world, context, state)
     assert isinstance(outcome, Done), outcome
     return outcome

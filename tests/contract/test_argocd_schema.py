@@ -11,7 +11,7 @@ from foretell.agents.argocd.agent import ArgoCdAgent
 from foretell.agents.argocd.client import connect
 from foretell.domain.errors import AgentError
 from foretell.testing.agents import agent_tools, ask, make_context, make_side
-from tests.openapi_answers import Answers, published
+from tests.openapi_answers import Answers, load_published_schema
 from tests.services.argocd import ADMIN, Chart, FakeArgoCD, an_application
 
 TOKEN = "canary-argo-4f1c"
@@ -20,7 +20,7 @@ URL = "https://git.example.test/shop.git"
 
 @pytest.fixture
 def schema() -> Answers:
-    schema = published("argocd-swagger-subset.json", nulls_are_absent=True)
+    schema = load_published_schema("argocd-swagger-subset.json", nulls_are_absent=True)
     paths = dict(schema.document["paths"])
     # The schema has `{name}` under a second name, for a call (PUT) that the agent doesn't make.
     del paths["/api/v1/applications/{application.metadata.name}"]

@@ -16,6 +16,6 @@ class TestTerraformCloudAgent(AgentContract):
         async with terraform_cloud(tmp_path, Script(plan=UPDATE, not_ready=1)) as world:
             variables = {"image_tag": "{{ version.tag }}", "password": {"env": "DB_PW"}}
             template = {"workspace": "web-production", "variables": variables}
-            answered = world.question(template=template)
-            refused = world.question(token={"env": "READER"}, template=template)
+            answered = world.make_context(template=template)
+            refused = world.make_context(token={"env": "READER"}, template=template)
             yield AgentCase(world.agent, answered, refused, (TOKEN, "S3cr3t"))

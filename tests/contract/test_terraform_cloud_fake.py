@@ -13,11 +13,18 @@ from foretell.agents.terraform_cloud.run import ENDED, OPEN
 from foretell.domain.errors import AgentError
 from foretell.domain.plan import InvocationId
 from foretell.domain.result import Pending
-from tests.openapi_answers import Answers, published
+from tests.openapi_answers import Answers, load_published_schema
 from tests.services.terraform_cloud.archivist import OBJECTS
 from tests.services.terraform_cloud.http import Call
 from tests.services.terraform_cloud.state import Delivery
-from tests.terraform_cloud_world import TOKEN, UPDATE, World, follow, redacted_of, terraform_cloud
+from tests.terraform_cloud_world import (
+    TOKEN,
+    UPDATE,
+    World,
+    follow,
+    make_redacted_plan,
+    terraform_cloud,
+)
 
 UNPUBLISHED = (
     "/actions/cancel",
@@ -35,7 +42,7 @@ NOT_ENTITLED = {"id": "ws-nobody", "type": "workspaces"}
 
 @pytest.fixture
 def answers() -> Answers:
-    return published("tfe-openapi-subset.json")
+    return load_published_schema("tfe-openapi-subset.json")
 
 
 @pytest.fixture
@@ -63,18 +70,18 @@ def problems(answers: Answers, calls: list[Call]) -> list[str]:
 
 async def everything(world: World) -> None:
     """Call each endpoint in each of its states."""
-    await follow(world, world.question(id="i-1"))
-    world.script(redacted=redacted_of(UPDATE), counts=(0, 1, 0, 0), has_changes=True)
-    await follow(world, world.question(id="i-2", token={"env": "PLANNER"}))
+    await follow(world, world.make_context(id="i-1"))
+    world.script(redacted=make_redacted_plan(UPDATE), counts=(0, 1, 0, 0), has_changes=True)
+    await follow(world, world.make_context(id="i-2", token={"env": "PLANNER"}))
     for number, delivery in enumerate(Delivery):
         world.script(delivery=delivery, not_ready=1)
-        await follow(world, world.question(id=f"i-3{number}"))
+        await follow(world, world.make_context(id=f"i-3{number}"))
     world.script(too_old=True)
-    await follow(world, world.question(id="i-4"))
+    await follow(world, world.make_context(id="i-4"))
     world.script(too_old=False, unpack_error="empty")
     await unwelcome(world, id="i-5")
     world.script(unpack_error="", policy_checks=[policy_check()])
-    await follow(world, replace(world.question(id="i-6"), attempt=0), attempt=5)
+    await follow(world, replace(world.make_context(id="i-6"), attempt=0), attempt=5)
     await unwelcome(world, id="i-7", token={"env": "ORG"})
     await unwelcome(world, id="i-8", template={"workspace": "nowhere"})
     world.script(statuses=("planning",), ignores_cancel=True)
@@ -83,7 +90,7 @@ async def everything(world: World) -> None:
 
 async def unwelcome(world: World, **config: Any) -> None:
     with pytest.raises(AgentError):
-        await follow(world, world.question(**config))
+        await follow(world, world.make_context(**config))
 
 
 def policy_check() -> dict[str, Any]:
@@ -96,21 +103,21 @@ async def test_responses_match_the_published_schema(world: World, answers: Answe
     await everything(world)
     for status in ("pending", "planning", "planned_and_finished", "errored", "policy_override"):
         world.script(statuses=(status,))
-        context = world.question(id=f"i-{status}")
+        context = world.make_context(id=f"i-{status}")
         pending = await world.agent.plan(context, None)
         assert isinstance(pending, Pending)
         await world.agent.plan(context, pending.state)
         run = world.fake.runs[-1]
         await world.agent._get_client("https://app.terraform.io", TOKEN).get_run(run.id)
     await world.agent.sweep(
-        world.question().side.agent_config, timedelta(0), frozenset({InvocationId("i-1")})
+        world.make_context().side.agent_config, timedelta(0), frozenset({InvocationId("i-1")})
     )
     assert {call.status for call in world.fake.calls} >= {200, 201, 202, 204, 302, 307, 404, 422}
     assert problems(answers, world.fake.calls) == []
 
 
 async def test_an_invalid_response_is_found(world: World, answers: Answers) -> None:
-    await follow(world, world.question())
+    await follow(world, world.make_context())
     (call, *_) = world.fake.seen("POST", "/runs")
     broken = json.loads(call.answer)
     broken["data"]["attributes"]["status"] = "pondering"

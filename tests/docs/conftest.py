@@ -31,27 +31,27 @@ def undocumented(documents: dict[Path, str]) -> Callable[..., list[str]]:
     English word.
     """
 
-    def missing(names: list[str], *, below: str = "docs") -> list[str]:
+    def find_missing(names: list[str], *, below: str = "docs") -> list[str]:
         texts = [text for path, text in documents.items() if path.is_relative_to(below)]
-        spans = [span for text in texts for span in _code(text)]
-        return [name for name in names if not any(_stands_in(name, span) for span in spans)]
+        spans = [span for text in texts for span in _extract_code(text)]
+        return [name for name in names if not any(_occurs_as_word(name, span) for span in spans)]
 
-    return missing
+    return find_missing
 
 
-def _code(text: str) -> list[str]:
+def _extract_code(text: str) -> list[str]:
     # Fences are runs of backticks as well, so every odd piece between backticks is code.
     return text.replace("```", "`").split("`")[1::2]
 
 
-def _stands_in(name: str, span: str) -> bool:
+def _occurs_as_word(name: str, span: str) -> bool:
     before, separator, after = span.partition(name)
     while separator:
-        if not _joins(before[-1:]) and not _joins(after[:1]):
+        if not _is_word_character(before[-1:]) and not _is_word_character(after[:1]):
             return True
         before, separator, after = after.partition(name)
     return False
 
 
-def _joins(character: str) -> bool:
+def _is_word_character(character: str) -> bool:
     return character.isalnum() or character in ("_", "-") if character else False

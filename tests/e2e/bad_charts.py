@@ -24,10 +24,10 @@ TEMPLATES = {
     f"  encoded: {_PASSWORD.replace(' }}', ' | b64enc }}')}\n",
     "failing": f'{{{{ fail (printf "wrong password %s" {_PASSWORD[3:-3]}) }}}}\n',
 }
-_PASSED = {"values": {"database": {"password": {"env": CANARY_VARIABLE}}}}
+_SECRET_VALUES = {"values": {"database": {"password": {"env": CANARY_VARIABLE}}}}
 
 
-def helm_program() -> Path:
+def find_helm_program() -> Path:
     """Return the machine's helm or the demo's. Without one, skip the test, or fail in CI."""
     try:
         return asyncio.run(find_or_download_helm(Settings().cache_dir))
@@ -52,12 +52,12 @@ def write_charts(repository: Path) -> None:
         subprocess.run(["git", *command], cwd=repository, check=True)
 
 
-def agents(repository: Path) -> dict[str, dict[str, Any]]:
+def make_agents(repository: Path) -> dict[str, dict[str, Any]]:
     """Return the agents by name. All but `fine` have a broken config."""
 
     def chart(path: str, **config: Any) -> dict[str, Any]:
-        where = {"chart": path, "repoURL": str(repository), **config}
-        return {"type": "helm", "config": where}
+        chart_config = {"chart": path, "repoURL": str(repository), **config}
+        return {"type": "helm", "config": chart_config}
 
     def template(text: str) -> dict[str, Any]:
         return {"type": "test-runner", "config": {"delay": text}}
@@ -66,9 +66,9 @@ def agents(repository: Path) -> dict[str, dict[str, Any]]:
         "fine": {"type": "test-runner", "config": {}},
         "broken": chart("charts/broken"),
         "endless": chart("charts/endless", timeout="2s"),
-        "failing": chart("charts/failing", **_PASSED),
+        "failing": chart("charts/failing", **_SECRET_VALUES),
         "large": chart("charts/large"),
-        "leaky": chart("charts/leaky", **_PASSED),
+        "leaky": chart("charts/leaky", **_SECRET_VALUES),
         "missing": chart("charts/nowhere"),
         "elsewhere": chart("charts/leaky", repoURL="/etc"),
         "revision": chart("charts/leaky", revision="nowhere"),
@@ -81,8 +81,8 @@ def agents(repository: Path) -> dict[str, dict[str, Any]]:
     }
 
 
-def inventory(repository: Path) -> dict[str, Any]:
-    job_agents = agents(repository)
+def make_inventory(repository: Path) -> dict[str, Any]:
+    job_agents = make_agents(repository)
     return {
         "workspace": "shop",
         "jobAgents": [{"name": name, **agent} for name, agent in job_agents.items()],

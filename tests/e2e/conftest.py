@@ -1,13 +1,13 @@
-"""An own data folder for each test that stops or breaks servers."""
+"""A separate data folder for each test that stops or breaks servers."""
 
 from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.program import Home, home
+from tests.e2e.program import Home, open_home
 
 
 @pytest.fixture
 def own_home() -> Iterator[Home]:
-    with home() as new_home:
+    with open_home() as new_home:
         yield new_home

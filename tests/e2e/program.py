@@ -60,15 +60,15 @@ class Home:
     token: str = ""
 
     def serve(self, *arguments: str, **settings: str) -> Server:
-        """Start a server and wait until it listens. If it ends, fail with its log."""
+        """Start a server and wait until it listens. If it exits, fail with its log."""
         server = self._start_service("serve", "--port", "0", *arguments, **settings)
-        self._read_start(server)
+        self._wait_until_started(server)
         return server
 
     def work(self, **settings: str) -> Server:
-        """Start another worker on the servers' database. If it ends, fail with its log."""
+        """Start another worker on the servers' database. If it exits, fail with its log."""
         worker = self._start_service("worker", FORETELL_DATABASE_URL=self.dsn(), **settings)
-        self._read_start(worker)
+        self._wait_until_started(worker)
         return worker
 
     def _start_service(self, *arguments: str, **settings: str) -> Server:
@@ -76,7 +76,7 @@ class Home:
         with log.open("w") as errors:
             process = subprocess.Popen(
                 [FORETELL, *arguments],
-                env=self._environment(settings),
+                env=self._make_environment(settings),
                 stdout=subprocess.PIPE,
                 stderr=errors,
                 text=True,
@@ -85,7 +85,7 @@ class Home:
         self.servers.append(server)
         return server
 
-    def _read_start(self, server: Server) -> None:
+    def _wait_until_started(self, server: Server) -> None:
         assert server.process.stdout is not None
         for line in server.process.stdout:
             server.output += line
@@ -96,13 +96,13 @@ class Home:
                 return
             if line.startswith("The worker is running"):
                 return
-        raise AssertionError(f"it ended: {server.output}\n{server.log.read_text()}")
+        raise AssertionError(f"the process exited: {server.output}\n{server.log.read_text()}")
 
     def run(self, *arguments: str, **settings: str) -> "subprocess.CompletedProcess[str]":
         """Run a command until it ends."""
         return subprocess.run(
             [FORETELL, *arguments],
-            env=self._environment(settings),
+            env=self._make_environment(settings),
             capture_output=True,
             text=True,
             timeout=TIMEOUT,
@@ -110,17 +110,20 @@ class Home:
         )
 
     def start(self, *arguments: str) -> "subprocess.Popen[str]":
-        """Start a command without waiting for its end. The caller has to end it."""
+        """Start a command without waiting for it. The caller has to stop it."""
         return subprocess.Popen(
-            [FORETELL, *arguments], env=self._environment({}), stderr=subprocess.PIPE, text=True
+            [FORETELL, *arguments],
+            env=self._make_environment({}),
+            stderr=subprocess.PIPE,
+            text=True,
         )
 
-    def _environment(self, settings: dict[str, str]) -> dict[str, str]:
+    def _make_environment(self, settings: dict[str, str]) -> dict[str, str]:
         environment = {
             name: os.environ[name] for name in ("PATH", "HOME", "TMPDIR") if name in os.environ
         }
-        own = {"FORETELL_DATA_DIR": str(self.data_folder), "FORETELL_LOG_FORMAT": "json"}
-        return {**environment, **own, **self.env, **settings}
+        defaults = {"FORETELL_DATA_DIR": str(self.data_folder), "FORETELL_LOG_FORMAT": "json"}
+        return {**environment, **defaults, **self.env, **settings}
 
     def postmaster(self) -> int:
         """Return the process id of the database server."""
@@ -138,9 +141,9 @@ class Home:
 
 
 @contextmanager
-def home() -> Iterator[Home]:
+def open_home() -> Iterator[Home]:
     """Create an empty data folder. All its servers are stopped at the end of the block."""
-    # Not below pytest's own folder: that is closed to the account which the database runs as.
+    # Don't use pytest's temporary folder: the database's account can't access it.
     with tempfile.TemporaryDirectory(prefix="foretell-e2e-", ignore_cleanup_errors=True) as folder:
         new_home = Home(Path(folder))
         try:
@@ -149,11 +152,11 @@ def home() -> Iterator[Home]:
             with suppress(OSError, ValueError):
                 postmaster = new_home.postmaster()
                 new_home.close()
-                wait_for_end(postmaster)
+                wait_for_exit(postmaster)
             new_home.close()
 
 
-def wait_for_end(pid: int) -> None:
+def wait_for_exit(pid: int) -> None:
     """Wait until the process has ended. Raises AssertionError if it doesn't."""
     try:
         handle = os.pidfd_open(pid)
@@ -163,10 +166,10 @@ def wait_for_end(pid: int) -> None:
         ended, _, _ = select.select([handle], [], [], TIMEOUT)
     finally:
         os.close(handle)
-    assert ended, f"process {pid} is left behind"
+    assert ended, f"process {pid} is still running"
 
 
-def inventory(delay: float = 0, places: int = 4, **config: Any) -> dict[str, Any]:
+def make_inventory(delay: float = 0, places: int = 4, **config: Any) -> dict[str, Any]:
     """Return an inventory with one deployment of a test runner in two environments."""
     return {
         "workspace": "shop",
@@ -192,47 +195,49 @@ def inventory(delay: float = 0, places: int = 4, **config: Any) -> dict[str, Any
 PLAN = "/v1/workspaces/shop/deployments/web/plan"
 
 
-def fill(server: Server, content: dict[str, Any]) -> None:
+def put_inventory(server: Server, content: dict[str, Any]) -> None:
     """Save an inventory in the workspace that it names."""
     slug = content["workspace"]
     with server.client() as client:
         client.put(f"/v1/workspaces/{slug}", json={"name": slug}).raise_for_status()
-        answer = client.put(f"/v1/workspaces/{slug}/inventory", json=content)
-    assert answer.is_success, answer.text
+        response = client.put(f"/v1/workspaces/{slug}/inventory", json=content)
+    assert response.is_success, response.text
 
 
-def ask(server: Server, tag: str = "v2", *, wait: int = 0, **fields: Any) -> dict[str, Any]:
+def request_plan(
+    server: Server, tag: str = "v2", *, wait: int = 0, **fields: Any
+) -> dict[str, Any]:
     """Request a plan and wait up to `wait` seconds for it. Retries after a 503."""
     with server.client() as client:
         for _ in range(ATTEMPTS):
-            answer = client.post(
+            response = client.post(
                 PLAN, json={"tag": tag, **fields}, headers={"Prefer": f"wait={wait}"}
             )
-            if answer.status_code != UNAVAILABLE:
+            if response.status_code != UNAVAILABLE:
                 break
-    assert answer.is_success, answer.text
-    return dict(answer.json())
+    assert response.is_success, response.text
+    return dict(response.json())
 
 
-def followed(server: Server, plan_id: str) -> dict[str, Any]:
+def follow_plan(server: Server, plan_id: str) -> dict[str, Any]:
     """Follow the events of a plan, reconnecting if needed, and return the completed plan."""
     with server.client() as client:
         while True:
             with client.stream("GET", f"{PLAN}/{plan_id}/events") as events:
                 has_ended = any(line == "event: summary" for line in events.iter_lines())
-            answer = client.get(f"{PLAN}/{plan_id}")
-            if answer.status_code != UNAVAILABLE and (has_ended or not answer.is_success):
+            response = client.get(f"{PLAN}/{plan_id}")
+            if response.status_code != UNAVAILABLE and (has_ended or not response.is_success):
                 break
-    assert answer.is_success, answer.text
-    return dict(answer.json())
+    assert response.is_success, response.text
+    return dict(response.json())
 
 
-def first_target(server: Server, plan_id: str) -> None:
+def wait_for_first_target(server: Server, plan_id: str) -> None:
     """Wait until one target has settled."""
     with server.client() as client, client.stream("GET", f"{PLAN}/{plan_id}/events") as events:
         assert any(line == "event: target" for line in events.iter_lines())
 
 
-def texts(plan: dict[str, Any]) -> list[str]:
+def list_statuses(plan: dict[str, Any]) -> list[str]:
     """Return each target's status in the plan's order."""
     return [str(target["status"]) for target in plan["targets"]]

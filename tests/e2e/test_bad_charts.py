@@ -10,8 +10,14 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests.e2e.bad_charts import CANARY, CANARY_VARIABLE, helm_program, inventory, write_charts
-from tests.e2e.program import PLAN, Home, ask, fill, followed, home
+from tests.e2e.bad_charts import (
+    CANARY,
+    CANARY_VARIABLE,
+    find_helm_program,
+    make_inventory,
+    write_charts,
+)
+from tests.e2e.program import PLAN, Home, follow_plan, open_home, put_inventory, request_plan
 
 ENCODED = base64.b64encode(CANARY.encode()).decode()
 WRONG = {
@@ -32,8 +38,8 @@ WRONG = {
 @pytest.fixture(scope="module")
 def charts_home() -> Iterator[Home]:
     """Start a server that can read the repository of broken charts and has a secret."""
-    helm = helm_program()
-    with home() as new_home, tempfile.TemporaryDirectory(prefix="foretell-charts-") as folder:
+    helm = find_helm_program()
+    with open_home() as new_home, tempfile.TemporaryDirectory(prefix="foretell-charts-") as folder:
         repository = Path(folder).resolve()
         write_charts(repository)
         new_home.env = {
@@ -43,7 +49,7 @@ def charts_home() -> Iterator[Home]:
             "FORETELL_CHART_ROOTS": json.dumps([str(repository)]),
         }
         server = new_home.serve()
-        fill(server, inventory(repository))
+        put_inventory(server, make_inventory(repository))
         yield new_home
         assert server.terminate() == 0
 
@@ -51,7 +57,7 @@ def charts_home() -> Iterator[Home]:
 @pytest.fixture(scope="module")
 def planned(charts_home: Home) -> dict[str, Any]:
     (server,) = charts_home.servers
-    return followed(server, ask(server)["id"])
+    return follow_plan(server, request_plan(server)["id"])
 
 
 @pytest.fixture(scope="module")

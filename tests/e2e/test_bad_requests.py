@@ -7,7 +7,16 @@ from uuid import uuid4
 import psycopg
 import pytest
 
-from tests.e2e.program import PLAN, Home, Server, ask, fill, followed, home, inventory
+from tests.e2e.program import (
+    PLAN,
+    Home,
+    Server,
+    follow_plan,
+    make_inventory,
+    open_home,
+    put_inventory,
+    request_plan,
+)
 
 NOW = {"Prefer": "wait=0"}
 RIVAL = PLAN.replace("shop", "rival")
@@ -17,11 +26,11 @@ GITHUB = {"owner": "acme", "repo": "web", "sha": "3f9c1d2", "prNumber": 7}
 @pytest.fixture(scope="module")
 def site_home() -> Iterator[Home]:
     """Start a server with two workspaces whose targets take long."""
-    with home() as new_home:
+    with open_home() as new_home:
         new_home.env = {"FORETELL_PLANS_PER_MINUTE": "1000", "FORETELL_PLANS_COMPUTING": "1000"}
         server = new_home.serve()
-        fill(server, inventory(delay=600))
-        fill(server, {**inventory(), "workspace": "rival"})
+        put_inventory(server, make_inventory(delay=600))
+        put_inventory(server, {**make_inventory(), "workspace": "rival"})
         yield new_home
         # Running jobs are requeued without waiting for them.
         assert server.terminate() == 0
@@ -96,24 +105,24 @@ def test_an_idempotency_key_is_valid_for_one_request(site: Server) -> None:
 
 
 def test_a_newer_plan_supersedes_the_older_one_of_its_pull_request(site: Server) -> None:
-    older = ask(site, "v2", github=GITHUB)
-    newer = ask(site, "v3", github=GITHUB)
-    ended = followed(site, older["id"])
+    older = request_plan(site, "v2", github=GITHUB)
+    newer = request_plan(site, "v3", github=GITHUB)
+    ended = follow_plan(site, older["id"])
     assert (ended["status"], ended["reason"]) == ("failed", "superseded")
     with site.client() as client:
         assert client.get(f"{PLAN}/{newer['id']}").json()["status"] == "computing"
 
 
 def test_a_plan_can_be_cancelled(site: Server) -> None:
-    plan = ask(site)
+    plan = request_plan(site)
     with site.client() as client:
         stopped = client.delete(f"{PLAN}/{plan['id']}").json()
     assert (stopped["status"], stopped["reason"]) == ("failed", "cancelled")
-    assert followed(site, plan["id"])["reason"] == "cancelled"
+    assert follow_plan(site, plan["id"])["reason"] == "cancelled"
 
 
 def test_an_expired_plan_is_not_found(site_home: Home, site: Server) -> None:
-    plan = ask(site)
+    plan = request_plan(site)
     with site.client() as client:
         client.delete(f"{PLAN}/{plan['id']}")
         with psycopg.connect(site_home.dsn(), autocommit=True) as connection:
@@ -127,7 +136,7 @@ def test_an_expired_plan_is_not_found(site_home: Home, site: Server) -> None:
 def test_a_request_over_the_limit_gets_a_retry_time(site_home: Home) -> None:
     strict: dict[str, Any] = {"FORETELL_PLANS_PER_MINUTE": "1", "FORETELL_PLANS_COMPUTING": "1"}
     server = site_home.serve(**strict)
-    ask(site_home.servers[0])
+    request_plan(site_home.servers[0])
     with server.client() as client:
         answer = client.post(PLAN, json={"tag": "v9"})
     assert answer.status_code == 429

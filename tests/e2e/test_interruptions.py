@@ -14,86 +14,86 @@ import pytest
 from tests.e2e.program import (
     TIMEOUT,
     Home,
-    ask,
-    fill,
-    first_target,
-    followed,
-    inventory,
-    texts,
-    wait_for_end,
+    follow_plan,
+    list_statuses,
+    make_inventory,
+    put_inventory,
+    request_plan,
+    wait_for_exit,
+    wait_for_first_target,
 )
 
 
 def test_two_servers_share_one_folder_and_the_last_one_stops_the_database(own_home: Home) -> None:
     first, second = own_home.serve(), own_home.serve()
-    fill(first, inventory())
-    plan = followed(second, ask(first)["id"])
-    assert texts(plan) == ["completed"] * 4
+    put_inventory(first, make_inventory())
+    plan = follow_plan(second, request_plan(first)["id"])
+    assert list_statuses(plan) == ["completed"] * 4
     postmaster = own_home.postmaster()
     assert first.terminate() == 0
-    assert texts(ask(second, "v3", wait=30)) == ["completed"] * 4
+    assert list_statuses(request_plan(second, "v3", wait=30)) == ["completed"] * 4
     assert second.terminate() == 0
-    wait_for_end(postmaster)
+    wait_for_exit(postmaster)
     assert "queue.lost" not in first.log.read_text() + second.log.read_text()
 
 
 def test_the_next_server_completes_a_plan_after_sigterm(own_home: Home) -> None:
     server = own_home.serve(FORETELL_WORKER_CONCURRENCY="2")
     # One round of each target takes far longer than the grace of a server that ends.
-    fill(server, inventory(delay=3, places=12))
-    plan = ask(server)
-    first_target(server, plan["id"])
+    put_inventory(server, make_inventory(delay=3, places=12))
+    plan = request_plan(server)
+    wait_for_first_target(server, plan["id"])
     postmaster = own_home.postmaster()
     assert server.terminate() == 0
-    wait_for_end(postmaster)
+    wait_for_exit(postmaster)
     again = own_home.serve()
-    ended = followed(again, plan["id"])
-    assert texts(ended) == ["completed"] * 12
+    ended = follow_plan(again, plan["id"])
+    assert list_statuses(ended) == ["completed"] * 12
     assert again.terminate() == 0
 
 
 def test_the_next_server_completes_a_plan_after_sigkill(own_home: Home) -> None:
     server = own_home.serve()
-    fill(server, inventory(delay=1, places=20))
-    plan = ask(server)
-    first_target(server, plan["id"])
+    put_inventory(server, make_inventory(delay=1, places=20))
+    plan = request_plan(server)
+    wait_for_first_target(server, plan["id"])
     postmaster = own_home.postmaster()
     server.kill()
-    wait_for_end(postmaster)
+    wait_for_exit(postmaster)
     again = own_home.serve()
-    ended = followed(again, plan["id"])
-    assert texts(ended) == ["completed"] * 20
+    ended = follow_plan(again, plan["id"])
+    assert list_statuses(ended) == ["completed"] * 20
     postmaster = own_home.postmaster()
     assert again.terminate() == 0
-    wait_for_end(postmaster)
+    wait_for_exit(postmaster)
 
 
 def test_a_plan_survives_the_loss_of_all_connections(own_home: Home) -> None:
     server = own_home.serve()
-    fill(server, inventory(delay=1, places=20))
-    plan = ask(server)
-    first_target(server, plan["id"])
+    put_inventory(server, make_inventory(delay=1, places=20))
+    plan = request_plan(server)
+    wait_for_first_target(server, plan["id"])
     with psycopg.connect(own_home.dsn(), autocommit=True) as connection:
         connection.execute(
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
             "WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'"
         )
-    ended = followed(server, plan["id"])
-    assert texts(ended) == ["completed"] * 20
+    ended = follow_plan(server, plan["id"])
+    assert list_statuses(ended) == ["completed"] * 20
     assert server.terminate() == 0
 
 
 def test_a_killed_database_is_restarted_and_the_plan_completes(own_home: Home) -> None:
     server = own_home.serve()
-    fill(server, inventory(delay=1, places=20))
-    plan = ask(server)
-    first_target(server, plan["id"])
+    put_inventory(server, make_inventory(delay=1, places=20))
+    plan = request_plan(server)
+    wait_for_first_target(server, plan["id"])
     postmaster = own_home.postmaster()
     os.kill(postmaster, signal.SIGKILL)
-    wait_for_end(postmaster)
-    ended = followed(server, plan["id"])
-    assert texts(ended) == ["completed"] * 20
-    assert texts(ask(server, "v3", wait=30)) == ["completed"] * 20
+    wait_for_exit(postmaster)
+    ended = follow_plan(server, plan["id"])
+    assert list_statuses(ended) == ["completed"] * 20
+    assert list_statuses(request_plan(server, "v3", wait=30)) == ["completed"] * 20
     assert server.terminate() == 0
 
 
@@ -106,7 +106,7 @@ def test_sigterm_ends_a_plan_on_the_command_line_for_good(
     author = ("-c", "user.name=t", "-c", "user.email=t@example.test")
     for command in (["init", "--quiet"], ["commit", "--quiet", "--allow-empty", "-m", "first"]):
         subprocess.run(["git", *author, *command], check=True)
-    slow = inventory()
+    slow = make_inventory()
     slow["jobAgents"][0]["config"]["delay"] = "{{ 0 if resource.name == 'place-0' else 600 }}"
     Path("inventory.yaml").write_text(json.dumps(slow))
     with own_home.start("plan", "--local") as planning:
@@ -114,7 +114,7 @@ def test_sigterm_ends_a_plan_on_the_command_line_for_good(
         assert any(line == "Web: 1 of 4 targets\n" for line in planning.stderr)
         planning.terminate()
         assert planning.wait(TIMEOUT / 3) == 128 + signal.SIGTERM
-    Path("inventory.yaml").write_text(json.dumps(inventory()))
+    Path("inventory.yaml").write_text(json.dumps(make_inventory()))
     again = own_home.run("plan", "--local")
     assert again.returncode == 0, again.stderr
 
@@ -137,14 +137,16 @@ def test_a_killed_server_leaves_no_programs_and_no_temporary_files(
     }
     server = own_home.serve()
     config = {"chart": str(tmp_path / "chart")}
-    fill(server, {**inventory(), "jobAgents": [{"name": "h", "type": "helm", "config": config}]})
-    ask(server)
+    put_inventory(
+        server, {**make_inventory(), "jobAgents": [{"name": "h", "type": "helm", "config": config}]}
+    )
+    request_plan(server)
     pid = tmp_path / "pid"
     wait_until(lambda: pid.exists() and pid.read_text() != "")
     folder = Path((tmp_path / "folder").read_text().strip())
     assert folder.exists()
     server.kill()
-    wait_for_end(int(pid.read_text()))
+    wait_for_exit(int(pid.read_text()))
     wait_until(lambda: not folder.exists())
 
 

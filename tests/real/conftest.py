@@ -57,13 +57,13 @@ def _skip_or_fail(missing: Missing) -> NoReturn:
     pytest.skip(str(missing))
 
 
-def _find(name: str, note: pytest.Item | None) -> Path:
+def _find(name: str, item: pytest.Item | None) -> Path:
     try:
         path = find(name)
     except Missing as missing:
         _skip_or_fail(missing)
-    if note is not None:
-        note.user_properties.append((_USED, f"{name}: {version_of(name)}, {path}"))
+    if item is not None:
+        item.user_properties.append((_USED, f"{name}: {version_of(name)}, {path}"))
     return path
 
 
@@ -96,12 +96,12 @@ def image(debian_root: Path) -> Iterator[Image]:
         yield built
 
 
-def _unprivileged() -> str | None:
+def _choose_account() -> str | None:
     """Return the account for the server, because PostgreSQL refuses to run as root."""
     return "nobody" if os.geteuid() == 0 else None
 
 
-def _free_port() -> int:
+def _find_free_port() -> int:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return int(probe.getsockname()[1])
@@ -116,14 +116,14 @@ class _Server:
         self._log = folder / "log"
         self._password_file = folder / "password"
         self._folder = folder
-        self._user = _unprivileged()
+        self._user = _choose_account()
         self._password = secrets.token_urlsafe(16)
 
     def _run(self, program: str, *arguments: str) -> None:
         command = [str(self._bin / program), *arguments]
-        # To a file and not a pipe: the server would inherit the pipe and hold it open.
+        # Write to a file, not a pipe: the server would inherit the pipe and hold it open.
         with self._log.open("ab") as log:
-            ended = subprocess.run(
+            completed = subprocess.run(
                 command,
                 cwd=self._folder,
                 env={"PATH": os.defpath, "LC_ALL": "C.UTF-8"},
@@ -135,8 +135,8 @@ class _Server:
                 extra_groups=[] if self._user else None,
                 timeout=120,
             )
-        if ended.returncode != 0:
-            pytest.fail(f"{program} ended with {ended.returncode}:\n{self._log.read_text()}")
+        if completed.returncode != 0:
+            pytest.fail(f"{program} ended with {completed.returncode}:\n{self._log.read_text()}")
 
     def start(self) -> str:
         self._password_file.write_text(self._password)
@@ -145,9 +145,13 @@ class _Server:
         if self._user:
             for path in (self._folder, self._password_file, self._log):
                 shutil.chown(path, self._user)
-        how = ["--auth=scram-sha-256", f"--pwfile={self._password_file}", "--encoding=UTF8"]
-        self._run("initdb", "--username=foretell", "--no-sync", *how, str(self._data))
-        port = _free_port()
+        auth_options = [
+            "--auth=scram-sha-256",
+            f"--pwfile={self._password_file}",
+            "--encoding=UTF8",
+        ]
+        self._run("initdb", "--username=foretell", "--no-sync", *auth_options, str(self._data))
+        port = _find_free_port()
         options = (
             f"-p {port} -c listen_addresses=127.0.0.1 -c unix_socket_directories= -c fsync=off"
         )

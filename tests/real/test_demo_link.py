@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.e2e.program import home
+from tests.e2e.program import open_home
 
 
 def test_the_link_opens_the_plan(real_program: Callable[[str], Path], cache_with_opa: Path) -> None:
     helm = str(real_program("helm4"))
-    with home() as folder:
+    with open_home() as folder:
         server = folder.serve("--demo", FORETELL_HELM=helm, FORETELL_CACHE_DIR=str(cache_with_opa))
         assert server.process.stdout
         link = next(line.strip() for line in server.process.stdout if "/login?code=" in line)

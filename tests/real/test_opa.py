@@ -12,7 +12,7 @@ from foretell.cli.app import run
 from foretell.domain.errors import InvalidRequest
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import LIMITS, OpaProgram
-from tests.opa_contract import SAYS_NO, OpaContract, make_rule
+from tests.opa_contract import ALWAYS_DENY, OpaContract, make_rule
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "policies"
 
@@ -41,7 +41,7 @@ async def test_schemas_of_annotations_are_not_downloaded(
         annotation = f"# METADATA\n# scope: package\n# schemas:\n#   - input: {schema}\n"
         async with Opa(OpaProgram(real_program("opa"), replace(LIMITS, network=True))) as opa:
             with pytest.raises(InvalidRequest, match="remote reference loading disabled"):
-                await opa.check([make_rule(annotation + SAYS_NO)])
+                await opa.check([make_rule(annotation + ALWAYS_DENY)])
     assert connections == []
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from foretell.formats.runner_result import Changes, Drift, PlanSummary
 from foretell.formats.tfplan.hash import EMPTY_HASH
-from tests.runner_pod import VALUE, FakePod, list_steps, name_error
+from tests.runner_pod import VALUE, FakePod, get_error_kind_and_step, list_steps
 from tests.unit.formats.plan_samples import SECRET
 
 DATA = "module.role.terraform_data"
@@ -44,7 +44,7 @@ def test_only_the_approved_plan_is_applied(pod: FakePod) -> None:
     pod.write_inputs(word=f"{SECRET}-rotated")
     for expected in (approved, EMPTY_HASH):
         refused = pod.run("apply", "--expect-plan", expected)
-        assert name_error(refused) == ("plan-changed", None)
+        assert get_error_kind_and_step(refused) == ("plan-changed", None)
         assert refused.error
         assert refused.plan
         assert refused.error.tail == f"approved {expected}, but the plan is now {refused.plan.hash}"
@@ -60,7 +60,7 @@ def test_only_the_approved_plan_is_applied(pod: FakePod) -> None:
     assert SECRET in pod.state.read_text()
 
     repeated = pod.run("apply", "--expect-plan", approved)
-    assert name_error(repeated) == ("plan-changed", None)
+    assert get_error_kind_and_step(repeated) == ("plan-changed", None)
     assert repeated.plan == PlanSummary(EMPTY_HASH, 0, 0, 0)
 
 
@@ -83,7 +83,7 @@ def test_the_guard_blocks_deletions_until_they_are_approved(pod: FakePod) -> Non
     pod.write_module(resource("a", "triggers_replace = 1") + kept)
     for approval in ((), ("--inputs-hash=h2:a", "--allow-deletes-hash=h2:b")):
         blocked = pod.run("apply", "--guard-deletes", *approval)
-        assert name_error(blocked) == ("blocked", None)
+        assert get_error_kind_and_step(blocked) == ("blocked", None)
         assert pod.state.read_text() == state
     assert pod.log.endswith(f"(s): {DATA}.a (replace), {DATA}.b (replace), {DATA}.c (delete)\n")
     plan = blocked.plan
@@ -94,7 +94,7 @@ def test_the_guard_blocks_deletions_until_they_are_approved(pod: FakePod) -> Non
 
     pod.write_module(resource("a", "triggers_replace = 2") + kept)
     flags = "--guard-deletes", "--inputs-hash=h2:a"
-    assert name_error(pod.run("apply", *flags)) == ("blocked", None)
+    assert get_error_kind_and_step(pod.run("apply", *flags)) == ("blocked", None)
     assert pod.run("apply", *flags, "--allow-deletes-hash=h2:a").changes == Changes(1, 0, 1)
 
 
@@ -120,7 +120,10 @@ def test_an_output_alone_needs_approval(pod: FakePod) -> None:
     assert plan == PlanSummary(plan.hash, 0, 0, 0, output_changes=1)
     assert "0 to replace, 0 to delete, 1 output(s) to change" in pod.log
     pod.write_inputs(size="other")
-    assert name_error(pod.run("apply", "--expect-plan", plan.hash)) == ("plan-changed", None)
+    assert get_error_kind_and_step(pod.run("apply", "--expect-plan", plan.hash)) == (
+        "plan-changed",
+        None,
+    )
     pod.write_inputs()
     assert pod.run("apply", "--expect-plan", plan.hash).error is None
     assert "size" in json.loads(pod.state.read_text())["outputs"]
@@ -171,19 +174,19 @@ def test_a_large_plan_keeps_its_hash_and_counts(pod: FakePod) -> None:
 
 def test_an_invalid_module_fails_with_the_place(pod: FakePod) -> None:
     pod.write_module(resource("a", "input = var.missing"))
-    assert name_error(pod.run("plan")) == ("step", "validate")
+    assert get_error_kind_and_step(pod.run("plan")) == ("step", "validate")
     assert "undeclared input variable\n  on ../../module/main.tf line 4" in pod.log
 
 
 def test_a_secret_in_the_error_of_a_plan_is_masked(pod: FakePod) -> None:
     pod.write_module(resource("a", "input = file(nonsensitive(var.word))"))
-    assert name_error(pod.run("plan")) == ("step", "plan")
+    assert get_error_kind_and_step(pod.run("plan")) == ("step", "plan")
     assert "(sensitive)" in pod.log
 
 
 def test_an_error_names_the_line_but_not_its_values(pod: FakePod) -> None:
     pod.write_module(resource("a", 'input = [var.size + 1, sensitive("pear")]'))
-    assert name_error(pod.run("apply")) == ("step", "apply")
+    assert get_error_kind_and_step(pod.run("apply")) == ("step", "apply")
     assert "main.tf line 4" in pod.log
     assert "pear" not in pod.log
 
@@ -202,7 +205,7 @@ def test_sigterm_interrupts_the_apply_and_keeps_the_state(pod: FakePod) -> None:
     interrupt = provisioner(f"kill {os.getpid()}; exec sleep 600")
     pod.write_module(resource("a") + resource("b", f"depends_on = [terraform_data.a]\n{interrupt}"))
     result = pod.run("apply")
-    assert name_error(result) == ("interrupted", "apply")
+    assert get_error_kind_and_step(result) == ("interrupted", "apply")
     assert result.steps[-1].exit == 1
     assert SECRET in pod.state.read_text()
 
@@ -210,13 +213,16 @@ def test_sigterm_interrupts_the_apply_and_keeps_the_state(pod: FakePod) -> None:
 def test_a_runtime_that_hangs_is_killed(pod: FakePod) -> None:
     pod.write_module(resource("a", provisioner(f"kill -STOP $PPID; kill {os.getpid()}")))
     result = pod.run("apply", "--stop-timeout=1s")
-    assert (name_error(result), result.steps[-1].exit) == (("interrupted", "apply"), -9)
+    assert (get_error_kind_and_step(result), result.steps[-1].exit) == (
+        ("interrupted", "apply"),
+        -9,
+    )
 
 
 def test_a_crash_of_the_runtime_is_not_a_usage_error(pod: FakePod) -> None:
     pod.write_module(resource("a", provisioner("kill -ABRT $PPID; exec sleep 600")))
     result = pod.run("apply")
-    assert (name_error(result), result.steps[-1].exit) == (("step", "apply"), 2)
+    assert (get_error_kind_and_step(result), result.steps[-1].exit) == (("step", "apply"), 2)
 
 
 def test_without_a_valid_key_nothing_is_planned_or_applied(pod: FakePod) -> None:
@@ -225,7 +231,7 @@ def test_without_a_valid_key_nothing_is_planned_or_applied(pod: FakePod) -> None
     for flags in ("plan", "apply --guard-deletes", f"apply --expect-plan={EMPTY_HASH}"):
         for file in ("short", "missing"):
             result = pod.run(*flags.split(), f"--plan-key-file={pod.folder / file}")
-            assert (name_error(result), result.steps) == (("step", "prepare"), ())
+            assert (get_error_kind_and_step(result), result.steps) == (("step", "prepare"), ())
     assert not pod.state.exists()
 
 
@@ -272,7 +278,7 @@ def test_providers_come_only_from_the_mirror(pod: FakePod) -> None:
     result = pod.run("plan")
     assert result.image
     assert result.image.providers_mirror
-    assert name_error(result) == ("step", "init")
+    assert get_error_kind_and_step(result) == ("step", "init")
     assert "search locations" in " ".join(pod.log.split())
 
 
@@ -320,7 +326,7 @@ def backend(pod: FakePod) -> Iterator[StateServer]:
 def test_a_state_that_was_not_saved_is_pushed(pod: FakePod, backend: StateServer) -> None:
     backend.is_failing = True
     result = pod.run("apply")
-    assert name_error(result) == ("step", "apply")
+    assert get_error_kind_and_step(result) == ("step", "apply")
     assert list_steps(result) == "init validate apply state-push"
     assert SECRET.encode() in backend.state
     assert not list(pod.folder.rglob("errored.tfstate"))
@@ -328,6 +334,6 @@ def test_a_state_that_was_not_saved_is_pushed(pod: FakePod, backend: StateServer
 
 def test_a_stale_lock_is_removed_on_request(pod: FakePod, backend: StateServer) -> None:
     backend.is_locked = True
-    assert name_error(pod.run("plan", "--lock-timeout=0s")) == ("step", "plan")
+    assert get_error_kind_and_step(pod.run("plan", "--lock-timeout=0s")) == ("step", "plan")
     result = pod.run("plan", "--lock-timeout=0s", "--force-unlock=stale")
     assert list_steps(result) == "init force-unlock validate plan show-json"

@@ -2,7 +2,7 @@
 
     .venv/bin/python -m tests.services github --port 9101
 
-It prints the settings that lead Foretell to it.
+It prints the settings that Foretell needs to connect to it.
 """
 
 import argparse
@@ -20,11 +20,11 @@ from tests.services.terraform_cloud.server import FakeTerraformCloud
 from tests.services.terraform_cloud.state import Access, Script
 
 REPOSITORY: Final = "acme/shop"
-# A workflow's token, as `ghs_` says: it may make check runs.
+# The prefix `ghs_` marks a workflow's token, which can create check runs.
 GITHUB_TOKEN: Final = "ghs_of_the_fake"
 TOKEN: Final = "of-the-fake"
 _HOST: Final = "127.0.0.1"
-_WORKFLOW: Final = {"checks": "write", "metadata": "read", "pull_requests": "write"}
+_WORKFLOW_PERMISSIONS: Final = {"checks": "write", "metadata": "read", "pull_requests": "write"}
 
 
 @asynccontextmanager
@@ -33,7 +33,7 @@ async def github(port: int, sha: str) -> AsyncIterator[str]:
     fake = FakeGithub(SystemClock())
     fake.add_repository(REPOSITORY)
     fake.add_pull(REPOSITORY, 1, sha)
-    fake.add_token(GITHUB_TOKEN, "github-actions[bot]", _WORKFLOW)
+    fake.add_token(GITHUB_TOKEN, "github-actions[bot]", _WORKFLOW_PERMISSIONS)
     async with _serve(fake, port) as address:
         yield (
             f"GitHub is at {address}, with pull request 1 of {REPOSITORY} at {sha}\n\n"
@@ -46,7 +46,7 @@ async def github(port: int, sha: str) -> AsyncIterator[str]:
 async def terraform_cloud(port: int, _: str) -> AsyncIterator[str]:
     """Serve HCP Terraform with the workspace `web` of `acme`; every run plans the same update."""
     fake = FakeTerraformCloud(SystemClock(), {TOKEN: Access.ADMIN})
-    fake.add("acme", "web", Script(plan=_terraform_plan()))
+    fake.add("acme", "web", Script(plan=_make_terraform_plan()))
     async with _serve(fake, port) as address:
         fake.state.archivist = address
         yield (
@@ -62,7 +62,7 @@ async def argo_cd(port: int, sha: str) -> AsyncIterator[str]:
     fake = FakeArgoCD({TOKEN: ADMIN})
     url = f"https://github.com/{REPOSITORY}.git"
     for version in ("v1", "v2", sha):
-        fake.repository(url).release(version, {"charts/web": Chart(_config_map)})
+        fake.repository(url).release(version, {"charts/web": Chart(_render_config_map)})
     source = {"repoURL": url, "path": "charts/web", "targetRevision": "v1"}
     await fake.deploy(an_application("web", source))
     async with _serve(fake.app, port) as address:
@@ -108,12 +108,12 @@ def _serve(app: Any, port: int) -> AbstractAsyncContextManager[str]:
     return serve_app(app, _HOST, port)
 
 
-def _config_map(inputs: RenderInputs) -> list[dict[str, Any]]:
+def _render_config_map(inputs: RenderInputs) -> list[dict[str, Any]]:
     metadata, content = {"name": inputs.name}, {"version": inputs.revision}
     return [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": content}]
 
 
-def _terraform_plan() -> dict[str, Any]:
+def _make_terraform_plan() -> dict[str, Any]:
     """Return a plan in the format of `terraform show -json`."""
     resource = {
         "address": "terraform_data.web",

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.openapi_answers import VARIABLE, Answers, published
+from tests.openapi_answers import VARIABLE, Answers, load_published_schema
 
 RUN: dict[str, Any] = {
     "type": "object",
@@ -118,7 +118,7 @@ def test_swagger_2_and_nulls_of_go_are_supported() -> None:
     ["tfe-openapi-subset.json", "argocd-swagger-subset.json", "github-openapi-subset.json"],
 )
 def test_every_published_schema_is_supported(name: str) -> None:
-    answers = published(name)
+    answers = load_published_schema(name)
     folder = "definitions" if "definitions" in answers.document else None
     schemas = answers.document[folder] if folder else answers.document["components"]["schemas"]
     for schema in schemas:
@@ -131,4 +131,4 @@ def test_without_schemas_the_test_is_skipped_with_a_reason(
 ) -> None:
     monkeypatch.delenv(VARIABLE, raising=False)
     with pytest.raises(pytest.skip.Exception, match=VARIABLE):
-        published("any.json")
+        load_published_schema("any.json")

@@ -9,7 +9,7 @@ from foretell.domain.errors import AgentRejected, ForetellError
 from foretell.testing.agents import ask
 from tests.integration.agents.argocd_world import TOKEN, World, a_source, a_world, chart, deployed
 from tests.services.argocd import Policy, an_application, read_policies
-from tests.services.argocd.rbac import permitted
+from tests.services.argocd.rbac import is_permitted
 
 FILE = Path(__file__).parents[3] / "docs/agents/argo-cd-rbac.csv"
 POLICIES = read_policies(FILE.read_text())
@@ -58,7 +58,7 @@ async def test_each_line_is_needed(removed: Policy) -> None:
 @pytest.mark.parametrize("action", ["create", "update", "delete", "sync", "override", "action/*"])
 def test_no_documented_permission_allows_changing_an_original(action: str) -> None:
     for name in ("default/web", "default/web-plan", "default/argocd/web", "default/plan-web-123"):
-        assert not permitted(POLICIES, "applications", action, name)
+        assert not is_permitted(POLICIES, "applications", action, name)
 
 
 async def test_a_missing_create_permission_is_explained() -> None:

@@ -61,7 +61,7 @@ async def test_an_unsynced_application_is_compared_at_its_target_revision(world:
     manifest_requests = [
         request for request in world.argocd.requests if request.path.endswith("/web/manifests")
     ]
-    assert [request.one("revision") for request in manifest_requests] == [""]
+    assert [request.get_parameter("revision") for request in manifest_requests] == [""]
 
 
 async def test_an_application_edited_since_its_sync_counts_as_unsynced(world: World) -> None:
@@ -249,8 +249,8 @@ async def test_a_render_of_another_commit_is_an_error(world: World, for_good: bo
     template = await deployed(world, chart())
     sha, former = world.repository.resolve("head"), world.repository.resolve("main")
     server = world.argocd.repo_server
-    server.says_commit, server.faults.stale = True, {sha: former}
-    server.faults.stale_for_good = for_good
+    server.reports_commit, server.faults.stale = True, {sha: former}
+    server.faults.always_stale = for_good
     if not for_good:
         outcome = await world.plan(template, tag=sha)
         assert f"commit: {sha[:7]}" in manifest(outcome).proposed
@@ -265,7 +265,7 @@ async def test_a_cached_error_is_retried_without_the_cache(world: World) -> None
     remembered = "Manifest generation error (cached): no such values file"
     world.argocd.faults.refuse("plan-.*/manifests", code=2, message=remembered)
     assert manifest(await world.plan(template)).has_changes is True
-    assert world.argocd.requests[-2].one("noCache") == "true"
+    assert world.argocd.requests[-2].get_parameter("noCache") == "true"
 
 
 async def test_secrets_masked_by_the_server_make_the_result_unknown(world: World) -> None:
@@ -408,7 +408,7 @@ async def test_equal_inputs_are_rendered_once(world: World) -> None:
 
 
 async def test_a_server_with_a_limit_renders_all_targets(world: World) -> None:
-    world.argocd.faults.most_at_once = 8
+    world.argocd.faults.max_concurrent = 8
     world.argocd.faults.render_for = timedelta(milliseconds=100)
     templates = [
         await deployed(world, chart(a_chart), name=f"web-{number}") for number in range(60)

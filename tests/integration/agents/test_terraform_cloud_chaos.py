@@ -32,7 +32,9 @@ async def planned(world: World, id: str, chance: random.Random) -> Done:
     state: Any = None
     for attempt in range(1, 200):
         try:
-            outcome = await world.agent.plan(replace(world.question(id=id), attempt=attempt), state)
+            outcome = await world.agent.plan(
+                replace(world.make_context(id=id), attempt=attempt), state
+            )
         except AgentUnavailable as error:
             world.clock.advance(error.retry_after or timedelta(seconds=5))
             continue

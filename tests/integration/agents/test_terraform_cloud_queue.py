@@ -19,7 +19,7 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.result import Outcome, Pending
 from tests.services.in_process import call_in_process
 from tests.services.terraform_cloud.state import Organization
-from tests.terraform_cloud_world import World, done, follow, terraform_cloud
+from tests.terraform_cloud_world import World, follow, plan_until_done, terraform_cloud
 
 
 @pytest.fixture
@@ -34,7 +34,9 @@ def organization(world: World) -> Organization:
 
 
 async def ask(world: World, id: str, state: Any, attempt: int, **config: Any) -> Outcome:
-    return await world.agent.plan(replace(world.question(id=id, **config), attempt=attempt), state)
+    return await world.agent.plan(
+        replace(world.make_context(id=id, **config), attempt=attempt), state
+    )
 
 
 async def fill(world: World) -> None:
@@ -79,7 +81,7 @@ async def test_a_queue_full_of_other_runs_does_not_block_a_plan(world: World) ->
     await fill(world)
     agent = TerraformCloudAgent(world.agent._tools, call_in_process(world.fake))  # another process
     admitted = [
-        await agent.plan(replace(world.question(id=f"i-9{number}"), attempt=1), None)
+        await agent.plan(replace(world.make_context(id=f"i-9{number}"), attempt=1), None)
         for number in range(GUARANTEED_QUEUE_SLOTS + 2)
     ]
     waiting = [
@@ -93,7 +95,7 @@ async def test_waiting_targets_time_out_with_the_queue_deadline(world: World) ->
     await fill(world)
     began = world.clock.now()
     with pytest.raises(AgentRejected, match=r"within 1m \(queueTimeout\)") as caught:
-        await follow(world, world.question(id="i-late", queueTimeout="1m"))
+        await follow(world, world.make_context(id="i-late", queueTimeout="1m"))
     assert caught.value.reason == "timeout"
     assert world.clock.now() - began == timedelta(minutes=1)
 
@@ -112,7 +114,7 @@ async def test_a_queued_run_shows_its_position(world: World) -> None:
 async def test_without_a_known_capacity_runs_are_not_limited(world: World) -> None:
     await fill(world)
     world.clock.advance(timedelta(minutes=1))
-    world.fake.state.dialect.tells_capacity = False
+    world.fake.state.dialect.reports_capacity = False
     organization(world).concurrency = 0
     world.script(each_for=timedelta(0))
-    await done(world, world.question(id="i-late"))
+    await plan_until_done(world, world.make_context(id="i-late"))

@@ -35,11 +35,11 @@ from tests.terraform_cloud_world import (
     World,
     change,
     commit,
-    done,
     follow,
     git,
+    make_redacted_plan,
     plan_json,
-    redacted_of,
+    plan_until_done,
     terraform_cloud,
 )
 
@@ -54,7 +54,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 async def refused(world: World, **config: Any) -> AgentError:
     with pytest.raises(AgentError) as caught:
-        await follow(world, world.question(**config))
+        await follow(world, world.make_context(**config))
     return caught.value
 
 
@@ -62,7 +62,7 @@ async def refused(world: World, **config: Any) -> AgentError:
 
 
 async def test_the_head_commit_is_uploaded_and_planned(world: World) -> None:
-    await done(world, world.question())
+    await plan_until_done(world, world.make_context())
     (created,) = world.fake.seen("POST", "configuration-versions")[:1]
     attributes = json.loads(created.body)["data"]["attributes"]
     assert attributes == {"auto-queue-runs": False, "speculative": True}
@@ -81,11 +81,11 @@ async def test_packing_has_the_limits_of_a_child_process(world: World) -> None:
         tools = replace(world.agent._tools, isolation=isolation)
         agent = TerraformCloudAgent(tools, call_in_process(world.fake))
         with pytest.raises(AgentRejected, match="'pack' returned more than 100 bytes"):
-            await agent.plan(world.question(), None)
+            await agent.plan(world.make_context(), None)
 
 
 async def test_only_a_configuration_version_and_a_run_are_created(world: World) -> None:
-    await done(world, world.question())
+    await plan_until_done(world, world.make_context())
     written = {(call.method, call.path) for call in world.fake.calls if call.method in WRITES}
     assert written == {
         ("POST", "/api/v2/workspaces/ws-0000000000000001/configuration-versions"),
@@ -96,7 +96,7 @@ async def test_only_a_configuration_version_and_a_run_are_created(world: World) 
 
 
 async def test_the_run_is_speculative_and_names_its_invocation(world: World) -> None:
-    await done(world, world.question(id="i-77"))
+    await plan_until_done(world, world.make_context(id="i-77"))
     (call,) = world.fake.seen("POST", "/runs")
     attributes = json.loads(call.body)["data"]["attributes"]
     assert attributes["plan-only"] is True
@@ -106,7 +106,7 @@ async def test_the_run_is_speculative_and_names_its_invocation(world: World) -> 
 
 
 async def test_the_token_is_sent_to_the_api_only(world: World) -> None:
-    await done(world, world.question())
+    await plan_until_done(world, world.make_context())
     hosts = {call.host: bool(call.authorization) for call in world.fake.calls}
     assert hosts == {"app.terraform.io": True, "archivist.terraform.io": False}
 
@@ -120,14 +120,14 @@ async def test_a_token_is_not_sent_to_an_unlisted_host(tmp_path: Path) -> None:
 
 
 async def test_the_command_line_sends_a_token_to_any_host(world: World) -> None:
-    await done(world, world.question(address="https://tfe.example.com"))
+    await plan_until_done(world, world.make_context(address="https://tfe.example.com"))
     assert "tfe.example.com" in {call.host for call in world.fake.calls if call.authorization}
 
 
 async def test_run_variables_are_literals(world: World) -> None:
     variables = {"a": '${file("/etc/passwd")}', "n": "{{ variables.replicas }}", "m": {"k": None}}
-    await done(
-        world, world.question(template={"workspace": "web-production", "variables": variables})
+    await plan_until_done(
+        world, world.make_context(template={"workspace": "web-production", "variables": variables})
     )
     (run,) = world.fake.runs
     assert run.attributes["variables"] == [
@@ -144,24 +144,26 @@ async def test_overridden_workspace_variables_are_named_without_values(
     workspace.variables |= {"same": "3", "text": "a ", "other": "S3cr3t-1", "hidden": None}
     variables = {"same": 3, "text": "a ", "other": "x", "hidden": "x", "absent": True, "list": [1]}
     template = {"workspace": "web-production", "variables": variables}
-    answer = await done(world, world.question(template=template))
+    answer = await plan_until_done(world, world.make_context(template=template))
     assert "the workspace has different values for: absent, list, other" in answer.message
     assert "S3cr3t" not in answer.message
     workspace.variables = {"image_tag": "v2"}
-    assert "another value" not in (await done(world, world.question(id="i-2"))).message
+    assert (
+        "another value" not in (await plan_until_done(world, world.make_context(id="i-2"))).message
+    )
 
 
 async def test_the_cost_estimate_is_shown(world: World) -> None:
     world.script(monthly_cost="12.30")
     assert (
         "cost estimate finished (+12.30 USD a month)"
-        in (await done(world, world.question())).message
+        in (await plan_until_done(world, world.make_context())).message
     )
 
 
 async def test_with_a_working_directory_the_whole_repository_is_uploaded(world: World) -> None:
     world.fake.state.organizations["acme"].workspaces["web-production"].working_directory = "infra"
-    await done(world, world.question(repository={"url": ".", "path": "infra"}))
+    await plan_until_done(world, world.make_context(repository={"url": ".", "path": "infra"}))
     assert "main.tf" in names_of(world)
 
 
@@ -179,12 +181,12 @@ async def test_workspaces_of_one_repository_share_the_archive(
     workspace = world.fake.state.organizations["acme"].workspaces["web-production"]
     for id, folder in (("i-1", "infra"), ("i-2", "")):
         workspace.working_directory = folder
-        await done(world, world.question(id=id))
+        await plan_until_done(world, world.make_context(id=id))
     assert packed == [""]
 
 
 async def test_with_a_path_only_that_folder_is_uploaded(world: World) -> None:
-    await done(world, world.question(repository={"url": ".", "path": "infra"}))
+    await plan_until_done(world, world.make_context(repository={"url": ".", "path": "infra"}))
     assert names_of(world) == ["main.tf", "modules/m/main.tf"]
 
 
@@ -199,15 +201,15 @@ async def test_the_commit_of_the_pull_request_is_planned(world: World) -> None:
     commit(world.repository)
     name = world.repository.parent.name
     head = CommitRef(name, "repository", world.sha, 7)
-    context = world.question(repository={"url": str(world.repository)})
+    context = world.make_context(repository={"url": str(world.repository)})
     side = context.proposed
     assert side is not None
     context = replace(context, head=head, proposed=replace(side, source=None))
-    assert world.sha[:12] in (await done(world, context)).message
+    assert world.sha[:12] in (await plan_until_done(world, context)).message
 
 
 def without_source(world: World, url: str, **version: Any) -> DispatchContext:
-    context = world.question(repository={"url": url})
+    context = world.make_context(repository={"url": url})
     side = context.proposed
     assert side is not None
     new = replace(side.version, **version)
@@ -228,13 +230,13 @@ async def test_the_version_can_name_the_commit(world: World) -> None:
         without_source(world, url, metadata={"git/sha": world.sha}),
         without_source(world, url, tag=world.sha),
     ):
-        assert world.sha[:12] in (await done(world, context)).message
+        assert world.sha[:12] in (await plan_until_done(world, context)).message
 
 
 async def test_without_the_setting_only_the_command_line_reads_repositories(
     tmp_path: Path, world: World
 ) -> None:
-    assert (await done(world, world.question())).results
+    assert (await plan_until_done(world, world.make_context())).results
     (tmp_path / "server").mkdir()
     async with terraform_cloud(tmp_path / "server", trusted=False) as server:
         assert "FORETELL_TERRAFORM_REPOSITORIES" in (await refused(server)).message
@@ -267,7 +269,7 @@ async def test_a_server_refuses_commits_outside_of_branches(tmp_path: Path) -> N
 
 
 async def test_the_result_is_the_plan_with_its_hash(world: World) -> None:
-    answer = await done(world, world.question())
+    answer = await plan_until_done(world, world.make_context())
     (result,) = answer.results
     assert result.kind == "plan"
     assert result.has_changes is True
@@ -282,9 +284,11 @@ async def test_the_result_is_the_plan_with_its_hash(world: World) -> None:
 
 
 async def test_the_hash_depends_on_the_key_in_the_config(world: World) -> None:
-    ours = (await done(world, world.question(id="i-1"))).results[0]
-    theirs = (await done(world, world.question(id="i-2", planKey={"env": "PLAN_KEY"}))).results[0]
-    again = (await done(world, world.question(id="i-3"))).results[0]
+    ours = (await plan_until_done(world, world.make_context(id="i-1"))).results[0]
+    theirs = (
+        await plan_until_done(world, world.make_context(id="i-2", planKey={"env": "PLAN_KEY"}))
+    ).results[0]
+    again = (await plan_until_done(world, world.make_context(id="i-3"))).results[0]
     assert (ours.content_hash, ours.plan_key_id) == (again.content_hash, again.plan_key_id)
     assert ours.content_hash != theirs.content_hash
     assert ours.plan_key_id != theirs.plan_key_id
@@ -295,12 +299,12 @@ async def test_plan_output_is_read_with_or_without_a_redirect(
     world: World, delivery: Delivery
 ) -> None:
     world.script(delivery=delivery, not_ready=2)
-    assert (await done(world, world.question())).results[0].has_changes is True
+    assert (await plan_until_done(world, world.make_context())).results[0].has_changes is True
 
 
 async def test_an_expired_address_is_requested_again(world: World) -> None:
     world.script(expired_redirects=1)
-    assert (await done(world, world.question())).results[0].has_changes is True
+    assert (await plan_until_done(world, world.make_context())).results[0].has_changes is True
 
 
 @pytest.mark.parametrize("path", ["/json-output$", "/_object/plan/"])
@@ -309,7 +313,7 @@ async def test_temporarily_missing_plan_output_is_retried(
     world: World, path: str, how: Break | int
 ) -> None:
     world.fake.faults.append(Fault("GET", path, how, times=4))
-    assert (await done(world, world.question())).results[0].content_hash
+    assert (await plan_until_done(world, world.make_context())).results[0].content_hash
 
 
 @pytest.mark.parametrize(
@@ -323,9 +327,9 @@ async def test_temporarily_missing_plan_output_is_retried(
 async def test_without_plan_output_its_redacted_form_is_read(
     world: World, how: Break | int, note: str
 ) -> None:
-    world.script(redacted=redacted_of(UPDATE))
+    world.script(redacted=make_redacted_plan(UPDATE))
     world.fake.faults.append(Fault("GET", "/json-output$", how, times=1000))
-    answer = await done(world, world.question())
+    answer = await plan_until_done(world, world.make_context())
     assert answer.results[0].has_changes is True
     assert answer.message.startswith(f"{note}: showing the redacted form")
 
@@ -339,7 +343,7 @@ async def test_a_refused_upload_is_not_reported_as_a_token_error(world: World) -
 
 async def test_no_changes_needs_proof(world: World) -> None:
     world.script(plan=plan_json(change("x.a", "no-op", {"v": 1}, {"v": 1})))
-    assert (await done(world, world.question())).results[0].has_changes is False
+    assert (await plan_until_done(world, world.make_context())).results[0].has_changes is False
 
 
 @pytest.mark.parametrize(("says", "known"), [(True, True), (False, False), (None, True)])
@@ -347,8 +351,8 @@ async def test_without_permission_for_the_full_plan_its_redacted_form_is_shown(
     world: World, says: bool | None, known: bool | None
 ) -> None:
     plan = UPDATE if known else plan_json(change("x.a", "no-op", {"v": 1}, {"v": 1}))
-    world.script(redacted=redacted_of(plan), has_changes=says)
-    answer = await done(world, world.question(token={"env": "PLANNER"}))
+    world.script(redacted=make_redacted_plan(plan), has_changes=says)
+    answer = await plan_until_done(world, world.make_context(token={"env": "PLANNER"}))
     assert answer.results[0].has_changes is known
     assert answer.results[0].content_hash == ""
     assert "needs admin access" in answer.message
@@ -357,8 +361,8 @@ async def test_without_permission_for_the_full_plan_its_redacted_form_is_shown(
 
 async def test_the_redacted_form_alone_does_not_prove_no_changes(world: World) -> None:
     still = plan_json(change("x.a", "no-op", {"v": 1}, {"v": 1}))
-    world.script(redacted=redacted_of(still), has_changes=None)
-    answer = await done(world, world.question(token={"env": "PLANNER"}))
+    world.script(redacted=make_redacted_plan(still), has_changes=None)
+    answer = await plan_until_done(world, world.make_context(token={"env": "PLANNER"}))
     assert answer.results[0].has_changes is None
 
 
@@ -390,7 +394,7 @@ async def test_without_json_the_log_provides_addresses_but_no_values(
     world: World,
 ) -> None:
     world.script(redacted=None, log=LOG, counts=(0, 0, 1, 0), has_changes=True)
-    answer = await done(world, world.question(token={"env": "PLANNER"}))
+    answer = await plan_until_done(world, world.make_context(token={"env": "PLANNER"}))
     (result,) = answer.results
     assert [(resource.name, resource.action) for resource in result.resources] == [
         ("x.gone", Action.DELETE)
@@ -402,7 +406,7 @@ async def test_without_json_the_log_provides_addresses_but_no_values(
 
 async def test_for_old_terraform_versions_the_log_is_read(world: World) -> None:
     world.script(too_old=True, log=b"\x02Terraform v0.11\nx.a: secret\n\x03", has_changes=None)
-    answer = await done(world, world.question())
+    answer = await plan_until_done(world, world.make_context())
     assert answer.results[0].has_changes is None
     assert "writes no JSON plan" in answer.message
     assert "secret" not in repr(answer)
@@ -423,7 +427,7 @@ async def test_intermediate_statuses_are_not_final(world: World) -> None:
             "planned_and_finished",
         )
     )
-    answer, rounds = await follow(world, world.question())
+    answer, rounds = await follow(world, world.make_context())
     assert isinstance(answer, Done)
     assert rounds[-1].message.endswith("policy_checked")
 
@@ -448,7 +452,7 @@ async def test_a_soft_failed_policy_is_a_note_and_no_error(world: World) -> None
         **through("planning", "planned", "policy_checking", "policy_soft_failed"),
         policy_checks=[check],
     )
-    answer = await done(world, world.question())
+    answer = await plan_until_done(world, world.make_context())
     assert answer.failure == ""
     assert answer.results[0].has_changes is True
     assert "organization policies soft_failed (1 soft failed: no-friday)" in answer.message
@@ -485,14 +489,14 @@ async def test_each_target_has_its_own_queue_timeout(world: World) -> None:
 
 async def test_the_agent_polls_every_few_seconds(world: World) -> None:
     world.script(**through("pending", "planning", "planned_and_finished"))
-    answer, rounds = await follow(world, world.question())
+    answer, rounds = await follow(world, world.make_context())
     assert isinstance(answer, Done)
     assert all(timedelta(0) < round.after <= timedelta(seconds=12) for round in rounds[1:])
 
 
 async def test_an_unknown_status_is_not_final(world: World) -> None:
     world.script(**through("planning", "pondering", "planned_and_finished"))
-    assert isinstance((await follow(world, world.question()))[0], Done)
+    assert isinstance((await follow(world, world.make_context()))[0], Done)
     world.script(**through("pondering"))
     error = await refused(world, id="i-2", runTimeout="1m")
     assert "pondering" in error.message
@@ -566,7 +570,7 @@ async def test_a_mandatory_policy_failure_is_an_error_with_the_plan(world: World
         plan_status="finished",
         task_stages={"data": [stage], "included": [result]},
     )
-    answer = await done(world, world.question())
+    answer = await plan_until_done(world, world.make_context())
     assert "a mandatory policy or run task rejected the plan" in answer.failure
     assert "post plan task scanner failed (mandatory: 3 findings)" in answer.message
     assert answer.results[0].has_changes is True
@@ -574,18 +578,21 @@ async def test_a_mandatory_policy_failure_is_an_error_with_the_plan(world: World
 
 async def test_a_part_of_a_failed_plan_is_shown_as_failed(world: World) -> None:
     world.script(plan={**UPDATE, "errored": True, "applyable": False, "complete": False})
-    answer = await done(world, world.question())
+    answer = await plan_until_done(world, world.make_context())
     assert "the plan failed" in answer.failure
 
 
 async def test_an_incomplete_plan_has_a_note(world: World) -> None:
     world.script(plan={**UPDATE, "complete": False})
-    assert "the plan is incomplete: targeted" in (await done(world, world.question())).message
+    assert (
+        "the plan is incomplete: targeted"
+        in (await plan_until_done(world, world.make_context())).message
+    )
 
 
 async def test_a_run_that_waits_for_a_decision_is_shown_and_ended(world: World) -> None:
     world.script(**through("planning", "policy_override"))
-    answer = await done(world, world.question())
+    answer = await plan_until_done(world, world.make_context())
     assert "a policy check waits for a decision" in answer.message
     assert world.fake.runs[0].ended_as == "canceled"
 
@@ -595,14 +602,14 @@ async def test_a_run_that_waits_for_a_decision_is_shown_and_ended(world: World) 
 
 async def test_a_lost_response_leads_to_no_second_run(world: World) -> None:
     world.fake.faults.append(Fault("POST", "/runs$", Break.AFTER))
-    assert isinstance((await follow(world, world.question()))[0], Done)
+    assert isinstance((await follow(world, world.make_context()))[0], Done)
     assert len(world.fake.runs) == 1
     assert len(world.fake.seen("GET", "/runs")) > 1
 
 
 async def test_a_run_that_was_not_created_is_created_again(world: World) -> None:
     world.fake.faults.append(Fault("POST", "/runs$", Break.BEFORE))
-    assert isinstance((await follow(world, world.question()))[0], Done)
+    assert isinstance((await follow(world, world.make_context()))[0], Done)
     assert len(world.fake.runs) == 1
 
 
@@ -625,7 +632,7 @@ async def create_run(world: World, context: DispatchContext) -> Pending:
 async def test_a_worker_that_died_after_creating_the_run_leads_to_no_second_one(
     world: World,
 ) -> None:
-    context = world.question()
+    context = world.make_context()
     state = (await upload_configuration(world, context)).state
     await world.agent.plan(replace(context, attempt=2), state)
     outcome, _ = await follow(world, context, state, attempt=3)
@@ -634,7 +641,7 @@ async def test_a_worker_that_died_after_creating_the_run_leads_to_no_second_one(
 
 
 async def test_a_worker_that_died_during_the_upload_leaves_no_run(world: World) -> None:
-    context = world.question()
+    context = world.make_context()
     await upload_configuration(world, context)
     outcome, _ = await follow(world, context, None, attempt=2)
     assert isinstance(outcome, Done)
@@ -643,8 +650,8 @@ async def test_a_worker_that_died_during_the_upload_leaves_no_run(world: World) 
 
 
 async def test_a_run_of_another_person_with_the_same_message_is_not_adopted(world: World) -> None:
-    world.script(unpack_looks=1)
-    context = world.question()
+    world.script(unpack_polls=1)
+    context = world.make_context()
     unpacking = await upload_configuration(world, context)
     state = world.fake.state
     (used,) = state.configuration_versions.values()
@@ -658,14 +665,14 @@ async def test_a_run_of_another_person_with_the_same_message_is_not_adopted(worl
 
 
 async def test_runs_are_listed_only_after_an_error(world: World) -> None:
-    await done(world, world.question())
+    await plan_until_done(world, world.make_context())
     assert not [call for call in world.fake.seen("GET") if call.path.endswith("/runs")]
 
 
 async def test_runs_are_not_listed_before_one_can_exist(world: World) -> None:
     world.fake.faults.append(Fault("GET", "/configuration-versions/", 500, times=2))
     world.fake.faults.append(Fault("POST", "/runs$", 429, times=6))
-    await done(world, world.question())
+    await plan_until_done(world, world.make_context())
     assert len(world.fake.runs) == 1
     assert not [call for call in world.fake.seen("GET") if call.path.endswith("/runs")]
 
@@ -674,13 +681,13 @@ async def test_a_long_rate_limit_does_not_block_a_worker(world: World) -> None:
     world.fake.limit.per_window = 1
     world.fake.limit.window = 3600.0
     with pytest.raises(AgentUnavailable):
-        await world.agent.plan(world.question(), None)
+        await world.agent.plan(world.make_context(), None)
     assert len(world.fake.calls) == 2
     assert max(world.budget.held.values()) <= timedelta(seconds=30)
 
 
 async def test_an_upload_that_is_never_processed_leads_to_no_run(world: World) -> None:
-    world.script(unpack_looks=10_000)
+    world.script(unpack_polls=10_000)
     error = await refused(world)
     assert error.reason == "timeout"
     assert "within 10m (queueTimeout): the server is unpacking the configuration" in error.message
@@ -697,17 +704,19 @@ async def test_a_refused_upload_is_an_error(world: World) -> None:
 async def test_without_run_messages_there_is_still_only_one_run(world: World) -> None:
     world.fake.state.dialect.keeps_messages = False
     world.fake.faults.append(Fault("POST", "/runs$", Break.AFTER))
-    assert isinstance((await follow(world, world.question()))[0], Done)
+    assert isinstance((await follow(world, world.make_context()))[0], Done)
     assert len(world.fake.runs) == 1
 
 
 async def test_a_plan_that_is_not_included_with_its_run_is_requested(world: World) -> None:
     world.fake.state.dialect.includes_plans = False
     world.script(delivery=Delivery.BODY)
-    assert (await done(world, world.question(id="i-1"))).results[0].has_changes is True
+    assert (await plan_until_done(world, world.make_context(id="i-1"))).results[
+        0
+    ].has_changes is True
     assert not world.fake.seen("GET", "/plans/plan-0000000000000001$")
     world.script(log=LOG, redacted=None, has_changes=True)
-    answer = await done(world, world.question(id="i-2", token={"env": "PLANNER"}))
+    answer = await plan_until_done(world, world.make_context(id="i-2", token={"env": "PLANNER"}))
     assert answer.results[0].resources[0].name == "x.gone"
     diagnostic = {"type": "diagnostic", "diagnostic": {"severity": "error", "summary": "Broken"}}
     world.script(**through("planning", "errored"), log=json.dumps(diagnostic).encode())
@@ -718,7 +727,7 @@ async def test_a_plan_that_is_not_included_with_its_run_is_requested(world: Worl
 
 
 async def test_abandoning_cancels_the_run(world: World) -> None:
-    context = world.question()
+    context = world.make_context()
     state = (await create_run(world, context)).state
     await world.agent.abandon(replace(context, attempt=3), state)
     await world.agent.abandon(replace(context, attempt=3), state)
@@ -727,19 +736,19 @@ async def test_abandoning_cancels_the_run(world: World) -> None:
 
 async def test_a_refused_cancellation_is_tried_again(world: World) -> None:
     world.script(**through("planning", "planning", "planned_and_finished"), refuse_cancel=2)
-    context = world.question()
+    context = world.make_context()
     state = (await create_run(world, context)).state
     await world.agent.abandon(replace(context, attempt=3), state)
     assert world.fake.runs[0].ended_as == ""
 
 
 async def test_abandoning_a_plan_that_never_started_makes_no_call(world: World) -> None:
-    await world.agent.abandon(replace(world.question(), attempt=1), None)
+    await world.agent.abandon(replace(world.make_context(), attempt=1), None)
     assert world.fake.calls == []
 
 
 async def test_abandoning_an_upload_without_a_run_makes_no_call(world: World) -> None:
-    context = world.question()
+    context = world.make_context()
     state = (await upload_configuration(world, context)).state
     before = len(world.fake.calls)
     await world.agent.abandon(replace(context, attempt=2), state)
@@ -748,7 +757,7 @@ async def test_abandoning_an_upload_without_a_run_makes_no_call(world: World) ->
 
 async def test_a_plan_stopped_while_its_run_is_created_leaves_none(world: World) -> None:
     # The engine could not keep the answer, so it comes with the state of the call before.
-    context = world.question()
+    context = world.make_context()
     state = (await upload_configuration(world, context)).state
     await world.agent.plan(replace(context, attempt=2), state)
     await world.agent.abandon(replace(context, attempt=2), state)
@@ -758,7 +767,7 @@ async def test_a_plan_stopped_while_its_run_is_created_leaves_none(world: World)
 
 async def test_abandoning_cancels_a_run_whose_response_was_lost(world: World) -> None:
     world.fake.faults.append(Fault("POST", "/runs$", Break.AFTER))
-    context = world.question()
+    context = world.make_context()
     state = (await upload_configuration(world, context)).state
     await world.agent.plan(replace(context, attempt=2), state)
     await world.agent.abandon(replace(context, attempt=2), state)
@@ -766,7 +775,7 @@ async def test_abandoning_cancels_a_run_whose_response_was_lost(world: World) ->
 
 
 async def test_abandoning_cancels_a_run_of_a_dead_worker(world: World) -> None:
-    context = world.question()
+    context = world.make_context()
     state = (await upload_configuration(world, context)).state
     await world.agent.plan(replace(context, attempt=2), state)
     world.agent._created_runs = CreatedRuns()  # another process
@@ -776,25 +785,25 @@ async def test_abandoning_cancels_a_run_of_a_dead_worker(world: World) -> None:
 
 async def test_a_sweep_cancels_runs_of_dead_workers_only(world: World) -> None:
     for id in ("i-dead", "i-live"):
-        await create_run(world, world.question(id=id))
+        await create_run(world, world.make_context(id=id))
     foreign = world.fake.runs[0]
     world.fake.state.create_run(
         foreign.configuration_version, {"message": "foretell: a person's own"}, TOKEN
     )
     world.clock.advance(timedelta(minutes=11))
-    config = world.question().side.agent_config
-    live = frozenset({world.question(id="i-live").invocation_id})
+    config = world.make_context().side.agent_config
+    live = frozenset({world.make_context(id="i-live").invocation_id})
     leftovers = await world.agent.sweep(config, timedelta(minutes=10), live)
     assert leftovers.removed == 1
     assert [process.ended_as for process in world.fake.runs] == ["canceled", "", ""]
 
 
 async def test_a_sweep_ignores_runs_of_other_installations(world: World) -> None:
-    await create_run(world, world.question())
+    await create_run(world, world.make_context())
     world.clock.advance(timedelta(minutes=11))
     other = replace(world.agent._tools, key=b"another installation's own key, 32 bytes")
     agent = TerraformCloudAgent(other, call_in_process(world.fake))
-    config = world.question().side.agent_config
+    config = world.make_context().side.agent_config
     assert (await agent.sweep(config, timedelta(minutes=10), frozenset())).removed == 0
     assert (await world.agent.sweep(config, timedelta(minutes=10), frozenset())).removed == 1
 
@@ -803,14 +812,14 @@ async def test_a_sweep_ignores_runs_of_other_installations(world: World) -> None
 async def test_without_a_fixed_organization_nothing_is_swept(
     world: World, organization: str | None
 ) -> None:
-    config = world.question(organization=organization).side.agent_config
+    config = world.make_context(organization=organization).side.agent_config
     assert await world.agent.sweep(config, timedelta(0), frozenset()) == Leftovers()
 
 
 @pytest.mark.parametrize("force", [False, True])
 async def test_a_stuck_run_is_force_cancelled_only_if_configured(world: World, force: bool) -> None:
     world.script(statuses=("planning",), ignores_cancel=True)
-    context = world.question(forceCancel=force)
+    context = world.make_context(forceCancel=force)
     await world.agent.abandon(replace(context, attempt=3), (await create_run(world, context)).state)
     config, ended = context.side.agent_config, []
     for minutes in (2, 2, 10):
@@ -823,8 +832,8 @@ async def test_a_stuck_run_is_force_cancelled_only_if_configured(world: World, f
 
 
 async def test_a_sweep_ignores_new_runs(world: World) -> None:
-    await create_run(world, world.question())
-    config = world.question().side.agent_config
+    await create_run(world, world.make_context())
+    config = world.make_context().side.agent_config
     leftovers = await world.agent.sweep(config, timedelta(minutes=10), frozenset())
     assert leftovers.removed == 0
 
@@ -854,7 +863,7 @@ async def test_a_workspace_with_local_execution_is_an_error(world: World) -> Non
 
 
 async def test_a_removed_target_is_unsupported(world: World) -> None:
-    context = world.question()
+    context = world.make_context()
     removed = replace(context, proposed=None, current=context.proposed)
     assert isinstance(await world.agent.plan(removed, None), Unsupported)
 
@@ -862,14 +871,14 @@ async def test_a_removed_target_is_unsupported(world: World) -> None:
 async def test_an_unavailable_server_is_retryable(world: World) -> None:
     world.fake.faults.append(Fault("GET", "/workspaces/", 500))
     with pytest.raises(AgentUnavailable):
-        await world.agent.plan(world.question(), None)
+        await world.agent.plan(world.make_context(), None)
 
 
 @pytest.mark.parametrize("how", [503, Break.BEFORE, Break.PAGE])
 async def test_each_attempt_counts_for_the_rate_limit(world: World, how: Break | int) -> None:
     world.fake.faults.append(Fault("GET", "/workspaces/", how, times=2))
     world.fake.faults.append(Fault("GET", "/runs/", how, times=2))
-    await done(world, world.question())
+    await plan_until_done(world, world.make_context())
     calls = [call for call in world.fake.calls if not call.path.startswith(OBJECTS)]
     assert len([call for call in calls if call.method == "GET" and "/runs/" in call.path]) > 3
     (taken,) = world.budget.taken.values()
@@ -887,7 +896,7 @@ async def test_a_rate_limit_pauses_all_calls(world: World) -> None:
     world.fake.limit.per_window = 1
     world.fake.limit.window = 3600.0
     with pytest.raises(AgentUnavailable) as caught:
-        await world.agent.plan(world.question(), None)
+        await world.agent.plan(world.make_context(), None)
     assert caught.value.retry_after is not None
     assert caught.value.retry_after > timedelta(0)
     assert all(name.startswith("tfc:app.terraform.io:") for name in world.budget.held)
@@ -900,7 +909,7 @@ async def test_no_result_or_repr_contains_a_secret(world: World) -> None:
     leak = change("x.a", "update", {"v": 1, "copy": secret}, {"v": 2, "copy": f"dsn:{secret}"})
     world.script(plan=plan_json(leak))
     variables = {"password": {"env": "DB_PW"}}
-    context = world.question(template={"workspace": "web-production", "variables": variables})
+    context = world.make_context(template={"workspace": "web-production", "variables": variables})
     answer, rounds = await follow(world, context)
     assert isinstance(answer, Done)
     assert secret not in f"{answer!r}{rounds!r}{vars(world.agent)!r}"
@@ -914,7 +923,7 @@ async def test_no_result_or_repr_contains_a_secret(world: World) -> None:
 
 async def hashed(world: World, id: str, **plan: Any) -> str:
     world.script(plan={**UPDATE, **plan})
-    return (await done(world, world.question(id=id))).results[0].content_hash
+    return (await plan_until_done(world, world.make_context(id=id))).results[0].content_hash
 
 
 async def test_the_same_change_has_the_same_hash(world: World) -> None:
@@ -932,12 +941,12 @@ async def test_the_planned_commit_is_shown_after_the_branch_has_moved(
     world: World,
 ) -> None:
     url = f"{world.repository}?ref=main"
-    context = world.question(repository={"url": url})
+    context = world.make_context(repository={"url": url})
     pending = await world.agent.plan(replace(context, attempt=1), None)
     assert isinstance(pending, Pending)
     (world.repository / "main.tf").write_text("# newer\n")
     newer = commit(world.repository)
-    other = replace(world.question(id="i-2", repository={"url": url}), attempt=1)
+    other = replace(world.make_context(id="i-2", repository={"url": url}), attempt=1)
     answer, _ = await follow(world, context, pending.state, attempt=2)
     same_plan, _ = await follow(world, other)
     for outcome in (answer, same_plan):
@@ -946,18 +955,22 @@ async def test_the_planned_commit_is_shown_after_the_branch_has_moved(
         assert newer[:12] not in outcome.message
     contents = {run.configuration_version.content for run in world.fake.runs}
     assert len(contents) == 1
-    next_plan = replace(world.question(id="i-3", repository={"url": url}), plan_id=PlanId("p-2"))
-    assert newer[:12] in (await done(world, next_plan)).message
+    next_plan = replace(
+        world.make_context(id="i-3", repository={"url": url}), plan_id=PlanId("p-2")
+    )
+    assert newer[:12] in (await plan_until_done(world, next_plan)).message
 
 
 async def test_rules_see_the_same_input_as_for_a_local_plan(world: World) -> None:
-    remote = (await done(world, world.question(planKey={"env": "PLAN_KEY"}))).results[0]
+    remote = (
+        await plan_until_done(world, world.make_context(planKey={"env": "PLAN_KEY"}))
+    ).results[0]
     key = Key(b"k" * 32, remote.plan_key_id)
     assert remote == to_result(parse(json.dumps(UPDATE)), key=key).result
 
 
 async def test_repeated_sweeps_rarely_list_the_runs(world: World) -> None:
-    config = world.question().side.agent_config
+    config = world.make_context().side.agent_config
     for seconds in (1, 30, 30):
         await world.agent.sweep(config, timedelta(minutes=10), frozenset())
         world.clock.advance(timedelta(seconds=seconds))
@@ -969,5 +982,5 @@ async def test_repeated_sweeps_rarely_list_the_runs(world: World) -> None:
 async def test_mask_names_of_the_inventory_apply(world: World) -> None:
     plan = plan_json(change("x.a", "create", None, {"pin": "4711"}))
     world.script(plan=plan)
-    context = replace(world.question(), compare=CompareSettings(mask_names=("pin",)))
-    assert "pin = (sensitive value)" in repr(await done(world, context))
+    context = replace(world.make_context(), compare=CompareSettings(mask_names=("pin",)))
+    assert "pin = (sensitive value)" in repr(await plan_until_done(world, context))

@@ -23,7 +23,7 @@ from tests.services.argocd import (
     an_application,
     read_policies,
 )
-from tests.services.argocd.application_set import generated
+from tests.services.argocd.application_set import generate_applications
 
 URL = "https://github.com/shop/platform.git"
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
@@ -275,7 +275,7 @@ def test_a_new_folder_for_an_applicationset_is_a_new_application(
         argocd.accounts[TOKEN] = read_policies("p, r, *, get, *, allow\n")
     repository = argocd.repository(URL)
     repository.commit("main", {"teams/a": Chart(_sized)})
-    for generated_application in generated(FLEET, argocd.repo_server.repositories):
+    for generated_application in generate_applications(FLEET, argocd.repo_server.repositories):
         asyncio.run(argocd.deploy(generated_application))
     head = committed(clone, "teams/b/values.yaml")
     repository.release(head, {"teams/a": Chart(_sized), "teams/b": Chart(_sized)})

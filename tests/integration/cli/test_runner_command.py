@@ -9,7 +9,7 @@ import pytest
 from foretell.cli.app import run
 from foretell.formats.runner_result import parse_result
 from foretell.formats.tfplan.hash import EMPTY_HASH
-from tests.runner_pod import FakePod, list_steps, name_error
+from tests.runner_pod import FakePod, get_error_kind_and_step, list_steps
 from tests.unit.formats.plan_samples import SECRET, change, document
 
 PLAN_WITH_CHANGES = 'for last; do :; done; touch "${last#-out=}"; exit 2'
@@ -52,7 +52,7 @@ def test_a_guarded_apply_applies_the_plan_file_that_was_checked(pod: FakePod) ->
 def test_without_a_valid_key_nothing_runs(pod: FakePod, flags: str, key_file: str) -> None:
     (pod.folder / "short").write_text(SECRET)
     result = pod.run(*flags.split(), f"--plan-key-file={key_file and pod.folder / key_file}")
-    assert name_error(result) == ("step", "prepare")
+    assert get_error_kind_and_step(result) == ("step", "prepare")
     assert not (pod.folder / "calls").exists()
 
 
@@ -66,7 +66,7 @@ def test_without_a_valid_key_nothing_runs(pod: FakePod, flags: str, key_file: st
 )
 def test_with_a_missing_file_nothing_runs(pod: FakePod, file: str, error) -> None:
     (pod.folder / file).unlink()
-    assert name_error(pod.run("destroy")) == error
+    assert get_error_kind_and_step(pod.run("destroy")) == error
     assert not (pod.folder / "calls").exists()
 
 
@@ -85,7 +85,10 @@ def test_with_a_missing_file_nothing_runs(pod: FakePod, file: str, error) -> Non
 )
 def test_wrong_usage_exits_with_2_and_leaves_a_result(tmp_path: Path, flags: str) -> None:
     assert run(["runner", *flags.split(), "--result", str(tmp_path / "result")]) == 2
-    assert name_error(parse_result((tmp_path / "result").read_text())) == ("step", "flags")
+    assert get_error_kind_and_step(parse_result((tmp_path / "result").read_text())) == (
+        "step",
+        "flags",
+    )
     assert SECRET not in (tmp_path / "result").read_text()
 
 
@@ -121,13 +124,13 @@ def test_only_allowed_terraform_variables_reach_the_runtime(pod: FakePod, monkey
 def test_a_crash_of_the_runtime_is_neither_wrong_usage_nor_a_plan(pod: FakePod, step: str) -> None:
     script(pod, **{step: "echo panic >&2; exit 2"})
     result = pod.run("plan")
-    assert (name_error(result), result.steps[-1].exit) == (("step", step), 2)
+    assert (get_error_kind_and_step(result), result.steps[-1].exit) == (("step", step), 2)
 
 
 def test_an_unreadable_plan_is_not_applied(pod: FakePod) -> None:
     script(pod, plan=PLAN_WITH_CHANGES, show=f"echo '{{{SECRET}'")
     result = pod.run("apply", "--guard-deletes")
-    assert name_error(result) == ("step", "show-json")
+    assert get_error_kind_and_step(result) == ("step", "show-json")
     assert "apply" not in list_steps(result)
 
 
@@ -156,13 +159,13 @@ def test_a_hash_does_not_approve_provider_actions(pod: FakePod) -> None:
 )
 def test_force_unlock_succeeds_if_the_lock_is_gone(pod: FakePod, message: str, error) -> None:
     script(pod, force_unlock=f"echo '{message}' >&2; exit 1")
-    assert name_error(pod.run("refresh", "--force-unlock=a")) == error
+    assert get_error_kind_and_step(pod.run("refresh", "--force-unlock=a")) == error
 
 
 def test_a_runtime_that_ignores_sigterm_is_killed_and_its_state_is_pushed(pod: FakePod) -> None:
     script(pod, destroy="trap '' TERM; touch errored.tfstate; kill $PPID; sleep 600")
     result = pod.run("destroy", "--stop-timeout=0s")
-    assert name_error(result) == ("interrupted", "destroy")
+    assert get_error_kind_and_step(result) == ("interrupted", "destroy")
     steps = [(step.name, step.exit) for step in result.steps]
     assert steps == [("init", 0), ("destroy", -9), ("state-push", 0)]
 
@@ -173,7 +176,10 @@ def test_sigterm_spares_the_providers_and_no_further_step_starts(pod: FakePod) -
         pod, validate=f"sleep 600 & trap '{report_signal}' TERM; kill $PPID; while :; do :; done"
     )
     result = pod.run("apply")
-    assert (name_error(result), list_steps(result)) == (("interrupted", "apply"), "init validate")
+    assert (get_error_kind_and_step(result), list_steps(result)) == (
+        ("interrupted", "apply"),
+        "init validate",
+    )
     assert (pod.folder / "provider").read_text() == "137\n"
 
 

@@ -10,7 +10,7 @@ import pytest_asyncio
 
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import LIMITS, InstalledOpa, OpaLibrary, OpaProgram
-from tests.opa_contract import SAYS_NO, OpaContract, make_rule
+from tests.opa_contract import ALWAYS_DENY, OpaContract, make_rule
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -42,7 +42,7 @@ async def test_without_opa_and_without_a_package_index_rules_fail(
         assert (await opa.evaluate([], {}), await opa.check([])) == ((), [])
         assert not (tmp_path / "cache").exists()
         for _ in range(2):
-            (verdict,) = await opa.evaluate([make_rule(SAYS_NO)], {})
+            (verdict,) = await opa.evaluate([make_rule(ALWAYS_DENY)], {})
             assert verdict.blocks
             assert "no route to host" in verdict.message
             assert "Install the opa program" in verdict.message
@@ -56,6 +56,6 @@ async def test_a_program_that_fails_without_output_is_an_error(tmp_path: Path) -
     program.write_text(f"#!/bin/sh\n[ $1 = capabilities ] && echo '{capabilities}' || kill -9 $$\n")
     program.chmod(0o755)
     async with Opa(OpaProgram(program)) as opa:
-        (verdict,) = await opa.evaluate([make_rule(SAYS_NO)], {})
+        (verdict,) = await opa.evaluate([make_rule(ALWAYS_DENY)], {})
     assert verdict.blocks
     assert "ended with status -9" in verdict.message

@@ -39,7 +39,7 @@ from foretell.testing.agents import UnlimitedBudget
 from foretell.testing.clock import ManualClock
 from tests.contract.store.world import World as Rows
 from tests.contract.store.world import new_id
-from tests.github_wire import SHA, by_app, reach, world
+from tests.github_wire import SHA, make_app_access, make_fake_github, make_http
 from tests.services.github import FakeGithub
 
 KEY = b"k" * 32
@@ -181,11 +181,11 @@ def superseded(plan: Plan) -> Plan:
 
 @asynccontextmanager
 async def open_world(database: str, *, token: str = "") -> AsyncIterator[ReporterWorld]:
-    fake = world()
+    fake = make_fake_github()
     store = await open_store(database, size=4)
     rows = await Rows(store).write()
-    async with reach(fake) as http:
-        access: Access = TokenAccess(http, token) if token else by_app(fake, http)
+    async with make_http(fake) as http:
+        access: Access = TokenAccess(http, token) if token else make_app_access(fake, http)
         github = Github(http, access, UnlimitedBudget(), fake.clock)
         yield ReporterWorld(store, rows, fake, github)
     await store.close()

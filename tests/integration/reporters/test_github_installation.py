@@ -34,7 +34,7 @@ from foretell.ports import Role, Workspace
 from foretell.ports.rows import InventoryItem
 from foretell.settings import Settings
 from foretell.wiring.server import Backend, open_backend, serve_api
-from tests.github_wire import SHA, world
+from tests.github_wire import SHA, make_fake_github
 from tests.services.github import FakeGithub, app_key, listening, shapes
 
 SECRET = "the webhook's secret"
@@ -77,7 +77,7 @@ class Installation:
 
 @asynccontextmanager
 async def installed(database: str, folder: Path) -> AsyncIterator[Installation]:
-    fake = world(SystemClock())
+    fake = make_fake_github(SystemClock())
     async with listening(fake) as address:
         settings = Settings(
             port=0,

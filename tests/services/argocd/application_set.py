@@ -11,26 +11,28 @@ _PARAMETER = re.compile(r"\{\{\s*\.([\w.]+)\s*\}\}")
 Map = Mapping[str, Any]
 
 
-def generated(document: Map, repositories: Mapping[str, Repository]) -> list[dict[str, Any]]:
+def generate_applications(
+    document: Map, repositories: Mapping[str, Repository]
+) -> list[dict[str, Any]]:
     """Return the Applications. Needs `goTemplate: true`, and supports only paths such as
     `{{.path.basename}}`.
     """
     spec, metadata = document["spec"], document["metadata"]
-    parameter_sets = []
+    applications = []
     for generator in spec["generators"]:
-        for parameters in _parameters(generator, repositories):
+        for parameters in _generate_parameters(generator, repositories):
             application = _render_template(spec["template"], parameters)
             application["metadata"].setdefault("namespace", metadata.get("namespace", "argocd"))
             application["metadata"]["ownerReferences"] = [
                 {"kind": "ApplicationSet", "name": metadata["name"]}
             ]
-            parameter_sets.append(
+            applications.append(
                 {"apiVersion": document["apiVersion"], "kind": "Application", **application}
             )
-    return parameter_sets
+    return applications
 
 
-def _parameters(generator: Map, repositories: Mapping[str, Repository]) -> Iterator[Map]:
+def _generate_parameters(generator: Map, repositories: Mapping[str, Repository]) -> Iterator[Map]:
     yield from generator.get("list", {}).get("elements", ())
     if git := generator.get("git"):
         repository = repositories[git["repoURL"]]

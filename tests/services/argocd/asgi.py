@@ -25,7 +25,7 @@ class Request:
     needed: list[Permission] = field(default_factory=list)
     status: int = 0
 
-    def one(self, name: str) -> str:
+    def get_parameter(self, name: str) -> str:
         """Return a query parameter, or ""."""
         return self.query.get(name, [""])[0]
 
@@ -37,16 +37,16 @@ class Request:
 App = Callable[[Any, Any, Any], Awaitable[None]]
 
 
-def as_app(answer: Callable[[Request], Awaitable[Any]]) -> App:
-    """Return an ASGI application with the responses of `answer`."""
+def make_app(handler: Callable[[Request], Awaitable[Any]]) -> App:
+    """Return an ASGI application with the responses of `handler`."""
 
     async def app(scope: Any, receive: Any, send: Any) -> None:
         if scope["type"] == "lifespan":
-            await _live(receive, send)
-        elif scope["method"] != "GET" and _type(scope) != "application/json":
+            await _handle_lifespan(receive, send)
+        elif scope["method"] != "GET" and _get_content_type(scope) != "application/json":
             await _refuse_type(send)
         else:
-            await _reply(answer, await _request(scope, receive), send)
+            await _reply(handler, await _read_request(scope, receive), send)
 
     return app
 
@@ -59,10 +59,10 @@ async def serving(app: App) -> AsyncIterator[str]:
         yield address
 
 
-async def _reply(answer: Callable[[Request], Awaitable[Any]], request: Request, send: Any) -> None:
+async def _reply(handler: Callable[[Request], Awaitable[Any]], request: Request, send: Any) -> None:
     headers = [(b"content-type", b"application/json")]
     try:
-        body, request.status = await answer(request), 200
+        body, request.status = await handler(request), 200
     except Refused as refused:
         body, request.status = refused.body(), refused.status
         if refused.retry_after is not None:
@@ -77,15 +77,15 @@ async def _refuse_type(send: Any) -> None:
     await send({"type": "http.response.body", "body": b"Invalid content type\n"})
 
 
-def _type(scope: Any) -> str:
-    return _headers(scope).get("content-type", "").lower()
+def _get_content_type(scope: Any) -> str:
+    return _read_headers(scope).get("content-type", "").lower()
 
 
-def _headers(scope: Any) -> dict[str, str]:
+def _read_headers(scope: Any) -> dict[str, str]:
     return {name.decode().lower(): value.decode() for name, value in scope["headers"]}
 
 
-async def _request(scope: Any, receive: Any) -> Request:
+async def _read_request(scope: Any, receive: Any) -> Request:
     body = b""
     while True:
         part = await receive()
@@ -96,12 +96,12 @@ async def _request(scope: Any, receive: Any) -> Request:
         scope["method"],
         scope["raw_path"].decode(),
         parse_qs(scope["query_string"].decode(), keep_blank_values=True),
-        _headers(scope).get("authorization", "").removeprefix("Bearer "),
+        _read_headers(scope).get("authorization", "").removeprefix("Bearer "),
         json.loads(body) if body else None,
     )
 
 
-async def _live(receive: Any, send: Any) -> None:
+async def _handle_lifespan(receive: Any, send: Any) -> None:
     while True:
         event = (await receive())["type"]
         await send({"type": f"{event}.complete"})

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 _STATUS = {2: 500, 3: 400, 4: 504, 5: 404, 7: 403, 8: 429, 13: 500, 14: 503, 16: 401}
 
-UNKNOWN, INVALID, NOT_FOUND, DENIED, EXHAUSTED, AWAY, UNAUTHENTICATED = 2, 3, 5, 7, 8, 14, 16
+UNKNOWN, INVALID, NOT_FOUND, DENIED, EXHAUSTED, UNAVAILABLE, UNAUTHENTICATED = 2, 3, 5, 7, 8, 14, 16
 
 
 class Refused(Exception):
@@ -29,12 +29,12 @@ class Refused(Exception):
         return {"code": self.code, "error": self.message, "message": self.message}
 
 
-def denied() -> Refused:
+def make_denied_error() -> Refused:
     """Return the error for a missing permission. Argo CD never gives a reason."""
     return Refused(DENIED, "permission denied")
 
 
-def missing(name: str) -> Refused:
+def make_not_found_error(name: str) -> Refused:
     """Return the error for a missing object, which needs the permission to see it."""
     return Refused(NOT_FOUND, f'applications.argoproj.io "{name}" not found')
 
@@ -47,7 +47,7 @@ class Fault:
     refused: Refused
     times: int | None = 1
 
-    def hits(self, call: str) -> bool:
+    def try_trigger(self, call: str) -> bool:
         """Return whether this call is refused, and count it."""
         if self.times == 0 or not re.search(self.call, call):
             return False
@@ -58,28 +58,30 @@ class Fault:
 
 @dataclass(slots=True)
 class Faults:
-    """Faults, none of which is active at first.
+    """The configurable faults. None is active by default.
 
-    `render_for`: how long a render takes that isn't cached. `most_at_once`: more simultaneous
-    renders are refused with `refuses_with`. `stale`: commits for which the server returns an older
-    render, until a call bypasses the cache, or always with `stale_for_good`. `finalizers`: what a
-    webhook adds to each new Application, so that deleting it isn't enough. `conditions`:
-    Applications, as regular expressions, that render nothing and have a condition with a type and a
-    message. `hanging`: Applications whose renders wait for an event.
+    `render_for` is the duration of an uncached render. Renders beyond `max_concurrent` are refused
+    with the code `refuses_with`. For the commits in `stale`, the server returns an older render
+    until a call bypasses the cache, or even then if `always_stale`. `finalizers` are added to each
+    new Application, as by a webhook, and block its deletion.
+
+    The keys of `conditions` and `hanging` are regular expressions for Application names. The former
+    render nothing and have a condition with a type and a message. The renders of the latter wait
+    for an event.
     """
 
     render_for: timedelta = timedelta(0)
-    most_at_once: int | None = None
+    max_concurrent: int | None = None
     refuses_with: int = EXHAUSTED
     stale: dict[str, str] = field(default_factory=dict)
-    stale_for_good: bool = False
+    always_stale: bool = False
     finalizers: tuple[str, ...] = ()
     conditions: dict[str, tuple[str, str]] = field(default_factory=dict)
     hanging: dict[str, asyncio.Event] = field(default_factory=dict)
     calls: list[Fault] = field(default_factory=list)
 
     def refuse(
-        self, call: str, *, code: int = AWAY, message: str = "away", times: int | None = 1
+        self, call: str, *, code: int = UNAVAILABLE, message: str = "away", times: int | None = 1
     ) -> None:
         """Refuse calls. `call` is a regular expression for `METHOD /path`."""
         self.calls.append(Fault(call, Refused(code, message), times))
@@ -94,7 +96,7 @@ class Faults:
     def check(self, call: str) -> None:
         """Raise Refused if a fault applies to this call."""
         for fault in self.calls:
-            if fault.hits(call):
+            if fault.try_trigger(call):
                 raise fault.refused
 
     async def wait(self, name: str) -> None:

@@ -18,7 +18,7 @@ class Policy:
     object: str
     allows: bool = True
 
-    def fits(self, resource: str, action: str, object: str) -> bool:
+    def matches(self, resource: str, action: str, object: str) -> bool:
         """Return whether the policy applies to this call. As in Argo CD, `*` also matches "/"."""
         pairs = ((resource, self.resource), (action, self.action), (object, self.object))
         return all(fnmatchcase(value, pattern) for value, pattern in pairs)
@@ -40,9 +40,9 @@ def read_policies(csv: str) -> list[Policy]:
     return policies
 
 
-def permitted(policies: Iterable[Policy], resource: str, action: str, object: str) -> bool:
+def is_permitted(policies: Iterable[Policy], resource: str, action: str, object: str) -> bool:
     """Return whether the call is permitted. A denial takes precedence."""
-    fitting: Sequence[Policy] = [
-        policy for policy in policies if policy.fits(resource, action, object)
+    matching: Sequence[Policy] = [
+        policy for policy in policies if policy.matches(resource, action, object)
     ]
-    return bool(fitting) and all(policy.allows for policy in fitting)
+    return bool(matching) and all(policy.allows for policy in matching)

@@ -1,4 +1,4 @@
-"""The repo-server renders the sources of an Application, and adds marks and masks as Argo CD does.
+"""The repo-server: renders an Application's sources, adds tracking metadata and masks Secrets.
 
 Cached renders take no time, and too many simultaneous ones are refused.
 """
@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from tests.services.argocd.faults import UNKNOWN, Faults, Refused
-from tests.services.argocd.repository import RenderInputs, Repository, as_values
+from tests.services.argocd.repository import RenderInputs, Repository, merge_helm_values
 
 Map = Mapping[str, Any]
 
 MASK = "++++++++"
-"""What Argo CD's API answers for every value of a Secret where it has nothing to compare with."""
+"""The placeholder for each value of a Secret, if Argo CD has nothing to compare it with."""
 OWN_NAMESPACE = "argocd"
 TRACKING_ID = "argocd.argoproj.io/tracking-id"
 INSTANCE_LABEL = "app.kubernetes.io/instance"
@@ -26,14 +26,14 @@ INSTANCE_LABEL = "app.kubernetes.io/instance"
 class RepoServer:
     """`renders` counts renders without a cache by Application, `peak` the simultaneous ones.
 
-    `tracking` is the setting `application.resourceTrackingMethod`. With `says_commit`, responses
+    `tracking` is the setting `application.resourceTrackingMethod`. With `reports_commit`, responses
     name their commit, which real servers don't do up to 3.6.
     """
 
     faults: Faults
     repositories: dict[str, Repository] = field(default_factory=dict)
     tracking: str = "annotation"
-    says_commit: bool = False
+    reports_commit: bool = False
     renders: Counter[str] = field(default_factory=Counter)
     peak: int = 0
     _running: int = 0
@@ -48,34 +48,34 @@ class RepoServer:
             return {"manifests": None}
         try:
             commits = [
-                self._served(commit, no_cache=no_cache)
-                for commit in commits_of(sources, self.repositories)
+                self._choose_commit(commit, no_cache=no_cache)
+                for commit in resolve_commits(sources, self.repositories)
             ]
-            texts = await self._cached(application, sources, commits, no_cache=no_cache)
+            texts = await self._render_cached(application, sources, commits, no_cache=no_cache)
         except ValueError as error:
             raise Refused(
                 UNKNOWN,
                 "error generating manifests: rpc error: code = Unknown desc = Manifest generation "
                 f"error: {error}",
             ) from error
-        return {"manifests": texts} | ({"revision": commits[0]} if self.says_commit else {})
+        return {"manifests": texts} | ({"revision": commits[0]} if self.reports_commit else {})
 
     async def warm(self, application: Map) -> list[str]:
         """Add a render of the controller to the cache without counting it."""
-        sources = sources_of(application["spec"])
-        commits = commits_of(sources, self.repositories)
-        texts = await rendered(
+        sources = list_sources(application["spec"])
+        commits = resolve_commits(sources, self.repositories)
+        texts = await render_sources(
             application, sources, commits, self.repositories, tracking=self.tracking
         )
-        self._cache[_key(application, sources, commits)] = texts
+        self._cache[_make_cache_key(application, sources, commits)] = texts
         return texts
 
-    def _served(self, commit: str, *, no_cache: bool) -> str:
-        if no_cache and not self.faults.stale_for_good:
+    def _choose_commit(self, commit: str, *, no_cache: bool) -> str:
+        if no_cache and not self.faults.always_stale:
             return commit
         return self.faults.stale.get(commit, commit)
 
-    async def _cached(
+    async def _render_cached(
         self,
         application: Map,
         sources: Sequence[Map],
@@ -83,72 +83,72 @@ class RepoServer:
         *,
         no_cache: bool,
     ) -> list[str]:
-        key = _key(application, sources, commits)
+        key = _make_cache_key(application, sources, commits)
         if key not in self._cache or no_cache:
-            self._cache[key] = await self._make(application, sources, commits)
+            self._cache[key] = await self._render(application, sources, commits)
         return self._cache[key]
 
-    async def _make(
+    async def _render(
         self, application: Map, sources: Sequence[Map], commits: Sequence[str]
     ) -> list[str]:
         faults, name = self.faults, application["metadata"]["name"]
-        if faults.most_at_once is not None and self._running >= faults.most_at_once:
+        if faults.max_concurrent is not None and self._running >= faults.max_concurrent:
             raise Refused(faults.refuses_with, "too many renders at once")
         self._running += 1
         self.peak = max(self.peak, self._running)
         try:
             await faults.wait(name)
             self.renders[name] += 1
-            return await rendered(
+            return await render_sources(
                 application, sources, commits, self.repositories, tracking=self.tracking
             )
         finally:
             self._running -= 1
 
 
-def _key(application: Map, sources: Sequence[Map], commits: Sequence[str]) -> str:
+def _make_cache_key(application: Map, sources: Sequence[Map], commits: Sequence[str]) -> str:
     """Return the cache key of Argo CD. It includes the name, but not the name of the revision,
     though plug-ins can read it.
     """
-    nameless = [{**source, "targetRevision": ""} for source in sources]
-    named = [application["metadata"]["name"], application["spec"]["destination"]]
-    return json.dumps([*named, nameless, list(commits)], sort_keys=True)
+    unversioned = [{**source, "targetRevision": ""} for source in sources]
+    identity = [application["metadata"]["name"], application["spec"]["destination"]]
+    return json.dumps([*identity, unversioned, list(commits)], sort_keys=True)
 
 
-def sources_of(spec: Map) -> list[dict[str, Any]]:
+def list_sources(spec: Map) -> list[dict[str, Any]]:
     """Return the sources, as `GetSources` does: for a hydrated Application, the branch that it's
     synced from.
     """
     if hydrator := spec.get("sourceHydrator"):
         synced = hydrator["syncSource"]
-        place = {"path": synced["path"], "targetRevision": synced["targetBranch"]}
-        return [{"repoURL": hydrator["drySource"]["repoURL"], **place}]
+        location = {"path": synced["path"], "targetRevision": synced["targetBranch"]}
+        return [{"repoURL": hydrator["drySource"]["repoURL"], **location}]
     return list(spec["sources"]) if spec.get("sources") else [spec["source"]]
 
 
-def type_of(source: Mapping[str, Any], repositories: Mapping[str, Repository]) -> str:
+def detect_source_type(source: Mapping[str, Any], repositories: Mapping[str, Repository]) -> str:
     """Return the type of a source by its fields, or else by the files in the folder."""
     if source.get("chart"):
         return "Helm"
     for part in ("helm", "kustomize", "directory", "plugin"):
         if source.get(part) is not None:
             return part.capitalize()
-    repository = _repository(source, repositories)
+    repository = _get_repository(source, repositories)
     revision = repository.resolve(source.get("targetRevision", ""))
     return repository.content(revision, source.get("path", "")).type
 
 
-def commits_of(
+def resolve_commits(
     sources: Sequence[Mapping[str, Any]], repositories: Mapping[str, Repository]
 ) -> list[str]:
     """Return the current commit of each source. Raises ValueError for a missing revision."""
     return [
-        _repository(source, repositories).resolve(source.get("targetRevision", ""))
+        _get_repository(source, repositories).resolve(source.get("targetRevision", ""))
         for source in sources
     ]
 
 
-async def rendered(
+async def render_sources(
     application: Mapping[str, Any],
     sources: Sequence[Mapping[str, Any]],
     commits: Sequence[str],
@@ -161,40 +161,44 @@ async def rendered(
     for source, commit in zip(sources, commits, strict=True):
         if source.get("ref") and not (source.get("path") or source.get("chart")):
             continue
-        repository = _repository(source, repositories)
+        repository = _get_repository(source, repositories)
         content = repository.content(commit, source.get("chart") or source.get("path", ""))
-        for item in await content.render(_inputs(application, source, commit)):
+        for item in await content.render(_make_inputs(application, source, commit)):
             marked = _add_tracking(copy.deepcopy(dict(item)), application, tracking=tracking)
             texts.append(json.dumps(_mask(marked)))
     return texts
 
 
-def _repository(source: Mapping[str, Any], repositories: Mapping[str, Repository]) -> Repository:
+def _get_repository(
+    source: Mapping[str, Any], repositories: Mapping[str, Repository]
+) -> Repository:
     url = source.get("repoURL", "")
     if url not in repositories:
         raise ValueError(f"repository {url} not found")
     return repositories[url]
 
 
-def _inputs(application: Mapping[str, Any], source: Mapping[str, Any], commit: str) -> RenderInputs:
+def _make_inputs(
+    application: Mapping[str, Any], source: Mapping[str, Any], commit: str
+) -> RenderInputs:
     name, spec = application["metadata"]["name"], application["spec"]
     variables = {
-        "ARGOCD_APP_NAME": instance_name(application),
+        "ARGOCD_APP_NAME": get_instance_name(application),
         "ARGOCD_APP_PROJECT_NAME": spec["project"],
         "ARGOCD_APP_SOURCE_TARGET_REVISION": source.get("targetRevision", ""),
     }
     return RenderInputs(
         name=(source.get("helm") or {}).get("releaseName") or name,
-        app_name=instance_name(application),
+        app_name=get_instance_name(application),
         namespace=spec["destination"].get("namespace", ""),
         revision=commit,
         source=source,
-        values=as_values(source, variables),
+        values=merge_helm_values(source, variables),
     )
 
 
-def instance_name(application: Mapping[str, Any]) -> str:
-    """Return the name for marks and build variables. It contains the namespace unless that's the
+def get_instance_name(application: Mapping[str, Any]) -> str:
+    """Return the name for tracking and build variables. It contains the namespace unless that's the
     server's own.
     """
     name, namespace = (application["metadata"].get(key, "") for key in ("name", "namespace"))
@@ -203,7 +207,7 @@ def instance_name(application: Mapping[str, Any]) -> str:
 
 def _add_tracking(item: dict[str, Any], application: Mapping[str, Any], *, tracking: str) -> Any:
     metadata = item.setdefault("metadata", {})
-    name = instance_name(application)
+    name = get_instance_name(application)
     namespace = metadata.get("namespace") or application["spec"]["destination"].get("namespace", "")
     if "annotation" in tracking:
         group = item["apiVersion"].rpartition("/")[0]

@@ -144,7 +144,7 @@ class Repository:
         return commit[path]
 
 
-def as_values(source: Mapping[str, Any], variables: Mapping[str, str]) -> dict[str, Any]:
+def merge_helm_values(source: Mapping[str, Any], variables: Mapping[str, str]) -> dict[str, Any]:
     """Return the values of a Helm source. Parameters support top-level keys only."""
     helm = source.get("helm") or {}
     values: dict[str, Any] = {}
@@ -152,11 +152,11 @@ def as_values(source: Mapping[str, Any], variables: Mapping[str, str]) -> dict[s
         values |= load_documents(text, source="helm.values")[0].value
     values |= helm.get("valuesObject") or {}
     for parameter in helm.get("parameters") or ():
-        values[parameter["name"]] = expanded(str(parameter.get("value", "")), variables)
+        values[parameter["name"]] = expand_variables(str(parameter.get("value", "")), variables)
     return values
 
 
-def expanded(text: str, variables: Mapping[str, str]) -> str:
+def expand_variables(text: str, variables: Mapping[str, str]) -> str:
     """Replace `$NAME` and `${NAME}`, the longest names first."""
     for name in sorted(variables, key=len, reverse=True):
         text = text.replace(f"${{{name}}}", variables[name]).replace(f"${name}", variables[name])

@@ -8,14 +8,20 @@ from typing import Any
 from foretell.kit.clock import SystemClock
 from foretell.ports import Clock
 from tests.services.argocd.asgi import Request
-from tests.services.argocd.faults import INVALID, Faults, Refused, denied, missing
-from tests.services.argocd.rbac import Policy, permitted
+from tests.services.argocd.faults import (
+    INVALID,
+    Faults,
+    Refused,
+    make_denied_error,
+    make_not_found_error,
+)
+from tests.services.argocd.rbac import Policy, is_permitted
 from tests.services.argocd.repo_server import (
     OWN_NAMESPACE,
     RepoServer,
-    commits_of,
-    sources_of,
-    type_of,
+    detect_source_type,
+    list_sources,
+    resolve_commits,
 )
 from tests.services.argocd.repository import Repository
 
@@ -50,10 +56,10 @@ class ServerState:
     async def deploy(self, document: Mapping[str, Any], *, synced: bool = True) -> Document:
         """Create an Application as its controller leaves it, synced or not."""
         application = self.store(copy.deepcopy(dict(document)))
-        sources = sources_of(application["spec"])
+        sources = list_sources(application["spec"])
         repositories = self.repo_server.repositories
-        commits = commits_of(sources, repositories)
-        types = [type_of(source, repositories) for source in sources]
+        commits = resolve_commits(sources, repositories)
+        types = [detect_source_type(source, repositories) for source in sources]
         several = "sources" in application["spec"]
         application["status"] = {
             "sync": {
@@ -65,40 +71,45 @@ class ServerState:
             "controllerNamespace": OWN_NAMESPACE,
         }
         texts = await self.repo_server.warm(application)
-        application["status"]["resources"] = [_resource(json.loads(text)) for text in texts]
+        application["status"]["resources"] = [
+            _make_resource_status(json.loads(text)) for text in texts
+        ]
         return application
 
-    def allow(
+    def authorize(
         self, request: Request, action: str, object: str, resource: str = "applications"
     ) -> None:
         """Raise Refused if the token lacks the permission, and record what the call needed."""
         request.needed.append((resource, action, object))
-        if not permitted(self.accounts[request.token], resource, action, object):
-            raise denied()
+        if not is_permitted(self.accounts[request.token], resource, action, object):
+            raise make_denied_error()
 
-    def may(
+    def is_permitted(
         self, request: Request, action: str, object: str, resource: str = "applications"
     ) -> bool:
         """Return whether the token has the permission, without recording it."""
-        return permitted(self.accounts[request.token], resource, action, object)
+        return is_permitted(self.accounts[request.token], resource, action, object)
 
-    def needs(self, request: Request, action: str, objects: Sequence[str]) -> None:
+    def record_permissions(self, request: Request, action: str, objects: Sequence[str]) -> None:
         """Record a permission that a list needed."""
         request.needed.extend(("applications", action, object) for object in objects)
 
-    def found(self, request: Request, name: str, action: str) -> Document:
+    def get_application(self, request: Request, name: str, action: str) -> Document:
         """Return the Application. Raises Refused with 403 or 404 as the real server does."""
-        project, namespace = request.one("project"), request.one("appNamespace") or OWN_NAMESPACE
+        project, namespace = (
+            request.get_parameter("project"),
+            request.get_parameter("appNamespace") or OWN_NAMESPACE,
+        )
         if project:
-            self.allow(request, action, rbac_name(project, namespace, name))
+            self.authorize(request, action, format_rbac_name(project, namespace, name))
         application = self.applications.get(name)
         if application is None or application["metadata"]["namespace"] != namespace:
-            raise missing(name) if project else denied()
-        if project and not self.may(request, action, rbac_name_of(application)):
-            raise missing(name)
-        self.allow(request, action, rbac_name_of(application))
-        if project and project_of(application) != project:
-            raise missing(name)
+            raise make_not_found_error(name) if project else make_denied_error()
+        if project and not self.is_permitted(request, action, get_rbac_name(application)):
+            raise make_not_found_error(name)
+        self.authorize(request, action, get_rbac_name(application))
+        if project and get_project(application) != project:
+            raise make_not_found_error(name)
         return application
 
     def store(self, application: Document) -> Document:
@@ -128,13 +139,13 @@ class ServerState:
     def check_spec(self, application: Document) -> None:
         """Raise Refused if the project is missing or doesn't permit the Application."""
         spec = application["spec"]
-        project = self.projects.get(project_of(application))
+        project = self.projects.get(get_project(application))
         if project is None:
             raise Refused(
                 INVALID, f"application references project {spec['project']} which does not exist"
             )
         permits = project.get("sourceRepos", ["*"])
-        for source in sources_of(spec):
+        for source in list_sources(spec):
             if "*" not in permits and source["repoURL"] not in permits:
                 raise Refused(
                     INVALID,
@@ -147,30 +158,30 @@ class ServerState:
         return self._clock.now().strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def _resource(item: Document) -> Document:
+def _make_resource_status(item: Document) -> Document:
     group, _, version = item["apiVersion"].rpartition("/")
     metadata = item.get("metadata") or {}
     names = {key: metadata.get(key, "") for key in ("namespace", "name")}
     return {"group": group, "version": version, "kind": item["kind"], **names}
 
 
-def project_of(application: Mapping[str, Any]) -> str:
+def get_project(application: Mapping[str, Any]) -> str:
     """Return the name of the Application's project."""
     return application["spec"].get("project") or "default"
 
 
-def rbac_name(project: str, namespace: str, name: str) -> str:
+def format_rbac_name(project: str, namespace: str, name: str) -> str:
     """Return the Application's name in policies. It contains the namespace unless that's the
     server's own.
     """
     return f"{project}/{name}" if namespace == OWN_NAMESPACE else f"{project}/{namespace}/{name}"
 
 
-def rbac_name_of(application: Mapping[str, Any]) -> str:
+def get_rbac_name(application: Mapping[str, Any]) -> str:
     """Return the name in policies of an existing or a new Application."""
     metadata = application["metadata"]
     namespace = metadata.get("namespace") or OWN_NAMESPACE
-    return rbac_name(project_of(application), namespace, metadata["name"])
+    return format_rbac_name(get_project(application), namespace, metadata["name"])
 
 
 def an_application(

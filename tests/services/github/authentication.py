@@ -7,17 +7,17 @@ import jwt
 from tests.services.github.state import Actor, App, Refused
 from tests.services.github.world import World
 
-_LONGEST_JWT = 600
+_MAX_JWT_SECONDS = 600
 _LEVELS = ("", "read", "write", "admin")
 
 
-def actor(world: World, authorization: str) -> Actor:
+def authenticate(world: World, authorization: str) -> Actor:
     """Return the caller. Raises Refused with 401 for unknown ones."""
     scheme, _, credential = authorization.partition(" ")
     if scheme.lower() not in ("bearer", "token") or not credential:
         raise Refused(401, "Requires authentication")
     if credential.count(".") == 2:
-        return _app(world, credential)
+        return _authenticate_app(world, credential)
     token = world.tokens.get(credential)
     expired = world.clock.now().timestamp() >= world.expiries.get(credential, float("inf"))
     if token is None or expired:
@@ -25,7 +25,7 @@ def actor(world: World, authorization: str) -> Actor:
     return token
 
 
-def _app(world: World, signed: str) -> Actor:
+def _authenticate_app(world: World, signed: str) -> Actor:
     for app in world.apps.values():
         for key in app.keys:
             try:
@@ -37,18 +37,18 @@ def _app(world: World, signed: str) -> Actor:
                 )
             except jwt.PyJWTError:
                 continue
-            return _claimed(world, app, claims)
+            return _check_claims(world, app, claims)
     raise Refused(401, "A JSON web token could not be decoded")
 
 
-def _claimed(world: World, app: App, claims: dict[str, object]) -> Actor:
+def _check_claims(world: World, app: App, claims: dict[str, object]) -> Actor:
     now = world.clock.now().timestamp()
     issued, expires = float(str(claims["iat"])), float(str(claims["exp"]))
     if str(claims.get("iss")) != str(app.id):
         raise Refused(401, "'Issuer' claim ('iss') must be the App's id")
     if issued > now:
         raise Refused(401, "'Issued at' claim ('iat') must be an Integer in the past")
-    if not now < expires <= now + _LONGEST_JWT:
+    if not now < expires <= now + _MAX_JWT_SECONDS:
         raise Refused(401, "'Expiration time' claim ('exp') is too far in the future")
     return Actor(app.slug, {}, account=f"app {app.id}", app=app.id, is_app_itself=True)
 
@@ -61,6 +61,6 @@ def check_permission(actor: Actor, needs: Sequence[tuple[str, str]]) -> None:
         if _LEVELS.index(actor.permissions.get(name, "")) >= _LEVELS.index(level):
             return
     refused = Refused(403, "Resource not accessible by integration")
-    named = "; ".join(f"{name}={level}" for name, level in needs)
-    refused.headers["x-accepted-github-permissions"] = named
+    accepted = "; ".join(f"{name}={level}" for name, level in needs)
+    refused.headers["x-accepted-github-permissions"] = accepted
     raise refused

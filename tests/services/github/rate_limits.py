@@ -28,15 +28,15 @@ class Meter:
         self._calls: dict[str, deque[datetime]] = defaultdict(deque)
         self._writes: dict[str, deque[datetime]] = defaultdict(deque)
 
-    def refusal(
+    def check_limits(
         self, account: str, now: datetime, *, writes: bool
     ) -> tuple[int, Mapping[str, str], str] | None:
         """Return status, headers and message for a call over a limit. Otherwise count it, and
         return None.
         """
         calls, written = self._calls[account], self._writes[account]
-        _forget(calls, now - _HOUR)
-        _forget(written, now - _MINUTE)
+        _drop_older(calls, now - _HOUR)
+        _drop_older(written, now - _MINUTE)
         if len(calls) >= self.limits.calls_per_hour:
             return 403, self.headers(account, now), f"API rate limit exceeded for {account}."
         if writes and len(written) >= self.limits.writes_per_minute:
@@ -62,6 +62,6 @@ class Meter:
         }
 
 
-def _forget(times: deque[datetime], before: datetime) -> None:
+def _drop_older(times: deque[datetime], before: datetime) -> None:
     while times and times[0] <= before:
         times.popleft()

@@ -40,9 +40,9 @@ class Request:
         """Return a text of the body, or "". Raises Refused with 422 above `limit` characters."""
         text = self.body.get(name) or ""
         if not isinstance(text, str):
-            raise invalid(name, f"{name} is not a string")
+            raise make_validation_error(name, f"{name} is not a string")
         if limit is not None and len(text) > limit:
-            raise invalid(name, f"{name} is too long (maximum is {limit} characters)")
+            raise make_validation_error(name, f"{name} is too long (maximum is {limit} characters)")
         return text
 
 
@@ -70,23 +70,25 @@ class Route:
     answer: Callable[[World, Request], Response]
 
 
-def invalid(field: str, message: str) -> Refused:
+def make_validation_error(field: str, message: str) -> Refused:
     """Return GitHub's error 422."""
     problem = {"resource": "Record", "code": "custom", "field": field, "message": message}
     return Refused(422, "Validation Failed", [problem])
 
 
-def paged(
-    request: Request, items: Sequence[T], shape: Callable[[T], Any], under: str = ""
+def paginate(
+    request: Request, items: Sequence[T], serialize: Callable[[T], Any], list_key: str = ""
 ) -> Response:
     """Return a page of a list with the links to others (REST docs, "Using pagination")."""
     size = min(int(request.query.get("per_page", "30")), MAX_PAGE)
     number = max(int(request.query.get("page", "1")), 1)
-    page = [shape(item) for item in items[(number - 1) * size : number * size]]
-    headers = {"link": _link(request, size, number + 1)} if number * size < len(items) else {}
-    body = {"total_count": len(items), under: page} if under else page
+    page = [serialize(item) for item in items[(number - 1) * size : number * size]]
+    headers = (
+        {"link": _format_next_link(request, size, number + 1)} if number * size < len(items) else {}
+    )
+    body = {"total_count": len(items), list_key: page} if list_key else page
     return Response(200, body, headers)
 
 
-def _link(request: Request, size: int, number: int) -> str:
+def _format_next_link(request: Request, size: int, number: int) -> str:
     return f'<{API}{request.path}?per_page={size}&page={number}>; rel="next"'

@@ -15,7 +15,7 @@ import uvicorn
 
 from foretell.ports import Clock
 from foretell.testing.clock import ManualClock
-from tests.services.github.authentication import actor, check_permission
+from tests.services.github.authentication import authenticate, check_permission
 from tests.services.github.rate_limits import Limits, Meter
 from tests.services.github.request import Request, Response, Route
 from tests.services.github.routes import ROUTES
@@ -46,7 +46,7 @@ class Fault:
     times: int = 1
     after: bool = False
 
-    def fits(self, method: str, path: str) -> bool:
+    def matches(self, method: str, path: str) -> bool:
         """Return whether the fault applies to this call. `path` is a part of the call's path."""
         return self.times > 0 and self.method in ("", method) and self.path in path
 
@@ -93,14 +93,16 @@ class FakeGithub(World):
         path = path.removeprefix(self.prefix)
         if self.pause is not None:
             await self.pause(method, path)
-        fault = next((candidate for candidate in self.faults if candidate.fits(method, path)), None)
+        fault = next(
+            (candidate for candidate in self.faults if candidate.matches(method, path)), None
+        )
         if fault is not None and not fault.after:
             call = Call(method, path, fault.status, query)
-            response = self._failed(fault)
+            response = self._apply_fault(fault)
         else:
             response, call = self._respond(method, path, query, headers, body)
         if fault is not None and fault.after:
-            response = self._failed(fault)
+            response = self._apply_fault(fault)
         self.calls.append(replace(call, status=response.status, answer=response.body))
         date = {"date": format_datetime(self.clock.now(), usegmt=True)}
         return replace(response, headers={**date, **response.headers})
@@ -114,7 +116,7 @@ class FakeGithub(World):
             if call.method in methods and path in call.path and 200 <= call.status < 300
         ]
 
-    def _failed(self, fault: Fault) -> Response:
+    def _apply_fault(self, fault: Fault) -> Response:
         fault.times -= 1
         return Response(fault.status, {"message": fault.message}, fault.headers)
 
@@ -123,16 +125,18 @@ class FakeGithub(World):
     ) -> tuple[Response, Call]:
         call = Call(method, path, 0, query, _parse(body))
         try:
-            caller = actor(self, headers.get("authorization", ""))
+            caller = authenticate(self, headers.get("authorization", ""))
             call = replace(call, account=caller.account)
-            moved = self._moved(path)
+            moved = self._find_redirect(path)
             if moved is not None:
                 return moved, call
-            refused = self.meter.refusal(caller.account, self.clock.now(), writes=method != "GET")
+            refused = self.meter.check_limits(
+                caller.account, self.clock.now(), writes=method != "GET"
+            )
             if refused is not None:
                 status, limits, message = refused
                 return Response(status, {"message": message}, limits), call
-            route, parts = self._route(method, path)
+            route, parts = self._find_route(method, path)
             call = replace(call, needed=tuple(route.needs))
             check_permission(caller, route.needs)
             content = call.body if isinstance(call.body, dict) else {}
@@ -143,14 +147,14 @@ class FakeGithub(World):
         except Refused as refusal:
             return _make_error_response(refusal), call
 
-    def _route(self, method: str, path: str) -> tuple[Route, dict[str, str]]:
+    def _find_route(self, method: str, path: str) -> tuple[Route, dict[str, str]]:
         for route, pattern in self._routes:
             match = pattern.fullmatch(path)
             if match and route.method == method:
                 return route, match.groupdict()
         raise Refused(404, "Not Found")
 
-    def _moved(self, path: str) -> Response | None:
+    def _find_redirect(self, path: str) -> Response | None:
         match = re.match(r"/repos/([^/]+/[^/]+)(/.*)?$", path)
         repo = self.moved.get(match[1].lower()) if match else None
         if match is None or repo is None:
@@ -213,7 +217,7 @@ async def _read(receive: Receive) -> bytes:
 
 
 async def _send(send: Send, response: Response) -> None:
-    named = {"content-type": "application/json; charset=utf-8", **response.headers}
-    pairs = [(name.encode(), value.encode()) for name, value in named.items()]
+    headers = {"content-type": "application/json; charset=utf-8", **response.headers}
+    pairs = [(name.encode(), value.encode()) for name, value in headers.items()]
     await send({"type": "http.response.start", "status": response.status, "headers": pairs})
     await send({"type": "http.response.body", "body": response.content})

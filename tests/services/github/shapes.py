@@ -10,7 +10,7 @@ API = "https://api.github.com"
 WEB = "https://github.com"
 
 
-def moment(at: datetime | None) -> str | None:
+def format_time(at: datetime | None) -> str | None:
     return at.strftime("%Y-%m-%dT%H:%M:%SZ") if at else None
 
 
@@ -59,9 +59,9 @@ def repository(repo: Repo) -> dict[str, Any]:
         "archived": False,
         "disabled": False,
         "default_branch": "main",
-        "created_at": moment(repo.created_at),
-        "updated_at": moment(repo.created_at),
-        "pushed_at": moment(repo.created_at),
+        "created_at": format_time(repo.created_at),
+        "updated_at": format_time(repo.created_at),
+        "pushed_at": format_time(repo.created_at),
         **{f"{name}_url": f"{url}/{name}" for name in REPO_LINKS},
         **dict.fromkeys(flags, True),
         **dict.fromkeys((*counts, *star_counts), 0),
@@ -123,9 +123,9 @@ def pull(pull: Pull) -> dict[str, Any]:
         "author_association": "CONTRIBUTOR",
         "auto_merge": None,
         "merge_commit_sha": pull.merge_sha,
-        "created_at": moment(pull.created_at),
-        "updated_at": moment(pull.created_at),
-        "closed_at": None if pull.state == "open" else moment(pull.created_at),
+        "created_at": format_time(pull.created_at),
+        "updated_at": format_time(pull.created_at),
+        "closed_at": None if pull.state == "open" else format_time(pull.created_at),
         "merged_at": None,
         "url": url,
         "html_url": web,
@@ -181,8 +181,8 @@ def app(app: App) -> dict[str, Any]:
         "description": None,
         "external_url": "https://foretell.example",
         "html_url": f"{WEB}/apps/{app.slug}",
-        "created_at": moment(app.created_at),
-        "updated_at": moment(app.created_at),
+        "created_at": format_time(app.created_at),
+        "updated_at": format_time(app.created_at),
         "permissions": dict(app.permissions),
         "events": ["pull_request"],
     }
@@ -204,8 +204,8 @@ def installation(app: App, owner: str, number: int) -> dict[str, Any]:
         "html_url": f"{WEB}/organizations/{owner}/settings/installations/{number}",
         "events": ["pull_request"],
         "permissions": dict(app.permissions),
-        "created_at": moment(app.created_at),
-        "updated_at": moment(app.created_at),
+        "created_at": format_time(app.created_at),
+        "updated_at": format_time(app.created_at),
         "suspended_at": None,
         "suspended_by": None,
     }
@@ -224,8 +224,8 @@ def comment(comment: Comment, author: App | None) -> dict[str, Any]:
         "user": user(comment.author),
         "author_association": "NONE",
         "performed_via_github_app": app(author) if author else None,
-        "created_at": moment(comment.created_at),
-        "updated_at": moment(comment.updated_at),
+        "created_at": format_time(comment.created_at),
+        "updated_at": format_time(comment.updated_at),
     }
 
 
@@ -235,7 +235,7 @@ def reaction(number: int, login: str, content: str, at: datetime) -> dict[str, A
         "node_id": f"REA_{number}",
         "user": user(login),
         "content": content,
-        "created_at": moment(at),
+        "created_at": format_time(at),
     }
 
 
@@ -253,8 +253,8 @@ def check(check: Check, author: App) -> dict[str, Any]:
         "details_url": check.details_url or web,
         "status": check.status,
         "conclusion": check.conclusion,
-        "started_at": moment(check.started_at),
-        "completed_at": moment(check.completed_at),
+        "started_at": format_time(check.started_at),
+        "completed_at": format_time(check.completed_at),
         "output": {
             "title": check.output.get("title"),
             "summary": check.output.get("summary"),
@@ -286,6 +286,6 @@ def status(status: StatusRow) -> dict[str, Any]:
         "target_url": status.target_url or None,
         "required": None,
         "creator": user(status.creator),
-        "created_at": moment(status.created_at),
-        "updated_at": moment(status.created_at),
+        "created_at": format_time(status.created_at),
+        "updated_at": format_time(status.created_at),
     }

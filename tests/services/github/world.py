@@ -164,6 +164,6 @@ class World:
             if status.repo is repo and status.sha == sha
         }
 
-    def lives_for(self, token: str, period: timedelta) -> None:
-        """Return when a token expires."""
+    def set_token_lifetime(self, token: str, period: timedelta) -> None:
+        """Make a token expire after `period`."""
         self.expiries[token] = (self.clock.now() + period).timestamp()

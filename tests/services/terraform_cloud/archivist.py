@@ -12,7 +12,7 @@ _OBJECT = re.compile(rf"{OBJECTS}(upload|plan|redacted|log)/([\w-]+)")
 _DENIED = Response(403, b"<Error><Code>AccessDenied</Code></Error>")
 
 
-def archivist(state: State, request: Request) -> Response:
+def serve_object(state: State, request: Request) -> Response:
     """Return the object at a signed address. As in S3, an additional token is refused."""
     match = _OBJECT.fullmatch(request.path)
     if request.authorization or match is None or request.query.get("signature") != "SIGNED":
@@ -20,10 +20,10 @@ def archivist(state: State, request: Request) -> Response:
     kind, id = match.groups()
     if kind == "upload":
         return _upload(state, request, id)
-    run = state.run_of_plan(id)
+    run = state.find_run_by_plan(id)
     if run is None:
         return Response(404)
-    return _log(run, request) if kind == "log" else _plan(run, whole=kind == "plan")
+    return _get_log(run, request) if kind == "log" else _get_plan(run, unredacted=kind == "plan")
 
 
 def _upload(state: State, request: Request, id: str) -> Response:
@@ -34,19 +34,19 @@ def _upload(state: State, request: Request, id: str) -> Response:
     return Response(200)
 
 
-def _log(run: Run, request: Request) -> Response:
+def _get_log(run: Run, request: Request) -> Response:
     start, size = (
         int(request.query.get(*parameter)) for parameter in (("offset", "0"), ("limit", "65536"))
     )
     return Response(200, run.workspace.script.log[start : start + size])
 
 
-def _plan(run: Run, *, whole: bool) -> Response:
+def _get_plan(run: Run, *, unredacted: bool) -> Response:
     if run.expired_redirects > 0:
         run.expired_redirects -= 1
         return _DENIED
     script = run.workspace.script
-    return Response(200, as_bytes(script.plan if whole else script.redacted))
+    return Response(200, as_bytes(script.plan if unredacted else script.redacted))
 
 
 def as_bytes(content: Any) -> bytes:

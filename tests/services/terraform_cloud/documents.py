@@ -75,7 +75,7 @@ def cost_estimate(run: Run) -> dict[str, Any]:
 
 def capacity(organization: Organization, state: State) -> dict[str, Any]:
     now = state.clock.now()
-    open_ = [run for run in state.runs_of(organization) if not run.is_final(now)]
+    open_ = [run for run in state.list_runs(organization) if not run.is_final(now)]
     pending = sum(run.status(now) in QUEUED for run in open_)
     attributes = {"pending": pending, "running": len(open_) - pending}
     return {"id": organization.name, "type": "organization-capacity", "attributes": attributes}
@@ -110,8 +110,8 @@ def run(run: Run, now: datetime) -> dict[str, Any]:
             "is-discardable": run.can("discard", now),
             "is-force-cancelable": run.can("force-cancel", now),
         },
-        "canceled-at": moment(cancelled) if cancelled else None,
-        "created-at": moment(run.created_at),
+        "canceled-at": format_time(cancelled) if cancelled else None,
+        "created-at": format_time(run.created_at),
         "has-changes": bool(run.workspace.script.has_changes) and final,
         "is-destroy": False,
         "message": run.message,
@@ -124,7 +124,7 @@ def run(run: Run, now: datetime) -> dict[str, Any]:
         "variables": list(run.attributes.get("variables") or ()),
     }
     if cancelled:
-        attributes["force-cancel-available-at"] = moment(cancelled + COOL_OFF)
+        attributes["force-cancel-available-at"] = format_time(cancelled + COOL_OFF)
     return {
         "id": run.id,
         "type": "runs",
@@ -184,5 +184,5 @@ def plan(run: Run, now: datetime, log_url: str) -> dict[str, Any]:
     }
 
 
-def moment(at: datetime) -> str:
+def format_time(at: datetime) -> str:
     return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")

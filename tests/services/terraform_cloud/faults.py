@@ -25,10 +25,10 @@ class Fault:
 
     method: str
     path: str
-    how: Break | int
+    failure: Break | int
     times: int = 1
 
-    def hits(self, method: str, path: str) -> bool:
+    def try_trigger(self, method: str, path: str) -> bool:
         """Return whether the fault applies now, and count it."""
         if self.times < 1 or method != self.method or not re.search(self.path, path):
             return False
@@ -54,10 +54,10 @@ class RateLimit:
         if not self.per_window:
             return False, {"x-ratelimit-limit": "0"}
         now = asyncio.get_running_loop().time()
-        place = token, math.floor(now / self.window)
-        self.taken[place] += 1
-        remaining = self.per_window - self.taken[place]
-        reset = (place[1] + 1) * self.window - now
+        bucket = token, math.floor(now / self.window)
+        self.taken[bucket] += 1
+        remaining = self.per_window - self.taken[bucket]
+        reset = (bucket[1] + 1) * self.window - now
         headers = {
             "x-ratelimit-limit": str(self.per_window),
             "x-ratelimit-remaining": str(max(remaining, 0)),

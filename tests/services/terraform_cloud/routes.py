@@ -8,10 +8,10 @@ from typing import Any
 from tests.services.terraform_cloud import documents
 from tests.services.terraform_cloud.archivist import as_bytes
 from tests.services.terraform_cloud.http import NOT_FOUND, Request, Response
-from tests.services.terraform_cloud.run_list import run_list
+from tests.services.terraform_cloud.run_list import paginate_runs
 from tests.services.terraform_cloud.state import Access, Delivery, Run, State
 
-Answer = Callable[..., Response]
+Handler = Callable[..., Response]
 
 
 class Routes:
@@ -20,23 +20,23 @@ class Routes:
     def __init__(self, state: State) -> None:
         self._state = state
         id = r"([\w-]+)"
-        table: list[tuple[str, str, Answer]] = [
-            ("GET", rf"/organizations/{id}/workspaces/{id}", self._workspace),
-            ("GET", rf"/organizations/{id}/runs", self._organization_runs),
-            ("GET", rf"/organizations/{id}/capacity", self._capacity),
-            ("GET", rf"/workspaces/{id}/all-vars", self._variables),
+        table: list[tuple[str, str, Handler]] = [
+            ("GET", rf"/organizations/{id}/workspaces/{id}", self._get_workspace),
+            ("GET", rf"/organizations/{id}/runs", self._list_organization_runs),
+            ("GET", rf"/organizations/{id}/capacity", self._get_capacity),
+            ("GET", rf"/workspaces/{id}/all-vars", self._list_variables),
             ("POST", rf"/workspaces/{id}/configuration-versions", self._create_configuration),
-            ("GET", rf"/workspaces/{id}/runs", self._workspace_runs),
-            ("GET", rf"/configuration-versions/{id}", self._configuration_version),
+            ("GET", rf"/workspaces/{id}/runs", self._list_workspace_runs),
+            ("GET", rf"/configuration-versions/{id}", self._get_configuration_version),
             ("POST", rf"/configuration-versions/{id}/actions/archive", self._archive),
             ("POST", "/runs", self._create_run),
-            ("GET", rf"/runs/{id}", self._run),
-            ("POST", rf"/runs/{id}/actions/(cancel|discard|force-cancel)", self._act),
-            ("GET", rf"/runs/{id}/policy-checks", self._policy_checks),
-            ("GET", rf"/runs/{id}/task-stages", self._task_stages),
-            ("GET", rf"/cost-estimates/{id}", self._cost_estimate),
-            ("GET", rf"/plans/{id}", self._plan),
-            ("GET", rf"/plans/{id}/(json-output(?:-redacted)?)", self._plan_output),
+            ("GET", rf"/runs/{id}", self._get_run),
+            ("POST", rf"/runs/{id}/actions/(cancel|discard|force-cancel)", self._apply_run_action),
+            ("GET", rf"/runs/{id}/policy-checks", self._list_policy_checks),
+            ("GET", rf"/runs/{id}/task-stages", self._list_task_stages),
+            ("GET", rf"/cost-estimates/{id}", self._get_cost_estimate),
+            ("GET", rf"/plans/{id}", self._get_plan),
+            ("GET", rf"/plans/{id}/(json-output(?:-redacted)?)", self._get_plan_output),
         ]
         self._table = [
             (method, re.compile(f"/api/v2{path}"), answer) for method, path, answer in table
@@ -53,7 +53,7 @@ class Routes:
 
     # Workspaces
 
-    def _workspace(self, _: Request, access: Access, organization: str, name: str) -> Response:
+    def _get_workspace(self, _: Request, access: Access, organization: str, name: str) -> Response:
         workspace = self._state.workspace(organization, name)
         if workspace is None:
             return NOT_FOUND
@@ -61,7 +61,7 @@ class Routes:
             200, {"data": documents.workspace(workspace, access, organization)}
         )
 
-    def _variables(self, _: Request, __: Access, id: str) -> Response:
+    def _list_variables(self, _: Request, __: Access, id: str) -> Response:
         workspace = self._state.workspace_by_id(id)
         if workspace is None:
             return NOT_FOUND
@@ -70,9 +70,9 @@ class Routes:
         ]
         return Response.document(200, {"data": variables})
 
-    def _capacity(self, _: Request, __: Access, organization: str) -> Response:
+    def _get_capacity(self, _: Request, __: Access, organization: str) -> Response:
         capacity = self._state.organizations.get(organization)
-        if capacity is None or not self._state.dialect.tells_capacity:
+        if capacity is None or not self._state.dialect.reports_capacity:
             return NOT_FOUND
         return Response.document(200, {"data": documents.capacity(capacity, self._state)})
 
@@ -87,7 +87,7 @@ class Routes:
         url = self._state.signed_url("upload", created.id)
         return Response.document(201, {"data": documents.configuration_version(created, url)})
 
-    def _configuration_version(self, _: Request, __: Access, id: str) -> Response:
+    def _get_configuration_version(self, _: Request, __: Access, id: str) -> Response:
         version = self._state.configuration_versions.get(id)
         if version is None:
             return NOT_FOUND
@@ -110,19 +110,19 @@ class Routes:
         document = json.loads(request.body)["data"]
         related = document["relationships"]
         workspace = self._state.workspace_by_id(related["workspace"]["data"]["id"])
-        used = self._state.configuration_versions.get(
+        version = self._state.configuration_versions.get(
             related["configuration-version"]["data"]["id"]
         )
-        if workspace is None or used is None or access not in documents.MAY_PLAN:
+        if workspace is None or version is None or access not in documents.MAY_PLAN:
             return NOT_FOUND
-        if used.status != "uploaded":
+        if version.status != "uploaded":
             return Response.failed(
                 422, "invalid attribute", "Configuration version is not uploaded", "/data"
             )
-        created = self._state.create_run(used, document["attributes"], request.authorization)
+        created = self._state.create_run(version, document["attributes"], request.authorization)
         return Response.document(201, {"data": documents.run(created, self._state.clock.now())})
 
-    def _run(self, request: Request, _: Access, id: str) -> Response:
+    def _get_run(self, request: Request, _: Access, id: str) -> Response:
         run = self._state.runs.get(id)
         if run is None:
             return NOT_FOUND
@@ -130,55 +130,55 @@ class Routes:
         document: dict[str, Any] = {"data": documents.run(run, now)}
         included = self._state.dialect.includes_plans
         if included and "plan" in request.query.get("include", "").split(","):
-            document["included"] = [documents.plan(run, now, self._log_url(run))]
+            document["included"] = [documents.plan(run, now, self._make_log_url(run))]
         if run.started_at:
-            run.looks += 1
+            run.polls += 1
         return Response.document(200, document)
 
-    def _log_url(self, run: Run) -> str:
+    def _make_log_url(self, run: Run) -> str:
         return self._state.signed_url("log", run.plan_id)
 
-    def _act(self, _: Request, access: Access, id: str, action: str) -> Response:
+    def _apply_run_action(self, _: Request, access: Access, id: str, action: str) -> Response:
         run = self._state.runs.get(id)
         if run is None or access not in documents.MAY_PLAN:
             return NOT_FOUND
         now = self._state.clock.now()
         if run.refuse_cancel > 0:
             run.refuse_cancel -= 1
-            run.looks += 1
+            run.polls += 1
             return Response.failed(409, "transition not allowed")
         if not run.can(action, now):
             return Response.failed(409, "transition not allowed")
         run.end(action, now)
         return Response(202)
 
-    def _workspace_runs(self, request: Request, _: Access, id: str) -> Response:
+    def _list_workspace_runs(self, request: Request, _: Access, id: str) -> Response:
         workspace = self._state.workspace_by_id(id)
         if workspace is None:
             return NOT_FOUND
         runs = [run for run in self._state.runs.values() if run.workspace is workspace]
-        return run_list(request, runs, self._state.clock.now())
+        return paginate_runs(request, runs, self._state.clock.now())
 
-    def _organization_runs(self, request: Request, _: Access, name: str) -> Response:
+    def _list_organization_runs(self, request: Request, _: Access, name: str) -> Response:
         organization = self._state.organizations.get(name)
         if organization is None:
             return NOT_FOUND
-        runs = self._state.runs_of(organization)
-        return run_list(request, runs, self._state.clock.now(), totals=False)
+        runs = self._state.list_runs(organization)
+        return paginate_runs(request, runs, self._state.clock.now(), totals=False)
 
-    def _policy_checks(self, _: Request, __: Access, id: str) -> Response:
+    def _list_policy_checks(self, _: Request, __: Access, id: str) -> Response:
         run = self._state.runs.get(id)
         if run is None:
             return NOT_FOUND
         return Response.document(200, {"data": list(run.workspace.script.policy_checks)})
 
-    def _task_stages(self, _: Request, __: Access, id: str) -> Response:
+    def _list_task_stages(self, _: Request, __: Access, id: str) -> Response:
         run = self._state.runs.get(id)
         if run is None or run.workspace.script.task_stages is None:
             return NOT_FOUND
         return Response.document(200, run.workspace.script.task_stages)
 
-    def _cost_estimate(self, _: Request, __: Access, id: str) -> Response:
+    def _get_cost_estimate(self, _: Request, __: Access, id: str) -> Response:
         run = self._state.runs.get(id.replace("ce-", "run-", 1))
         if run is None or not run.workspace.script.monthly_cost:
             return NOT_FOUND
@@ -186,20 +186,20 @@ class Routes:
 
     # Plans
 
-    def _plan(self, _: Request, __: Access, id: str) -> Response:
-        run = self._state.run_of_plan(id)
+    def _get_plan(self, _: Request, __: Access, id: str) -> Response:
+        run = self._state.find_run_by_plan(id)
         if run is None:
             return NOT_FOUND
-        plan = documents.plan(run, self._state.clock.now(), self._log_url(run))
+        plan = documents.plan(run, self._state.clock.now(), self._make_log_url(run))
         return Response.document(200, {"data": plan})
 
-    def _plan_output(self, _: Request, access: Access, id: str, form: str) -> Response:
-        run = self._state.run_of_plan(id)
-        whole = form == "json-output"
-        if run is None or (whole and access is not Access.ADMIN):
+    def _get_plan_output(self, _: Request, access: Access, id: str, form: str) -> Response:
+        run = self._state.find_run_by_plan(id)
+        unredacted = form == "json-output"
+        if run is None or (unredacted and access is not Access.ADMIN):
             return NOT_FOUND
         script = run.workspace.script
-        content = script.plan if whole else script.redacted
+        content = script.plan if unredacted else script.redacted
         if script.too_old:
             return Response.failed(422, "unsupported", "Terraform is too old for JSON plan output")
         ended = run.plan_status(self._state.clock.now()) in ("finished", "errored")
@@ -210,5 +210,5 @@ class Routes:
             return NOT_FOUND
         if script.delivery is Delivery.BODY:
             return Response(200, as_bytes(content), {"content-type": "application/json"})
-        location = self._state.signed_url("plan" if whole else "redacted", id)
+        location = self._state.signed_url("plan" if unredacted else "redacted", id)
         return Response(script.delivery.value, b"", {"location": location})

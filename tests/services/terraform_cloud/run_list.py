@@ -7,17 +7,19 @@ from tests.services.terraform_cloud import documents
 from tests.services.terraform_cloud.http import Request, Response
 from tests.services.terraform_cloud.state import Run
 
-_PAGE = 20
-_LARGEST_PAGE = 100
+_DEFAULT_PAGE_SIZE = 20
+_MAX_PAGE_SIZE = 100
 
 
-def run_list(request: Request, runs: list[Run], now: datetime, *, totals: bool = True) -> Response:
+def paginate_runs(
+    request: Request, runs: list[Run], now: datetime, *, totals: bool = True
+) -> Response:
     """Return the requested page. The list of an organization has no `totals`."""
     matching_runs = [
-        documents.run(run, now) for run in reversed(runs) if _is_wanted(run, request, now)
+        documents.run(run, now) for run in reversed(runs) if _matches_filters(run, request, now)
     ]
     number = int(request.query.get("page[number]", "1"))
-    size = min(int(request.query.get("page[size]", str(_PAGE))), _LARGEST_PAGE)
+    size = min(int(request.query.get("page[size]", str(_DEFAULT_PAGE_SIZE))), _MAX_PAGE_SIZE)
     has_next_page = number * size < len(matching_runs)
     pagination: dict[str, Any] = {
         "current-page": number,
@@ -34,7 +36,7 @@ def run_list(request: Request, runs: list[Run], now: datetime, *, totals: bool =
     return Response.document(200, {"data": page, "meta": {"pagination": pagination}})
 
 
-def _is_wanted(run: Run, request: Request, now: datetime) -> bool:
+def _matches_filters(run: Run, request: Request, now: datetime) -> bool:
     query = request.query
     plan_only = bool(run.attributes.get("plan-only", run.configuration_version.speculative))
     operation = "plan_only" if plan_only else "plan_and_apply"

@@ -5,7 +5,7 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from foretell.ports import Clock
-from tests.services.terraform_cloud.archivist import OBJECTS, archivist
+from tests.services.terraform_cloud.archivist import OBJECTS, serve_object
 from tests.services.terraform_cloud.faults import Break, Fault, RateLimit
 from tests.services.terraform_cloud.http import Call, Request, Response
 from tests.services.terraform_cloud.routes import Routes
@@ -51,10 +51,10 @@ class FakeTerraformCloud:
     def add(self, organization: str, name: str, script: Script | None = None) -> Workspace:
         """Add a workspace whose runs follow `script`."""
         organizations = self.state.organizations
-        place = organizations.setdefault(organization, Organization(organization))
+        owner = organizations.setdefault(organization, Organization(organization))
         number = sum(len(organization.workspaces) for organization in organizations.values()) + 1
         created = Workspace(f"ws-{number:016d}", name, script or Script())
-        place.workspaces[name] = created
+        owner.workspaces[name] = created
         return created
 
     def seen(self, method: str, path: str = "") -> list[Call]:
@@ -65,7 +65,7 @@ class FakeTerraformCloud:
         if scope["type"] != "http":
             raise NotImplementedError(scope["type"])
         request = await _read_request(scope, receive)
-        response = self._answer(request)
+        response = self._respond(request)
         self._record(request, response)
         headers = [(name.encode(), value.encode()) for name, value in response.headers.items()]
         await send({"type": "http.response.start", "status": response.status, "headers": headers})
@@ -75,16 +75,16 @@ class FakeTerraformCloud:
         answer = (response.status, response.body) if response else ()
         self.calls.append(Call(*vars(request).values(), *answer))
 
-    def _answer(self, request: Request) -> Response:
+    def _respond(self, request: Request) -> Response:
         if request.path.startswith(OBJECTS):
-            return self._with_faults(request, lambda: archivist(self.state, request))
+            return self._with_faults(request, lambda: serve_object(self.state, request))
         token = request.authorization.removeprefix("Bearer ")
         if token not in self.tokens:
             return Response.failed(401, "unauthorized")
-        over, headers = self.limit.headers(token)
-        if request.path.endswith("/runs") and request.method == "GET" and not over:
-            over = self.run_list_limit.headers(token)[0]
-        if over:
+        is_limited, headers = self.limit.headers(token)
+        if request.path.endswith("/runs") and request.method == "GET" and not is_limited:
+            is_limited = self.run_list_limit.headers(token)[0]
+        if is_limited:
             response = Response.failed(429, "rate limited")
         else:
             access = self.tokens[token]
@@ -92,9 +92,9 @@ class FakeTerraformCloud:
         return Response(response.status, response.body, {**response.headers, **headers})
 
     def _with_faults(self, request: Request, answer: Callable[[], Response]) -> Response:
-        hits = (fault for fault in self.faults if fault.hits(request.method, request.path))
+        hits = (fault for fault in self.faults if fault.try_trigger(request.method, request.path))
         fault = next(hits, None)
-        match fault.how if fault else None:
+        match fault.failure if fault else None:
             case None:
                 return answer()
             case Break.BEFORE:

@@ -20,9 +20,9 @@ QUEUED = frozenset(
         *("pre_plan_running", "pre_plan_completed", "pre_plan_awaiting_decision"),
     )
 )
-ONE_STATUS_A_LOOK = timedelta(0)
+ONE_STATUS_PER_POLL = timedelta(0)
 COOL_OFF = timedelta(minutes=10)
-"""From a cancel to when a run that goes on can be force-cancelled."""
+"""The delay after a cancel before a run that is still going can be force-canceled."""
 
 
 class Access(Enum):
@@ -51,7 +51,7 @@ class Dialect:
     """
 
     keeps_messages: bool = True
-    tells_capacity: bool = True
+    reports_capacity: bool = True
     includes_plans: bool = True
 
 
@@ -66,7 +66,7 @@ class Script:
     """
 
     statuses: Sequence[str] = ("pending", "plan_queued", "planning", "planned_and_finished")
-    each_for: timedelta = ONE_STATUS_A_LOOK
+    each_for: timedelta = ONE_STATUS_PER_POLL
     plan: Any = None
     redacted: Any = None
     log: bytes = b""
@@ -79,7 +79,7 @@ class Script:
     expired_redirects: int = 0
     refuse_cancel: int = 0
     ignores_cancel: bool = False
-    unpack_looks: int = 0
+    unpack_polls: int = 0
     unpack_error: str = ""
     policy_checks: Sequence[Mapping[str, Any]] = ()
     task_stages: Mapping[str, Any] | None = None
@@ -96,7 +96,7 @@ class Workspace:
     execution_mode: str = "remote"
     working_directory: str = ""
     variables: dict[str, str | None] = field(default_factory=dict)
-    """By name; None for a sensitive one, which nobody gets to see."""
+    """The values by name. A sensitive variable has None."""
 
 
 @dataclass
@@ -109,12 +109,12 @@ class ConfigurationVersion:
     speculative: bool
     status: str = "pending"
     content: bytes = b""
-    looks_left: int = 0
+    polls_left: int = 0
 
     def unpack(self) -> None:
         """Process the upload a bit further with each request."""
-        if self.looks_left > 0:
-            self.looks_left -= 1
+        if self.polls_left > 0:
+            self.polls_left -= 1
         else:
             self.status = "errored" if self.workspace.script.unpack_error else "uploaded"
 
@@ -130,7 +130,7 @@ class Run:
     created_at: datetime
     token: str = field(repr=False)
     started_at: datetime | None = None
-    looks: int = 0
+    polls: int = 0
     ended_as: str = ""
     cancelled_at: datetime | None = None
     queue_position: int = 0
@@ -157,10 +157,10 @@ class Run:
         if self.started_at is None:
             return "pending"
         script = self.workspace.script
-        place = self.looks
+        position = self.polls
         if script.each_for:
-            place = int((now - self.started_at) / script.each_for)
-        return script.statuses[min(place, len(script.statuses) - 1)]
+            position = int((now - self.started_at) / script.each_for)
+        return script.statuses[min(position, len(script.statuses) - 1)]
 
     def can(self, action: str, now: datetime) -> bool:
         """Return whether `cancel`, `discard` or `force-cancel` is accepted now."""
@@ -216,7 +216,7 @@ class State:
         self.configuration_versions: dict[str, ConfigurationVersion] = {}
         self.runs: dict[str, Run] = {}
 
-    def runs_of(self, organization: Organization) -> list[Run]:
+    def list_runs(self, organization: Organization) -> list[Run]:
         ids = {workspace.id for workspace in organization.workspaces.values()}
         return [run for run in self.runs.values() if run.workspace.id in ids]
 
@@ -225,26 +225,26 @@ class State:
         now = self.clock.now()
         for organization in self.organizations.values():
             if organization.concurrency:
-                open_ = [run for run in self.runs_of(organization) if not run.is_final(now)]
+                open_ = [run for run in self.list_runs(organization) if not run.is_final(now)]
                 waiting = [run for run in open_ if run.started_at is None]
                 free = organization.concurrency - (len(open_) - len(waiting))
-                for place, run in enumerate(waiting, 1 - max(free, 0)):
-                    run.queue_position = max(place, 0)
-                    run.started_at = now if place < 1 else None
+                for position, run in enumerate(waiting, 1 - max(free, 0)):
+                    run.queue_position = max(position, 0)
+                    run.started_at = now if position < 1 else None
 
     def signed_url(self, kind: str, id: str) -> str:
         """Return an address that works without a token."""
         return f"{self.archivist}/_object/{kind}/{id}?signature=SIGNED"
 
     def workspace(self, organization: str, name: str) -> Workspace | None:
-        place = self.organizations.get(organization)
-        return place.workspaces.get(name) if place else None
+        owner = self.organizations.get(organization)
+        return owner.workspaces.get(name) if owner else None
 
     def workspace_by_id(self, id: str) -> Workspace | None:
         everything = (w for o in self.organizations.values() for w in o.workspaces.values())
         return next((workspace for workspace in everything if workspace.id == id), None)
 
-    def run_of_plan(self, plan_id: str) -> Run | None:
+    def find_run_by_plan(self, plan_id: str) -> Run | None:
         return next((run for run in self.runs.values() if run.plan_id == plan_id), None)
 
     def create_configuration_version(
@@ -255,7 +255,7 @@ class State:
             workspace=workspace,
             auto_queue_runs=attributes.get("auto-queue-runs", True),
             speculative=attributes.get("speculative", False),
-            looks_left=workspace.script.unpack_looks,
+            polls_left=workspace.script.unpack_polls,
         )
         self.configuration_versions[created.id] = created
         return created
@@ -263,7 +263,7 @@ class State:
     def upload(self, configuration_version: ConfigurationVersion, content: bytes) -> None:
         """Save an upload, and queue a run unless that's disabled."""
         configuration_version.content = content
-        if configuration_version.looks_left == 0:
+        if configuration_version.polls_left == 0:
             configuration_version.unpack()
         if configuration_version.auto_queue_runs:
             self.create_run(configuration_version, {"message": "queued by the upload"}, "")

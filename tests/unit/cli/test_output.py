@@ -20,7 +20,7 @@ from foretell.domain.plan import (
 from foretell.domain.result import Kind, KindResult, ResourceChange, Status
 from foretell.domain.rollup import InvocationState, KindState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
-from tests.random_reports import Anything
+from tests.random_reports import RandomValues
 from tests.unit.formats.golden_plans import SCENARIOS
 from tests.unit.formats.manifests import config_map, diff
 
@@ -38,7 +38,7 @@ def test_a_long_error_is_cut_in_the_table_and_complete_below_it(
         for name in ("eu", "us", "ap")
     ]
     named = replace(
-        Anything(1).report(), deployment_name="Web", tag="1", status=PlanStatus.COMPLETED
+        RandomValues(1).report(), deployment_name="Web", tag="1", status=PlanStatus.COMPLETED
     )
     write_reports([replace(named, targets=aggregate_targets(targets))], Output.TABLE)
     table, _, below = capsys.readouterr().out.partition("\n\n")
@@ -71,7 +71,9 @@ def make_report(name: str, message: str, *changes: ResourceChange) -> PlanReport
     target = TargetState(
         TargetId("t"), EnvironmentId("e"), "prod", ResourceId("r"), "eu", "eu", (invocation,)
     )
-    return replace(Anything(1).report(), deployment_name=name, targets=aggregate_targets([target]))
+    return replace(
+        RandomValues(1).report(), deployment_name=name, targets=aggregate_targets([target])
+    )
 
 
 def test_a_note_of_several_deployments_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:

@@ -18,7 +18,7 @@ from foretell.domain.plan import TargetId
 from foretell.domain.rollup import add_overrides, aggregate_targets
 from foretell.domain.summary import describe_overrides, summarize
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
-from tests.random_reports import Anything
+from tests.random_reports import RandomValues
 
 AT = datetime(2026, 1, 1, tzinfo=UTC)
 NAMES = st.lists(st.sampled_from(["kim", "Kim", " kim ", "lee", "ann"]), max_size=5)
@@ -55,7 +55,7 @@ def test_two_overrides_of_one_person_count_once(names: list[str]) -> None:
 
 @given(st.integers(0, 10_000), NAMES)
 def test_an_overridden_denial_stays_visible(seed: int, names: list[str]) -> None:
-    targets = Anything(seed).targets()
+    targets = RandomValues(seed).targets()
     denied = Verdict(
         "p", "r", VerdictStatus.DENIED, denials=(Denial("no"),), terms=OverrideTerms("admin", 2)
     )

@@ -10,16 +10,16 @@ from foretell.domain.result import Status
 from foretell.domain.rollup import TargetState, aggregate_targets
 from foretell.domain.summary import PlannedCommit, PushChanges, compare_commits, digest_plan
 from foretell.domain.summary import update_commit_history as after
-from tests.random_reports import Anything
+from tests.random_reports import RandomValues
 
 FIRST, SECOND, THIRD = "a" * 40, "b" * 40, "c" * 40
 
 
 def target(name: str, seed: int = 1) -> TargetState:
     """Return a target. Another seed gives another result."""
-    invocation = replace(Anything(seed).invocation(), message=f"answer {seed}")
+    invocation = replace(RandomValues(seed).invocation(), message=f"answer {seed}")
     place = {"environment_name": "production", "resource_name": name, "resource_identifier": name}
-    return replace(Anything(1).target(), invocations=(invocation,), change="", **place)  # type: ignore[arg-type]
+    return replace(RandomValues(1).target(), invocations=(invocation,), change="", **place)  # type: ignore[arg-type]
 
 
 def planned(sha: str, *targets: TargetState) -> PlannedCommit:
@@ -64,7 +64,7 @@ def test_a_new_commit_alone_changes_no_target(status: Status) -> None:
 @settings(max_examples=40)
 @given(st.integers(0, 2**32))
 def test_a_plan_does_not_differ_from_itself(seed: int) -> None:
-    now = digest_plan(SECOND, Anything(seed).report(8).targets)
+    now = digest_plan(SECOND, RandomValues(seed).report(8).targets)
     same, nothing = replace(now, commit=FIRST), PlannedCommit(FIRST)
     assert compare_commits((now, same)) == PushChanges(FIRST, same=len(now.digests))
     assert compare_commits((now, nothing)) == PushChanges(FIRST, new=tuple(now.digests))

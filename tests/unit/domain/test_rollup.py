@@ -18,7 +18,7 @@ from foretell.domain.rollup import (
     find_worst_status,
 )
 from foretell.domain.summary import summarize
-from tests.random_reports import Anything
+from tests.random_reports import RandomValues
 
 flags = st.sampled_from([True, False, None])
 seeds = st.integers(0, 2**32)
@@ -80,7 +80,7 @@ def test_a_target_with_a_computing_agent_is_computing(others: list[Status]) -> N
 
 @given(seeds)
 def test_an_agent_without_all_results_never_means_no_changes(seed: int) -> None:
-    state = Anything(seed).invocation()
+    state = RandomValues(seed).invocation()
     rolled = aggregate_agent(state)
     if rolled.status is not Status.COMPLETED or not state.results:
         assert rolled.has_changes is not False
@@ -92,7 +92,7 @@ def test_an_agent_without_all_results_never_means_no_changes(seed: int) -> None:
 def test_a_target_has_no_changes_only_if_every_result_has_none(
     seed: int,
 ) -> None:
-    target = Anything(seed).target()
+    target = RandomValues(seed).target()
     rolled = aggregate_target(target)
     proven = bool(target.invocations) and all(
         invocation.status is Status.COMPLETED
@@ -108,7 +108,7 @@ def test_a_target_has_no_changes_only_if_every_result_has_none(
 
 @given(seeds)
 def test_a_change_in_one_result_is_never_lost(seed: int) -> None:
-    target = Anything(seed).target()
+    target = RandomValues(seed).target()
     saw = any(
         result.has_changes for invocation in target.invocations for result in invocation.results
     )
@@ -119,7 +119,7 @@ def test_a_change_in_one_result_is_never_lost(seed: int) -> None:
 def test_the_order_of_agents_does_not_matter(
     seed: int,
 ) -> None:
-    target = Anything(seed).target()
+    target = RandomValues(seed).target()
     forward = aggregate_target(target)
     back = aggregate_target(replace(target, invocations=target.invocations[::-1]))
     assert (forward.status, forward.settled, forward.has_changes) == (
@@ -131,7 +131,7 @@ def test_the_order_of_agents_does_not_matter(
 
 @given(seeds)
 def test_a_target_has_the_reason_of_its_worst_agent(seed: int) -> None:
-    target = Anything(seed).target()
+    target = RandomValues(seed).target()
     rolled = aggregate_target(target)
     telling = [agent.invocation for agent in rolled.agents if agent.status is rolled.status]
     if telling:
@@ -140,7 +140,7 @@ def test_a_target_has_the_reason_of_its_worst_agent(seed: int) -> None:
 
 @given(seeds, st.randoms())
 def test_the_order_of_answers_does_not_matter(seed: int, random: Random) -> None:
-    targets = Anything(seed).targets()
+    targets = RandomValues(seed).targets()
     shuffled = sorted(targets, key=lambda _: random.random())
     assert summarize(aggregate_targets(shuffled)) == summarize(aggregate_targets(targets))
 

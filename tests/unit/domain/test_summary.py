@@ -49,7 +49,7 @@ from foretell.domain.summary import (
 )
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.inventory.selectors import compile_selector
-from tests.random_reports import HOSTILE, Anything
+from tests.random_reports import HOSTILE, RandomValues
 
 GROUPS = ("changed", "unchanged", "unknown", "errored", "unsupported", "computing")
 seeds = st.integers(0, 2**32)
@@ -126,7 +126,7 @@ def test_the_truth_table_of_changes_and_rules(
 
 @given(seeds, st.sampled_from(["violates", "errs"]))
 def test_a_denial_is_never_lost(seed: int, how: str) -> None:
-    targets = Anything(seed).targets()
+    targets = RandomValues(seed).targets()
     summary = summarize(aggregate_targets([*targets, a_target("one", True, verdict=VERDICTS[how])]))
     assert choose_conclusion(DONE, None, summary) is Conclusion.FAILURE
     assert choose_exit_code(DONE, summary) in (1, 3)
@@ -134,7 +134,7 @@ def test_a_denial_is_never_lost(seed: int, how: str) -> None:
 
 @given(seeds)
 def test_a_denial_without_a_reason_is_counted(seed: int) -> None:
-    targets = Anything(seed).targets()
+    targets = RandomValues(seed).targets()
     silent = Verdict("p", "r", VerdictStatus.DENIED)
     before = summarize(aggregate_targets(targets))
     after = summarize(aggregate_targets([*targets, a_target("one", False, verdict=silent)]))
@@ -158,7 +158,7 @@ def test_an_advisory_or_overridden_denial_is_counted_and_does_not_block() -> Non
 
 @given(seeds)
 def test_an_errored_target_is_never_lost(seed: int) -> None:
-    targets = Anything(seed).targets()
+    targets = RandomValues(seed).targets()
     summary = summarize(aggregate_targets([*targets, a_target("one", status=Status.ERRORED)]))
     assert choose_conclusion(DONE, None, summary) is Conclusion.FAILURE
     assert choose_exit_code(DONE, summary, detailed=True) == 1
@@ -166,7 +166,7 @@ def test_an_errored_target_is_never_lost(seed: int) -> None:
 
 @given(seeds)
 def test_each_target_is_in_exactly_one_group(seed: int) -> None:
-    targets = Anything(seed).targets()
+    targets = RandomValues(seed).targets()
     rows = aggregate_targets(targets)
     summary = summarize(rows)
     assert sum(getattr(summary, group) for group in GROUPS) == summary.total == len(targets)
@@ -177,7 +177,7 @@ def test_each_target_is_in_exactly_one_group(seed: int) -> None:
 def test_success_means_that_every_target_is_proven_unchanged(
     seed: int,
 ) -> None:
-    targets = Anything(seed).targets()
+    targets = RandomValues(seed).targets()
     rows = aggregate_targets(targets)
     if choose_conclusion(DONE, None, summarize(rows)) is Conclusion.SUCCESS:
         assert rows
@@ -189,7 +189,7 @@ def test_success_means_that_every_target_is_proven_unchanged(
 def test_only_proven_unchanged_targets_have_no_changes(
     seed: int,
 ) -> None:
-    targets = Anything(seed).targets()
+    targets = RandomValues(seed).targets()
     for row in aggregate_targets(targets):
         words = describe_changes(row)
         assert words
@@ -251,7 +251,7 @@ def test_unknown_changes_of_untouched_deployments_are_not_noteworthy() -> None:
 
 @given(seeds)
 def test_failures_are_noteworthy(seed: int) -> None:
-    summary = summarize(aggregate_targets(Anything(seed).targets()))
+    summary = summarize(aggregate_targets(RandomValues(seed).targets()))
     if choose_conclusion(DONE, None, summary) is Conclusion.FAILURE:
         assert is_noteworthy(DONE, None, summary)
 
@@ -318,8 +318,8 @@ def test_a_changed_target_says_what_changes(actions: list[ResourceChange], words
 
 @given(seeds)
 def test_counts_of_parts_add_up(seed: int) -> None:
-    anything = Anything(seed)
-    some, more = (anything.some(anything.change, 6) for _ in range(2))
+    anything = RandomValues(seed)
+    some, more = (anything.repeat(anything.change, 6) for _ in range(2))
     assert count_changes(some) + count_changes(more) == count_changes([*some, *more])
 
 
@@ -368,7 +368,7 @@ def selected(selector: str, targets: Sequence[TargetState]) -> set[str]:
 def test_the_suggested_selector_matches_exactly_the_affected_targets(
     seed: int,
 ) -> None:
-    targets = Anything(seed, [name for name in ODD_NAMES if name != HALF]).targets(12)
+    targets = RandomValues(seed, [name for name in ODD_NAMES if name != HALF]).targets(12)
     rows = aggregate_targets(targets)
     selector = suggest_selector(rows)
     assert selector is not None

@@ -17,7 +17,7 @@ from foretell.domain.rollup import InvocationState, aggregate_targets
 from foretell.domain.summary import PlanReport, summarize
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.formats.document import DiffMode, encode, encode_report, read_report
-from tests.random_reports import Anything
+from tests.random_reports import RandomValues
 
 seeds = st.integers(0, 2**32)
 
@@ -29,7 +29,7 @@ def read_back(report: PlanReport) -> PlanReport:
 @settings(max_examples=50)
 @given(seeds)
 def test_reading_and_writing_a_document_keeps_it(seed: int) -> None:
-    report = Anything(seed).report()
+    report = RandomValues(seed).report()
     copy = read_back(report)
     # Writing replaces invalid Unicode, which changes the digest of the edit.
     documents = [json.loads(encode_report(side)) | {"edits": []} for side in (report, copy)]
@@ -40,7 +40,7 @@ def test_reading_and_writing_a_document_keeps_it(seed: int) -> None:
 @settings(max_examples=50)
 @given(seeds)
 def test_a_read_document_has_the_same_counts_and_flags(seed: int) -> None:
-    report = Anything(seed).report()
+    report = RandomValues(seed).report()
     copy = read_back(report)
     assert copy.summary == report.summary
     assert [row.has_changes for row in copy.targets] == [row.has_changes for row in report.targets]
@@ -55,7 +55,7 @@ def test_a_read_document_has_the_same_counts_and_flags(seed: int) -> None:
 @settings(max_examples=50)
 @given(seeds)
 def test_every_mode_is_json_and_leaves_out_only_diffs(seed: int) -> None:
-    report = Anything(seed).report()
+    report = RandomValues(seed).report()
     full, resources, none = (json.loads(encode_report(report, mode)) for mode in DiffMode)
     for target in [*resources["targets"], *none["targets"]]:
         assert (target["diff"] or {}).get("raw") is None
@@ -71,7 +71,7 @@ def test_every_mode_is_json_and_leaves_out_only_diffs(seed: int) -> None:
 
 
 def a_report(state: InvocationState) -> PlanReport:
-    anything = Anything(1, ["production"])
+    anything = RandomValues(1, ["production"])
     targets = aggregate_targets([replace(anything.target(), invocations=(state,))])
     return replace(anything.report(), targets=targets, summary=summarize(targets))
 
@@ -157,7 +157,7 @@ def changed_objects(value: Any, change: Callable[[dict[str, Any]], dict[str, Any
 @settings(max_examples=20)
 @given(seeds)
 def test_a_newer_command_line_reads_the_plan_of_an_older_server(seed: int) -> None:
-    report = Anything(seed).report()
+    report = RandomValues(seed).report()
     older = changed_objects(
         json.loads(encode_report(report)),
         lambda fields: {name: fields[name] for name in fields if name not in ADDED_LATER},
@@ -171,7 +171,7 @@ def test_a_newer_command_line_reads_the_plan_of_an_older_server(seed: int) -> No
 @settings(max_examples=20)
 @given(seeds)
 def test_an_older_command_line_reads_the_plan_of_a_newer_server(seed: int) -> None:
-    document = json.loads(encode_report(Anything(seed).report()))
+    document = json.loads(encode_report(RandomValues(seed).report()))
     newer = changed_objects(document, lambda fields: {**fields, "addedIn2030": {"a": [1]}})
     # The details of a denial are free-form: there the new field is content.
     details = {"details": {}}

@@ -33,7 +33,7 @@ from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.verdict import judge
 from foretell.web.files import write_plan_file
-from tests.random_reports import HOSTILE, Anything
+from tests.random_reports import HOSTILE, RandomValues
 from tests.unit.formats.plan_samples import change, plan
 
 READER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
@@ -90,7 +90,7 @@ def cells(text: str) -> list[list[str]]:
 @settings(max_examples=50)
 @given(seeds, limits)
 def test_a_comment_is_short_enough_well_formed_and_escaped(seed: int, limit: int) -> None:
-    report = Anything(seed).report()
+    report = RandomValues(seed).report()
     text = write_comment(report, limit)
     assert len(text) <= limit
     check_well_formed(text)
@@ -99,7 +99,7 @@ def test_a_comment_is_short_enough_well_formed_and_escaped(seed: int, limit: int
 @settings(max_examples=50)
 @given(seeds, limits)
 def test_a_cut_table_still_has_correct_rows(seed: int, limit: int) -> None:
-    report = Anything(seed).report(12)
+    report = RandomValues(seed).report(12)
     rows = cells(write_comment(report, limit))
     assert all(len(row) == 4 for row in rows)
     target_rows = [row for row in rows if not (row[0] == "…" and "more target" in row[1])]
@@ -115,7 +115,7 @@ def test_a_cut_table_still_has_correct_rows(seed: int, limit: int) -> None:
 @settings(max_examples=50)
 @given(seeds, limits)
 def test_only_proven_unchanged_targets_are_shown_as_no_changes(seed: int, limit: int) -> None:
-    report = Anything(seed, ["production"]).report(12)
+    report = RandomValues(seed, ["production"]).report(12)
     unchanged = sum(classify_target(row) is Group.UNCHANGED for row in report.targets)
     unchanged_rows = sum(
         row[2].startswith("No changes") for row in cells(write_comment(report, limit))
@@ -124,7 +124,7 @@ def test_only_proven_unchanged_targets_are_shown_as_no_changes(seed: int, limit:
 
 
 def a_large_report(count: int, **changes: object) -> PlanReport:
-    anything = Anything(7, ["a-rather-long-name-of-a-target-somewhere"])
+    anything = RandomValues(7, ["a-rather-long-name-of-a-target-somewhere"])
     change = ResourceChange("Deployment", "web", Action.MODIFY, diff="-a\n+b\n")
     kind = replace(anything.kind(), has_changes=True, resources=(change,))
     answered = replace(anything.invocation(), status=Status.COMPLETED, results=(kind,), verdicts=())
@@ -202,7 +202,7 @@ def test_a_comment_names_rules_that_deny_without_reason_or_fail() -> None:
         Verdict("gate", "broken", VerdictStatus.ERRORED, message="too slow"),
     )
     target = report.targets[0].target
-    invocation = replace(Anything(1).invocation(), verdicts=verdicts)
+    invocation = replace(RandomValues(1).invocation(), verdicts=verdicts)
     targets = aggregate_targets([replace(target, invocations=(invocation,))])
     text = write_comment(replace(report, targets=targets, summary=summarize(targets)))
     assert "**silent** on production / cluster-0000: no reason given" in text
@@ -268,9 +268,9 @@ def test_a_page_names_changed_objects_denials_and_failed_rules() -> None:
 def test_warnings_and_advisory_denials_are_marked() -> None:
     advisory = Verdict("p", "soft", VerdictStatus.DENIED, False, (Denial("please"),))
     warns = Verdict("p", "warns", VerdictStatus.PASSED, warnings=("<look> at *it*",))
-    report = replace(Anything(1).report(), status=PlanStatus.COMPLETED, reason=None)
-    (target,) = Anything(1).targets(1) or (Anything(1).target(),)
-    judged = replace(Anything(1).invocation(), verdicts=(advisory, warns))
+    report = replace(RandomValues(1).report(), status=PlanStatus.COMPLETED, reason=None)
+    (target,) = RandomValues(1).targets(1) or (RandomValues(1).target(),)
+    judged = replace(RandomValues(1).invocation(), verdicts=(advisory, warns))
     targets = aggregate_targets([replace(target, invocations=(judged,))])
     changed_report = replace(report, targets=targets, summary=summarize(targets))
     text = write_comment(changed_report)

@@ -14,7 +14,7 @@ from foretell.formats.markdown import (
     shorten,
 )
 from foretell.formats.markdown.hunks import compute_fair_share
-from tests.random_reports import Anything
+from tests.random_reports import RandomValues
 from tests.unit.formats.test_markdown import check_well_formed, hostile_texts, seeds
 
 limits = st.sampled_from([200, 1_000, 5_000, CHECK_LIMIT])
@@ -24,7 +24,7 @@ limits = st.sampled_from([200, 1_000, 5_000, CHECK_LIMIT])
 @given(seeds, limits)
 @example(75, 200)
 def test_a_check_is_short_enough_well_formed_and_escaped(seed: int, limit: int) -> None:
-    report = Anything(seed).report(8)
+    report = RandomValues(seed).report(8)
     checks = [make_target_check(report, row, limit) for row in report.targets]
     for check in [make_plan_check(report, limit), *checks]:
         assert len(check.title) <= NAME_LIMIT
@@ -37,7 +37,7 @@ def test_a_check_is_short_enough_well_formed_and_escaped(seed: int, limit: int) 
 @settings(max_examples=100)
 @given(seeds)
 def test_a_target_check_concludes_like_a_plan_with_one_target(seed: int) -> None:
-    report = Anything(seed).report(8)
+    report = RandomValues(seed).report(8)
     for row in report.targets:
         conclusion = make_target_check(report, row).conclusion
         if conclusion is None:
@@ -52,7 +52,7 @@ def test_a_target_check_concludes_like_a_plan_with_one_target(seed: int) -> None
 @settings(max_examples=100)
 @given(seeds)
 def test_a_plan_check_says_no_changes_only_if_every_target_check_does(seed: int) -> None:
-    report = Anything(seed).report(3)
+    report = RandomValues(seed).report(3)
     unchanged = [
         row for row in report.targets if make_target_check(report, row).title == "No changes"
     ]

@@ -19,7 +19,7 @@ from foretell.domain.summary import PlanReport
 from foretell.formats.kubernetes import CompareOptions, compare
 from foretell.formats.recontext import change_context, find_results_to_read
 from tests.apply_diff import apply_diff
-from tests.random_reports import Anything
+from tests.random_reports import RandomValues
 
 LINES = "".join(f"  k{number}: v\n" for number in range(40))
 BEFORE = f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\ndata:\n{LINES}"
@@ -41,13 +41,13 @@ def test_a_new_diff_equals_a_comparison_with_that_context(context: int) -> None:
 
 @pytest.mark.parametrize("seed", range(30))
 def test_results_without_texts_are_not_changed(seed: int) -> None:
-    report = Anything(seed).report()
+    report = RandomValues(seed).report()
     assert change_context(report, {}, 7).targets == report.targets
 
 
 @pytest.mark.parametrize("seed", range(30))
 def test_equal_diffs_are_read_once(seed: int) -> None:
-    report = Anything(seed).report()
+    report = RandomValues(seed).report()
     twice = replace(report, targets=(*report.targets, *report.targets))
     assert list(find_results_to_read(twice)) == list(find_results_to_read(report))
 
@@ -61,4 +61,4 @@ def _holding(id: ResultId, stored: ResourceChange) -> PlanReport:
     invocation = InvocationState(InvocationId("i"), agent, Status.COMPLETED, results=(kind,))
     where = (EnvironmentId("e"), "prod", ResourceId("r"), "eu", "eu")
     target = TargetState(TargetId("t"), *where, (invocation,))
-    return replace(Anything(1).report(), targets=aggregate_targets([target]))
+    return replace(RandomValues(1).report(), targets=aggregate_targets([target]))

@@ -14,7 +14,7 @@ from foretell.reporters.github.auth import (
     TokenAccess,
 )
 from foretell.testing.clock import ManualClock
-from tests.github_wire import APP, by_app, client, reach, world
+from tests.github_wire import APP, make_app_access, make_fake_github, make_http, open_client
 from tests.services.github import FakeGithub, app_key, public_key
 
 OTHER = Repository("acme", "other")
@@ -25,27 +25,27 @@ def tokens_made(fake: FakeGithub) -> int:
 
 
 async def test_simultaneous_calls_create_one_token() -> None:
-    fake = world()
-    async with reach(fake) as http:
-        access = by_app(fake, http)
+    fake = make_fake_github()
+    async with make_http(fake) as http:
+        access = make_app_access(fake, http)
         tokens = await asyncio.gather(*(access.get_token(APP) for _ in range(20)))
     assert len(set(tokens)) == 1
     assert tokens_made(fake) == 1
 
 
 async def test_a_token_is_limited_to_one_repository_and_the_needed_permissions() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.add_repository("acme/other")
-    async with reach(fake) as http:
-        token = await by_app(fake, http).get_token(APP)
+    async with make_http(fake) as http:
+        token = await make_app_access(fake, http).get_token(APP)
     assert fake.tokens[token].permissions == INSTALLATION_PERMISSIONS
     assert fake.tokens[token].repositories == frozenset({"acme/shop"})
 
 
 async def test_a_token_is_renewed_before_it_expires() -> None:
     clock = ManualClock()
-    fake = world(clock)
-    async with client(fake) as github:
+    fake = make_fake_github(clock)
+    async with open_client(fake) as github:
         await github.get(APP, "pulls/7")
         clock.advance(timedelta(minutes=54))
         await github.get(APP, "pulls/7")
@@ -56,8 +56,8 @@ async def test_a_token_is_renewed_before_it_expires() -> None:
 
 
 async def test_a_revoked_token_is_replaced_at_once() -> None:
-    fake = world()
-    async with client(fake) as github:
+    fake = make_fake_github()
+    async with open_client(fake) as github:
         await github.get(APP, "pulls/7")
         fake.revoke_tokens()
         await github.get(APP, "pulls/7")
@@ -68,17 +68,17 @@ async def test_a_revoked_token_is_replaced_at_once() -> None:
 async def test_a_wrong_clock_is_corrected(minutes: int) -> None:
     theirs = ManualClock()
     ours = ManualClock(theirs.now() + timedelta(minutes=minutes))
-    fake = world(theirs)
-    async with reach(fake) as http:
+    fake = make_fake_github(theirs)
+    async with make_http(fake) as http:
         access = AppAccess(http, "77", app_key, ours)
         first = await access.get_token(APP)
         assert await access.get_token(APP) == first
 
 
 async def test_a_key_can_be_replaced_without_a_restart() -> None:
-    fake = world()
+    fake = make_fake_github()
     keys = [app_key()]
-    async with reach(fake) as http:
+    async with make_http(fake) as http:
         access = AppAccess(http, "77", lambda: keys[0], fake.clock)
         await access.get_token(APP)
         fake.apps[77].keys = [public_key(app_key(1))]
@@ -89,33 +89,33 @@ async def test_a_key_can_be_replaced_without_a_restart() -> None:
 
 
 async def test_of_two_keys_the_accepted_one_is_used() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.apps[77].keys = [public_key(app_key(1))]
-    async with reach(fake) as http:
+    async with make_http(fake) as http:
         access = AppAccess(http, "77", lambda: app_key() + app_key(1), fake.clock)
         assert (await access.get_token(APP)).startswith("ghs_")
 
 
 async def test_a_repository_without_the_app_says_what_to_do() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.add_repository("elsewhere/app")
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         with pytest.raises(NotFound, match="install the App on this repository"):
             await github.get(Repository("elsewhere", "app"), "pulls/7")
 
 
 async def test_missing_permissions_of_the_app_are_named() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.apps[77].permissions = {"metadata": "read"}
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         with pytest.raises(Forbidden, match=r"give the App these permissions: .*'checks': 'write'"):
             await github.get(APP, "pulls/7")
 
 
 async def test_a_refused_key_is_an_authentication_error() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.apps[77].keys = []
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         with pytest.raises(Forbidden, match="check the credentials"):
             await github.get(APP, "pulls/7")
 
@@ -128,8 +128,8 @@ async def test_a_refused_key_is_an_authentication_error() -> None:
     ],
 )
 async def test_an_invalid_key_is_an_error_that_does_not_show_it(key: str) -> None:
-    fake = world()
-    async with reach(fake) as http:
+    fake = make_fake_github()
+    async with make_http(fake) as http:
         access = AppAccess(http, "77", lambda: key, fake.clock)
         with pytest.raises(
             InvalidRequest, match="cannot use the GitHub App's private key"
@@ -144,25 +144,25 @@ async def test_the_api_of_an_enterprise_server_has_a_path() -> None:
     fake.add_repository("acme/shop")
     fake.add_pull("acme/shop", 7, "a" * 40)
     fake.add_app(77, "foretell", app_key(), owners=["acme"])
-    async with reach(fake, "https://github.acme.example/api/v3") as http:
-        access = by_app(fake, http)
+    async with make_http(fake, "https://github.acme.example/api/v3") as http:
+        access = make_app_access(fake, http)
         assert (await access.get_token(APP)).startswith("ghs_")
         assert await access.get_author() == Author("foretell[bot]", 77)
 
 
 async def test_a_personal_token_writes_as_its_owner_without_checks() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.add_token("ghp_1", "octocat", {})
-    async with reach(fake) as http:
+    async with make_http(fake) as http:
         access = TokenAccess(http, "ghp_1")
         assert await access.get_author() == Author("octocat")
         assert not access.can_create_check_runs
 
 
 async def test_a_workflows_token_belongs_to_an_app() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.add_token("ghs_1", "github-actions[bot]", {"checks": "write"})
-    async with reach(fake) as http:
+    async with make_http(fake) as http:
         access = TokenAccess(http, "ghs_1")
         assert await access.get_author() == Author("github-actions[bot]")
         assert access.can_create_check_runs

@@ -18,7 +18,7 @@ from foretell.reporters.github.auth import Repository, TokenAccess
 from foretell.reporters.github.client import Github
 from foretell.testing.agents import UnlimitedBudget
 from foretell.testing.clock import ManualClock
-from tests.github_wire import APP, SHA, client, reach, world
+from tests.github_wire import APP, SHA, make_fake_github, make_http, open_client
 from tests.services.github import Fault, Limits
 from tests.services.github.rate_limits import Meter
 
@@ -26,18 +26,18 @@ COMMENTS = "issues/7/comments"
 
 
 async def test_every_page_is_read() -> None:
-    fake = world()
+    fake = make_fake_github()
     for number in range(250):
         fake.add_comment("acme/shop", 7, "octocat", f"comment {number}")
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         found = [one["body"] async for one in github.read_pages(APP, COMMENTS)]
     assert found == [f"comment {number}" for number in range(250)]
     assert len([call for call in fake.calls if call.path.endswith("/comments")]) == 3
 
 
 async def test_lists_inside_of_objects_have_pages_too() -> None:
-    fake = world()
-    async with client(fake) as github:
+    fake = make_fake_github()
+    async with open_client(fake) as github:
         for number in range(120):
             await github.post(APP, "check-runs", {"name": f"check {number}", "head_sha": SHA})
             fake.clock.advance(timedelta(seconds=1))  # type: ignore[attr-defined]
@@ -48,9 +48,9 @@ async def test_lists_inside_of_objects_have_pages_too() -> None:
 
 async def test_writes_do_not_follow_a_renamed_repository() -> None:
     """The new name may belong to another workspace."""
-    fake = world()
+    fake = make_fake_github()
     fake.rename("acme/shop", "acme/store")
-    async with client(fake, token="ghs_1") as github:
+    async with open_client(fake, token="ghs_1") as github:
         fake.add_token("ghs_1", "github-actions[bot]", {"pull_requests": "write"})
         with pytest.raises(NotFound, match="acme/shop was renamed or moved"):
             await github.post(APP, COMMENTS, {"body": "moved"})
@@ -72,28 +72,28 @@ async def test_writes_do_not_follow_a_renamed_repository() -> None:
 async def test_an_error_names_the_request_and_the_response(
     status: int, expected: type[Exception]
 ) -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.faults.append(Fault("GET", "pulls/7", status, message="no such luck", times=9))
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         with pytest.raises(expected, match=r"GET repos/acme/shop/pulls/7 .*no such luck"):
             await github.get(APP, "pulls/7")
 
 
 async def test_a_missing_permission_is_named() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.add_token("ghs_reader", "github-actions[bot]", {"pull_requests": "read"})
-    async with client(fake, token="ghs_reader") as github:
+    async with open_client(fake, token="ghs_reader") as github:
         with pytest.raises(Forbidden, match="pull_requests=write"):
             await github.post(APP, COMMENTS, {"body": "x"})
 
 
 async def test_retry_after_pauses_all_calls_of_the_account() -> None:
-    fake = world()
+    fake = make_fake_github()
     budget = UnlimitedBudget()
     fake.faults.append(
         Fault("POST", "comments", 403, {"retry-after": "42"}, message="secondary rate limit")
     )
-    async with client(fake, budget=budget) as github:
+    async with open_client(fake, budget=budget) as github:
         with pytest.raises(RateLimited) as caught:
             await github.post(APP, COMMENTS, {"body": "x"})
     assert caught.value.retry_after == timedelta(seconds=42)
@@ -102,9 +102,9 @@ async def test_retry_after_pauses_all_calls_of_the_account() -> None:
 
 
 async def test_calls_wait_until_the_hourly_limit_is_reset() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.meter = Meter(Limits(calls_per_hour=2))
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         await github.get(APP, "pulls/7")
         await github.get(APP, "pulls/7")
         fake.clock.advance(timedelta(minutes=20))  # type: ignore[attr-defined]
@@ -116,11 +116,11 @@ async def test_calls_wait_until_the_hourly_limit_is_reset() -> None:
 @pytest.mark.parametrize("minutes", [-50, 50])
 async def test_a_wrong_clock_does_not_change_the_wait(minutes: int) -> None:
     """A clock that's ahead would otherwise retry every second until the reset."""
-    fake = world()
+    fake = make_fake_github()
     fake.add_token("ghp_1", "octocat", {"pull_requests": "read"})
     fake.meter = Meter(Limits(calls_per_hour=0))
     wrong = ManualClock(fake.clock.now() + timedelta(minutes=minutes))
-    async with reach(fake) as http:
+    async with make_http(fake) as http:
         github = Github(http, TokenAccess(http, "ghp_1"), UnlimitedBudget(), wrong)
         with pytest.raises(RateLimited) as caught:
             await github.get(APP, "pulls/7")
@@ -128,7 +128,7 @@ async def test_a_wrong_clock_does_not_change_the_wait(minutes: int) -> None:
 
 
 async def test_the_wait_is_correct_with_the_date_of_a_proxy() -> None:
-    fake = world()
+    fake = make_fake_github()
     now = fake.clock.now()
     date = format_datetime(now, usegmt=True)
     headers = {
@@ -137,17 +137,17 @@ async def test_the_wait_is_correct_with_the_date_of_a_proxy() -> None:
         "x-ratelimit-reset": str(int(now.timestamp()) + 9),
     }
     fake.faults.append(Fault(path="/comments", status=429, headers=headers))
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         with pytest.raises(RateLimited) as caught:
             await github.post(APP, COMMENTS, {"body": "hello"})
     assert caught.value.retry_after == timedelta(seconds=10)
 
 
 async def test_a_secondary_limit_without_a_time_takes_a_minute() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.faults.append(Fault("POST", "", 403, message="You have exceeded a secondary rate limit."))
     fake.faults[0].path = COMMENTS
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         with pytest.raises(RateLimited) as caught:
             await github.post(APP, COMMENTS, {"body": "x"})
     assert caught.value.retry_after == timedelta(minutes=1)
@@ -158,9 +158,9 @@ async def test_a_long_wait_for_the_rate_limit_frees_the_worker() -> None:
         async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
             await asyncio.Event().wait()
 
-    fake = world()
+    fake = make_fake_github()
     fake.add_token("t", "octocat", {"pull_requests": "read"})
-    async with reach(fake) as http:
+    async with make_http(fake) as http:
         short = timedelta(milliseconds=10)
         github = Github(http, TokenAccess(http, "t"), Full(), fake.clock, max_wait=short)
         with pytest.raises(RateLimited, match="rate limit reached"):
@@ -169,9 +169,9 @@ async def test_a_long_wait_for_the_rate_limit_frees_the_worker() -> None:
 
 
 async def test_only_idempotent_writes_are_repeated() -> None:
-    fake = world()
+    fake = make_fake_github()
     mine = fake.add_comment("acme/shop", 7, "foretell[bot]", "old", app=77)
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         fake.faults.append(Fault("PATCH", "", 0, after=True))
         await github.patch(APP, f"issues/comments/{mine.id}", {"body": "new"})
         fake.faults.append(Fault("POST", "comments", 0, after=True))
@@ -181,28 +181,28 @@ async def test_only_idempotent_writes_are_repeated() -> None:
 
 
 async def test_deleting_a_missing_object_is_no_error() -> None:
-    fake = world()
+    fake = make_fake_github()
     mine = fake.add_comment("acme/shop", 7, "foretell[bot]", "old", app=77)
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         for _ in range(2):
             await github.delete(APP, f"issues/comments/{mine.id}")
     assert fake.comments == {}
 
 
 async def test_credentials_are_not_sent_to_another_server() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.faults.append(Fault("GET", "pulls/7", 301, {"location": "https://evil.example/x"}))
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         with pytest.raises(NotFound):
             await github.get(Repository("acme", "shop"), "pulls/7")
     assert len([call for call in fake.calls if "pulls" in call.path]) == 1
 
 
 async def test_errors_contain_no_token_even_if_github_repeats_it() -> None:
-    fake = world()
+    fake = make_fake_github()
     token = "ghs_" + "canary" * 6
     fake.add_token(token, "github-actions[bot]", {"pull_requests": "write"})
-    async with client(fake, token=token) as github:
+    async with open_client(fake, token=token) as github:
         for status in (401, 403, 404, 422, 500):
             fake.faults.append(Fault("GET", "pulls/7", status, message=f"bad {token}", times=1))
             with pytest.raises(ForetellError) as caught:

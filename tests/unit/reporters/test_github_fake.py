@@ -7,8 +7,8 @@ import pytest
 from foretell.domain.errors import ForetellError
 from foretell.reporters.github.auth import Repository
 from foretell.reporters.github.client import Github
-from tests.github_wire import APP, SHA, client, world
-from tests.openapi_answers import published
+from tests.github_wire import APP, SHA, make_fake_github, open_client
+from tests.openapi_answers import load_published_schema
 from tests.services.github import Call, FakeGithub
 
 SCHEMA = "github-openapi-subset.json"
@@ -66,7 +66,7 @@ async def every_call(fake: FakeGithub, github: Github) -> None:
 
 async def statuses(fake: FakeGithub) -> None:
     fake.add_token("ghp_1", "octocat", {"statuses": "write"})
-    async with client(fake, token="ghp_1") as github:
+    async with open_client(fake, token="ghp_1") as github:
         await github.get_author()
         body = {"context": "c", "state": "pending", "description": "d"}
         await github.post(APP, f"statuses/{SHA}", body)
@@ -78,9 +78,9 @@ async def statuses(fake: FakeGithub) -> None:
 
 
 async def test_responses_match_the_published_schema() -> None:
-    answers = published(SCHEMA)
-    fake = world()
-    async with client(fake) as github:
+    answers = load_published_schema(SCHEMA)
+    fake = make_fake_github()
+    async with open_client(fake) as github:
         await every_call(fake, github)
         with pytest.raises(ForetellError):
             await github.get(Repository("acme", "nothing"), "pulls/1")
@@ -103,10 +103,10 @@ def _problems(answers: Any, call: Call) -> list[str]:
 
 
 async def test_a_context_has_at_most_1000_statuses() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.meter.limits = type(fake.meter.limits)(10_000, 10_000)
     fake.add_token("ghp_1", "octocat", {"statuses": "write"})
-    async with client(fake, token="ghp_1") as github:
+    async with open_client(fake, token="ghp_1") as github:
         for _ in range(1000):
             await github.post(APP, f"statuses/{SHA}", {"context": "c", "state": "pending"})
         with pytest.raises(ForetellError, match="maximum number of statuses"):

@@ -4,18 +4,18 @@ import pytest
 
 from foretell.ports.pull_requests import Reaction
 from foretell.reporters.github.forge import GithubForge
-from tests.github_wire import APP, SHA, client, world
+from tests.github_wire import APP, SHA, make_fake_github, open_client
 from tests.services.github import FakeGithub
 
 SHOP = (APP.owner, APP.name)
 
 
 async def test_the_current_pull_request_is_read() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.add_repository("mallory/shop", fork_of="acme/shop")
     fork = fake.add_pull("acme/shop", 8, "b" * 40, fork="mallory/shop")
     fork.draft, fork.labels, fork.state = True, ("plan",), "closed"
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         forge = GithubForge(github)
         own = await forge.get_pull_request(*SHOP, 7)
         theirs = await forge.get_pull_request(*SHOP, 8)
@@ -28,8 +28,8 @@ async def test_the_current_pull_request_is_read() -> None:
 
 
 async def test_all_changed_files_are_returned_or_none() -> None:
-    fake = world()
-    async with client(fake) as github:
+    fake = make_fake_github()
+    async with open_client(fake) as github:
         forge = GithubForge(github)
         for count, expected in ((0, 0), (250, 250), (2999, 2999)):
             paths = tuple(f"charts/{n}.yaml" for n in range(count))
@@ -54,16 +54,16 @@ async def test_all_changed_files_are_returned_or_none() -> None:
     ],
 )
 async def test_a_plan_can_be_requested_with_write_access(role: str, may: bool) -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.repo("acme/shop").permissions["kim"] = role
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         assert await GithubForge(github).may_write(*SHOP, "kim") is may
 
 
 async def test_reactions_are_idempotent_and_a_deleted_comment_is_no_error() -> None:
-    fake: FakeGithub = world()
+    fake: FakeGithub = make_fake_github()
     comment = fake.add_comment("acme/shop", 7, "kim", "foretell plan")
-    async with client(fake) as github:
+    async with open_client(fake) as github:
         forge = GithubForge(github)
         for _ in range(2):
             await forge.add_reaction(*SHOP, comment.id, Reaction.SEEN)

@@ -10,7 +10,7 @@ from foretell.kit.clock import SystemClock
 from foretell.reporters.registry import open_github
 from foretell.settings import Settings
 from foretell.testing.agents import UnlimitedBudget
-from tests.github_wire import world
+from tests.github_wire import make_fake_github
 from tests.services.github import app_key, listening
 
 
@@ -61,7 +61,7 @@ async def test_invalid_credentials_are_an_error_at_the_start(
 
 
 async def test_the_settings_can_name_an_enterprise_server() -> None:
-    fake = world()
+    fake = make_fake_github()
     fake.prefix = "/api/v3"
     fake.add_token("ghp_1", "octocat", {"pull_requests": "read"})
     async with listening(fake) as address:

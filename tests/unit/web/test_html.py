@@ -15,7 +15,7 @@ from foretell.formats.invisible import INVISIBLE
 from foretell.web.diff import render_diff
 from foretell.web.files import write_plan_file
 from foretell.web.headline import write_headline
-from tests.random_reports import Anything
+from tests.random_reports import RandomValues
 
 OWN_TAG = re.compile(
     r"/?(a|article|b|code|del|details|div|h1|h2|ins|mark|p|progress|section|small|span|summary"
@@ -28,7 +28,7 @@ OWN_TAG = re.compile(
 @settings(max_examples=50)
 @given(st.integers(0, 2**32))
 def test_a_file_has_only_our_own_tags_and_links_that_work(seed: int) -> None:
-    page = write_plan_file([Anything(seed).report()])
+    page = write_plan_file([RandomValues(seed).report()])
     body = page[page.index("<article>") : page.rindex("</main>")]
     tags = re.findall("<([^>]*)", body)
     assert [tag for tag in tags if not OWN_TAG.fullmatch(tag)] == []

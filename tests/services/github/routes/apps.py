@@ -3,32 +3,32 @@
 from datetime import timedelta
 
 from tests.services.github import shapes
-from tests.services.github.request import Request, Response, Route, paged
+from tests.services.github.request import Request, Response, Route, paginate
 from tests.services.github.state import Actor, App, Refused
 from tests.services.github.world import World
 
-TOKEN_LIVES_FOR = timedelta(hours=1)
+TOKEN_LIFETIME = timedelta(hours=1)
 _LEVELS = ("", "read", "write", "admin")
 
 
-def _app(world: World, request: Request) -> App:
+def _require_app(world: World, request: Request) -> App:
     if not request.actor.is_app_itself or request.actor.app is None:
         raise Refused(401, "A JSON web token could not be decoded")
     return world.apps[request.actor.app]
 
 
-def _own(world: World, request: Request) -> Response:
-    return Response(200, shapes.app(_app(world, request)))
+def _get_app(world: World, request: Request) -> Response:
+    return Response(200, shapes.app(_require_app(world, request)))
 
 
-def _installations(world: World, request: Request) -> Response:
-    app = _app(world, request)
+def _list_installations(world: World, request: Request) -> Response:
+    app = _require_app(world, request)
     installations = list(app.installations.items())
-    return paged(request, installations, lambda item: shapes.installation(app, *item))
+    return paginate(request, installations, lambda item: shapes.installation(app, *item))
 
 
-def _installation(world: World, request: Request) -> Response:
-    app = _app(world, request)
+def _get_installation(world: World, request: Request) -> Response:
+    app = _require_app(world, request)
     repo = world.repo(f"{request.parts['owner']}/{request.parts['repo']}")
     number = app.installations.get(repo.owner.lower())
     if number is None:
@@ -36,8 +36,8 @@ def _installation(world: World, request: Request) -> Response:
     return Response(200, shapes.installation(app, repo.owner, number))
 
 
-def _token(world: World, request: Request) -> Response:
-    app = _app(world, request)
+def _create_token(world: World, request: Request) -> Response:
+    app = _require_app(world, request)
     number = request.number("installation_id")
     owner = next((name for name, id in app.installations.items() if id == number), None)
     if owner is None:
@@ -56,30 +56,30 @@ def _token(world: World, request: Request) -> Response:
         permissions=permissions,
         account=owner,
         app=app.id,
-        repositories=_full_names(owner, names),
+        repositories=_qualify_names(owner, names),
     )
-    world.lives_for(token, TOKEN_LIVES_FOR)
-    expires_at = shapes.moment(world.clock.now() + TOKEN_LIVES_FOR)
+    world.set_token_lifetime(token, TOKEN_LIFETIME)
+    expires_at = shapes.format_time(world.clock.now() + TOKEN_LIFETIME)
     return Response(
         201, {"token": token, "expires_at": expires_at, "permissions": dict(permissions)}
     )
 
 
-def _full_names(owner: str, names: list[str] | None) -> frozenset[str] | None:
+def _qualify_names(owner: str, names: list[str] | None) -> frozenset[str] | None:
     return None if names is None else frozenset(f"{owner}/{name}".lower() for name in names)
 
 
-def _user(world: World, request: Request) -> Response:
+def _get_user(world: World, request: Request) -> Response:
     if request.actor.app is not None:
         raise Refused(403, "Resource not accessible by integration")
     login = request.actor.login
-    at = shapes.moment(world.clock.now())
-    nothing = ("bio", "blog", "company", "email", "hireable", "location", "name")
+    at = shapes.format_time(world.clock.now())
+    null_fields = ("bio", "blog", "company", "email", "hireable", "location", "name")
     return Response(
         200,
         {
             **shapes.user(login),
-            **dict.fromkeys(nothing),
+            **dict.fromkeys(null_fields),
             **dict.fromkeys(("followers", "following", "public_gists", "public_repos"), 0),
             "created_at": at,
             "updated_at": at,
@@ -88,9 +88,9 @@ def _user(world: World, request: Request) -> Response:
 
 
 ROUTES = (
-    Route("GET", "/app", (), _own),
-    Route("GET", "/app/installations", (), _installations),
-    Route("GET", "/repos/{owner}/{repo}/installation", (), _installation),
-    Route("POST", "/app/installations/{installation_id}/access_tokens", (), _token),
-    Route("GET", "/user", (), _user),
+    Route("GET", "/app", (), _get_app),
+    Route("GET", "/app/installations", (), _list_installations),
+    Route("GET", "/repos/{owner}/{repo}/installation", (), _get_installation),
+    Route("POST", "/app/installations/{installation_id}/access_tokens", (), _create_token),
+    Route("GET", "/user", (), _get_user),
 )

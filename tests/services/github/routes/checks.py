@@ -8,14 +8,14 @@ from datetime import datetime
 from typing import Any
 
 from tests.services.github import shapes
-from tests.services.github.request import Request, Response, Route, invalid, paged
+from tests.services.github.request import Request, Response, Route, make_validation_error, paginate
 from tests.services.github.state import Check, Refused, StatusRow
 from tests.services.github.world import World
 
 TEXT_LIMIT = 65_535
 NAME_LIMIT = 255
-ANNOTATIONS_A_CALL = 50
-STATUSES_A_CONTEXT = 1000
+ANNOTATIONS_PER_CALL = 50
+STATUSES_PER_CONTEXT = 1000
 _READ = (("checks", "read"),)
 _WRITE = (("checks", "write"),)
 _STATUSES = ("queued", "in_progress", "completed")
@@ -53,7 +53,7 @@ def _create(world: World, request: Request) -> Response:
         raise Refused(403, "You must authenticate via a GitHub App.")
     for name in ("name", "head_sha"):
         if not request.text(name):
-            raise invalid(name, f"{name} wasn't supplied")
+            raise make_validation_error(name, f"{name} wasn't supplied")
     check = Check(
         id=next(world.ids),
         repo=request.repo(world),
@@ -76,7 +76,7 @@ def _update(world: World, request: Request) -> Response:
 
 def _write(check: Check, request: Request, now: datetime) -> None:
     body = request.body
-    _check_words(body)
+    _validate_body(body)
     output = body.get("output")
     if output is not None:
         _write_output(check, output)
@@ -93,27 +93,27 @@ def _write(check: Check, request: Request, now: datetime) -> None:
         check.conclusion = check.completed_at = None
 
 
-def _check_words(body: Mapping[str, Any]) -> None:
+def _validate_body(body: Mapping[str, Any]) -> None:
     status, conclusion = body.get("status"), body.get("conclusion")
     if status is not None and status not in _STATUSES:
-        raise invalid("status", f"{status} is not included in the list")
+        raise make_validation_error("status", f"{status} is not included in the list")
     if conclusion is not None and conclusion not in _CONCLUSIONS:
-        raise invalid("conclusion", f"{conclusion} is not included in the list")
+        raise make_validation_error("conclusion", f"{conclusion} is not included in the list")
     if status == "completed" and not conclusion:
-        raise invalid("conclusion", "conclusion is missing")
+        raise make_validation_error("conclusion", "conclusion is missing")
     if len(body.get("actions", ())) > 3:
-        raise invalid("actions", "at most 3 actions")
+        raise make_validation_error("actions", "at most 3 actions")
 
 
 def _write_output(check: Check, output: Mapping[str, Any]) -> None:
     if not output.get("title") or output.get("summary") is None:
-        raise invalid("output", "title and summary are needed")
+        raise make_validation_error("output", "title and summary are needed")
     for name in ("title", "summary", "text"):
         if len(output.get(name) or "") > TEXT_LIMIT:
-            raise invalid(name, f"Only {TEXT_LIMIT} characters are allowed")
+            raise make_validation_error(name, f"Only {TEXT_LIMIT} characters are allowed")
     added = output.get("annotations", ())
-    if len(added) > ANNOTATIONS_A_CALL:
-        raise invalid("annotations", f"at most {ANNOTATIONS_A_CALL} annotations")
+    if len(added) > ANNOTATIONS_PER_CALL:
+        raise make_validation_error("annotations", f"at most {ANNOTATIONS_PER_CALL} annotations")
     check.output = {name: output.get(name) for name in ("title", "summary", "text")}
     check.annotations.extend(added)
 
@@ -122,20 +122,20 @@ def _get(world: World, request: Request) -> Response:
     return Response(200, _serialize(world, _find_check(world, request)))
 
 
-def _annotations(world: World, request: Request) -> Response:
-    return paged(request, _find_check(world, request).annotations, shapes.annotation)
+def _list_annotations(world: World, request: Request) -> Response:
+    return paginate(request, _find_check(world, request).annotations, shapes.annotation)
 
 
 def _list_for_commit(world: World, request: Request) -> Response:
     checks = world.checks_of(request.repo(world).full_name, request.parts["ref"])
     for name in ("check_name", "app_id"):
         if value := request.query.get(name):
-            checks = [check for check in checks if str(_filter(check, name)) == value]
+            checks = [check for check in checks if str(_get_filter_value(check, name)) == value]
     checks.sort(key=lambda check: -check.id)
-    return paged(request, checks, lambda check: _serialize(world, check), under="check_runs")
+    return paginate(request, checks, lambda check: _serialize(world, check), list_key="check_runs")
 
 
-def _filter(check: Check, name: str) -> object:
+def _get_filter_value(check: Check, name: str) -> object:
     return check.name if name == "check_name" else check.app
 
 
@@ -144,14 +144,16 @@ def _set_status(world: World, request: Request) -> Response:
     context = request.text("context", limit=255) or "default"
     state = request.text("state")
     if state not in ("error", "failure", "pending", "success"):
-        raise invalid("state", f"{state} is not included in the list")
+        raise make_validation_error("state", f"{state} is not included in the list")
     same_context = [
         status
         for status in world.statuses
         if status.repo is repo and status.sha == sha and status.context == context
     ]
-    if len(same_context) >= STATUSES_A_CONTEXT:
-        raise invalid("base", "This SHA and context has reached the maximum number of statuses.")
+    if len(same_context) >= STATUSES_PER_CONTEXT:
+        raise make_validation_error(
+            "base", "This SHA and context has reached the maximum number of statuses."
+        )
     status = StatusRow(
         id=next(world.ids),
         repo=repo,
@@ -172,7 +174,7 @@ ROUTES = (
     Route("POST", _RUNS, _WRITE, _create),
     Route("GET", _RUNS + "/{check_run_id}", _READ, _get),
     Route("PATCH", _RUNS + "/{check_run_id}", _WRITE, _update),
-    Route("GET", _RUNS + "/{check_run_id}/annotations", _READ, _annotations),
+    Route("GET", _RUNS + "/{check_run_id}/annotations", _READ, _list_annotations),
     Route("GET", "/repos/{owner}/{repo}/commits/{ref}/check-runs", _READ, _list_for_commit),
     Route("POST", "/repos/{owner}/{repo}/statuses/{sha}", (("statuses", "write"),), _set_status),
 )

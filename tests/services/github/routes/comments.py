@@ -1,7 +1,7 @@
 """Comments on pull requests, and reactions."""
 
 from tests.services.github import shapes
-from tests.services.github.request import Request, Response, Route, invalid, paged
+from tests.services.github.request import Request, Response, Route, make_validation_error, paginate
 from tests.services.github.state import Comment, Refused
 from tests.services.github.world import World
 
@@ -22,26 +22,28 @@ def _find_comment(world: World, request: Request) -> Comment:
     return comment
 
 
-def _body(request: Request) -> str:
+def _read_body(request: Request) -> str:
     body = request.text("body")
     if not body:
-        raise invalid("body", "body can't be blank")
+        raise make_validation_error("body", "body can't be blank")
     if len(body) > BODY_LIMIT:
-        raise invalid("data", f"Body is too long (maximum is {BODY_LIMIT} characters)")
+        raise make_validation_error(
+            "data", f"Body is too long (maximum is {BODY_LIMIT} characters)"
+        )
     return body
 
 
 def _list(world: World, request: Request) -> Response:
     pull = world.pull(request.repo(world), request.number("issue_number"))
     comments = world.comments_of(pull.repo.full_name, pull.number)
-    return paged(request, comments, lambda comment: _serialize(world, comment))
+    return paginate(request, comments, lambda comment: _serialize(world, comment))
 
 
 def _create(world: World, request: Request) -> Response:
     pull = world.pull(request.repo(world), request.number("issue_number"))
     actor = request.actor
     comment = world.add_comment(
-        pull.repo.full_name, pull.number, actor.login, _body(request), app=actor.app
+        pull.repo.full_name, pull.number, actor.login, _read_body(request), app=actor.app
     )
     return Response(201, _serialize(world, comment))
 
@@ -54,7 +56,7 @@ def _update(world: World, request: Request) -> Response:
     comment = _find_comment(world, request)
     if comment.author != request.actor.login and request.actor.app is not None:
         raise Refused(403, "Resource not accessible by integration")
-    comment.body = _body(request)
+    comment.body = _read_body(request)
     comment.updated_at = world.clock.now()
     comment.writes += 1
     return Response(200, _serialize(world, comment))
@@ -65,34 +67,34 @@ def _delete(world: World, request: Request) -> Response:
     return Response(204)
 
 
-def _reactions(world: World, request: Request) -> Response:
+def _list_reactions(world: World, request: Request) -> Response:
     comment = _find_comment(world, request)
     at = world.clock.now()
     numbered = list(enumerate(comment.reactions, comment.id * 10))
-    return paged(request, numbered, lambda item: shapes.reaction(item[0], *item[1], at))
+    return paginate(request, numbered, lambda item: shapes.reaction(item[0], *item[1], at))
 
 
-def _react(world: World, request: Request) -> Response:
+def _add_reaction(world: World, request: Request) -> Response:
     comment = _find_comment(world, request)
     content = request.text("content")
     if content not in _REACTIONS:
-        raise invalid("content", f"expected one of {', '.join(_REACTIONS)}")
-    mine = (request.actor.login, content)
-    status = 200 if mine in comment.reactions else 201
+        raise make_validation_error("content", f"expected one of {', '.join(_REACTIONS)}")
+    reaction = (request.actor.login, content)
+    status = 200 if reaction in comment.reactions else 201
     if status == 201:
-        comment.reactions.append(mine)
-    number = comment.id * 10 + comment.reactions.index(mine)
-    return Response(status, shapes.reaction(number, *mine, world.clock.now()))
+        comment.reactions.append(reaction)
+    number = comment.id * 10 + comment.reactions.index(reaction)
+    return Response(status, shapes.reaction(number, *reaction, world.clock.now()))
 
 
-_ONE = "/repos/{owner}/{repo}/issues/comments/{comment_id}"
-_ALL = "/repos/{owner}/{repo}/issues/{issue_number}/comments"
+_COMMENT = "/repos/{owner}/{repo}/issues/comments/{comment_id}"
+_COMMENTS = "/repos/{owner}/{repo}/issues/{issue_number}/comments"
 ROUTES = (
-    Route("GET", _ALL, _READ, _list),
-    Route("POST", _ALL, _WRITE, _create),
-    Route("GET", _ONE, _READ, _get),
-    Route("PATCH", _ONE, _WRITE, _update),
-    Route("DELETE", _ONE, _WRITE, _delete),
-    Route("GET", f"{_ONE}/reactions", _READ, _reactions),
-    Route("POST", f"{_ONE}/reactions", _WRITE, _react),
+    Route("GET", _COMMENTS, _READ, _list),
+    Route("POST", _COMMENTS, _WRITE, _create),
+    Route("GET", _COMMENT, _READ, _get),
+    Route("PATCH", _COMMENT, _WRITE, _update),
+    Route("DELETE", _COMMENT, _WRITE, _delete),
+    Route("GET", f"{_COMMENT}/reactions", _READ, _list_reactions),
+    Route("POST", f"{_COMMENT}/reactions", _WRITE, _add_reaction),
 )
