@@ -1,6 +1,7 @@
 """Convert a comparison of manifests to a report on one target, for `foretell diff`."""
 
-from dataclasses import replace
+from dataclasses import asdict, dataclass, replace
+from functools import cached_property
 from typing import Any
 
 from foretell.domain.context import AgentRef
@@ -14,54 +15,90 @@ from foretell.domain.plan import (
     TargetId,
 )
 from foretell.domain.result import Kind, ResourceChange, Status
-from foretell.domain.rollup import InvocationState, KindState, TargetState, aggregate_target
-from foretell.domain.summary import ResourceCounts, count_changes, describe_counts
+from foretell.domain.rollup import (
+    InvocationState,
+    KindState,
+    TargetRollup,
+    TargetState,
+    aggregate_target,
+)
+from foretell.domain.summary import Summary, describe_changes, summarize
 from foretell.formats.diff_groups import DiffGroup, group_diffs
 from foretell.formats.document import make_change_document
 from foretell.formats.kubernetes import Comparison
+from foretell.formats.report import NamedChange, format_count, list_table_rows
 
 
-def make_comparison_document(comparison: Comparison, *, full: bool = False) -> dict[str, Any]:
-    """Return the JSON document; with `full` each change has its texts `before` and `after`.
+@dataclass(frozen=True)
+class TargetReport:
+    """A report on one unnamed target. Its summary, rows and diffs are computed as in a plan."""
 
-    Changes are in the order of group, kind, namespace and name, and counted as in a plan: a kept
-    object doesn't count as deleted, and a no-op isn't counted.
-    """
-    counts = count_changes(comparison.changes)
-    return {
-        "images": list(count_images(make_single_edit(comparison.changes))),
-        "changes": [make_change_document(change, texts=full) for change in comparison.changes],
-        "summary": {
-            "add": counts.add,
-            "modify": counts.modify,
-            "delete": counts.delete,
-            "kept": counts.kept,
-            "additions": comparison.additions,
-            "deletions": comparison.deletions,
-            "suppressed": comparison.suppressed,
-            "unknown": comparison.incomparable,
-        },
-        "warnings": list_comparison_notes(comparison),
-    }
+    target: TargetRollup
+    warnings: tuple[str, ...] = ()
+    unknown_objects: int = 0
+    deletes_everything: bool = False
+
+    @cached_property
+    def summary(self) -> Summary:
+        return summarize([self.target])
+
+    @cached_property
+    def edits(self) -> tuple[Edit, ...]:
+        return group_edits([self.target])
+
+    @property
+    def headline(self) -> str:
+        """Return what a plan shows in the target's Changes column, and the changed lines."""
+        lines = self.summary.line_changes
+        suffix = f" (+{lines.additions} -{lines.deletions} lines)" if self.summary.changed else ""
+        return describe_changes(self.target) + suffix
+
+    def list_rows(self) -> list[NamedChange]:
+        """Return the rows for `CHANGE_COLUMNS`."""
+        return list_table_rows(self.target.resources)
+
+    def list_diffs(self) -> list[DiffGroup]:
+        """Return the ranked and folded diffs."""
+        return [replace(group, target_names=()) for group in group_diffs(self.edits)]
+
+    def list_notes(self, limit: int | None = None) -> list[str]:
+        """Return the first `limit` warnings, and count what the report doesn't show."""
+        warnings = self.warnings[:limit]
+        counts = (
+            (len(self.warnings) - len(warnings), "and {}", "more warning"),
+            (self.summary.suppressed, "{} with only suppressed changes", "object"),
+            (self.unknown_objects, "{} with unknown changes", "object"),
+        )
+        notes = (text.format(format_count(count, noun)) for count, text, noun in counts if count)
+        return [*warnings, *notes]
+
+    def make_document(self, *, full: bool = False) -> dict[str, Any]:
+        """Return the JSON document. With `full`, each change has the texts `before` and `after`."""
+        return {
+            "hasChanges": self.target.has_changes,
+            "images": list(count_images(self.edits)),
+            "changes": [make_change_document(item, texts=full) for item in self.target.resources],
+            "summary": {
+                **asdict(self.summary.resource_changes),
+                **asdict(self.summary.line_changes),
+                "suppressed": self.summary.suppressed,
+                "unknown": self.unknown_objects,
+            },
+            "warnings": self.warnings,
+        }
 
 
-def write_headline(comparison: Comparison) -> str:
-    """Return `1 added, 2 modified (+12 -3 lines), 1 object with only suppressed changes`.
-
-    Returns "No changes" only if that is proven for every object.
-    """
-    counts = count_changes(comparison.changes)
-    lines = f"(+{comparison.additions} -{comparison.deletions} lines)"
-    parts = [f"{describe_counts(counts)} {lines}"] if counts != ResourceCounts() else []
-    if comparison.suppressed:
-        noun = "object" if comparison.suppressed == 1 else "objects"
-        parts.append(f"{comparison.suppressed} {noun} with only suppressed changes")
-    if comparison.incomparable:
-        parts.append(f"{comparison.incomparable} unknown")
-    return ", ".join(parts) or "No changes"
+def make_target_report(comparison: Comparison) -> TargetReport:
+    """Return the report on a target whose only result is `comparison`."""
+    return TargetReport(
+        _make_target(comparison),
+        _list_warnings(comparison),
+        comparison.incomparable,
+        comparison.deletes_everything,
+    )
 
 
-def list_comparison_notes(comparison: Comparison) -> list[str]:
+def _list_warnings(comparison: Comparison) -> tuple[str, ...]:
     """Return the most important notes, the worst first, then the warnings."""
     notes = []
     if comparison.deletes_everything:
@@ -70,22 +107,24 @@ def list_comparison_notes(comparison: Comparison) -> list[str]:
         notes.append("renders no objects: both sides are empty")
     elif comparison.changes and not comparison.current:
         notes.append("everything is new: the current side is empty")
-    return [*notes, *comparison.warnings]
+    return (*notes, *comparison.warnings)
 
 
 def list_object_diffs(changes: tuple[ResourceChange, ...]) -> list[DiffGroup]:
     """Return the diffs of one target's changes, without the name of a target."""
-    return [replace(group, target_names=()) for group in group_diffs(make_single_edit(changes))]
+    return make_target_report(Comparison("", "", changes)).list_diffs()
 
 
-def make_single_edit(changes: tuple[ResourceChange, ...]) -> tuple[Edit, ...]:
-    """Return the edits of a plan whose only target gets `changes`."""
+def _make_target(comparison: Comparison) -> TargetRollup:
     kind = KindState(
         id=ResultId(""),
         kind=Kind("manifest"),
         status=Status.COMPLETED,
-        has_changes=True,
-        resources=changes,
+        has_changes=comparison.has_changes,
+        resources=comparison.changes,
+        additions=comparison.additions,
+        deletions=comparison.deletions,
+        suppressed=comparison.suppressed,
     )
     agent = AgentRef(AgentId(""), "", "")
     target = TargetState(
@@ -97,4 +136,4 @@ def make_single_edit(changes: tuple[ResourceChange, ...]) -> tuple[Edit, ...]:
         resource_identifier="",
         invocations=(InvocationState(InvocationId(""), agent, Status.COMPLETED, results=(kind,)),),
     )
-    return group_edits([aggregate_target(target)])
+    return aggregate_target(target)

@@ -149,11 +149,14 @@ class NamedChange(NamedTuple):
     """A change with a name that is unique in the report.
 
     `others` is the number of other objects with a similar change that share this table row.
+    `action` replaces the usual phrase, such as `update, import`. `anchor` is that of its diff.
     """
 
     name: str
     change: ResourceChange
     others: int = 0
+    action: str = ""
+    anchor: str = ""
 
 
 def _list_change_notes(item: NamedChange) -> Cell:
@@ -173,7 +176,7 @@ CHANGE_COLUMNS: tuple[Column[NamedChange], ...] = (
     Column(
         "Change",
         lambda item: Cell(
-            [Part(describe_action(item.change), Style.WORDS)],
+            [Part(item.action or describe_action(item.change))],
             KEPT if KEPT in item.change.tags else item.change.action,
         ),
     ),

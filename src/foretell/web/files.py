@@ -3,14 +3,8 @@
 from collections.abc import Sequence
 
 from foretell.domain.summary import PlanReport
-from foretell.formats.comparison import (
-    list_comparison_notes,
-    list_object_diffs,
-    make_single_edit,
-    write_headline,
-)
-from foretell.formats.kubernetes import Comparison
-from foretell.formats.report import CHANGE_COLUMNS, Part, list_highlights, list_table_rows
+from foretell.formats.comparison import TargetReport
+from foretell.formats.report import CHANGE_COLUMNS, Part, list_highlights
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.plan_text import format_counts, list_replacements
 from foretell.formats.tfplan.report import list_linked_lines, list_linked_rows
@@ -47,18 +41,15 @@ def write_plan_file(reports: Sequence[PlanReport]) -> str:
     return _render_file("plans.html", sections=sections, query=Query())
 
 
-def write_comparison_file(comparison: Comparison, before: str, after: str) -> str:
+def write_comparison_file(report: TargetReport, before: str, after: str) -> str:
     """Return what `foretell diff` shows as an HTML document, with the names of both sides."""
     return _render_file(
         "comparison.html",
         sides=(before, after),
-        headline=write_headline(comparison),
-        notes=list_comparison_notes(comparison),
-        tone="denied" if comparison.deletes_everything else "warning",
-        highlights=list_highlights(make_single_edit(comparison.changes)),
+        report=report,
+        highlights=list_highlights(report.edits),
         columns=CHANGE_COLUMNS,
-        rows=list_table_rows(comparison.changes),
-        groups=list_object_diffs(comparison.changes),
+        rows=report.list_rows(),
     )
 
 
@@ -70,6 +61,7 @@ def write_terraform_file(plan: Plan, verdict: PlanVerdict) -> str:
         highlights={"Replaced": replaced} if replaced else {},
         verdict=verdict.word.value,
         counts=format_counts(verdict),
+        columns=CHANGE_COLUMNS,
         rows=list(list_linked_rows(plan)),
         lines=list_linked_lines(plan, verdict),
     )

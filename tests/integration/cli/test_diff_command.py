@@ -442,6 +442,7 @@ def test_a_secret_hidden_by_the_server_is_unknown(program: Program, write: Write
     code, out, _ = program(hidden, hidden, "--detailed-exitcode")
     assert code == 2
     assert "the server hides values, so they can't be compared: Secret/ns/s" in out
+    assert program.json(hidden, hidden)["hasChanges"] is None
 
 
 # JSON
@@ -455,7 +456,7 @@ FIELDS = [
 
 def test_the_json_has_exactly_the_documented_fields(program: Program, write: Write) -> None:
     document = program.json(write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2))
-    assert list(document) == ["images", "changes", "summary", "warnings"]
+    assert list(document) == ["hasChanges", "images", "changes", "summary", "warnings"]
     (change,) = document["changes"]
     assert list(change) == FIELDS
     assert change["resultKind"] == "manifest"

@@ -11,6 +11,7 @@ import pytest
 
 from foretell.domain.result import Action
 from foretell.domain.summary import count_changes
+from foretell.formats.comparison import make_target_report
 from foretell.formats.kubernetes import (
     CompareOptions,
     Comparison,
@@ -405,7 +406,7 @@ def test_hooks_of_different_phases_are_different_objects_in_any_order(kind: str)
 def test_changes_of_two_hooks_with_one_name_are_both_shown() -> None:
     before = [hook("migrate:1", "pre-upgrade"), hook("verify:1", "post-upgrade")]
     after = [hook("migrate:2", "pre-upgrade"), hook("verify:2", "post-upgrade")]
-    comment = write_comparison_comment(diff(before, after))
+    comment = write_comparison_comment(make_target_report(diff(before, after)))
     assert "+  - image: migrate:2" in comment
     assert "+  - image: verify:2" in comment
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.comparison import write_headline
+from foretell.formats.comparison import make_target_report
 from foretell.formats.kubernetes import compare
 from tests.unit.formats.manifests import changed, config_map, diff, stream
 
@@ -134,7 +134,12 @@ def test_changed_definition_that_does_not_count_leaves_the_result_unknown() -> N
     first, second, last = (config_map("c", k=value) for value in "123")
     assert diff([first, last], [first, last]).has_changes is False
     result = diff([first, last], [second, last])
-    assert (result.has_changes, result.changes, write_headline(result)) == (None, (), "1 unknown")
+    assert (result.has_changes, result.changes) == (None, ())
+    report = make_target_report(result)
+    assert (report.headline, report.list_notes()[-1]) == (
+        "Unknown",
+        "1 object with unknown changes",
+    )
     assert result.warnings[-1] == (
         "it is unknown whether ConfigMap/n/c changes: it is defined several times, and an"
         " overridden definition changes"

@@ -571,8 +571,8 @@ def test_markdown_is_coloured_and_html_links_to_changes() -> None:
     )
     redacted, verdict = redact(given), judge(given)
     rows = write_markdown(redacted, verdict).split("\n")
-    assert "| `x.b` | delete, move | moved from x.old |" in rows
-    assert '| `x.c` | import, move | moved from x.d, imported from "i" |' in rows
+    assert "| `x.b` | delete, move | +0 -4 | moved from x.old |" in rows
+    assert '| `x.c` | import, move | +1 -1 | moved from x.d, imported from "i" |' in rows
     assert "!       t = <<-EOT" in rows
     assert "            - a" in rows
     assert "-           b" in rows
@@ -590,7 +590,7 @@ def test_markdown_fits_into_a_comment(limit: int) -> None:
     text = write_markdown(redact(given), judge(given), limit=limit)
     assert len(text) <= limit
     assert "200 to add" in text
-    assert "more changes are not in this table" in text
+    assert " more | | | |" in text
     assert "more changes are not in this text" in text
     fence = next(line for line in text.split("\n") if line.startswith("```"))
     assert fence.removesuffix("diff") in text.split("\n")
@@ -744,7 +744,7 @@ def test_equal_updates_share_a_block_and_a_row_after_the_different_one() -> None
     text = write_markdown(redact(given), judge(given))
     assert text.count("30 -> 60") == 1
     assert text.index("30 -> 5") < text.index("the same change on 5 resources")
-    assert "| `x.q0` | update | changes ttl, also on 4 more resources |" in text
+    assert "| `x.q0` (and 4 more) | update | +5 -5 | changes ttl |" in text
 
 
 @pytest.mark.parametrize("mark", [True, False])
@@ -788,7 +788,7 @@ def test_replacements_are_listed_above_the_table() -> None:
     given = plan(replaced, change("x.b", "delete", {"v": 1}))
     for write in (write_markdown, write_terraform_file):
         text = write(redact(given), judge(given))
-        assert text.index("forced by zone") < text.index("Address")
+        assert text.index("forced by zone") < text.index("Object")
 
 
 def test_mixed_line_endings_do_not_hide_an_added_line() -> None:

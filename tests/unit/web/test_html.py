@@ -10,8 +10,9 @@ from foretell.domain.diff import diff_texts
 from foretell.domain.plan import PlanStatus
 from foretell.domain.result import KEPT, RECREATE, Action, ResourceChange
 from foretell.domain.summary import Summary, summarize
-from foretell.formats.comparison import make_single_edit
+from foretell.formats.comparison import make_target_report
 from foretell.formats.invisible import INVISIBLE
+from foretell.formats.kubernetes import Comparison
 from foretell.web.diff import render_diff
 from foretell.web.files import write_plan_file
 from foretell.web.headline import write_headline
@@ -74,5 +75,6 @@ def test_the_headline_says_no_changes_only_if_proven(summary: Summary, text: str
     ],
 )
 def test_the_headline_names_the_risk(action: Action, tags: tuple[str, ...], text: str) -> None:
-    targets = make_single_edit((ResourceChange("Ingress", "web", action, tags=tags),))[0].targets
+    changes = (ResourceChange("Ingress", "web", action, tags=tags),)
+    targets = [make_target_report(Comparison("", "", changes)).target]
     assert write_headline(PlanStatus.COMPLETED, None, summarize(targets), targets)[0].text == text

@@ -30,20 +30,15 @@ from foretell.cli.output import (
     write_json,
 )
 from foretell.domain.errors import InvalidRequest, NotFound
+from foretell.domain.plan import PlanStatus
 from foretell.domain.result import ResourceChange
-from foretell.formats.comparison import (
-    list_comparison_notes,
-    list_object_diffs,
-    make_comparison_document,
-    make_single_edit,
-    write_headline,
-)
+from foretell.domain.summary import choose_exit_code
+from foretell.formats.comparison import TargetReport, make_target_report
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.kubernetes import CompareOptions, Comparison, compare
 from foretell.formats.markdown import write_comparison_comment
 from foretell.formats.report import (
     CHANGE_COLUMNS,
-    list_table_rows,
     rank_changes,
     write_change_title,
 )
@@ -81,44 +76,40 @@ _SIDE_STYLES = {"|": ("red", "green"), "<": ("red", ""), ">": ("", "green"), " "
 _LINE_STYLES = {"@": "cyan", "+": "green", "-": "red"}
 
 
-def write_comparison(comparison: Comparison, names: tuple[str, str], shape: Shape) -> None:
+def write_comparison(report: TargetReport, names: tuple[str, str], shape: Shape) -> None:
     """Write the comparison to standard output; `names` are the names of both sides."""
     match shape.output:
         case DiffOutput.JSON:
-            write_json(make_comparison_document(comparison, full=shape.full))
+            write_json(report.make_document(full=shape.full))
         case DiffOutput.MARKDOWN:
-            write(write_comparison_comment(comparison).removesuffix("\n"))
+            write(write_comparison_comment(report).removesuffix("\n"))
         case DiffOutput.HTML:
             from foretell.web.files import write_comparison_file  # Jinja is slow to import
 
-            write(write_comparison_file(comparison, *names))
+            write(write_comparison_file(report, *names))
         case _:
-            _print_comparison(make_console(), comparison, shape)
+            _print_comparison(make_console(), report, shape)
 
 
-def _print_comparison(console: Console, comparison: Comparison, shape: Shape) -> None:
-    changes = rank_changes(comparison.changes)
+def _print_comparison(console: Console, report: TargetReport, shape: Shape) -> None:
     if shape.output is DiffOutput.TABLE:
-        print_highlights(console, make_single_edit(comparison.changes))
-        if changes:
-            print_table(console, CHANGE_COLUMNS, list_table_rows(comparison.changes))
-        print_diffs(console, list_object_diffs(comparison.changes), "unified")
+        print_highlights(console, report.edits)
+        if rows := report.list_rows():
+            print_table(console, CHANGE_COLUMNS, rows)
+        print_diffs(console, report.list_diffs(), "unified")
         console.print()
     else:
-        for item in changes:
+        for item in rank_changes(report.target.resources):
             console.print(Text(escape_invisible(write_change_title(item)), style="bold"))
             if item.change.diff and shape.output is DiffOutput.UNIFIED:
                 _print_unified(console, item.change.diff)
             elif item.change.diff:
                 _print_sides(console, item.change, shape)
             console.print()
-    notes = list_comparison_notes(comparison)
-    for note in notes[:NOTES_SHOWN]:
+    for note in report.list_notes(NOTES_SHOWN):
         style = "bold red" if note.startswith("deletes everything") else "yellow"
         console.print(Text(escape_invisible(note), style=style))
-    if len(notes) > NOTES_SHOWN:
-        console.print(Text(f"and {len(notes) - NOTES_SHOWN} more warnings", style="yellow"))
-    console.print(Text(f"Summary: {escape_invisible(write_headline(comparison))}", style="bold"))
+    console.print(Text(f"Summary: {escape_invisible(report.headline)}", style="bold"))
 
 
 def _print_unified(console: Console, diff: str) -> None:
@@ -236,9 +227,11 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         context=context,
     )
     comparison, names = asyncio.run(_read_and_compare(request, options))
-    write_comparison(comparison, names, Shape(output, context, full, line_numbers))
-    differs = comparison.has_changes or comparison.incomparable > 0
-    raise CommandExit(2 if detailed_exitcode and differs else 0)
+    report = make_target_report(comparison)
+    write_comparison(report, names, Shape(output, context, full, line_numbers))
+    raise CommandExit(
+        choose_exit_code(PlanStatus.COMPLETED, report.summary, detailed=detailed_exitcode)
+    )
 
 
 def _check(request: Request) -> None:

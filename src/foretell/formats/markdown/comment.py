@@ -18,14 +18,8 @@ from foretell.domain.summary import (
     write_summary_line,
 )
 from foretell.domain.verdict import VerdictStatus
-from foretell.formats.comparison import (
-    list_comparison_notes,
-    list_object_diffs,
-    make_single_edit,
-    write_headline,
-)
+from foretell.formats.comparison import TargetReport
 from foretell.formats.diff_groups import DiffGroup, group_diffs
-from foretell.formats.kubernetes import Comparison
 from foretell.formats.markdown.escape import escape_inline, format_code
 from foretell.formats.markdown.table import (
     join_target_names,
@@ -35,7 +29,7 @@ from foretell.formats.markdown.table import (
     write_target_table,
 )
 from foretell.formats.markdown.truncation import Fold, describe_missing_diffs, fit_folds
-from foretell.formats.report import Section, collect_findings, list_table_rows
+from foretell.formats.report import Section, collect_findings
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""
@@ -208,18 +202,15 @@ def _write_alert_line(
         yield f"**{count:,} {noun}{'' if count == 1 else 's'}{suffix}** on {names}"
 
 
-def write_comparison_comment(comparison: Comparison, limit: int = COMMENT_LIMIT) -> str:
+def write_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) -> str:
     """Return the Markdown of `foretell diff`: counts, notes, a table of objects and their diffs."""
-    changes = list_table_rows(comparison.changes)
-    head = [f"**{escape_inline(write_headline(comparison))}**"]
-    if notes := list_comparison_notes(comparison):
-        lines = [f"- {escape_inline(note)}" for note in notes[:NOTES_SHOWN]]
-        if len(notes) > NOTES_SHOWN:
-            lines.append(f"- and {len(notes) - NOTES_SHOWN} more warnings")
-        head.append("\n".join(lines))
-    head.append(write_highlights(make_single_edit(comparison.changes), limit // 8))
-    if changes:
+    head = [
+        f"**{escape_inline(report.headline)}**",
+        "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(NOTES_SHOWN)),
+        write_highlights(report.edits, limit // 8),
+    ]
+    if rows := report.list_rows():
         remaining = limit - len("\n\n".join(head))
-        head.append(write_change_table(changes, remaining - remaining // 4))
-    folds = [_make_fold(group) for group in list_object_diffs(comparison.changes)]
+        head.append(write_change_table(rows, len(rows), remaining - remaining // 4))
+    folds = [_make_fold(group) for group in report.list_diffs()]
     return fit_folds("\n\n".join(filter(None, head)), folds, limit)

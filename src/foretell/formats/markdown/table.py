@@ -1,6 +1,7 @@
 """Write tables and lists of findings in Markdown, with as many rows as fit."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from typing import TypeVar
 
 from foretell.domain.edits import MANY_TARGETS, Edit, describe_edits
@@ -26,7 +27,7 @@ from foretell.formats.report import (
 
 R = TypeVar("R")
 ROWS_SHOWN = 200
-"""The maximum number of rows in the table of `foretell diff`, which leaves room for the diffs."""
+"""The maximum number of rows in a table of changes, which leaves room for the diffs."""
 EDITS_SHOWN = 20
 MAX_LISTED_TARGETS = 20
 """The maximum number of targets listed for one finding. The table lists all of them."""
@@ -122,17 +123,17 @@ def _write_omission_row(count: int) -> str:
     return f"| … | and {count} more {noun} {'| ' * (len(TARGET_COLUMNS) - 2)}|"
 
 
-def write_change_table(changes: Sequence[NamedChange], budget: int) -> str:
-    """Return the table of changed objects in at most `budget` characters; "" if nothing fits."""
+def write_change_table(changes: Iterable[NamedChange], total: int, budget: int) -> str:
+    """Return a table of `total` changes in at most `budget` characters; "" if nothing fits."""
     rows = {
         index: write_table_row(CHANGE_COLUMNS, change)
-        for index, change in enumerate(changes[:ROWS_SHOWN])
+        for index, change in enumerate(islice(changes, ROWS_SHOWN))
     }
 
     def write_omission(count: int) -> str:
         return f"| and {count} more {'| ' * (len(CHANGE_COLUMNS) - 1)}|"
 
-    return fit_lines(write_table_header(CHANGE_COLUMNS), rows, budget, len(changes), write_omission)
+    return fit_lines(write_table_header(CHANGE_COLUMNS), rows, budget, total, write_omission)
 
 
 def _rank_urgency(row: TargetRollup) -> tuple[bool, int]:

@@ -2,11 +2,14 @@
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import count
 from typing import Any, Final
 
 from foretell.domain.impact import is_metadata, join_names
 from foretell.formats.markdown import cut, escape_inline, fence_text, format_code
+from foretell.formats.markdown.table import write_change_table
+from foretell.formats.report import NamedChange
 from foretell.formats.tfplan.attributes import list_changed_paths
 from foretell.formats.tfplan.plan import Change, Plan
 from foretell.formats.tfplan.plan_text import (
@@ -15,6 +18,7 @@ from foretell.formats.tfplan.plan_text import (
     format_counts,
     format_plan_lines,
     format_plan_text,
+    format_title,
     group_resources,
     is_move_only,
     list_replacements,
@@ -22,7 +26,8 @@ from foretell.formats.tfplan.plan_text import (
     select_changes,
     select_outputs,
 )
-from foretell.formats.tfplan.values import Line, pluralise
+from foretell.formats.tfplan.result import make_resource_change
+from foretell.formats.tfplan.values import Line
 from foretell.formats.tfplan.verdict import PlanVerdict
 
 LIMIT: Final = 65_000
@@ -78,7 +83,8 @@ def write_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = LIMIT) -> s
     if 0 < len(replaced) < limit // 8:
         head += f"**Replaced**\n\n{replaced}\n"
     if rows := _list_rows(plan):
-        head += _write_table(rows, min(_TABLE_LIMIT, limit // 2)) + "\n"
+        budget = min(_TABLE_LIMIT, limit // 2)
+        head += write_change_table(map(_make_row, rows), len(rows), budget) + "\n\n"
     return (
         head
         + _write_text(format_plan_text(plan, verdict, Line.format_diff), limit - len(head))
@@ -89,16 +95,6 @@ def write_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = LIMIT) -> s
 def _list_rows(plan: Plan) -> list[list[Change]]:
     """Return the changes of each row of the table, in the order of the text."""
     return [*group_resources(plan), *([output] for output in select_outputs(plan))]
-
-
-def _write_table(rows: list[list[Change]], limit: int) -> str:
-    table = "| Address | Action | Notes |\n|---|---|---|\n"
-    for number, changes in enumerate(rows):
-        row = _write_markdown_row(changes) + "\n"
-        if len(table) + len(row) + _NOTE_LENGTH > limit:
-            return f"{table}\n{sum(map(len, rows[number:]))} more changes are not in this table.\n"
-        table += row
-    return table
 
 
 def _write_text(text: str, limit: int) -> str:
@@ -113,29 +109,26 @@ def _write_text(text: str, limit: int) -> str:
     return fence_text(kept, "diff") + note
 
 
-def _write_cells(changes: list[Change]) -> tuple[str, str, str]:
-    change, *others = changes
-    deposed = f" (deposed {change.deposed})" if change.deposed else ""
-    paths = [path for path in list_changed_paths(change) if not is_metadata(path)]
-    notes = [
-        *([f"changes {join_names(paths)}"] if paths else []),
-        *list_tags(change),
-        *([f"also on {pluralise(len(others), 'more resource')}"] if others else []),
-    ]
-    return change.address + deposed, format_actions(change), ", ".join(notes)
+def _make_row(changes: list[Change], anchor: str = "") -> NamedChange:
+    """Return the row of resources that change in the same way."""
+    first = changes[0]
+    change = make_resource_change(first, list_tags(first), context=0)
+    paths = [path for path in list_changed_paths(first) if not is_metadata(path)]
+    change = replace(
+        change,
+        summary=f"changes {join_names(paths)}" if paths else "",
+        additions=change.additions * len(changes),
+        deletions=change.deletions * len(changes),
+    )
+    return NamedChange(format_title(first), change, len(changes) - 1, format_actions(first), anchor)
 
 
-def _write_markdown_row(changes: list[Change]) -> str:
-    address, action, tags = _write_cells(changes)
-    return f"| {format_code(address)} | {escape_inline(action)} | {escape_inline(tags)} |"
-
-
-def list_linked_rows(plan: Plan) -> Iterator[tuple[str, tuple[str, str, str]]]:
-    """Yield address, action and notes of each row, after the anchor of its text, or ""."""
+def list_linked_rows(plan: Plan) -> Iterator[NamedChange]:
+    """Yield the rows of the table, each with the anchor of its text if it has one."""
     number = 0
     for changes in _list_rows(plan):
         has_text = changes[0].mode != "output" and not is_move_only(changes[0])
-        yield f"change-{number}" if has_text else "", _write_cells(changes)
+        yield _make_row(changes, f"change-{number}" if has_text else "")
         number += len(changes) if has_text else 0
 
 

@@ -134,15 +134,16 @@ def _join_sides(resources: tuple[ResourceChange, ...]) -> tuple[str, str]:
 def _make_resource_changes(plan: Plan, context: int) -> Iterator[ResourceChange]:
     for change in select_resources(plan):
         if change.actions != ("read",):
-            yield _make_resource_change(change, list_tags(change), context)
+            yield make_resource_change(change, list_tags(change), context)
     for output in select_outputs(plan):
         tags = (f"output {escape_text('+'.join(output.actions))}", *list_tags(output))
-        yield _make_resource_change(output, tags, context)
+        yield make_resource_change(output, tags, context)
     yield from (_make_deferred_change(item) for item in plan.deferred)
     yield from (_make_invocation_change(item) for item in plan.invocations)
 
 
-def _make_resource_change(change: Change, tags: tuple[str, ...], context: int) -> ResourceChange:
+def make_resource_change(change: Change, tags: tuple[str, ...], context: int) -> ResourceChange:
+    """Return a redacted change with its diff, which has `context` lines around each hunk."""
     before, after = format_sides(change)
     diff = diff_texts(before, after, current_name="before", proposed_name="after", context=context)
     is_output = change.mode == "output"
