@@ -472,7 +472,7 @@ async def test_planning_has_its_own_deadline(world: World) -> None:
     error = await refused(world, queueTimeout="1h", runTimeout="1m")
     assert error.reason == "timeout"
     assert "took longer than runTimeout (1m)" in error.message
-    assert error.message.endswith("is still planning. It was cancelled")
+    assert error.message.endswith("is still planning. It was canceled")
     assert world.fake.runs[0].ended_as == "canceled"
 
 
@@ -507,12 +507,12 @@ async def test_a_run_ended_by_somebody_else_never_means_no_changes(world: World,
     world.script(**through("planning", word))
     error = await refused(world)
     assert error.reason == "cancelled"
-    assert "was cancelled in HCP Terraform" in error.message
+    assert "was canceled in HCP Terraform" in error.message
 
 
 async def test_a_run_that_can_be_applied_is_cancelled(world: World) -> None:
     world.script(**through("planning", "apply_queued"))
-    assert "though it is plan-only. It was cancelled" in (await refused(world)).message
+    assert "though it is plan-only. It was canceled" in (await refused(world)).message
     assert world.fake.runs[0].ended_as == "canceled"
 
 

@@ -259,7 +259,7 @@ async def test_abandoning_stops_a_running_plan(faulty: Faulty, whose: str) -> No
     process = await faulty.started()
     agent = faulty.agent if whose == "the same process" else TerraformAgent(faulty.tools)
     await agent.abandon(make_context("terraform", current=None, proposed=make_side({})), None)
-    with pytest.raises(AgentRejected, match="was cancelled"):
+    with pytest.raises(AgentRejected, match="was canceled"):
         await asking
     assert (faulty.beside / "interrupted").exists()
     assert has_ended(process)
@@ -274,7 +274,7 @@ async def test_a_sweep_stops_plans_that_are_not_live(faulty: Faulty) -> None:
     assert (await faulty.agent.sweep({}, timedelta(0), live)).removed == 0
     assert not asking.done()
     await faulty.agent.sweep({}, timedelta(0), frozenset())
-    with pytest.raises(AgentRejected, match="was cancelled"):
+    with pytest.raises(AgentRejected, match="was canceled"):
         await asking
     assert has_ended(process)
 

@@ -55,5 +55,5 @@ async def test_cancelling_a_plan_raises_unavailable_in_the_waiting_caller() -> N
     )
     await asyncio.sleep(0)
     await plans.cancel(ONE)
-    with pytest.raises(AgentUnavailable, match="cancelled while it ran"):
+    with pytest.raises(AgentUnavailable, match="canceled while it ran"):
         await waiting

@@ -50,7 +50,7 @@ def run_of(status: str, **attributes: Any) -> Any:
         ("post_plan_completed", Stage.PLANNING),
         ("never heard of", Stage.PLANNING),
         ("", Stage.PLANNING),
-        ("policy_override", Stage.WAITS_FOR_A_DECISION),
+        ("policy_override", Stage.AWAITING_DECISION),
         ("planned_and_finished", Stage.FINISHED),
         ("policy_soft_failed", Stage.SOFT_FAILED),
         ("errored", Stage.ERRORED),
@@ -67,7 +67,7 @@ def test_each_status_has_a_stage(status: str, stage: Stage) -> None:
 @pytest.mark.parametrize("content", [None, [], {}, {"attributes": 1, "relationships": []}])
 def test_invalid_documents_are_empty(content: Any) -> None:
     document = parse_document({"data": content, "included": [1, {"type": "plans"}], "meta": 3})
-    assert parse_run(document.one, document.included).id == ""
+    assert parse_run(document.first, document.included).id == ""
 
 
 def test_the_invocation_is_found_in_the_message_of_a_run() -> None:
@@ -138,13 +138,13 @@ def test_errors_are_retryable_or_not_by_their_status(
 async def test_the_rate_follows_the_headers() -> None:
     budget = UnlimitedBudget()
     rate_limit = RateLimit(budget, "h", "id")
-    assert await rate_limit.follow(
+    assert await rate_limit.apply_headers(
         answer(200, {}, x_ratelimit_limit="10", x_ratelimit_remaining="3")
     ) == (timedelta(0))
     assert rate_limit.per_second == pytest.approx(9.7)
-    await rate_limit.follow(answer(200, {}, x_ratelimit_limit="0"))
+    await rate_limit.apply_headers(answer(200, {}, x_ratelimit_limit="0"))
     assert rate_limit.per_second > 30
-    delay = await rate_limit.follow(
+    delay = await rate_limit.apply_headers(
         answer(200, {}, x_ratelimit_limit="30", x_ratelimit_remaining="0", x_ratelimit_reset="0.4")
     )
     assert delay == timedelta(seconds=0.4)
@@ -163,7 +163,9 @@ async def test_the_rate_follows_the_headers() -> None:
     ],
 )
 async def test_a_429_pauses_for_the_requested_time(headers: dict[str, str], seconds: float) -> None:
-    wait_for = await RateLimit(UnlimitedBudget(), "h", "t").follow(answer(429, {}, **headers))
+    wait_for = await RateLimit(UnlimitedBudget(), "h", "t").apply_headers(
+        answer(429, {}, **headers)
+    )
     assert wait_for == timedelta(seconds=seconds)
 
 
@@ -192,11 +194,11 @@ def test_pauses_grow_to_a_limit_with_random_differences() -> None:
 
 
 def test_an_attempt_is_the_first_only_if_it_follows_the_last_saved_one() -> None:
-    assert Progress().is_first(1)
-    assert not Progress().is_first(2)
-    assert not Progress().is_first(0)
-    assert Progress(attempt=3).is_first(4)
-    assert not Progress(attempt=3, is_run_lost=True).is_first(4)
+    assert Progress().is_next_attempt(1)
+    assert not Progress().is_next_attempt(2)
+    assert not Progress().is_next_attempt(0)
+    assert Progress(attempt=3).is_next_attempt(4)
+    assert not Progress(attempt=3, is_run_lost=True).is_next_attempt(4)
 
 
 def test_states_of_other_versions_can_be_read() -> None:
@@ -307,7 +309,7 @@ async def test_unexpected_responses_are_handled(document: Any) -> None:
     for name in ("policy-checks", "task-stages", "tf-policy-evaluations"):
         await evaluations(name, document)
     run = parse_document({"data": document, "included": document})
-    assert parse_run(run.one, run.included).id is not None
+    assert parse_run(run.first, run.included).id is not None
 
 
 def test_failed_and_unknown_checks_count_as_failed() -> None:

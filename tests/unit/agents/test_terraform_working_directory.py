@@ -43,9 +43,9 @@ def test_only_the_root_module_is_copied(tmp_path: Path, tree: Path) -> None:
         assert (folder.module / "link.tf").read_text() == "two"
         (folder.module / "main.tf").write_text("changed")
         assert os.access(folder.module / "run.sh", os.X_OK)
-        shared = folder.top / "tree" / "modules" / "m.tf"
+        shared = folder.root / "tree" / "modules" / "m.tf"
         assert shared.samefile(tree / "modules" / "m.tf")
-        assert folder.top.stat().st_mode & 0o077 == 0
+        assert folder.root.stat().st_mode & 0o077 == 0
     assert (tree / "infra" / "main.tf").read_text() == "one"
     assert list((tmp_path / "work").iterdir()) == []
 
@@ -71,7 +71,7 @@ def test_each_plan_has_its_own_folder(tmp_path: Path, tree: Path) -> None:
         create_working_directory(work, "i-1", tree, ".") as first,
         create_working_directory(work, "i-1", tree, ".") as second,
     ):
-        assert first.top != second.top
+        assert first.root != second.root
         assert {name for name, _ in find_leftovers(work, 0, 2**40)} == {"i-1"}
         assert list(find_leftovers(work, 2**50, 2**40)) == []
 

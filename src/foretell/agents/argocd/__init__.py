@@ -1,4 +1,4 @@
-"""The agent `argo-cd`: see docs/agents/argo-cd.md.
+"""The `argo-cd` agent: see docs/agents/argo-cd.md.
 
 `agent` keeps one background task for each target, and `plan` has its steps. `query` finds the
 existing Application and decides which Application to render for each side, `render` gets the

@@ -1,4 +1,4 @@
-"""The agent `argo-cd`: plans run in the background while the engine polls for their result."""
+"""The `argo-cd` agent: plans run in the background while the engine polls for their result."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -27,12 +27,12 @@ from foretell.kit.clock import Phases
 from foretell.ports import Agent, AgentTools
 
 _WAIT_FOR = timedelta(seconds=2)
-"""How long one call of `plan` waits. Most renders are faster, and a slow one blocks no worker."""
+"""How long one call of `plan` waits. Slower renders continue without blocking a worker."""
 _POLL_AFTER = timedelta(seconds=1)
 _KEEP_RESULT_FOR = timedelta(minutes=2)
 _SWEEP_GRACE = timedelta(minutes=1)
 _MAX_PARALLEL_CONFIGS = 8
-"""With a limit, the first targets render while the configs of the last are read."""
+"""This limit lets the first targets start rendering before all configs have been read."""
 _SERVER_KEYS = ("serverUrl", "apiKey", "caFile", "concurrency", "timeout")
 
 
@@ -62,7 +62,7 @@ class ArgoCdAgent(Agent):
         return CONFIG.find_errors(config, partial=partial)
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        """Start the plan if it isn't running, and wait a moment for its result."""
+        """Start the plan if it isn't running, and wait briefly for its result."""
         with reject_unreachable_hosts(self._tools.settings.trusted):
             outcome = await self._plans.wait_for_result(
                 context.invocation_id, lambda: self._plan(context), wait_for=self._wait_for
@@ -85,12 +85,19 @@ class ArgoCdAgent(Agent):
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
         """Sweep the server of `config`, or all used servers if its address is a template."""
-        own = {key: config[key] for key in _SERVER_KEYS if key in config}
-        if any(is_unresolved(value) for value in own.values()) or "serverUrl" not in own:
+        server_fields = {key: config[key] for key in _SERVER_KEYS if key in config}
+        if (
+            any(is_unresolved(value) for value in server_fields.values())
+            or "serverUrl" not in server_fields
+        ):
             servers, timeout, secrets = self._servers.list_all(), DEFAULT_TIMEOUT, []
         else:
-            read = CONFIG.read({**own, "template": "unused"})
-            servers, timeout, secrets = [self._servers.find(read)], read.timeout, [read.api_key]
+            server_config = CONFIG.read({**server_fields, "template": "unused"})
+            servers, timeout, secrets = (
+                [self._servers.find(server_config)],
+                server_config.timeout,
+                [server_config.api_key],
+            )
         min_age = max(older_than, timeout + _SWEEP_GRACE)
         with raise_agent_errors(secrets):
             sweeps = [
@@ -123,7 +130,7 @@ class ArgoCdAgent(Agent):
             server = self._servers.find(side.config)
         seconds, phases = side.config.timeout.total_seconds(), Phases(self._tools.clock)
         try:
-            # The timeout starts after the wait, which may be for hundreds of other targets.
+            # The timeout starts only after the target gets a slot: hundreds may be ahead of it.
             async with server.targets, asyncio.timeout(seconds):
                 return await self._planner.plan(context, side, server, phases)
         except TimeoutError:
@@ -153,19 +160,19 @@ class BackgroundPlans:
     async def wait_for_result(
         self, id: InvocationId, start: Callable[[], Awaitable[Outcome]], *, wait_for: timedelta
     ) -> Outcome | None:
-        """Return the result, or None if the plan still runs. The first call starts it."""
+        """Return the result, or None if the plan is still running. The first call starts it."""
         task = self._tasks.get(id) or self._start(id, start)
         await asyncio.wait({task}, timeout=wait_for.total_seconds())
         if not task.done():
             return None
         self._drop(id, task)
         if task.cancelled():
-            # A CancelledError would look as if the caller itself was cancelled.
-            raise AgentUnavailable("the plan was cancelled while it ran")
+            # A CancelledError would look as if the caller itself was canceled.
+            raise AgentUnavailable("the plan was canceled while it ran")
         return task.result()
 
     async def cancel(self, id: InvocationId) -> None:
-        """Cancel a plan, if it runs."""
+        """Cancel a plan, if it's running."""
         task = self._tasks.pop(id, None)
         if task is not None:
             await _cancel([task])

@@ -1,4 +1,4 @@
-"""The kind `cr`: what changes in the Application itself."""
+"""Compare the Application object itself, for results of the kind `cr`."""
 
 import json
 from dataclasses import replace
@@ -31,8 +31,8 @@ async def diff_applications(
     terms: CompareTerms,
 ) -> ManifestDiff:
     """Compare the existing Application with the desired one; None means there is none."""
-    current = None if original is None else _normalise(_make_document(original))
-    proposed = None if desired is None else _normalise(desired)
+    current = None if original is None else _normalize(_make_document(original))
+    proposed = None if desired is None else _normalize(desired)
     namespace = str(((desired or {}).get("metadata") or {}).get("namespace") or "")
     if original is not None:
         namespace = namespace or original.metadata.namespace
@@ -52,8 +52,8 @@ def _make_document(application: Application) -> JsonMap:
     return {"metadata": metadata, "spec": application.spec}
 
 
-def _normalise(document: JsonMap) -> JsonMap:
-    """Return the Application without what the server adds or leaves out."""
+def _normalize(document: JsonMap) -> JsonMap:
+    """Return the Application without server-managed fields and empty values."""
     metadata = dict(document["metadata"])
     metadata["annotations"] = {
         key: value

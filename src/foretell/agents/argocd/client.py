@@ -1,6 +1,6 @@
 """The part of Argo CD's REST API that plans need.
 
-Source: `assets/swagger.json` of argoproj/argo-cd. Errors are those of gRPC behind its gateway
+Source: `assets/swagger.json` of argoproj/argo-cd. Errors are gRPC errors
 (`{"code": 5, "message": …}`), with the HTTP status that grpc-gateway gives them.
 """
 
@@ -21,7 +21,7 @@ from foretell.agents.argocd.connection import (
     Call,
     ConcurrencyLimit,
     Connection,
-    Pace,
+    RateLimiter,
     make_error,
 )
 from foretell.agents.argocd.settings import ArgoCdSettings
@@ -154,8 +154,8 @@ class ArgoCD:
     """A client for one server with one token.
 
     Every call raises NotFound, Forbidden, Conflict or InvalidRequest if a retry doesn't help, and
-    Unavailable if the server was down or overloaded through all attempts. The server tells a
-    missing Application from a forbidden one only if the call names a `project`.
+    Unavailable if the server was down or overloaded through all attempts. The server distinguishes
+    a missing Application from a forbidden one only if the call names a `project`.
     """
 
     def __init__(self, connection: Connection) -> None:
@@ -172,9 +172,9 @@ class ArgoCD:
         await self.close()
 
     async def get_version(self) -> tuple[int, ...]:
-        """Return the server's version, such as (3, 1, 9), or () if it names none."""
-        answer = await self._request_json("GET", "api/version")
-        return tuple(map(int, _NUMBERS.findall(str(answer.get("Version")).partition("+")[0])))
+        """Return the server's version, such as (3, 1, 9), or () if it doesn't report one."""
+        document = await self._request_json("GET", "api/version")
+        return tuple(map(int, _NUMBERS.findall(str(document.get("Version")).partition("+")[0])))
 
     async def list_applications(
         self, *, selector: str = "", projects: Sequence[str] = (), name: str = ""
@@ -182,8 +182,8 @@ class ArgoCD:
         """List the Applications that this token may read, by label selector, project and name."""
         query = _remove_empty(("selector", selector), ("name", name))
         query += [("projects", project) for project in projects]
-        answer = await self._request_json("GET", "api/v1/applications", query=query)
-        items = answer.get("items") if isinstance(answer, dict) else None
+        document = await self._request_json("GET", "api/v1/applications", query=query)
+        items = document.get("items") if isinstance(document, dict) else None
         return [self._parse(Application, item) for item in items or ()]
 
     async def get_application(
@@ -198,8 +198,8 @@ class ArgoCD:
     async def create(self, application: JsonObject) -> Application:
         """Create an Application, or update an existing one.
 
-        The server checks permissions and destination. Errors in the sources come with the
-        manifests.
+        The server checks permissions and destination. Errors in the sources appear only when the
+        manifests are requested.
         """
         query = [("upsert", "true"), ("validate", "false")]
         created = await self._request_json(
@@ -209,10 +209,10 @@ class ArgoCD:
 
     async def delete(self, name: str, *, project: str = "", namespace: str = "") -> bool:
         """Delete an Application, but not its objects. Return False if there is none."""
-        where = _remove_empty(("project", project), ("appNamespace", namespace))
+        scope = _remove_empty(("project", project), ("appNamespace", namespace))
         try:
             await self._request_json(
-                "DELETE", _make_path(name), query=[("cascade", "false"), *where]
+                "DELETE", _make_path(name), query=[("cascade", "false"), *scope]
             )
         except NotFound:
             return False
@@ -237,41 +237,41 @@ class ArgoCD:
             ("revision", revision),
             ("noCache", "true" if no_cache else ""),
         )
-        answer = await self._request_json(
+        document = await self._request_json(
             "GET", f"{_make_path(name)}/manifests", query=query, renders=True
         )
-        return self._parse(ManifestResponse, answer)
+        return self._parse(ManifestResponse, document)
 
     async def detect_source_type(
         self, source: JsonObject, *, name: str, project: str, index: int = 0
     ) -> str:
-        """Return what the server detects a source to be: Helm, Kustomize, Directory or Plugin.
+        """Return the source type that the server detects: Helm, Kustomize, Directory or Plugin.
 
         `name` must be an Application that doesn't exist and that this token may create. For an
-        existing one, the server answers only for sources that it already had.
+        existing one, the server accepts only sources that the Application has already used.
         """
         address = quote(str(source.get("repoURL", "")), safe="")
         body = {"source": source, "appName": name, "appProject": project, "sourceIndex": index}
         path = f"api/v1/repositories/{address}/appdetails"
-        answer = await self._request_json("POST", path, body=body, renders=True)
-        return self._parse(SourceDetails, answer).type
+        document = await self._request_json("POST", path, body=body, renders=True)
+        return self._parse(SourceDetails, document).type
 
     async def has_permission(self, action: str, resource: str) -> bool:
-        """Return whether the token may do this with every object of a kind."""
+        """Return whether the token may perform `action` on every object of a kind."""
         path = f"api/v1/account/can-i/{resource}/{action}/{quote('*/*')}"
-        answer = await self._request_json("GET", path)
-        return bool(answer.get("value") == "yes")
+        document = await self._request_json("GET", path)
+        return bool(document.get("value") == "yes")
 
     async def list_application_sets(self) -> list[JsonObject]:
-        """List the ApplicationSets that this token may read, without an error if it's none."""
-        answer = await self._request_json("GET", "api/v1/applicationsets")
-        return list(answer.get("items") or ())
+        """List the ApplicationSets that this token may read. Others are silently omitted."""
+        document = await self._request_json("GET", "api/v1/applicationsets")
+        return list(document.get("items") or ())
 
     async def generate(self, application_set: JsonObject) -> list[JsonObject]:
         """Return the Applications that the ApplicationSet would generate, without creating them."""
         path, body = "api/v1/applicationsets/generate", {"applicationSet": application_set}
-        answer = await self._request_json("POST", path, body=body, renders=True)
-        return list(answer.get("applications") or ())
+        document = await self._request_json("POST", path, body=body, renders=True)
+        return list(document.get("applications") or ())
 
     async def _request_json(
         self,
@@ -283,22 +283,22 @@ class ArgoCD:
         renders: bool = False,
     ) -> Any:
         target = f"{path}?{urlencode(query)}" if query else path
-        answer = await self._connection.request(Call(method, target, body, renders))
-        if answer.status >= 300:
-            raise make_error(f"{method} /{path}", answer, self._connection.mask)
-        return answer.json()
+        response = await self._connection.request(Call(method, target, body, renders))
+        if response.status >= 300:
+            raise make_error(f"{method} /{path}", response, self._connection.mask)
+        return response.json()
 
-    def _parse(self, kind: type[R], value: Any) -> R:
+    def _parse(self, model: type[R], value: Any) -> R:
         try:
-            return kind.model_validate(value)
+            return model.model_validate(value)
         except ValidationError as error:
             fields = ", ".join(".".join(map(str, problem["loc"])) for problem in error.errors())
             raise InvalidRequest(
-                f"cannot read the {kind.__name__} that Argo CD returned: {fields}"
+                f"cannot read the {model.__name__} that Argo CD returned: {fields}"
             ) from None  # the cause quotes the document
 
 
-def connect(  # noqa: PLR0913 - each option by name
+def connect(  # noqa: PLR0913 - the options are keyword-only
     address: str,
     token: str,
     *,
@@ -306,12 +306,11 @@ def connect(  # noqa: PLR0913 - each option by name
     limit: ConcurrencyLimit | None = None,
     network: Network = EVERYWHERE,
     transport: Any = None,
-    pace: Pace | None = None,
+    rate_limiter: RateLimiter | None = None,
 ) -> ArgoCD:
-    """Return a client. Raises InvalidRequest for a wrong address or CA file."""
+    """Return a client. Raises InvalidRequest for an invalid address or CA file."""
     options = Options(
-        # Argo CD refuses a DELETE without this header, as a protection against requests that a web
-        # page makes in somebody's browser.
+        # Argo CD refuses a DELETE without this header, to prevent cross-site request forgery.
         headers={"Authorization": f"Bearer {token}", "Content-Type": "application/json"},
         secrets=frozenset({token}),
         ca_file=ca_file,
@@ -319,7 +318,9 @@ def connect(  # noqa: PLR0913 - each option by name
         network=network,
         transport=transport,
     )
-    return ArgoCD(Connection(Http(address, options), limit or ConcurrencyLimit(40), pace=pace))
+    return ArgoCD(
+        Connection(Http(address, options), limit or ConcurrencyLimit(40), rate_limiter=rate_limiter)
+    )
 
 
 def _make_path(application: str) -> str:
@@ -353,7 +354,7 @@ class Servers:
         self._servers: dict[tuple[str, str, str], Server] = {}
 
     def find(self, config: ArgoCdConfig) -> Server:
-        """Return the server of a config. Raises InvalidRequest for a wrong CA file."""
+        """Return the server of a config. Raises InvalidRequest for an invalid CA file."""
         address, ca_file = config.server_url, config.ca_file or ""
         key = (address, config.api_key, ca_file)
         server = self._servers.get(key)
@@ -366,13 +367,13 @@ class Servers:
                 limit=limit,
                 network=Network.of(self._tools.settings),
                 transport=self._transport,
-                pace=self._make_pace(address, config.concurrency),
+                rate_limiter=self._make_rate_limiter(address, config.concurrency),
             )
             server = self._servers[key] = Server(address, client, targets)
         return server
 
     def list_all(self) -> Iterable[Server]:
-        """Return every server that was used since the start, with each token."""
+        """Return every server that this process has used, once for each token."""
         return list(self._servers.values())
 
     async def close(self) -> None:
@@ -389,15 +390,15 @@ class Servers:
             self._limits[address] = (ConcurrencyLimit(concurrency), targets)
         return self._limits[address]
 
-    def _make_pace(self, address: str, burst: int) -> Pace:
+    def _make_rate_limiter(self, address: str, burst: int) -> RateLimiter:
         per_second = self._tools.settings.of(ArgoCdSettings).argocd_renders_per_second
         name = f"argocd {parse_url(address).server}"
-        return _SharedPace(self._tools.budget, name, per_second, burst)
+        return _SharedRateLimiter(self._tools.budget, name, per_second, burst)
 
 
 @dataclass(frozen=True, slots=True)
-class _SharedPace(Pace):
-    """A rate that all workers share through the store."""
+class _SharedRateLimiter(RateLimiter):
+    """A rate limit that all workers share through the store."""
 
     budget: Budget
     name: str

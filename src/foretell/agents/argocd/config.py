@@ -1,4 +1,4 @@
-"""The `config` of a job agent of type `argo-cd`, and the Application that its template makes."""
+"""The `config` of a job agent of type `argo-cd`, and the Application that its template defines."""
 
 import re
 from collections.abc import Mapping
@@ -27,7 +27,7 @@ from foretell.ports import AgentTools, HiddenSecret
 API_VERSION = "argoproj.io/v1alpha1"
 DEFAULT_TIMEOUT = timedelta(minutes=5)
 _NAME = r"(?=.{1,253}\Z)[a-z0-9]([-a-z0-9.]*[a-z0-9])?"
-"""An RFC 1123 subdomain, as Kubernetes names objects."""
+"""An RFC 1123 subdomain, the format of Kubernetes object names."""
 
 _ADDRESSES: Final = (
     "template.metadata.name",
@@ -81,7 +81,7 @@ class ProposedCommit(BaseModel):
     ]
     branch: Annotated[str, make_pattern_validator(r"[^\s\0]{0,255}", "the name of a branch")] = ""
 
-    def reaches(self, source: JsonObject) -> bool:
+    def affects(self, source: JsonObject) -> bool:
         """Return whether merging the commit changes what the source renders."""
         return (
             bool(self.commit)
@@ -127,8 +127,8 @@ CONFIG: Final = ConfigReader(
 class DesiredApplication:
     """An Application as its template or the server defines it.
 
-    `namespace` "" is the server's own. `document` is the whole text, `commits` may be merged into
-    branches that the sources follow.
+    An empty `namespace` means Argo CD's own. `document` is the whole manifest. `commits` are
+    proposed for the branches that the sources track.
     """
 
     name: str
@@ -156,11 +156,11 @@ class DesiredApplication:
         if not is_hydrated(self.spec):
             return False
         sources = list_sources(self.spec)
-        commits = [commit for commit in self.commits if any(map(commit.reaches, sources))]
+        commits = [commit for commit in self.commits if any(map(commit.affects, sources))]
         return not commits or any(not commit.branch for commit in commits)
 
     def _move_to_commit(self, source: JsonMap) -> JsonMap:
-        commits = (proposed.commit for proposed in self.commits if proposed.reaches(source))
+        commits = (proposed.commit for proposed in self.commits if proposed.affects(source))
         commit = next(commits, None)
         return source if commit is None else {**source, "targetRevision": commit}
 
@@ -189,8 +189,9 @@ async def configure_side(
 ) -> ConfiguredSide:
     """Read the config of a side. `head` is the commit that the request names.
 
-    With `is_former`, a planner's record can choose the Application's addresses: don't render it.
-    Raises AgentRejected for a template, a reference or a key that is wrong.
+    `is_former` skips the address checks, so a planner can influence the result. Use that result
+    only to look up the previous Application, and never render it. Raises AgentRejected for an
+    invalid template, reference or key.
     """
     with mask_errors():
         revealed = await CONFIG.reveal(side, tools, workspace_id)
@@ -204,9 +205,9 @@ async def configure_side(
         if not tools.settings.trusted and not is_former:
             await _check_application(application.document, side, tools, workspace_id)
         commits = (config.revision, _make_proposed_commit(side, head) if head else None)
-        commits_set = tuple(commit for commit in commits if commit is not None)
+        proposed_commits = tuple(commit for commit in commits if commit is not None)
         return ConfiguredSide(
-            config, replace(application, commits=commits_set), secrets, revealed.hidden
+            config, replace(application, commits=proposed_commits), secrets, revealed.hidden
         )
 
 

@@ -1,4 +1,4 @@
-"""Send requests to an Argo CD server: retries, a shared rate, a limit for parallel renders."""
+"""Send requests to an Argo CD server, with retries, a rate limit and a concurrency limit."""
 
 import asyncio
 import re
@@ -24,7 +24,7 @@ from foretell.kit.http import Http, Response, RetryPolicy
 from foretell.kit.output import tail
 
 ATTEMPTS = 8
-"""How often to send a request to a server that is down or overloaded, with pauses in between."""
+"""The maximum number of attempts if the server is down or overloaded."""
 RETRY_POLICY = RetryPolicy(read_for=timedelta(seconds=90), attempts=1)
 """Argo CD gives its renderer 60 s. `Connection` retries, because each attempt needs a slot."""
 CACHED = "(cached)"
@@ -47,18 +47,18 @@ _ERRORS: dict[int, type[ForetellError]] = {
 }
 
 
-class Pace(Protocol):
+class RateLimiter(Protocol):
     """The rate limit of renders on one server, shared by all workers."""
 
     async def take(self) -> None:
         """Wait until the rate limit allows the next request."""
 
     async def hold(self, wait_for: timedelta) -> None:
-        """Allow no render for that long, because the server requested a pause."""
+        """Pause all renders for `wait_for`, as the server requested."""
 
 
-class NoPace(Pace):
-    """A rate without a limit."""
+class NoRateLimit(RateLimiter):
+    """A rate limiter that never waits."""
 
     async def take(self) -> None:
         """Return at once."""
@@ -69,7 +69,7 @@ class NoPace(Pace):
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A request. `target` is a path with its query. `renders`: the render limits apply."""
+    """A request. `target` is a path with its query. If `renders`, the render limits apply."""
 
     method: str
     target: str
@@ -86,7 +86,7 @@ class Slot:
 
 
 class ConcurrencyLimit:
-    """Limits parallel renders to what the server can take, and to `maximum`.
+    """Limits parallel renders to the server's capacity, up to `maximum`.
 
     An overload halves the limit, once for all renders that were running. Each full round of
     successes then raises it by one, up to one below the limit that was too high.
@@ -164,12 +164,12 @@ class Connection:
         http: Http,
         limit: ConcurrencyLimit,
         *,
-        pace: Pace | None = None,
+        rate_limiter: RateLimiter | None = None,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self._http = http
         self._limit = limit
-        self._pace = pace or NoPace()
+        self._rate_limiter = rate_limiter or NoRateLimit()
         self._sleep = sleep
 
     async def close(self) -> None:
@@ -194,7 +194,7 @@ class Connection:
     async def _send_within_limits(self, call: Call) -> Response:
         if not call.renders:
             return await self._send(call)
-        await self._pace.take()
+        await self._rate_limiter.take()
         async with self._limit.take_slot() as slot:
             response = await self._send(call)
             slot.overloaded = is_overload(response)
@@ -207,7 +207,7 @@ class Connection:
         retry_after = response.headers.get("retry-after") if response else None
         pause = RETRY_POLICY.compute_delay(attempt, retry_after)
         if retry_after is not None:
-            await self._pace.hold(timedelta(seconds=pause))
+            await self._rate_limiter.hold(timedelta(seconds=pause))
         await self._sleep(pause)
 
 
@@ -233,7 +233,7 @@ def make_error(call: str, response: Response, mask: Callable[[str], str]) -> For
     if location := response.headers.get("location"):
         return InvalidRequest(
             f"Argo CD redirects to {mask(location)}: set serverUrl to the address of the API "
-            "itself, with https:// if it has a certificate, and without a login page before it"
+            "itself, with https:// if it has a certificate, and without a login page in front of it"
         )
     if _is_too_large(response):
         return InvalidRequest(
@@ -262,7 +262,7 @@ def _read_message(response: Response) -> str:
 
 @contextmanager
 def raise_agent_errors(secrets: Iterable[str], prefix: str = "") -> Iterator[None]:
-    """Raise errors of the block as AgentErrors without the secrets, with `prefix` before them."""
+    """Convert errors in the block to AgentErrors, with secrets masked and `prefix` prepended."""
     with mask_errors(secrets, prefix):
         try:
             yield
@@ -273,9 +273,9 @@ def raise_agent_errors(secrets: Iterable[str], prefix: str = "") -> Iterator[Non
 
 
 @contextmanager
-def needs_permission(to: str) -> Iterator[None]:
-    """Name the missing permission if Argo CD refuses the block: its own message doesn't."""
+def explain_forbidden(action: str) -> Iterator[None]:
+    """Add the missing permission to a Forbidden error, because Argo CD's message omits it."""
     try:
         yield
     except Forbidden as error:
-        raise Forbidden(f"{error.message}; let the apiKey's account {to}") from error
+        raise Forbidden(f"{error.message}; let the apiKey's account {action}") from error

@@ -49,7 +49,7 @@ _MISSING_PERMISSION = (
 
 @dataclass(frozen=True, slots=True)
 class Discovery:
-    """The affected Applications. `unknown` says, by name, why a parent couldn't be rendered."""
+    """The affected Applications. `unknown` maps a parent's name to its render error."""
 
     affected: Sequence[Affected]
     unknown: Mapping[str, str]
@@ -58,7 +58,7 @@ class Discovery:
 def convert_applications(
     originals: Sequence[ServerApplication], repository: str
 ) -> dict[Key, Application]:
-    """Return the server's Applications as an inventory needs them, without temporary ones."""
+    """Convert the server's Applications to the inventory's model, skipping temporary ones."""
     applications = {}
     for original in originals:
         metadata, status = original.metadata.model_dump(by_alias=True, mode="json"), original.status
@@ -74,14 +74,14 @@ async def discover_applications(
 ) -> Discovery:
     """Render the affected parents, and then their children, until nothing new is found.
 
-    `originals` are all Applications of the server. Raises Forbidden if the token may read no
-    ApplicationSet, and no Application could show that as an unknown result.
+    `originals` are all Applications of the server. Raises Forbidden if the token can't read
+    ApplicationSets, and there is no generated Application to report that on.
     """
     return await _Search(client, originals, commit).run(change)
 
 
 class _Search:
-    """The parents that were rendered so far, and what they define."""
+    """The parents that were rendered so far, and their children."""
 
     def __init__(
         self, client: ArgoCD, originals: Sequence[ServerApplication], commit: ProposedCommit
@@ -135,7 +135,7 @@ class _Search:
         return [item.application for item in find_affected_applications(candidates, change)]
 
     def _may_have_children(self, application: Application) -> bool:
-        """Return False if the server's status shows that its folder has only other objects."""
+        """Return False if the server's status shows that it has no child Applications."""
         key = application.key
         if key not in self._existing or self._existing[key].path != application.path:
             return True
@@ -152,7 +152,7 @@ class _Search:
         }
 
     async def _render(self, parent: Application) -> None:
-        """Record what an app of apps defines before and after the commit."""
+        """Record the children that an app of apps defines before and after the commit."""
         key = parent.key
         self._rendered[key] = parent
         with self._record_errors(APPLICATION, key, parent.spec):
@@ -218,7 +218,7 @@ class _Search:
     async def _generate(
         self, key: Key, current: JsonObject | None, proposed: JsonObject | None
     ) -> None:
-        """Record what an ApplicationSet generates before and after the commit."""
+        """Record the Applications that an ApplicationSet generates before and after the commit."""
         self._generated[key] = current, proposed
         with self._record_errors(APPLICATION_SET, key, proposed):
             after = await generate_applications(self._client, proposed) if proposed else {}

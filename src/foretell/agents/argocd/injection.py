@@ -1,7 +1,7 @@
-"""Detect a version that adds YAML to an Application whose template is a text.
+"""Detect a version that injects YAML into an Application template that is written as text.
 
 The template is rendered once more, with a letter in place of each character of the version that
-means something in YAML. Both Applications may differ only in values that contain this letter.
+has a meaning in YAML. The two Applications may differ only in values that contain this letter.
 """
 
 import re
@@ -17,7 +17,7 @@ _SYNTAX: Final = re.compile(r"[^\w./@+=:-]|:(?![\w/])")
 
 
 def remove_yaml_syntax(side: Side) -> Side:
-    """Return the side without YAML syntax in what requests set: version and recorded variables."""
+    """Return the side without YAML syntax in its version and recorded variables."""
     is_recorded = side.inventory_variables is not None
     return replace(
         side,

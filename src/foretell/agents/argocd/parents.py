@@ -1,4 +1,4 @@
-"""Ask Argo CD what an app of apps renders, and what an ApplicationSet generates."""
+"""Get the children of an app of apps or an ApplicationSet from Argo CD."""
 
 import copy
 from collections.abc import Sequence
@@ -9,9 +9,9 @@ from uuid import uuid4
 from foretell.agents.argocd.client import Application as ServerApplication
 from foretell.agents.argocd.client import ArgoCD
 from foretell.agents.argocd.config import DesiredApplication, ProposedCommit, read_template
-from foretell.agents.argocd.connection import needs_permission
+from foretell.agents.argocd.connection import explain_forbidden
 from foretell.agents.argocd.query import can_render_revision, use_original_name
-from foretell.agents.argocd.sources import find_known_type, list_target_revisions
+from foretell.agents.argocd.sources import find_known_type, join_target_revisions
 from foretell.agents.argocd.temporary_application import (
     PROPOSED,
     delete,
@@ -38,7 +38,7 @@ async def generate_applications(client: ArgoCD, application_set: JsonObject) -> 
     # A plugin generator receives the name, so its result may depend on it.
     name = metadata["name"] if _has_plugin(spec.get("generators")) else PREVIEW_NAME
     _move_project_to_annotation(spec.get("template"))
-    with needs_permission(f"create applicationsets */{name}"):
+    with explain_forbidden(f"create applicationsets */{name}"):
         applications: list[Any] = await client.generate(
             {**application_set, "metadata": {**metadata, "name": name}, "spec": spec}
         )
@@ -80,9 +80,9 @@ async def render_parent(
         raise InvalidRequest("it has a sourceHydrator")
     is_unchanged = original is not None and original.spec == parent.spec
     if not is_unchanged or (commits and not can_render_revision(desired.spec)):
-        with needs_permission(f"create and delete applications {parent.project}/*-plan-????????"):
+        with explain_forbidden(f"create and delete applications {parent.project}/*-plan-????????"):
             return await _render_temporary(client, desired, original)
-    revision = list_target_revisions(desired.sources) if commits else ""
+    revision = join_target_revisions(desired.sources) if commits else ""
     response = await client.render_application(
         parent.name, project=parent.project, namespace=parent.namespace, revision=revision
     )

@@ -20,7 +20,7 @@ from foretell.agents.argocd.query import (
     make_proposed_query,
 )
 from foretell.agents.argocd.render import RenderedApplication, Renderer, list_deleted_objects
-from foretell.agents.argocd.sources import name_source
+from foretell.agents.argocd.sources import prefix_with_source
 from foretell.agents.manifests import CompareTerms, ManifestDiff, compare_manifests
 from foretell.domain.context import DispatchContext
 from foretell.domain.errors import InvalidRequest
@@ -48,14 +48,14 @@ NOT_HYDRATED = (
 )
 _TOOLS = ("helm", "kustomize", "plugin", "directory")
 _NO_CACHE_SINCE = (3, 2)
-"""The version of Argo CD that can render again without its cache."""
+"""The first version of Argo CD that can render without its cache."""
 _MAY_BE_RANDOM = (
     "values that look random (a checksum, a password) may differ in each render: Argo CD before "
     "3.2 can only tell with a temporary Application"
 )
 
 # Charts generate passwords, certificates and checksums of them. A second render of every target
-# would double the server's work, so only a change that looks random gets one.
+# would double the server's work, so a target is rendered again only if a change looks random.
 _ADDED_VALUE = re.compile(
     r"^\+(?!\+)(?:.*[^\w+/=\"'-])?[\"']?([\w+/=-]{8,}+)[\"']?$", re.ASCII | re.MULTILINE
 )
@@ -74,7 +74,11 @@ class Planner:
     async def plan(
         self, context: DispatchContext, side: ConfiguredSide, server: Server, phases: Phases
     ) -> Done | Unsupported:
-        """Raises AgentUnavailable and AgentRejected. An error of the proposed side comes first."""
+        """Plan one target.
+
+        Raises AgentUnavailable or AgentRejected. If both sides fail, the proposed side's error is
+        raised.
+        """
         phases.begin("lookup")
         with raise_agent_errors(side.secrets):
             target = await find_target(context, side, server, self._tools)
@@ -82,7 +86,7 @@ class Planner:
                 return Unsupported(NOT_HYDRATED)
             current = make_current_query(target)
             proposed = await make_proposed_query(target, self._renderer.detect_type)
-            if _render_the_same(target, current, proposed):
+            if _can_share_render(target, current, proposed):
                 proposed = current
         phases.begin("render")
         before, after = await await_both_sides(
@@ -128,7 +132,10 @@ class Planner:
         except InvalidRequest as error:
             names = choose_names(target.context.compare)
             message = await self._tools.isolation.run(
-                mask_values, name_source(error.message, sources), _list_parameters(target), names
+                mask_values,
+                prefix_with_source(error.message, sources),
+                _list_parameters(target),
+                names,
             )
             raise InvalidRequest(message) from None
 
@@ -143,7 +150,7 @@ class Planner:
         terms = CompareTerms(
             target.context.compare, frozenset(target.side.hidden), "the Application"
         )
-        # Parameters end up in the objects, so what is secret in one kind is secret in the other.
+        # Parameters end up in the objects, so both kinds must mask the same secrets.
         parameters = tuple(map(json.dumps, _list_parameters(target)))
         manifest = await self._compare_manifests(
             target, before, after, query, replace(terms, related=parameters)
@@ -194,13 +201,13 @@ class Planner:
 
 
 def _list_parameters(target: Target) -> list[JsonMap]:
-    """Return what the Application passes to its renderers, on both sides."""
+    """Return the parameters that the Application passes to its renderers, on both sides."""
     current = list_sources(target.original.spec) if target.original else ()
     sources = (*current, *target.desired.sources)
     return [source[tool] for source in sources for tool in _TOOLS if source.get(tool)]
 
 
-def _render_the_same(
+def _can_share_render(
     target: Target, current: ManifestQuery | None, proposed: ManifestQuery | None
 ) -> bool:
     """Return whether one render of the existing Application is enough for both sides.
@@ -224,14 +231,14 @@ def _describe_leaks(
     ]
 
 
-def _is_other_cluster(before: JsonMap, after: JsonMap) -> bool:
+def _changes_cluster(before: JsonMap, after: JsonMap) -> bool:
     """Return whether the destination changes. Only Argo CD can match a name with a URL."""
     old, new = (side.get("destination") or {} for side in (before, after))
     return any(old.get(key) and new.get(key) and old[key] != new[key] for key in ("server", "name"))
 
 
 def _describe_consequences(target: Target, before: RenderedApplication | None) -> Iterator[str]:
-    """Yield what the compared manifests don't show."""
+    """Yield notes about effects that the compared manifests don't show."""
     original = target.original
     if original is None:
         return
@@ -241,7 +248,7 @@ def _describe_consequences(target: Target, before: RenderedApplication | None) -
             "Argo CD can't render the current Application, so deleted objects come from its "
             f"status{additions}: {before.error}"
         )
-    if _is_other_cluster(original.spec, target.desired.spec):
+    if _changes_cluster(original.spec, target.desired.spec):
         yield (
             "the destination is another cluster: all objects are created there, and those in "
             "the old one stay"

@@ -18,8 +18,8 @@ from foretell.agents.argocd.sources import (
     TARGET_REVISION,
     BuildEnvironment,
     find_known_type,
+    join_target_revisions,
     keep_original_name,
-    list_target_revisions,
 )
 from foretell.agents.argocd.temporary_application import (
     CURRENT,
@@ -46,11 +46,12 @@ _WRITE_BACK = "argocd-image-updater.argoproj.io/write-back-method"
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What one invocation plans, on which server.
+    """The Application that one invocation plans, and its server.
 
     `side` is the proposed one, or the current one if the target is being removed. `original` is the
-    existing Application, None if there is none yet. If it contains secrets of the inventory, it has
-    placeholders instead, and `is_hidden` is set: then a temporary Application renders it.
+    existing Application, None if there is none yet. If it contains secrets from the inventory,
+    they're replaced with placeholders and `has_placeholders` is set. In that case, a temporary
+    Application renders it.
     """
 
     context: DispatchContext
@@ -58,11 +59,11 @@ class Target:
     side: ConfiguredSide
     server: Server
     original: Application | None
-    is_hidden: bool = False
+    has_placeholders: bool = False
 
     @property
     def desired(self) -> DesiredApplication:
-        """Return the Application that the template makes."""
+        """Return the Application that the template defines."""
         return self.side.application
 
     @property
@@ -72,14 +73,14 @@ class Target:
 
     @property
     def is_renamed(self) -> bool:
-        """Return whether the existing Application has another name."""
+        """Return whether the existing Application has a different name."""
         return self.original is not None and self.original.name != self.desired.name
 
 
 async def find_target(
     context: DispatchContext, side: ConfiguredSide, server: Server, tools: AgentTools
 ) -> Target:
-    """Find the existing Application by its name, else by the name it was deployed under."""
+    """Find the existing Application by its name, or by the name it was deployed under."""
     started_at = tools.clock.now()
     original = await _find_original(server.client, side.application)
     if original is None and context.current is not None and context.proposed is not None:
@@ -93,11 +94,14 @@ async def find_target(
     if original is None:
         return Target(context, started_at, side, server, None)
     hidden = _hide_secrets(original, side)
-    return Target(context, started_at, side, server, hidden, is_hidden=hidden != original)
+    return Target(context, started_at, side, server, hidden, has_placeholders=hidden != original)
 
 
 def _check_renaming(original: Application, desired: DesiredApplication) -> None:
-    """Raise AgentRejected for an Application of another project. A planner records its name."""
+    """Raise AgentRejected if the previous Application is in another project.
+
+    Its name comes from a planner's record, so it isn't trusted.
+    """
     if (original.spec.get("project") or "default") != desired.project:
         raise AgentRejected(
             f"the deployed Application {original.name} is not in the project {desired.project}: "
@@ -106,7 +110,7 @@ def _check_renaming(original: Application, desired: DesiredApplication) -> None:
 
 
 def _hide_secrets(original: Application, side: ConfiguredSide) -> Application:
-    """Return the existing Application with placeholders, as the desired one has them."""
+    """Return the existing Application with the same placeholders as the desired one."""
     document, spec = side.application.document, side.application.spec
     metadata, sync = original.metadata, original.status.sync
     hide = partial(hide_deployed_secrets, hidden=side.hidden)
@@ -124,7 +128,7 @@ def _hide_secrets(original: Application, side: ConfiguredSide) -> Application:
 
 
 async def _find_original(client: ArgoCD, desired: DesiredApplication) -> Application | None:
-    """Return None if there is no such Application. Raise AgentRejected if that is unknown.
+    """Return the existing Application, or None. Raise AgentRejected if its existence is unknown.
 
     The server answers "not found" only to tokens that may see the project. To all others it says
     "forbidden", whether the Application exists or not (argo-cd#13000).
@@ -164,9 +168,9 @@ async def _find_in_other_projects(
 
 @dataclass(frozen=True, slots=True)
 class ExistingApplication:
-    """An Application to render as it is, at `revision` or at its own.
+    """An existing Application to render, at `revision` or else at its own target revision.
 
-    `no_cache` renders it anew, with servers since 3.2.
+    `no_cache` bypasses the server's cache. It needs Argo CD 3.2 or newer.
     """
 
     name: str
@@ -179,9 +183,9 @@ class ExistingApplication:
 def can_render_revision(spec: JsonMap) -> bool:
     """Return whether the server can render an existing Application at another revision.
 
-    Servers up to 3.6 at least have two faults here. For several sources, they write the requested
+    Argo CD has two bugs here, at least up to 3.6. For several sources, servers write the requested
     revisions into their copy of the Application and show them to everybody. And they substitute the
-    requested revision in parameters that use the Application's own.
+    requested revision in parameters that use the Application's own target revision.
     """
     return not has_multiple_sources(spec) and TARGET_REVISION not in str(list_sources(spec))
 
@@ -189,10 +193,11 @@ def can_render_revision(spec: JsonMap) -> bool:
 def _find_existing_application(target: Target, revision: str = "") -> ExistingApplication | None:
     """Return the original, or None if it can't be rendered at `revision`.
 
-    A chart could print the secrets in it, so then it isn't rendered at all.
+    An Application that contains secrets is never rendered directly, because a chart could print
+    them.
     """
     original = target.original
-    if original is None or target.is_hidden:
+    if original is None or target.has_placeholders:
         return None
     if revision and not can_render_revision(original.spec):
         return None
@@ -206,8 +211,9 @@ class ManifestQuery:
     """An Application to render.
 
     Queries with equal `inputs` have equal manifests. If the render may depend on the Application's
-    name, as with a plug-in, that holds only for the same name (`depends_on_name`). `commit` is what
-    the server should render, "" if unknown. `namespace` is that of objects without one.
+    name, as with a plug-in, that holds only for the same name (`depends_on_name`). `commit` is the
+    commit that the server should render, or "" if unknown. `namespace` is the default namespace of
+    the objects.
     """
 
     inputs: str
@@ -222,7 +228,7 @@ class ManifestQuery:
         return f"{self.inputs} {self.application.name}" if self.depends_on_name else self.inputs
 
     def repeat(self) -> "ManifestQuery":
-        """Return a query that renders the same once more, past the server's cache."""
+        """Return a query that renders the same input again, bypassing the server's cache."""
         inputs, application = digest("argocd-again", self.inputs), self.application
         if isinstance(application, ExistingApplication):
             return replace(self, inputs=inputs, application=replace(application, no_cache=True))
@@ -254,14 +260,14 @@ def _make_query(
         existing or _make_temporary_application(target, application, sources, purpose),
         # For several sources, the server reports no commit or only one.
         commit=str(sources[0].get("targetRevision") or "") if len(sources) == 1 else "",
-        # A repository may have a file for one name: `.argocd-source-<name>.yaml`.
+        # A repository may have overrides for one name in `.argocd-source-<name>.yaml`.
         depends_on_name=existing is not None or any(type in (PLUGIN, "") for type in types),
         namespace=get_destination_namespace(application.spec),
     )
 
 
 def get_destination_namespace(spec: JsonMap) -> str:
-    """Return the namespace of an Application's objects that name none."""
+    """Return the default namespace of an Application's objects."""
     return str((spec.get("destination") or {}).get("namespace") or "")
 
 
@@ -271,7 +277,7 @@ def use_original_name(
     sources: Sequence[JsonMap],
     types: Sequence[str],
 ) -> list[JsonMap]:
-    """Return sources that render under the name of `application`, also in a temporary one.
+    """Return sources that render under the name of `application`, even in a temporary one.
 
     Outside its own namespace, Argo CD uses `<namespace>_<name>` as the Application's name.
     """
@@ -317,9 +323,9 @@ def make_current_query(target: Target) -> ManifestQuery | None:
 
 
 def describe_current(target: Target) -> str:
-    """Return which state of the existing Application is compared.
+    """Describe which state of the existing Application is compared.
 
-    The text doesn't name it: reports show equal messages of many targets once.
+    The text omits the Application's name, so that reports can merge the messages of many targets.
     """
     original, name = target.original, target.desired.name
     if original is None:
@@ -329,7 +335,7 @@ def describe_current(target: Target) -> str:
     if revisions is not None:
         state = f"current side: at the synced revision{plural} {', '.join(revisions)}"
     else:
-        target_revision = list_target_revisions(sources)
+        target_revision = join_target_revisions(sources)
         state = f"current side: at the target revision{plural} {target_revision}, since it is not"
         state += " synced"
     if target.is_renamed:
@@ -352,7 +358,7 @@ def _list_synced_revisions(application: Application) -> list[str] | None:
 
 
 def _pin_revisions(sources: Sequence[JsonMap], revisions: Sequence[str]) -> list[JsonMap]:
-    """Return the sources at these revisions, except those that name a tag or commit anyway."""
+    """Return the sources at these revisions, except those that are already pinned."""
     return [
         source
         if is_fixed(str(source.get("targetRevision")))
@@ -377,14 +383,14 @@ async def make_proposed_query(target: Target, detect_type: DetectType) -> Manife
     types = [
         find_known_type(source, index, target.original) for index, source in enumerate(sources)
     ]
-    if query := _query_original(target, types):
+    if query := _make_original_query(target, types):
         return query
     for index, type in enumerate(types):
         types[index] = type or await detect_type(target, index)
-    return _query_original(target, types) or _query_desired(target, types, None)
+    return _make_original_query(target, types) or _make_desired_query(target, types, None)
 
 
-def _query_desired(
+def _make_desired_query(
     target: Target, types: Sequence[str], existing: ExistingApplication | None
 ) -> ManifestQuery:
     application = target.desired
@@ -393,7 +399,7 @@ def _query_desired(
     )
 
 
-def _query_original(target: Target, types: Sequence[str]) -> ManifestQuery | None:
+def _make_original_query(target: Target, types: Sequence[str]) -> ManifestQuery | None:
     """Return a query for the original at the proposed revision.
 
     Return None if more than the revision changes, or if a temporary Application is allowed and
@@ -407,8 +413,8 @@ def _query_original(target: Target, types: Sequence[str]) -> ManifestQuery | Non
         return None
     if _remove_revisions(desired.spec) != _remove_revisions(original.spec):
         return None
-    existing = _find_existing_application(target, list_target_revisions(desired.sources))
-    return _query_desired(target, types, existing) if existing else None
+    existing = _find_existing_application(target, join_target_revisions(desired.sources))
+    return _make_desired_query(target, types, existing) if existing else None
 
 
 def _remove_revisions(spec: JsonMap) -> Any:
@@ -430,14 +436,14 @@ def _has_source_file(original: Application | None) -> bool:
 
 
 def describe_proposed(target: Target, query: ManifestQuery | None, revision: str) -> list[str]:
-    """Return which revisions were rendered, and what may be missing in the result.
+    """Return notes about the rendered revisions, and about possible gaps in the result.
 
-    `revision` is the rendered commit, "" if the server didn't name it.
+    `revision` is the rendered commit, "" if the server didn't report it.
     """
     if query is None:
         return []
     suffix = " as it is now, since the plan names no commit" if _follows_branch(target) else ""
-    notes = [f"proposed side: {revision or list_target_revisions(target.desired.sources)}{suffix}"]
+    notes = [f"proposed side: {revision or join_target_revisions(target.desired.sources)}{suffix}"]
     original, is_temporary = target.original, isinstance(query.application, TemporaryApplication)
     if original is not None and is_temporary and _has_source_file(original):
         notes.append(

@@ -12,9 +12,9 @@ from typing import Any
 from prometheus_client import Counter as Metric
 
 from foretell.agents.argocd.client import Application, ArgoCD, ManifestResponse, Server
-from foretell.agents.argocd.connection import CACHED, needs_permission
+from foretell.agents.argocd.connection import CACHED, explain_forbidden
 from foretell.agents.argocd.query import ExistingApplication, ManifestQuery, Target
-from foretell.agents.argocd.sources import name_source
+from foretell.agents.argocd.sources import prefix_with_source
 from foretell.agents.argocd.temporary_application import (
     PROPOSED,
     TemporaryApplication,
@@ -28,7 +28,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidReque
 from foretell.domain.plan import InvocationId
 from foretell.ports import Renders
 
-RENDERS = Metric("foretell_argocd_renders", "Renders asked of Argo CD, by Application", ["of"])
+RENDERS = Metric("foretell_argocd_renders", "Render requests, by type of Application", ["of"])
 _SEPARATOR = "\n---\n"
 _COMMIT = re.compile(r"[0-9a-f]{7,64}")
 
@@ -55,7 +55,10 @@ class Renderer:
         self._dropped: set[InvocationId] = set()
 
     async def render(self, server: Server, query: ManifestQuery) -> RenderedApplication:
-        """Return the manifests. Rendering goes on if the caller is cancelled: others may wait."""
+        """Return the manifests.
+
+        The render continues if the caller is canceled, because other targets may share it.
+        """
         return await self._renders.once(query.key, lambda: self._render(server.client, query))
 
     async def detect_type(self, target: Target, index: int) -> str:
@@ -68,7 +71,7 @@ class Renderer:
         async def detect() -> str:
             name = make_temporary_name(application.name, context.invocation_id, PROPOSED)
             permission = f"get repositories, and create applications {project}/*-plan-????????"
-            with self._track_task(), needs_permission(permission):
+            with self._track_task(), explain_forbidden(permission):
                 return await target.server.client.detect_source_type(
                     sources[index], name=name, project=project, index=index
                 )
@@ -76,7 +79,7 @@ class Renderer:
         try:
             return await self._renders.once(key, detect)
         except InvalidRequest as error:
-            raise InvalidRequest(name_source(error.message, sources)) from error
+            raise InvalidRequest(prefix_with_source(error.message, sources)) from error
 
     def drop(self, invocation_id: InvocationId) -> None:
         """Stop the renders that this invocation started. Other invocations may start them again."""
@@ -106,10 +109,10 @@ class Renderer:
         name, project, namespace = application.name, application.project, application.namespace
         permission = f"create, update and delete applications {project}/*-plan-????????"
         try:
-            with needs_permission(permission):
+            with explain_forbidden(permission):
                 await client.create(application.document)
             if application.invocation_id in self._dropped:
-                raise AgentUnavailable(f"the render of {application.original} was cancelled")
+                raise AgentUnavailable(f"the render of {application.original} was canceled")
             RENDERS.labels(of="temporary").inc()
             response = await _get_checked_manifests(client, application, query.commit)
         except NotFound as error:
@@ -190,9 +193,9 @@ async def _get_checked_manifests(
         if CACHED not in error.message:
             raise
         response = await _get_manifests(client, application, no_cache=True)
-    if _is_other_commit(response.revision, commit):
+    if _is_wrong_commit(response.revision, commit):
         response = await _get_manifests(client, application, no_cache=True)
-    if _is_other_commit(response.revision, commit):
+    if _is_wrong_commit(response.revision, commit):
         raise AgentRejected(
             f"Argo CD rendered another commit of {application.name}: expected {commit}, got "
             f"{response.revision}. Its cache is stale: refresh the Application and plan again",
@@ -221,8 +224,8 @@ async def _get_manifests(
     )
 
 
-def _is_other_commit(rendered: str, expected: str) -> bool:
-    """Return False if `expected` is a branch, or if the server didn't name the commit."""
+def _is_wrong_commit(rendered: str, expected: str) -> bool:
+    """Return whether the wrong commit was rendered. False if either value isn't a commit id."""
     if not rendered or not _COMMIT.fullmatch(expected):
         return False
     return not (rendered.startswith(expected) or expected.startswith(rendered))
@@ -231,10 +234,10 @@ def _is_other_commit(rendered: str, expected: str) -> bool:
 async def _check_conditions(
     client: ArgoCD, application: ExistingApplication | TemporaryApplication
 ) -> None:
-    status = await client.get_application(
+    live = await client.get_application(
         application.name, project=application.project, namespace=application.namespace
     )
-    errors = [condition for condition in status.status.conditions if condition.is_error]
+    errors = [condition for condition in live.status.conditions if condition.is_error]
     if errors:
         details = "; ".join(f"{error.type}: {error.message}" for error in errors)
         raise AgentRejected(f"Argo CD could not render {application.name}: {details}")

@@ -1,8 +1,8 @@
-"""The sources of an Application: types, revisions, and what Argo CD substitutes in them.
+"""The sources of an Application: types, revisions, and build variables.
 
 Argo CD names a Helm release after the Application unless `releaseName` is set, and replaces build
-variables such as `$ARGOCD_APP_NAME` in some parameters. A temporary Application has another name,
-so both have to be written into its sources.
+variables such as `$ARGOCD_APP_NAME` in some parameters. A temporary Application has a different
+name, so both have to be written into its sources.
 """
 
 import re
@@ -41,7 +41,7 @@ _VARIABLE = re.compile(r"\$\$|\$([A-Za-z_][A-Za-z0-9_]*)|\$\{([A-Za-z_][A-Za-z0-
 """The syntax of Go's `os.Expand`. `$$` is an escaped dollar sign."""
 
 
-def list_target_revisions(sources: Sequence[JsonMap]) -> str:
+def join_target_revisions(sources: Sequence[JsonMap]) -> str:
     """Return the revisions that the sources name."""
     return ", ".join(str(source.get("targetRevision") or "HEAD") for source in sources)
 
@@ -49,7 +49,7 @@ def list_target_revisions(sources: Sequence[JsonMap]) -> str:
 def find_known_type(source: Mapping[str, Any], index: int, original: Application | None) -> str:
     """Return the type of a source, or "" if only the server can tell.
 
-    A source without a type of its own has that of the original's source in the same folder.
+    A source that doesn't declare a type inherits it from the original's source in the same folder.
     """
     if declared := _find_declared_type(source):
         return declared
@@ -83,8 +83,8 @@ def _get_folder(source: Mapping[str, Any]) -> tuple[Any, ...]:
     return source.get("repoURL"), source.get("path") or ""
 
 
-def name_source(message: str, sources: Sequence[Mapping[str, Any]]) -> str:
-    """Add to an error the source that it is about: Argo CD doesn't name it.
+def prefix_with_source(message: str, sources: Sequence[Mapping[str, Any]]) -> str:
+    """Prefix an error with the source that caused it, because Argo CD doesn't name the source.
 
     If several sources are equally likely, all of them are listed.
     """
@@ -133,7 +133,7 @@ class BuildEnvironment:
         envsubst = (source.get("kustomize") or {}).get("commonAnnotationsEnvsubst")
         changed: Any = source
         for path in (*_SUBSTITUTED, *(_ANNOTATIONS if envsubst else ())):
-            changed = _change(changed, path.split("."), expand)
+            changed = _transform_at(changed, path.split("."), expand)
         result: JsonMap = changed
         return result
 
@@ -160,14 +160,14 @@ def _set_release_name(source: JsonMap, release_name: str) -> JsonMap:
     return {**source, "helm": {**helm, "releaseName": release_name}}
 
 
-def _change(value: Any, path: Sequence[str], change: Callable[[str], str]) -> Any:
-    """Return `value` with the text at `path` changed. `*` is every item of a list or map."""
+def _transform_at(value: Any, path: Sequence[str], transform: Callable[[str], str]) -> Any:
+    """Apply `transform` to the string at `path`. `*` matches every item of a list or map."""
     if not path:
-        return change(value) if isinstance(value, str) else value
+        return transform(value) if isinstance(value, str) else value
     head, *remaining = path
     if isinstance(value, list) and head == "*":
-        return [_change(item, remaining, change) for item in value]
+        return [_transform_at(item, remaining, transform) for item in value]
     if isinstance(value, dict):
         keys = value if head == "*" else [head] if head in value else []
-        return {**value, **{key: _change(value[key], remaining, change) for key in keys}}
+        return {**value, **{key: _transform_at(value[key], remaining, transform) for key in keys}}
     return value

@@ -1,7 +1,8 @@
 """The temporary Application: its name, its content, and how it is deleted.
 
-It has only the listed fields of the original. A finalizer would delete the original's objects, an
-owner reference would let an ApplicationSet prune it, and automated sync would deploy it.
+It has only those fields of the original that affect rendering. A finalizer would delete the
+original's objects, an owner reference would let an ApplicationSet prune it, and automated sync
+would deploy it.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ SKIP_RECONCILE = "argocd.argoproj.io/skip-reconcile"
 """Since Argo CD 2.7: the controller doesn't compare the Application with live objects, so it warns
 nobody about resources that two Applications share. The server still renders it."""
 CURRENT, PROPOSED, REPEATED = PURPOSES = "current", "proposed", "again"
-"""What a target may need temporary Applications for."""
+"""The purposes for which a target may need a temporary Application."""
 _RENDERED_FIELDS = ("destination", "ignoreDifferences", "project", "source", "sources")
 
 MAX_NAME_LENGTH = 53
@@ -41,7 +42,7 @@ TRACKING_ID = "argocd.argoproj.io/tracking-id"
 MAX_LABEL_LENGTH = 63
 _TRAILING_SEPARATORS = re.compile(r"[^A-Za-z0-9]+\Z")
 _TRUNCATED_DIGITS = 6
-"""How much of the hash a chart's `trunc` may cut off a temporary name that is still recognized."""
+"""A temporary name is still recognized if a chart's `trunc` removes this many of its digits."""
 
 LEFTOVERS = Gauge(
     "foretell_argocd_leftovers", "Temporary Applications that could not be deleted", ["server"]
@@ -70,7 +71,7 @@ class TemporaryApplication:
 
 
 def make_temporary_name(original: str, invocation_id: InvocationId, purpose: str) -> str:
-    """Return `<original>-plan-<8 hex digits>`, shortened to the limit. A retry gets the same."""
+    """Return `<original>-plan-<8 hex digits>`, shortened to the limit. Retries reuse it."""
     parts = f"{invocation_id}\0{original}\0{purpose}".encode()
     suffix = f"-plan-{hashlib.sha256(parts).hexdigest()[:_HASH_DIGITS]}"
     return original[: MAX_NAME_LENGTH - len(suffix)].rstrip("-.") + suffix
@@ -110,7 +111,7 @@ def make_temporary_application(
 
 
 def select_rendered_spec(spec: JsonMap, sources: Sequence[JsonMap]) -> JsonMap:
-    """Return the fields of `spec` that decide what is rendered, with `sources` as its sources."""
+    """Return the fields of `spec` that affect rendering, with `sources` as its sources."""
     changed = replace_sources(spec, sources)
     return {key: changed[key] for key in _RENDERED_FIELDS if key in changed}
 
@@ -134,12 +135,12 @@ async def sweep_server(
 ) -> Leftovers:
     """Delete the temporary Applications of dead invocations that are older than `older_than`.
 
-    An Application that a finalizer keeps is tried again in the next sweep.
+    If a finalizer blocks a deletion, the next sweep tries again.
     """
     dead = [
         application
         for application in await client.list_applications(selector=_SELECTOR)
-        if _is_dead(application, older_than, live, now)
+        if _is_orphaned(application, older_than, live, now)
     ]
     for application in dead:
         namespace = application.metadata.namespace
@@ -154,10 +155,13 @@ async def sweep_server(
     return Leftovers(len(dead) - len(stuck), tuple(sorted(stuck)))
 
 
-def _is_dead(
+def _is_orphaned(
     application: Application, older_than: timedelta, live: frozenset[InvocationId], now: datetime
 ) -> bool:
-    """Check the label here too, in case a server ignores the selector."""
+    """Return whether a finished invocation left this Application behind.
+
+    Checks the label again, in case the server ignores the selector.
+    """
     metadata = application.metadata
     age = _compute_age(application, now)
     return (
@@ -169,7 +173,7 @@ def _is_dead(
 
 
 def _compute_age(application: Application, now: datetime) -> timedelta | None:
-    """Return the age by the annotation, else by the server's timestamp, or None without both."""
+    """Return the age from our annotation or the server's timestamp, or None if both are missing."""
     metadata = application.metadata
     try:
         created_at = datetime.fromisoformat(metadata.annotations.get(CREATED_AT, ""))
@@ -192,7 +196,7 @@ class _Renames:
 
     @classmethod
     def make(cls, temporary: str, original: str, namespace: str) -> Self:
-        """Outside Argo CD's own namespace, marks have the form `<namespace>_<name>`."""
+        """Map the temporary name to the original, with and without the `<namespace>_` prefix."""
         names = {temporary: original, f"{namespace}_{temporary}": f"{namespace}_{original}"}
         return cls(
             names, {_make_label_value(old): _make_label_value(new) for old, new in names.items()}
@@ -208,8 +212,8 @@ def restore_tracking(
 ) -> tuple[list[str], list[str]]:
     """Put the original's name into Argo CD's tracking labels and annotations.
 
-    Return the manifests, and the titles of objects that contain the temporary name elsewhere:
-    that didn't come from Argo CD, so it can't be replaced safely.
+    Return the manifests, and the titles of objects that contain the temporary name elsewhere. Those
+    occurrences don't come from Argo CD, so they can't be replaced safely.
     """
     texts, leaks = [], []
     renames = _Renames.make(temporary, original, namespace)
@@ -218,7 +222,7 @@ def restore_tracking(
         if not any(name in manifest for name in (recognizable, *renames.labels)):
             texts.append(manifest)
             continue
-        value = _rename_marks(_parse(manifest), renames)
+        value = _rename_tracking(_parse(manifest), renames)
         texts.append(json.dumps(value))
         if recognizable in texts[-1]:
             leaks.append(_make_title(value))
@@ -235,8 +239,8 @@ def _parse(manifest: str) -> JsonMap:
     return value
 
 
-def _rename_marks(value: JsonMap, renames: _Renames) -> JsonMap:
-    """Rename the marks of the object, and those that Argo CD puts on its pods."""
+def _rename_tracking(value: JsonMap, renames: _Renames) -> JsonMap:
+    """Update the tracking labels and annotations of an object and its pod template."""
     changed = {**value, "metadata": _rename_in_metadata(value.get("metadata"), renames)}
     match value:
         case {"spec": {"template": {"metadata": dict(metadata)} as template} as spec}:
@@ -257,8 +261,8 @@ def _rename_in_metadata(metadata: Any, renames: _Renames) -> Any:
             for key, value in labels.items()
         }
     match metadata:
-        case {"annotations": {"argocd.argoproj.io/tracking-id": str(mark)} as annotations}:
-            owner, colon, object_id = mark.partition(":")
+        case {"annotations": {"argocd.argoproj.io/tracking-id": str(tracking_id)} as annotations}:
+            owner, colon, object_id = tracking_id.partition(":")
             renamed = renames.annotations.get(owner, owner) + colon + object_id
             changed["annotations"] = {**annotations, TRACKING_ID: renamed}
         case _:

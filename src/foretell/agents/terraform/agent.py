@@ -36,10 +36,10 @@ from foretell.kit.terraform.repositories import Repositories, RepositoryLocation
 from foretell.kit.tree import resolve_inside
 from foretell.ports import Agent, AgentTools, Secrets
 
-_UNUSED_FOR: Final = timedelta(days=14)
+_PROVIDER_RETENTION: Final = timedelta(days=14)
 _MAX_ATTEMPTS: Final = 3
-"""Short, because a user is waiting. A server retries until the deadline."""
-_NEW: Final = (
+"""The limit for local plans, where a user is waiting. A server retries until the deadline."""
+_NO_STATE_NOTE: Final = (
     "the configuration has no backend, and the repository has no state, so everything looks "
     "new. Add a backend block, and set backendConfig"
 )
@@ -56,7 +56,7 @@ class SelectedVariables:
 def select_variables(
     names: Sequence[str], secrets: Secrets, allowed: Sequence[str] | None
 ) -> SelectedVariables:
-    """Return the environment variables for the program. `allowed` None allows all.
+    """Return the environment variables for the program. If `allowed` is None, all are allowed.
 
     Raises AgentRejected with the names of those that are unset or not allowed.
     """
@@ -77,8 +77,8 @@ def _is_secret(name: str, value: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class _Prepared:
-    """The config of one side, with what is needed to plan it.
+class _PreparedSide:
+    """The config of one side, with its plan key, environment variables and secrets.
 
     `references` are the secrets that the config refers to. `secrets` also has those of the
     environment.
@@ -151,10 +151,10 @@ class TerraformAgent(Agent):
     ) -> Leftovers:
         """Remove the folders of dead invocations on this machine, and unused providers."""
         removed = await asyncio.to_thread(self._plans.sweep, older_than, live)
-        await asyncio.to_thread(self._providers.prune, _UNUSED_FOR.total_seconds())
+        await asyncio.to_thread(self._providers.prune, _PROVIDER_RETENTION.total_seconds())
         return Leftovers(removed)
 
-    async def _prepare(self, context: DispatchContext, side: Side) -> _Prepared:
+    async def _prepare(self, context: DispatchContext, side: Side) -> _PreparedSide:
         revealed = await CONFIG.reveal(side, self._tools, context.workspace_id)
         with mask_errors(revealed.secrets):
             config = CONFIG.read(revealed.value)
@@ -162,10 +162,10 @@ class TerraformAgent(Agent):
         env = select_variables(config.env, self._tools.secrets, allowed)
         key = choose_plan_key(config.plan_key, self._tools.key, context)
         secrets = revealed.secrets | env.secrets
-        return _Prepared(config, key, env.variables, revealed.secrets, secrets)
+        return _PreparedSide(config, key, env.variables, revealed.secrets, secrets)
 
     async def _find_program(self, binary: str | None) -> Program:
-        """Return the program. A server only runs the one of its settings, or one on PATH."""
+        """Return the program. A server runs only the configured one, or one on PATH."""
         configured = str(self._settings.terraform or "")
         program = binary or configured
         if not self._trusted and program not in ("", configured, *PROGRAMS):
@@ -178,7 +178,7 @@ class TerraformAgent(Agent):
         )
 
     async def _plan_in_folder(
-        self, context: DispatchContext, prepared: _Prepared, program: Program, tree: Path
+        self, context: DispatchContext, prepared: _PreparedSide, program: Program, tree: Path
     ) -> PlanResult:
         config = prepared.config
         path = config.repository.path
@@ -189,7 +189,7 @@ class TerraformAgent(Agent):
             rules = Rules(choose_names(context.compare), prepared.secrets)
             result = await self._tools.isolation.run(_read_plan, output, prepared.key, rules)
             is_new = terraform.has_no_state()
-        notes = [_NEW, *result.notes] if is_new else [*result.notes]
+        notes = [_NO_STATE_NOTE, *result.notes] if is_new else [*result.notes]
         # Without `planKey`, nobody else has the key, so the hash can't approve anything.
         if config.plan_key is not None and result.result.has_changes:
             notes.append(f"plan hash: {result.result.content_hash}")
@@ -232,7 +232,7 @@ def _save_fingerprint(cache_dir: Path, output: PlanOutput, key: Key, rules: Rule
 def _check_var_file(folder: WorkingDirectory, name: str) -> str:
     """Return the name of a variables file. It has to be in the repository."""
     path = folder.module / name
-    resolve_inside(folder.top / "tree", str(path.relative_to(folder.top / "tree")))
+    resolve_inside(folder.root / "tree", str(path.relative_to(folder.root / "tree")))
     if not path.is_file():
         raise AgentRejected(f"variables file {name} not found below repository.path")
     return name

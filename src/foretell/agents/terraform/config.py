@@ -1,4 +1,4 @@
-"""The `config` of a job agent of type `terraform`, after templates and references."""
+"""The `config` of a job agent of type `terraform`, with templates and references resolved."""
 
 from datetime import timedelta
 from typing import Annotated, Any, Final
@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 from pydantic import AfterValidator, BaseModel, Field
 from pydantic_core import PydanticCustomError
 
-from foretell.agents.terraform.program import is_own_variable
+from foretell.agents.terraform.program import is_reserved_variable
 from foretell.inventory.agent_config import (
     ConfigReader,
     OneLine,
@@ -24,8 +24,8 @@ Argument = Annotated[
 ]
 
 
-def _refuse_own_variable(name: str) -> str:
-    if is_own_variable(name):
+def _reject_reserved_variable(name: str) -> str:
+    if is_reserved_variable(name):
         raise PydanticCustomError("ours", "Foretell sets this variable itself, so remove it")
     return name
 
@@ -33,14 +33,14 @@ def _refuse_own_variable(name: str) -> str:
 Variable = Annotated[
     str,
     make_pattern_validator(r"[A-Za-z_][A-Za-z0-9_]{0,254}", "the name of an environment variable"),
-    AfterValidator(_refuse_own_variable),
+    AfterValidator(_reject_reserved_variable),
 ]
 
 
 class RepositoryConfig(BaseModel):
     """The repository with the configuration. `url` may end in `?ref=REVISION`.
 
-    `token` reads a private repository over https.
+    `token` gives access to a private repository over https.
     """
 
     model_config = STRICT

@@ -32,9 +32,9 @@ MEMORY_BYTES: Final = 4 * 1024**3
 GRACE: Final = timedelta(seconds=10)
 """How long a program may take to stop its providers after SIGINT."""
 _NO_WORKSPACE: Final = b"doesn't exist"
-_REMOTE: Final = frozenset({"remote", "cloud"})
-_ELSEWHERE: Final = re.compile(r'(?m)^[ \t]*(?:cloud\s*\{|backend\s*"(?:remote|cloud)"\s*\{)')
-_PLANS_ELSEWHERE: Final = (
+_REMOTE_BACKENDS: Final = frozenset({"remote", "cloud"})
+_REMOTE_BLOCK: Final = re.compile(r'(?m)^[ \t]*(?:cloud\s*\{|backend\s*"(?:remote|cloud)"\s*\{)')
+_REMOTE_PLAN_ERROR: Final = (
     "the configuration plans remotely, with a cloud block or the backend remote: use an agent of "
     "type terraform-cloud"
 )
@@ -47,7 +47,7 @@ _RESERVED_VARIABLES: Final = (
 )
 
 
-def is_own_variable(variable: str) -> bool:
+def is_reserved_variable(variable: str) -> bool:
     """Return whether Foretell sets this environment variable itself."""
     return variable.startswith(_RESERVED_VARIABLES) or variable in (
         "PATH",
@@ -68,15 +68,15 @@ class PlanOutput:
 class Commands:
     """Run the commands of one plan in its folder.
 
-    `environment` is all that the programs get of the server's variables. `wall` limits all commands
-    together. `hide` masks secrets in messages.
+    `environment` has the only server variables that the programs receive. `timeout` limits all
+    commands together. `mask` masks secrets in messages.
     """
 
     program: Program
     folder: WorkingDirectory
-    wall: timedelta
+    timeout: timedelta
     environment: Mapping[str, str] = field(repr=False)
-    hide: Callable[[str], str] = str
+    mask: Callable[[str], str] = str
     started: float = field(default_factory=lambda: asyncio.get_running_loop().time())
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
@@ -87,16 +87,16 @@ class Commands:
         """
         options = ["-input=false", "-no-color", "-lock=false", "-reconfigure"]
         if backend:
-            file = self.folder.place("backendConfig")
+            file = self.folder.root / "backendConfig"
             file.write_text(write_backend_file(backend), encoding="utf-8")
             options.append(f"-backend-config={file}")
-        # Without one, all plans would write to the cache of the user's settings.
+        # Always set a cache. Otherwise, all plans would write to the one in the user's CLI config.
         cache = providers or self.folder.plugin_cache
         try:
             await self._run_or_raise("init", *options, env={"TF_PLUGIN_CACHE_DIR": str(cache)})
         except AgentError as error:
-            if any(map(_ELSEWHERE.search, self.folder.read_configuration())):
-                raise AgentRejected(_PLANS_ELSEWHERE) from error
+            if any(map(_REMOTE_BLOCK.search, self.folder.read_configuration())):
+                raise AgentRejected(_REMOTE_PLAN_ERROR) from error
             raise
         self._check_backend(expected=bool(backend))
 
@@ -136,10 +136,10 @@ class Commands:
             return error
         document = await self._run("show", "-no-color", "-json", str(self.folder.plan_file))
         try:
-            hide = collect_secrets(parse(document.stdout)).mask_text
+            mask = collect_secrets(parse(document.stdout)).mask_text
         except InvalidRequest:
             return error
-        return replace(self, hide=lambda text: hide(self.hide(text)))._explain_failure(
+        return replace(self, mask=lambda text: mask(self.mask(text)))._explain_failure(
             "plan", completed
         )
 
@@ -154,14 +154,14 @@ class Commands:
                 "backendConfig is set, but the configuration has no backend block: add "
                 'terraform { backend "…" {} }'
             )
-        if backend in _REMOTE:
-            raise AgentRejected(_PLANS_ELSEWHERE)
+        if backend in _REMOTE_BACKENDS:
+            raise AgentRejected(_REMOTE_PLAN_ERROR)
 
     def _read_backend(self) -> str:
         """Return the type of the backend, or "" if there is none."""
         try:
-            written = json.loads((self.folder.data / "terraform.tfstate").read_bytes())
-            return str(written["backend"]["type"])
+            state = json.loads((self.folder.data / "terraform.tfstate").read_bytes())
+            return str(state["backend"]["type"])
         except (OSError, ValueError, LookupError, TypeError):
             return ""
 
@@ -179,8 +179,12 @@ class Commands:
         )
         if completed.returncode < 0:
             output = f"killed by {signal.Signals(-completed.returncode).name}\n{output}"
-        places = {self.folder.module: "", self.folder.top / "tree": "", self.folder.top: ""}
-        return make_error(f"{self.program.name} {step}", output, places, self.hide)
+        path_prefixes = {
+            self.folder.module: "",
+            self.folder.root / "tree": "",
+            self.folder.root: "",
+        }
+        return make_error(f"{self.program.name} {step}", output, path_prefixes, self.mask)
 
     async def _run(self, *arguments: str, env: Mapping[str, str] | None = None) -> Completed:
         argv = [str(self.program.path), *arguments]
@@ -195,8 +199,8 @@ class Commands:
         command = f"{self.program.name} {step}"
         match error:
             case TimedOut():
-                wall = f"{self.wall.total_seconds():g} s"
-                message = f"{command} timed out: the whole plan took longer than {wall}"
+                timeout = f"{self.timeout.total_seconds():g} s"
+                message = f"{command} timed out: the whole plan took longer than {timeout}"
                 return AgentRejected(f"{message}. Increase timeout", reason="timeout")
             case OutputTooLarge() | ProgramMissing():
                 return AgentRejected(error.message)
@@ -205,7 +209,7 @@ class Commands:
 
     def _make_limits(self, step: str) -> Limits:
         elapsed = asyncio.get_running_loop().time() - self.started
-        remaining = max(self.wall - timedelta(seconds=elapsed), timedelta(seconds=0.001))
+        remaining = max(self.timeout - timedelta(seconds=elapsed), timedelta(seconds=0.001))
         limits = Limits(
             remaining, MEMORY_BYTES, OUTPUT_BYTES, True, stop=signal.SIGINT, grace=GRACE
         )
@@ -213,8 +217,8 @@ class Commands:
 
     def _make_environment(self) -> dict[str, str]:
         """Return the variables that separate this run from others. A HOME from `env` is kept."""
-        top = self.folder.top
+        root = self.folder.root
         git = {"GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
         home = {"HOME": str(self.folder.home)} if "HOME" not in self.environment else {}
-        own = {DATA_DIR: str(self.folder.data), "TMPDIR": str(top / "tmp")}
-        return {**QUIET, **git, **home, **own}
+        private_folders = {DATA_DIR: str(self.folder.data), "TMPDIR": str(root / "tmp")}
+        return {**QUIET, **git, **home, **private_folders}

@@ -1,8 +1,8 @@
 """Share downloaded providers between plans.
 
-Terraform's own plugin cache isn't safe for that: `init` overwrites providers that another plan
-runs. Here the first plan with a lock file downloads its providers. They are then kept, read-only,
-under the digest of the lock file.
+Terraform's own plugin cache isn't safe for that: `init` overwrites providers that another plan is
+running. Here the first plan with a lock file downloads its providers. They are then kept,
+read-only, under the digest of the lock file.
 """
 
 import asyncio
@@ -44,7 +44,9 @@ class Providers:
         key = digest("terraform-providers", program.name, program.version, lock_text)
         shared_folder = self._cache / key.replace(":", "-")
         async with self._download_locks.setdefault(key, asyncio.Lock()):
-            shared = shared_folder if await asyncio.to_thread(_is_complete, shared_folder) else None
+            shared = (
+                shared_folder if await asyncio.to_thread(_touch_if_exists, shared_folder) else None
+            )
             if shared is None and key not in self._unshared_keys:
                 yield None
                 unchanged = await asyncio.to_thread(_read_text, lock_file) == lock_text
@@ -72,7 +74,7 @@ def _read_text(path: Path) -> str:
         return ""
 
 
-def _is_complete(shared_folder: Path) -> bool:
+def _touch_if_exists(shared_folder: Path) -> bool:
     try:
         os.utime(shared_folder)
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""Give each plan its own folder, limit parallel plans, and stop cancelled ones."""
+"""Give each plan its own folder, limit parallel plans, and stop canceled ones."""
 
 import asyncio
 import fcntl
@@ -22,7 +22,7 @@ from foretell.kit.tree import link, resolve_inside
 
 PLAN_BYTES: Final = 1024**3
 """Memory that a plan may need: its program and one large provider."""
-_PER_CORE: Final = 2  # plans wait for APIs half of the time
+_PLANS_PER_CORE: Final = 2  # plans wait for APIs half of the time
 _MEMINFO: Final = Path("/proc/meminfo")
 _CGROUP: Final = Path("/sys/fs/cgroup")
 
@@ -40,33 +40,33 @@ class PlanSlots:
     """Limit how many plans run at once, by CPU cores and free memory. The minimum is one."""
 
     def __init__(
-        self, most: int = 0, available_bytes: Callable[[], int | None] | None = None
+        self, limit: int = 0, available_bytes: Callable[[], int | None] | None = None
     ) -> None:
-        self._most = most or (os.cpu_count() or 1) * _PER_CORE
+        self._limit = limit or (os.cpu_count() or 1) * _PLANS_PER_CORE
         self._available_bytes = available_bytes or measure_available_memory
         self._running = 0
-        self._delete_folder = asyncio.Condition()
+        self._slot_released = asyncio.Condition()
 
     @asynccontextmanager
     async def take(self) -> AsyncIterator[None]:
         """Wait for a slot, first come, first served."""
-        async with self._delete_folder:
-            await self._delete_folder.wait_for(self._is_free)
+        async with self._slot_released:
+            await self._slot_released.wait_for(self._has_free_slot)
             self._running += 1
         try:
             yield
         finally:
-            await asyncio.shield(self._leave())
+            await asyncio.shield(self._release())
 
-    async def _leave(self) -> None:
-        async with self._delete_folder:
+    async def _release(self) -> None:
+        async with self._slot_released:
             self._running -= 1
-            self._delete_folder.notify_all()
+            self._slot_released.notify_all()
 
-    def _is_free(self) -> bool:
+    def _has_free_slot(self) -> bool:
         if self._running == 0:
             return True
-        if self._running >= self._most:
+        if self._running >= self._limit:
             return False
         available = self._available_bytes()
         # Running plans may not have used their share yet.
@@ -94,7 +94,7 @@ def _read_container_memory() -> int | None:
     try:
         limit, used = ((_CGROUP / name).read_text() for name in ("memory.max", "memory.current"))
         return int(limit) - int(used)
-    except (OSError, ValueError):  # no cgroup of version 2, or "max"
+    except (OSError, ValueError):  # no cgroup v2, or the limit is "max"
         return None
 
 
@@ -105,28 +105,28 @@ class WorkingDirectory:
     `module` is the root module. It is writable, because `init` writes its lock file there.
     """
 
-    top: Path
+    root: Path
     module: Path
 
     @property
     def data(self) -> Path:
         """Providers, modules and the backend's configuration, with its secrets."""
-        return self.top / _DATA
+        return self.root / _DATA
 
     @property
     def home(self) -> Path:
-        """An empty home folder, so that the program finds no login of the machine's user."""
-        return self.top / "home"
+        """An empty home folder, so that the program can't find the local user's credentials."""
+        return self.root / "home"
 
     @property
     def plugin_cache(self) -> Path:
         """A private cache, for plans without shared providers."""
-        return self.top / "plugins"
+        return self.root / "plugins"
 
     @property
     def plan_file(self) -> Path:
         """The plan file. A new folder can't contain an older plan that `show` would read."""
-        return self.top / "plan"
+        return self.root / "plan"
 
     def read_configuration(self) -> Iterator[str]:
         """Yield the text of each configuration file of the root module."""
@@ -136,92 +136,90 @@ class WorkingDirectory:
 
     def must_stop(self) -> bool:
         """Return whether `discard` asked this plan to stop."""
-        return (self.top / _STOP).exists()
-
-    def place(self, name: str) -> Path:
-        """Return the path of another file in this folder."""
-        return self.top / name
+        return (self.root / _STOP).exists()
 
 
 @contextmanager
 def create_working_directory(
-    parent: Path, name: str, tree: Path, relative: str
+    parent: Path, name: str, tree: Path, module_path: str
 ) -> Iterator[WorkingDirectory]:
     """Create the folder of one plan below `parent`, and delete it at the end.
 
-    The root module (`relative` below `tree`) is copied, and the rest of the repository linked. So
-    modules beside it are found, and no plan can change the files of another. A file lock shows that
-    the process is alive. Raises AgentRejected if there is no such folder.
+    The root module (`module_path` below `tree`) is copied, and the rest of the repository is
+    linked. That way, Terraform finds sibling modules, and no plan can change the files of another.
+    A file lock shows that the process is alive. Raises AgentRejected if there is no such folder.
     """
-    source = resolve_inside(tree, relative)
+    source = resolve_inside(tree, module_path)
     if not source.is_dir():
-        raise AgentRejected(f"folder {relative} not found in the repository: check repository.path")
-    with make_draft(parent, prefix=f"{name}-") as top:
-        yield _prepare_directory(top, tree.resolve(), source)
+        raise AgentRejected(
+            f"folder {module_path} not found in the repository: check repository.path"
+        )
+    with make_draft(parent, prefix=f"{name}-") as root:
+        yield _prepare_directory(root, tree.resolve(), source)
 
 
-def _prepare_directory(top: Path, tree: Path, source: Path) -> WorkingDirectory:
-    copy = top / "tree"
-    _link_tree(str(tree), str(copy), own=str(source))
-    directory = WorkingDirectory(top, copy / source.relative_to(tree))
+def _prepare_directory(root: Path, tree: Path, source: Path) -> WorkingDirectory:
+    copy = root / "tree"
+    _link_tree(str(tree), str(copy), module=str(source))
+    directory = WorkingDirectory(root, copy / source.relative_to(tree))
     directory.data.mkdir()
     directory.home.mkdir()
     directory.plugin_cache.mkdir()
-    (top / "tmp").mkdir()
+    (root / "tmp").mkdir()
     return directory
 
 
-def _link_tree(folder: str, destination: str, *, own: str) -> None:
-    """Copy the folder tree, with links to the files outside of `own`.
+def _link_tree(folder: str, destination: str, *, module: str) -> None:
+    """Copy the folder tree, with links to the files outside `module`.
 
-    The folders are real ones: a plan may write beside a module (`archive_file`), and `fileset`
-    doesn't follow links. Paths are strings for speed, because repositories may have many thousand
-    files.
+    Folders are created, not linked: a plan may write beside a module (`archive_file`), and
+    `fileset` doesn't follow links. Paths are strings for speed, because repositories may have
+    thousands of files.
     """
     os.mkdir(destination)
-    is_own = folder == own or folder.startswith(f"{own}{os.sep}")
+    is_in_module = folder == module or folder.startswith(f"{module}{os.sep}")
     with os.scandir(folder) as entries:
         for entry in entries:
             target = f"{destination}{os.sep}{entry.name}"
             if entry.is_symlink():
                 os.symlink(os.readlink(entry.path), target)
             elif entry.is_dir():
-                _link_tree(entry.path, target, own=own)
-            elif is_own:
+                _link_tree(entry.path, target, module=module)
+            elif is_in_module:
                 shutil.copyfile(entry.path, target)
                 os.chmod(target, 0o600 | (entry.stat().st_mode & 0o111))
             else:
                 link(entry.path, target)
 
 
-def discard(top: Path, *, stop: bool = True) -> bool:
-    """Remove the folder if its process is dead, and end programs that still run in it.
+def discard(root: Path, *, stop: bool = True) -> bool:
+    """Remove the folder if its process is dead, and kill programs that still run in it.
 
-    With `stop`, ask a living process to stop. Return whether the folder is gone.
+    With `stop`, ask a running process to stop. Return whether the folder is gone.
     """
     try:
-        with open(top / LOCK, "w") as owner:
+        with open(root / LOCK, "w") as owner:
             fcntl.flock(owner, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         if stop:
-            (top / _STOP).touch()
+            (root / _STOP).touch()
         return False
     except FileNotFoundError:
         return False
-    session.kill_by_variable(DATA_DIR, str(top / _DATA))
-    session.remove_folder(top)
-    return not top.exists()
+    session.kill_by_variable(DATA_DIR, str(root / _DATA))
+    session.remove_folder(root)
+    return not root.exists()
 
 
 def find_leftovers(parent: Path, older_than_s: float, now_s: float) -> Iterator[tuple[str, Path]]:
     """Yield (name, path) of the folders that are older than `older_than_s` seconds."""
-    for top in parent.glob("*-*") if parent.is_dir() else ():
+    for root in parent.glob("*-*") if parent.is_dir() else ():
         try:
-            is_old = now_s - top.stat().st_mtime >= older_than_s
+            is_old = now_s - root.stat().st_mtime >= older_than_s
         except FileNotFoundError:
             continue
         if is_old:
-            yield top.name.rpartition("-")[0], top
+            yield root.name.rpartition("-")[0], root
 
 
 class RunningPlans:
@@ -242,7 +240,7 @@ class RunningPlans:
             caller = asyncio.current_task()
             if caller is None or caller.cancelling():
                 raise
-            raise AgentRejected("the plan was cancelled") from None
+            raise AgentRejected("the plan was canceled") from None
         finally:
             tasks.discard(task)
             if not tasks:
@@ -253,11 +251,11 @@ class RunningPlans:
 
         Plans of this process have ended when this returns. Other processes check once a second.
         """
-        await self._stop_own(invocation)
+        await self._cancel_tasks(invocation)
         for folder in self._parent.glob(f"{_quote_id(invocation)}-*"):
             await asyncio.to_thread(discard, folder)
 
-    async def _stop_own(self, invocation: InvocationId) -> None:
+    async def _cancel_tasks(self, invocation: InvocationId) -> None:
         if tasks := set(self._tasks.get(invocation, ())):
             for task in tasks:
                 task.cancel()
@@ -278,10 +276,10 @@ class RunningPlans:
 
     @asynccontextmanager
     async def create_folder(
-        self, invocation: InvocationId, tree: Path, relative: str
+        self, invocation: InvocationId, tree: Path, module_path: str
     ) -> AsyncIterator[WorkingDirectory]:
         """Create a working directory, and stop its plan if another process asks for it."""
-        directory = create_working_directory(self._parent, _quote_id(invocation), tree, relative)
+        directory = create_working_directory(self._parent, _quote_id(invocation), tree, module_path)
         entering = asyncio.ensure_future(asyncio.to_thread(directory.__enter__))
         watcher: asyncio.Task[None] | None = None
         try:
@@ -296,14 +294,14 @@ class RunningPlans:
     async def _watch_for_stop(self, folder: WorkingDirectory, invocation: InvocationId) -> None:
         while not folder.must_stop():
             await asyncio.sleep(CHECK_STOP_EVERY.total_seconds())
-        await self._stop_own(invocation)
+        await self._cancel_tasks(invocation)
 
 
 async def _delete_folder(
     directory: AbstractContextManager[WorkingDirectory],
     entering: "asyncio.Future[WorkingDirectory]",
 ) -> None:
-    """Delete the folder, also after a cancellation while it was being created."""
+    """Delete the folder, even if the task was canceled while creating it."""
     await asyncio.wait([entering])
     if entering.exception() is None:
         await asyncio.to_thread(directory.__exit__, None, None, None)

@@ -1,4 +1,4 @@
-"""The settings of the agent `terraform`."""
+"""The settings of the `terraform` agent."""
 
 from pathlib import Path
 
@@ -6,7 +6,7 @@ from pydantic import BaseModel
 
 
 class TerraformSettings(BaseModel):
-    """What the agent runs, and what a server passes to it."""
+    """The program that the agent runs, and the variables that a server may pass to it."""
 
     terraform: Path | None = None
     """The program. Without it, the agent uses the first `terraform`, then `tofu`, on PATH."""

@@ -58,7 +58,7 @@ async def sweep_organization(
         async for run in client.list_runs(
             f"organizations/{access.organization}", MARK, only_open=True
         )
-        if _is_dead(run, installation, live) and _is_older(run, created_before)
+        if _is_orphaned(run, installation, live) and _is_older(run, created_before)
     ]
     stuck = [
         run.id for run in dead if not await cancel_run(client, run.id, force=access.force_cancel)
@@ -72,12 +72,12 @@ async def sweep_organization(
     return Leftovers(len(dead) - len(stuck), tuple(stuck))
 
 
-def _is_dead(run: Run, installation: str, live: frozenset[InvocationId]) -> bool:
-    """Return whether the run belongs to a dead invocation and can be cancelled now."""
+def _is_orphaned(run: Run, installation: str, live: frozenset[InvocationId]) -> bool:
+    """Return whether the run belongs to a dead invocation and can be canceled now."""
     invocation = find_invocation(run.message, installation)
     if invocation is None or InvocationId(invocation) in live or run.ended:
         return False
-    return run.force_cancelable or not run.is_cancelling
+    return run.force_cancelable or not run.is_canceling
 
 
 def _is_older(run: Run, moment: datetime) -> bool:

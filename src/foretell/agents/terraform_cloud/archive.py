@@ -1,6 +1,6 @@
 """Pack a Terraform configuration for upload, without the files that `.terraformignore` excludes.
 
-Equal trees give equal bytes.
+The same files always produce the same archive, byte for byte.
 """
 
 import gzip
@@ -22,13 +22,12 @@ from foretell.kit.tree import resolve_inside
 from foretell.ports import Isolation
 
 DEFAULT_RULES: Final = (".git/", ".terraform/", "!.terraform/modules/")
-"""Excluded without a `.terraformignore` (HCP Terraform, "Excluding files from upload")."""
-NEVER: Final = ("*.tfstate", "*.tfstate.*", ".terraformrc", "terraform.rc")
-"""State and credentials. No rule includes them again."""
+"""Rules that apply by default (HCP Terraform, "Excluding files from upload")."""
+ALWAYS_EXCLUDED: Final = ("*.tfstate", "*.tfstate.*", ".terraformrc", "terraform.rc")
+"""State files and credentials. A `!` rule can't include them."""
 _MAX_RULES: Final = 1000
 _MAX_CHARS: Final = 512
 _ANY_FOLDERS: Final = "**"
-_ANYWHERE: Final = 2
 _ESCAPED: Final = re.compile(r"\\(.)")
 
 
@@ -44,12 +43,12 @@ class _Rule:
 
     names: tuple[re.Pattern[str] | None, ...]
     folder: bool
-    keeps: bool
+    is_negated: bool
 
     def matches(self, parts: Sequence[str]) -> bool:
         """Return whether the rule matches the path, or a folder above it."""
-        if len(self.names) == _ANYWHERE and self.names[0] is None and self.names[1] is not None:
-            # One name in any folder, as most rules are.
+        if len(self.names) == 2 and self.names[0] is None and self.names[1] is not None:
+            # Fast path for the most common rule: one name in any folder.
             match, count = self.names[1].match, len(parts) - self.folder
             return any(match(part) for part in parts[:count])
         return self._match_parts(parts)
@@ -57,12 +56,12 @@ class _Rule:
     def _match_parts(self, parts: Sequence[str]) -> bool:
         """Match the path in one pass, without backtracking."""
         last = len(self.names)
-        places = self._add_reached({0})
+        positions = self._skip_wildcards({0})
         for number, part in enumerate(parts, 1):
-            places = self._add_reached(
-                {next_ for position in places for next_ in self._advance(position, part)}
+            positions = self._skip_wildcards(
+                {next_ for position in positions for next_ in self._advance(position, part)}
             )
-            if last in places and (number < len(parts) or not self.folder):
+            if last in positions and (number < len(parts) or not self.folder):
                 return True
         return False
 
@@ -74,38 +73,38 @@ class _Rule:
             return (position,)
         return (position + 1,) if name.match(part) else ()
 
-    def _add_reached(self, places: set[int]) -> set[int]:
+    def _skip_wildcards(self, positions: set[int]) -> set[int]:
         """Add the positions after each `**` that matches no folder."""
         for position in range(len(self.names)):
-            if position in places and self.names[position] is None:
-                places.add(position + 1)
-        return places
+            if position in positions and self.names[position] is None:
+                positions.add(position + 1)
+        return positions
 
 
 class Ignore:
-    """The rules of a `.terraformignore`. The last one that matches a path decides.
+    """The rules of a `.terraformignore`. The last one that matches a path wins.
 
     Unlike in `.gitignore`, a pattern without a leading "/" matches in every folder, and "!" can
     include files of an excluded folder.
     """
 
     def __init__(self, lines: Iterable[str]) -> None:
-        written = [line.strip() for line in lines]
-        own = [line for line in written if line.strip("!/") and not line.startswith("#")]
-        if len(own) > _MAX_RULES or any(len(line) > _MAX_CHARS for line in own):
+        stripped = [line.strip() for line in lines]
+        patterns = [line for line in stripped if line.strip("!/") and not line.startswith("#")]
+        if len(patterns) > _MAX_RULES or any(len(line) > _MAX_CHARS for line in patterns):
             raise AgentRejected(
                 f".terraformignore: at most {_MAX_RULES} rules of {_MAX_CHARS} characters are read"
             )
-        self._rules = [_parse_rule(line) for line in (*DEFAULT_RULES, *own)]
-        self._never = [_parse_rule(line) for line in NEVER]
+        self._rules = [_parse_rule(line) for line in (*DEFAULT_RULES, *patterns)]
+        self._always_excluded = [_parse_rule(line) for line in ALWAYS_EXCLUDED]
 
     def is_excluded(self, path: str) -> bool:
         """Return whether the file is excluded. `path` starts at the archive's root."""
         parts = path.split("/")
-        if any(rule.matches(parts) for rule in self._never):
+        if any(rule.matches(parts) for rule in self._always_excluded):
             return True
         last = next((rule for rule in reversed(self._rules) if rule.matches(parts)), None)
-        return last is not None and not last.keeps
+        return last is not None and not last.is_negated
 
 
 def _parse_rule(line: str) -> _Rule:
@@ -115,7 +114,9 @@ def _parse_rule(line: str) -> _Rule:
     names = [name for name in pattern.split("/") if name]
     if not pattern.startswith("/"):
         names.insert(0, _ANY_FOLDERS)
-    return _Rule(tuple(_compile_name(name) for name in names), folder, keeps=line.startswith("!"))
+    return _Rule(
+        tuple(_compile_name(name) for name in names), folder, is_negated=line.startswith("!")
+    )
 
 
 def _compile_name(name: str) -> re.Pattern[str] | None:
@@ -168,21 +169,21 @@ class Archives:
 
 
 def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
-    """Return which folder of the repository becomes the archive's root.
+    """Return the folder of the repository that becomes the archive's root.
 
     Without a working directory, that is the root module. A working directory is a path in the
     archive, so then the whole repository is packed. Raises AgentRejected if `path` and
     `working_directory` contradict each other.
     """
-    path, working = path.strip("/"), working_directory.strip("/")
-    if not working:
+    path, workdir = path.strip("/"), working_directory.strip("/")
+    if not workdir:
         return path
-    if not path or _is_same_path(path, working):
-        return "" if resolve_inside(tree, working).is_dir() else _refuse_missing_folder(working)
-    if resolve_inside(tree, f"{path}/{working}").is_dir():
+    if not path or _is_same_path(path, workdir):
+        return "" if resolve_inside(tree, workdir).is_dir() else _refuse_missing_folder(workdir)
+    if resolve_inside(tree, f"{path}/{workdir}").is_dir():
         return path
     raise AgentRejected(
-        f"the workspace's working directory {working!r} and repository.path {path!r} differ: use "
+        f"the workspace's working directory {workdir!r} and repository.path {path!r} differ: use "
         "the same folder, or omit repository.path"
     )
 
@@ -191,16 +192,16 @@ def _is_same_path(path: str, other_path: str) -> bool:
     return os.path.normpath(path) == os.path.normpath(other_path)
 
 
-def _refuse_missing_folder(working: str) -> str:
+def _refuse_missing_folder(workdir: str) -> str:
     raise AgentRejected(
-        f"the workspace's working directory {working!r} is not in the repository at this commit"
+        f"the workspace's working directory {workdir!r} is not in the repository at this commit"
     )
 
 
 def pack(tree: Path, root: str) -> Archive:
     """Pack the files below `tree/root`, except for excluded ones.
 
-    Raises AgentRejected for links that lead out of the archive, and if it is larger than
+    Raises AgentRejected for links that point outside the archive, and if it is larger than
     `MAX_BYTES`.
     """
     folder = resolve_inside(tree, root)
@@ -214,7 +215,7 @@ def pack(tree: Path, root: str) -> Archive:
         tarfile.open(fileobj=packed, mode="w", format=tarfile.PAX_FORMAT) as tar,
     ):
         for name in names:
-            _add(tar, folder, name)
+            _add_entry(tar, folder, name)
             _check_size(buffer, root)
     _check_size(buffer, root)
     modules = (os.path.dirname(name) for name in names if name.endswith(CONFIGURATION_SUFFIXES))
@@ -252,7 +253,7 @@ def _list_names(folder: Path, ignore: Ignore) -> Iterator[str]:
                 yield path
 
 
-def _add(tar: tarfile.TarFile, folder: Path, name: str) -> None:
+def _add_entry(tar: tarfile.TarFile, folder: Path, name: str) -> None:
     path = folder / name
     entry = tarfile.TarInfo(name)
     if path.is_symlink():
@@ -267,7 +268,7 @@ def _add(tar: tarfile.TarFile, folder: Path, name: str) -> None:
 
 def _read_link(folder: Path, name: str) -> str:
     target = os.readlink(folder / name)
-    if os.path.isabs(target) or not _leads_inside(folder, name):
+    if os.path.isabs(target) or not _points_inside(folder, name):
         raise AgentRejected(
             f"{name} links to a file outside of the upload: set a working directory in the "
             f"workspace to upload the whole repository, or exclude the link in {IGNORE_FILE}"
@@ -275,7 +276,7 @@ def _read_link(folder: Path, name: str) -> str:
     return target
 
 
-def _leads_inside(folder: Path, name: str) -> bool:
+def _points_inside(folder: Path, name: str) -> bool:
     try:
         resolve_inside(folder, name)
     except AgentRejected:

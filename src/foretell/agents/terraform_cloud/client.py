@@ -12,8 +12,8 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from foretell.agents.terraform_cloud.json_api import (
-    HIDDEN_OR_ABSENT,
     MAY_NOT_PLAN,
+    NOT_FOUND_HINT,
     Document,
     Members,
     Resource,
@@ -29,29 +29,29 @@ from foretell.kit.http import Http, Options, Response, RetryPolicy
 from foretell.kit.network import Network
 from foretell.ports import Budget
 
-ADVERTISED: Final = 30.0
-"""Requests per second that HCP Terraform documents, until a response says otherwise."""
+DEFAULT_RATE: Final = 30.0
+"""HCP Terraform's documented limit, in requests per second. Response headers override it."""
 _RATE_LIMIT_SHARE: Final = 0.97
 """Stay below the limit, because the server's clock differs from ours."""
 _MAX_RATE: Final = 200.0
-"""Requests per second if the server has no limit, as Terraform Enterprise can be configured."""
+"""Requests per second if the server has no limit, which Terraform Enterprise allows."""
 _LISTS_PER_SECOND: Final = 0.5
 """HCP Terraform allows 30 lists of runs per minute."""
 _MAX_WAIT: Final = timedelta(minutes=5)
 _MIN_WAIT: Final = timedelta(milliseconds=50)
 _MAX_BLOCKING_WAIT: Final = timedelta(seconds=30)
 """A waiting call occupies one of the worker's few slots."""
-TOO_MANY: Final = 429
+TOO_MANY_REQUESTS: Final = 429
 REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 _MAX_REDIRECTS: Final = 3
 _MAX_HOSTS: Final = 16
 API: Final = "api/v2"
 _JSON_API: Final = "application/vnd.api+json"
 _MAX_ATTEMPTS: Final = 5
-_WAIT_FOR: Final = timedelta(seconds=5)
-"""Longer waits happen outside of the call."""
+_MAX_INLINE_WAIT: Final = timedelta(seconds=5)
+"""For a longer wait, the call fails and the engine retries it later."""
 _MAX_PAGES: Final = 5
-_PAGE: Final = "100"
+_PAGE_SIZE: Final = "100"
 
 
 class RateLimit:
@@ -66,7 +66,7 @@ class RateLimit:
         self._budget = budget
         self.name = f"tfc:{name}"
         self._lists = f"tfc-lists:{name}"
-        self.per_second = ADVERTISED * _RATE_LIMIT_SHARE
+        self.per_second = DEFAULT_RATE * _RATE_LIMIT_SHARE
 
     async def take(self, method: str, path: str) -> None:
         """Wait until the call may be made."""
@@ -74,7 +74,7 @@ class RateLimit:
             await self._budget.take(self._lists, per_second=_LISTS_PER_SECOND, burst=5)
         await self._budget.take(self.name, per_second=self.per_second)
 
-    async def follow(self, response: Response) -> timedelta:
+    async def apply_headers(self, response: Response) -> timedelta:
         """Apply the response's rate limit headers, and return the delay before the next call.
 
         `X-RateLimit-Limit: 0` means no limit. `X-RateLimit-Reset` is in seconds, with a fraction.
@@ -83,15 +83,15 @@ class RateLimit:
         limit = _read_number(response, "x-ratelimit-limit")
         if limit is not None:
             self.per_second = max(limit, 1.0) * _RATE_LIMIT_SHARE if limit > 0 else _MAX_RATE
-        wait_for = _wait_for(response)
+        wait_for = _compute_delay(response)
         if wait_for:
             await self._budget.hold(self.name, min(wait_for, _MAX_BLOCKING_WAIT))
         return wait_for
 
 
-def _wait_for(response: Response) -> timedelta:
+def _compute_delay(response: Response) -> timedelta:
     reset = _read_number(response, "x-ratelimit-reset")
-    if response.status == TOO_MANY:
+    if response.status == TOO_MANY_REQUESTS:
         retry_after = _read_number(response, "retry-after")
         seconds = max((value for value in (retry_after, reset) if value is not None), default=1.0)
         return min(max(timedelta(seconds=seconds), _MIN_WAIT), _MAX_WAIT)
@@ -111,7 +111,7 @@ def _read_number(response: Response, header: str) -> float | None:
 
 
 class SignedUrls:
-    """Load and store content at signed URLs, without the API token.
+    """Downloads from and uploads to signed URLs, without the API token.
 
     The server returns such URLs for uploads, logs and plans. Anyone who has one can use it, so they
     are neither stored nor logged.
@@ -124,31 +124,31 @@ class SignedUrls:
         self._get_client = lru_cache(_MAX_HOSTS)(lambda origin: Http(origin, options))
 
     async def get(
-        self, address: str, attempted: str, *, secure: bool, params: Mapping[str, str] | None = None
+        self, address: str, operation: str, *, secure: bool, params: Mapping[str, str] | None = None
     ) -> Response:
-        """Load `address`, following redirects. With `secure`, only to https."""
+        """Download `address`, following redirects. With `secure`, only to https."""
         for _ in range(_MAX_REDIRECTS):
-            response = await self._send("GET", address, attempted, secure=secure, params=params)
+            response = await self._send("GET", address, operation, secure=secure, params=params)
             if response.status not in REDIRECTS:
                 return response
             address = response.headers.get("location", "")
-        raise AgentRejected(f"{attempted}: more than {_MAX_REDIRECTS} redirects")
+        raise AgentRejected(f"{operation}: more than {_MAX_REDIRECTS} redirects")
 
-    async def put(self, address: str, content: bytes, attempted: str, *, secure: bool) -> Response:
+    async def put(self, address: str, content: bytes, operation: str, *, secure: bool) -> Response:
         """Upload `content`."""
-        return await self._send("PUT", address, attempted, secure=secure, content=content)
+        return await self._send("PUT", address, operation, secure=secure, content=content)
 
     async def _send(
         self,
         method: str,
         address: str,
-        attempted: str,
+        operation: str,
         *,
         secure: bool,
         params: Mapping[str, str] | None = None,
         content: bytes | None = None,
     ) -> Response:
-        origin, path = _split_address(address, attempted, secure)
+        origin, path = _split_address(address, operation, secure)
         headers = {"Content-Type": "application/octet-stream"} if content is not None else None
         try:
             return await self._get_client(origin).request(
@@ -156,15 +156,15 @@ class SignedUrls:
             )
         except Unavailable as error:
             # The error names the address, without its query; the path may be the secret.
-            raise AgentUnavailable(f"{attempted}: {origin} did not respond") from error
+            raise AgentUnavailable(f"{operation}: {origin} did not respond") from error
 
 
-def _split_address(address: str, attempted: str, secure: bool) -> tuple[str, str]:
+def _split_address(address: str, operation: str, secure: bool) -> tuple[str, str]:
     with suppress(InvalidRequest):
         url = parse_url(address)
         if not url.user and (url.scheme == "https" or not secure):
             return str(replace(url, path="")), url.path.lstrip("/")
-    raise AgentRejected(f"{attempted}: the server redirected to an address without https")
+    raise AgentRejected(f"{operation}: the server redirected to an address without https")
 
 
 def _append_params(path: str, params: Mapping[str, str] | None) -> str:
@@ -255,19 +255,19 @@ class Client:
                 )
             except Unavailable as error:
                 raise AgentUnavailable(error.message) from error
-            wait_for = await self._rate_limit.follow(response)
-            if response.status != TOO_MANY:
+            wait_for = await self._rate_limit.apply_headers(response)
+            if response.status != TOO_MANY_REQUESTS:
                 return response
-            if wait_for > _WAIT_FOR:
+            if wait_for > _MAX_INLINE_WAIT:
                 break
         raise TooManyRequests("the API's rate limit is exhausted", retry_after=wait_for)
 
     async def get_workspace(self, organization: str, name: str) -> Workspace:
         """Return the workspace. Raises AgentRejected if the token can't see it."""
-        attempted = f"workspace {organization}/{name}"
+        operation = f"workspace {organization}/{name}"
         path = f"organizations/{quote(organization, safe='')}/workspaces/{quote(name, safe='')}"
-        response = _expect(await self.call("GET", path), attempted, 200)
-        workspace = _require_id(_read_document(response, attempted), attempted)
+        response = _require_status(await self.call("GET", path), operation, 200)
+        workspace = _require_id(_read_document(response, operation), operation)
         return Workspace(
             id=workspace.id,
             name=name,
@@ -281,7 +281,7 @@ class Client:
         response = await self.call("GET", f"organizations/{quote(organization, safe='')}/capacity")
         if response.status != 200:
             return None
-        attributes = _read_document(response, "the capacity").one.attributes
+        attributes = _read_document(response, "the capacity").first.attributes
         pending, running = attributes.get_number("pending"), attributes.get_number("running")
         return None if pending is None or running is None else (pending, running)
 
@@ -305,26 +305,26 @@ class Client:
         body = {"data": {"type": "configuration-versions", "attributes": attributes}}
         path = f"workspaces/{workspace_id}/configuration-versions"
         response = await self.call("POST", path, body=body)
-        attempted = "creating a configuration version"
+        operation = "creating a configuration version"
         created = _read_configuration_version(
-            _expect(response, attempted, 201, hint=MAY_NOT_PLAN), attempted
+            _require_status(response, operation, 201, hint=MAY_NOT_PLAN), operation
         )
         if not created.upload_url:
-            raise AgentRejected(f"{attempted}: the response has no upload-url")
+            raise AgentRejected(f"{operation}: the response has no upload-url")
         return created
 
     async def upload(self, url: str, content: bytes) -> None:
         """Upload the packed configuration."""
-        attempted = "uploading the configuration"
-        response = await self.signed_urls.put(url, content, attempted, secure=self.secure)
+        operation = "uploading the configuration"
+        response = await self.signed_urls.put(url, content, operation, secure=self.secure)
         if response.status not in (200, 201, 204):
-            raise make_upload_error(response, attempted)
+            raise make_upload_error(response, operation)
 
     async def get_configuration_version(self, id: str) -> ConfigurationVersion:
         """Return the current state of a configuration version."""
-        attempted = f"configuration version {id}"
+        operation = f"configuration version {id}"
         response = await self.call("GET", f"configuration-versions/{id}")
-        return _read_configuration_version(_expect(response, attempted, 200), attempted)
+        return _read_configuration_version(_require_status(response, operation, 200), operation)
 
     async def archive_configuration_version(self, id: str) -> None:
         """Tell the server that it may delete the upload. Errors are ignored."""
@@ -333,43 +333,45 @@ class Client:
 
     async def create_run(self, body: Mapping[str, Any]) -> Run:
         """Create a run. After a lost response the run may exist, so don't simply retry."""
-        attempted = "creating a run"
+        operation = "creating a run"
         response = await self.call("POST", "runs", body=body)
-        return _read_run(_expect(response, attempted, 201, hint=MAY_NOT_PLAN), attempted)
+        return _read_run(_require_status(response, operation, 201, hint=MAY_NOT_PLAN), operation)
 
     async def get_run(self, run_id: str) -> Run | None:
         """Return the run with its plan, or None if it was deleted or the token can't see it."""
         response = await self.call("GET", f"runs/{run_id}", params={"include": "plan"})
         if response.status == 404:
             return None
-        attempted = f"run {run_id}"
-        return _read_run(_expect(response, attempted, 200), attempted)
+        operation = f"run {run_id}"
+        return _read_run(_require_status(response, operation, 200), operation)
 
     async def get_plan(self, plan_id: str) -> RunPlan:
         """Return a run's plan, for servers that don't include it in the run."""
         response = await self.call("GET", f"plans/{plan_id}")
-        attempted = f"plan {plan_id}"
-        return parse_plan(plan_id, _read_document(_expect(response, attempted, 200), attempted).one)
+        operation = f"plan {plan_id}"
+        return parse_plan(
+            plan_id, _read_document(_require_status(response, operation, 200), operation).first
+        )
 
     async def change_run(self, run_id: str, action: str, comment: str) -> bool:
         """Cancel, discard or force-cancel a run. Return False if that isn't possible now.
 
-        The server responds with 409 if the run has ended meanwhile.
+        The server responds with 409 if the run has already ended.
         """
         response = await self.call(
             "POST", f"runs/{run_id}/actions/{action}", body={"comment": comment}
         )
         if response.status in (409, 404):
             return False
-        _expect(response, f"{action} of run {run_id}", 202, 200)
+        _require_status(response, f"{action} of run {run_id}", 202, 200)
         return True
 
     async def list_runs(self, path: str, text: str, *, only_open: bool) -> AsyncIterator[Run]:
         """Yield the plan-only runs of a workspace or an organization (`path`), newest first.
 
-        `text` is searched in their messages. Not every server supports that.
+        `text` filters the runs by message, on servers that support it.
         """
-        params = {"filter[operation]": "plan_only", "search[basic]": text, "page[size]": _PAGE}
+        params = {"filter[operation]": "plan_only", "search[basic]": text, "page[size]": _PAGE_SIZE}
         if only_open:
             params["filter[status]"] = ",".join(OPEN)
         for number in range(1, _MAX_PAGES + 1):
@@ -377,7 +379,7 @@ class Client:
                 "GET", f"{path}/runs", params={**params, "page[number]": str(number)}
             )
             document = _read_document(
-                _expect(response, "the list of runs", 200), "the list of runs"
+                _require_status(response, "the list of runs", 200), "the list of runs"
             )
             for run in document.data:
                 yield parse_run(run, document.included)
@@ -385,34 +387,34 @@ class Client:
                 return
 
 
-def _expect(
-    response: Response, attempted: str, *statuses: int, hint: str = HIDDEN_OR_ABSENT
+def _require_status(
+    response: Response, operation: str, *statuses: int, hint: str = NOT_FOUND_HINT
 ) -> Response:
     if response.status not in statuses:
-        raise make_api_error(response, attempted, hint)
+        raise make_api_error(response, operation, hint)
     return response
 
 
-def _read_document(response: Response, attempted: str) -> Document:
+def _read_document(response: Response, operation: str) -> Document:
     try:
         return parse_document(response.json())
     except InvalidRequest as error:
-        raise AgentUnavailable(f"{attempted}: {read_error(response)}") from error
+        raise AgentUnavailable(f"{operation}: {read_error(response)}") from error
 
 
-def _require_id(document: Document, attempted: str) -> Resource:
-    if not document.one.id:
-        raise AgentRejected(f"{attempted}: the response has no id")
-    return document.one
+def _require_id(document: Document, operation: str) -> Resource:
+    if not document.first.id:
+        raise AgentRejected(f"{operation}: the response has no id")
+    return document.first
 
 
-def _read_run(response: Response, attempted: str) -> Run:
-    document = _read_document(response, attempted)
-    return parse_run(_require_id(document, attempted), document.included)
+def _read_run(response: Response, operation: str) -> Run:
+    document = _read_document(response, operation)
+    return parse_run(_require_id(document, operation), document.included)
 
 
-def _read_configuration_version(response: Response, attempted: str) -> ConfigurationVersion:
-    resource = _require_id(_read_document(response, attempted), attempted)
+def _read_configuration_version(response: Response, operation: str) -> ConfigurationVersion:
+    resource = _require_id(_read_document(response, operation), operation)
     reasons = (resource.attributes.get_text("error"), resource.attributes.get_text("error-message"))
     return ConfigurationVersion(
         id=resource.id,

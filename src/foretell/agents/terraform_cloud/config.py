@@ -1,4 +1,4 @@
-"""The `config` of a job agent of type `terraform-cloud`, after templates and references."""
+"""The `config` of a job agent of type `terraform-cloud`, with templates rendered."""
 
 from contextlib import suppress
 from datetime import timedelta
@@ -49,7 +49,7 @@ class Template(BaseModel):
 class Repository(BaseModel):
     """The repository with the configuration. `path` is the folder of the root module.
 
-    `token` reads a private repository over https.
+    `token` gives access to a private repository over https.
     """
 
     model_config = STRICT

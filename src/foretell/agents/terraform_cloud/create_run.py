@@ -1,4 +1,4 @@
-"""Create a plan-only run: upload the configuration, wait for a place in the queue, start it."""
+"""Create a plan-only run: upload the configuration, wait for a slot in the queue, start it."""
 
 import re
 from collections.abc import Mapping
@@ -30,7 +30,7 @@ _MAX_MESSAGE_LENGTH: Final = 200
 
 
 def make_run_variables(values: Mapping[str, Any]) -> list[dict[str, str]]:
-    """Return the variables of a run, by name. Each value is an HCL expression.
+    """Return the variables of a run, sorted by name. Each value is an HCL expression.
 
     Raises AgentRejected for an invalid name or value.
     """
@@ -47,7 +47,7 @@ def make_run_variables(values: Mapping[str, Any]) -> list[dict[str, str]]:
 
 
 async def find_workspace(invocation: Invocation) -> Workspace:
-    """Return the workspace. Raises AgentRejected if it can't be found or planned in."""
+    """Return the workspace. Raises AgentRejected if it's missing or doesn't allow plans."""
     config = invocation.config
     workspace = await invocation.client.get_workspace(
         config.organization, config.template.workspace
@@ -92,11 +92,11 @@ async def is_uploaded(invocation: Invocation, configuration_version: str) -> boo
 async def create_run(invocation: Invocation, progress: Progress) -> Pending:
     """Upload the configuration, and create the run in the next call.
 
-    The upload is stored in between. If the response to creating the run gets lost, the run is found
-    by it.
+    The id of the configuration version is saved between the two calls. If the response to creating
+    the run is lost, that id identifies the run.
     """
     if progress.configuration_version:
-        return await _create_run_of_upload(invocation, progress)
+        return await _create_run_from_upload(invocation, progress)
     progress = progress.update(queued_at=progress.queued_at or invocation.clock.now().isoformat())
     queue, organization = invocation.run_queue, invocation.config.organization
     if ahead := await queue.reserve_slot(invocation.client, organization, invocation.id):
@@ -120,15 +120,17 @@ async def find_lost_run(invocation: Invocation, progress: Progress) -> str:
     created = invocation.created_runs
     if not progress.configuration_version or created.get_run_id(invocation.id):
         return created.get_run_id(invocation.id)
-    if progress.is_first(invocation.context.attempt) and not created.has_begun(invocation.id):
+    if progress.is_next_attempt(invocation.context.attempt) and not created.has_begun(
+        invocation.id
+    ):
         return ""
     run = await _find_run(invocation, progress.workspace, progress.configuration_version)
     return run.id if run is not None else ""
 
 
-async def _create_run_of_upload(invocation: Invocation, progress: Progress) -> Pending:
+async def _create_run_from_upload(invocation: Invocation, progress: Progress) -> Pending:
     upload = progress.configuration_version
-    if not progress.is_first(invocation.context.attempt):
+    if not progress.is_next_attempt(invocation.context.attempt):
         lost_run = await _find_run(invocation, progress.workspace, upload)
         if lost_run is not None:
             return _record_run(invocation, progress, lost_run)
@@ -150,7 +152,7 @@ async def _create_run_of_upload(invocation: Invocation, progress: Progress) -> P
     if not run.plan_only:
         await cancel_run(invocation.client, run.id)
         raise AgentRejected(
-            f"run {run.id} was created as a run that can be applied, so it was cancelled"
+            f"run {run.id} was created as a run that can be applied, so it was canceled"
         )
     return _record_run(invocation, progress, run)
 
@@ -163,8 +165,8 @@ def _wait(invocation: Invocation, progress: Progress, reason: str) -> Pending:
         waited = f"{format_duration(limit)} (queueTimeout)"
         message = f"no run could be created within {waited}: {reason}"
         raise AgentRejected(message, reason="timeout")
-    after = min(choose_poll_delay(progress.polls, queued=True), remaining)
-    return invocation.make_pending(progress.update(polls=progress.polls + 1), after, reason)
+    delay = min(choose_poll_delay(progress.polls, queued=True), remaining)
+    return invocation.make_pending(progress.update(polls=progress.polls + 1), delay, reason)
 
 
 def _retry_later(invocation: Invocation, progress: Progress, error: AgentUnavailable) -> Pending:
@@ -218,7 +220,7 @@ def _write_message(invocation: Invocation, commit: str) -> str:
 
 def _record_run(invocation: Invocation, progress: Progress, run: Run) -> Pending:
     invocation.created_runs.add(invocation.id, run.id)
-    invocation.run_queue.has_run(invocation.id)
+    invocation.run_queue.mark_created(invocation.id)
     progress = progress.update(
         run=run.id,
         polls=0,

@@ -18,23 +18,23 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.result import Done, Outcome, Pending
 from foretell.inventory.validation import format_duration
 
-COMMENT: Final = "Foretell does not need this plan any more"
+COMMENT: Final = "Foretell no longer needs this plan"
 _MAX_POLLS: Final = 3
 
 
-DECISION_AFTER: Final = timedelta(minutes=2)
-"""A plan-only run needs no decision, so its plan is shown after this time."""
+DECISION_TIMEOUT: Final = timedelta(minutes=2)
+"""How long to wait for a decision. A plan-only run needs none, so its plan is then shown."""
 
 
 async def cancel_run(client: Client, run_id: str, *, force: bool = False) -> bool:
     """Cancel or discard a run. Return whether it has ended or will end.
 
     A deleted run counts as ended. With `force`, a run that ignored the cancellation is
-    force-cancelled after the server's cool-off.
+    force-canceled after the server's cool-off.
     """
     for _ in range(_MAX_POLLS):
         run = await client.get_run(run_id)
-        if run is None or run.ended or (run.is_cancelling and not run.force_cancelable):
+        if run is None or run.ended or (run.is_canceling and not run.force_cancelable):
             return True
         for action in _choose_actions(run, force=force):
             if await client.change_run(run_id, action, COMMENT):
@@ -51,24 +51,24 @@ def _choose_actions(run: Run, *, force: bool) -> tuple[str, ...]:
 
 
 async def follow_run(invocation: Invocation, progress: Progress) -> Outcome:
-    """Look at the run once, and return its plan, Pending or an error."""
+    """Poll the run once, and return its plan, Pending or an error."""
     run = await _read_run(invocation, progress.run)
     match run.stage:
         case Stage.QUEUED | Stage.PLANNING:
             return await _wait(invocation, progress, run)
-        case Stage.WAITS_FOR_A_DECISION:
+        case Stage.AWAITING_DECISION:
             return await _wait_for_decision(invocation, progress, await _add_plan(invocation, run))
         case Stage.FINISHED | Stage.SOFT_FAILED:
             return await read_plan(invocation, progress, run)
         case Stage.ERRORED:
             return await read_errored_run(invocation, progress, await _add_plan(invocation, run))
         case Stage.CANCELLED:
-            message = f"run {run.id} was cancelled in HCP Terraform ({run.status})"
+            message = f"run {run.id} was canceled in HCP Terraform ({run.status})"
             raise AgentRejected(message, reason="cancelled")
         case Stage.NOT_PLAN_ONLY:
             await cancel_run(invocation.client, run.id)
             raise AgentRejected(
-                f"run {run.id} is {run.status}, though it is plan-only. It was cancelled"
+                f"run {run.id} is {run.status}, though it is plan-only. It was canceled"
             )
         case _:
             assert_never(run.stage)
@@ -102,25 +102,25 @@ async def _wait(invocation: Invocation, progress: Progress, run: Run) -> Pending
         progress.queued_at if queued else progress.left_queue_at, now
     )
     if remaining <= timedelta(0):
-        cancelled = await cancel_run(invocation.client, run.id)
-        message = _write_timeout_message(run, limit, queued=queued, cancelled=cancelled)
+        canceled = await cancel_run(invocation.client, run.id)
+        message = _write_timeout_message(run, limit, queued=queued, canceled=canceled)
         raise AgentRejected(message, reason="timeout")
-    after = min(choose_poll_delay(progress.polls, queued=queued), remaining)
+    delay = min(choose_poll_delay(progress.polls, queued=queued), remaining)
     progress = progress.update(polls=progress.polls + 1, status=run.status)
-    place = f", number {run.queue_position} in the queue" if run.queue_position else ""
-    return invocation.make_pending(progress, after, f"run {run.id} is {run.status}{place}")
+    position = f", number {run.queue_position} in the queue" if run.queue_position else ""
+    return invocation.make_pending(progress, delay, f"run {run.id} is {run.status}{position}")
 
 
 async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Run) -> Outcome:
     now = invocation.clock.now()
     progress = progress.update(undecided_at=progress.undecided_at or now.isoformat())
-    if compute_time_since(progress.undecided_at, now) < DECISION_AFTER:
-        after = choose_poll_delay(POLLS_AT_MAX_DELAY, queued=True)
-        return invocation.make_pending(progress, after, f"run {run.id} is {run.status}")
+    if compute_time_since(progress.undecided_at, now) < DECISION_TIMEOUT:
+        delay = choose_poll_delay(POLLS_AT_MAX_DELAY, queued=True)
+        return invocation.make_pending(progress, delay, f"run {run.id} is {run.status}")
     if run.plan is None or run.plan.status != "finished":
         await cancel_run(invocation.client, run.id)
         raise AgentRejected(
-            f"run {run.id} waits for a decision before it plans ({run.status}), so it was cancelled"
+            f"run {run.id} waits for a decision before it plans ({run.status}), so it was canceled"
         )
     outcome = await read_plan(invocation, progress, run, note="a policy check waits for a decision")
     if isinstance(outcome, Done):
@@ -128,9 +128,9 @@ async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Ru
     return outcome
 
 
-def _write_timeout_message(run: Run, limit: timedelta, *, queued: bool, cancelled: bool) -> str:
+def _write_timeout_message(run: Run, limit: timedelta, *, queued: bool, canceled: bool) -> str:
     waited = format_duration(limit)
-    end = "It was cancelled" if cancelled else "It could not be cancelled"
+    end = "It was canceled" if canceled else "It could not be canceled"
     if queued:
         return (
             f"run {run.id} was queued for longer than queueTimeout ({waited}) and is still "

@@ -1,4 +1,4 @@
-"""Hold what the steps of one invocation share, and limit how many runs the organization queues."""
+"""The state that the steps of an invocation share, and the limit on queued runs."""
 
 import random
 from collections import OrderedDict
@@ -24,13 +24,13 @@ from foretell.ports import Clock, Isolation
 READ_EVERY: Final = timedelta(seconds=5)
 _READ_FULL_EVERY: Final = timedelta(seconds=1)
 MAX_PENDING: Final = 10
-"""Create no run while this many are pending, or twice as many as run at once."""
+"""The queue is full at this many pending runs, or at twice the active runs if that's more."""
 MAX_STARTING: Final = 20
-"""Invocations of this process that are about to create a run. The server doesn't count them yet."""
+"""The limit on runs that this process is about to create, which the server can't count yet."""
 GUARANTEED_QUEUE_SLOTS: Final = 4
 """This process may always queue this many runs, even if others keep the queue full."""
-_FORGOTTEN_AFTER: Final = timedelta(minutes=2)
-"""Another process may follow the run and see it leave the queue."""
+_SLOT_TTL: Final = timedelta(minutes=2)
+"""Slots expire, because another process may be the one that sees the run leave the queue."""
 
 
 _MAX_CREATED_RUNS: Final = 10_000
@@ -49,7 +49,7 @@ class _Capacity:
 
 
 @dataclass(slots=True)
-class _Place:
+class _Slot:
     """An invocation that may create a run, or whose run is queued."""
 
     queue: str
@@ -62,43 +62,45 @@ class RunQueue:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._read = SharedRenders(max_results=64)
-        self._last: dict[str, _Capacity] = {}
-        self._places: dict[InvocationId, _Place] = {}
+        self._capacity_reads = SharedRenders(max_results=64)
+        self._last_capacity: dict[str, _Capacity] = {}
+        self._slots: dict[InvocationId, _Slot] = {}
 
     async def reserve_slot(self, client: Client, organization: str, id: InvocationId) -> int:
         """Return 0 if a run may be created now, else the number of runs ahead."""
         queue = f"{client.name}:{organization}"
         capacity = await self._read_capacity(client, organization, queue)
-        own = self._list_places(queue)
-        starting = sum(not place.has_run for place in own)
+        slots = self._list_slots(queue)
+        starting = sum(not slot.has_run for slot in slots)
         is_full = capacity.is_full() or (capacity.pending is not None and starting >= MAX_STARTING)
-        if is_full and len(own) >= GUARANTEED_QUEUE_SLOTS:
+        if is_full and len(slots) >= GUARANTEED_QUEUE_SLOTS:
             return starting + (capacity.pending or 0)
-        self._places[id] = _Place(queue, self._clock.now())
+        self._slots[id] = _Slot(queue, self._clock.now())
         return 0
 
-    def has_run(self, id: InvocationId) -> None:
+    def mark_created(self, id: InvocationId) -> None:
         """Record that the run exists, so the server counts it."""
-        if place := self._places.get(id):
-            place.has_run = True
+        if slot := self._slots.get(id):
+            slot.has_run = True
 
     def leave(self, id: InvocationId) -> None:
-        """Record that the run isn't queued any more."""
-        self._places.pop(id, None)
+        """Record that the run is no longer queued."""
+        self._slots.pop(id, None)
 
     async def _read_capacity(self, client: Client, organization: str, queue: str) -> _Capacity:
-        last = self._last.get(queue, _Capacity())
+        last = self._last_capacity.get(queue, _Capacity())
         period = (_READ_FULL_EVERY if last.is_full() else READ_EVERY).total_seconds()
         key = f"{queue}:{period}:{self._clock.now().timestamp() // period}"
-        self._last[queue] = await self._read.once(key, lambda: _read_capacity(client, organization))
-        return self._last[queue]
+        self._last_capacity[queue] = await self._capacity_reads.once(
+            key, lambda: _read_capacity(client, organization)
+        )
+        return self._last_capacity[queue]
 
-    def _list_places(self, queue: str) -> list[_Place]:
-        forgotten = self._clock.now() - _FORGOTTEN_AFTER
-        for id in [id for id, place in self._places.items() if place.taken_at < forgotten]:
+    def _list_slots(self, queue: str) -> list[_Slot]:
+        cutoff = self._clock.now() - _SLOT_TTL
+        for id in [id for id, slot in self._slots.items() if slot.taken_at < cutoff]:
             self.leave(id)
-        return [place for place in self._places.values() if place.queue == queue]
+        return [slot for slot in self._slots.values() if slot.queue == queue]
 
 
 async def _read_capacity(client: Client, organization: str) -> _Capacity:
@@ -170,7 +172,7 @@ class Progress:
     undecided_at: str = ""
     ended_at: str = ""
 
-    def is_first(self, attempt: int) -> bool:
+    def is_next_attempt(self, attempt: int) -> bool:
         """Return whether no other call can have continued from this state.
 
         The engine counts calls before it makes them. 0 means unknown.
@@ -178,7 +180,7 @@ class Progress:
         return not self.is_run_lost and attempt == self.attempt + 1
 
     def update(self, **changes: Any) -> "Progress":
-        """Return the state after this call."""
+        """Return a copy with these changes."""
         return replace(self, **changes)
 
     def make_state(self) -> JsonObject:
@@ -198,7 +200,7 @@ def compute_time_since(moment: str, now: datetime) -> timedelta:
 def choose_poll_delay(polls: int, *, queued: bool) -> timedelta:
     """Return the time until the next poll.
 
-    1 to 3 s while planning, up to 10 s in the queue. A random part keeps the targets of a plan from
+    1 to 3 s while planning, up to 10 s in the queue. Jitter keeps the targets of a plan from
     polling at the same time.
     """
     longest = 10.0 if queued else 3.0

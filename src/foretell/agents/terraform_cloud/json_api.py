@@ -24,9 +24,9 @@ _TRANSIENT_STATUSES: Final = (408, 425, 429)
 _TAG: Final = re.compile(r"<[^>]{0,500}>")
 BAD_TOKEN: Final = (
     "HCP Terraform rejected the token (401): it is wrong, expired or revoked. Create a new team or "
-    "user token, and set it where `token` refers to"
+    "user token, and update the secret that `token` refers to"
 )
-HIDDEN_OR_ABSENT: Final = (
+NOT_FOUND_HINT: Final = (
     "not found, or not allowed: HCP Terraform responds with 404 to both. Check the names, and that "
     "the token may read the workspace and queue plans"
 )
@@ -47,7 +47,7 @@ class Members:
         return self._members.get(name)
 
     def get_text(self, name: str) -> str:
-        """Return a text, or a number as text, else ""."""
+        """Return a string or a number as a string, and "" for anything else."""
         value = self.get(name)
         return str(value) if isinstance(value, str | int | float) else ""
 
@@ -105,7 +105,7 @@ class Document:
     meta: Members
 
     @property
-    def one(self) -> Resource:
+    def first(self) -> Resource:
         """The first resource of `data`."""
         return self.data[0] if self.data else Resource()
 
@@ -162,28 +162,28 @@ def _describe_page(response: Response) -> str:
     return f"got a web page instead of an API response, perhaps from a proxy: {text[:_MAX_CHARS]}"
 
 
-def make_upload_error(response: Response, attempted: str) -> AgentError:
+def make_upload_error(response: Response, operation: str) -> AgentError:
     """Return the error for a failed upload. No token is sent there, so it can't be the cause."""
     if response.status >= 500 or response.status in _TRANSIENT_STATUSES:
-        return AgentUnavailable(f"{attempted}: {read_error(response)} ({response.status})")
+        return AgentUnavailable(f"{operation}: {read_error(response)} ({response.status})")
     return AgentRejected(
-        f"{attempted}: the upload address responded with {response.status}. Check that this "
+        f"{operation}: the upload address responded with {response.status}. Check that this "
         f"machine can reach it. {read_error(response)}"
     )
 
 
-def make_api_error(response: Response, attempted: str, hint: str = "") -> AgentError:
+def make_api_error(response: Response, operation: str, hint: str = "") -> AgentError:
     """Return the error for an unexpected response. `hint` says what to do about a 404."""
     match response.status:
         case 401:
-            return AgentRejected(f"{attempted}: {BAD_TOKEN}")
+            return AgentRejected(f"{operation}: {BAD_TOKEN}")
         case 404:
-            return AgentRejected(f"{attempted}: {hint or HIDDEN_OR_ABSENT}")
+            return AgentRejected(f"{operation}: {hint or NOT_FOUND_HINT}")
         case 403:
             return AgentRejected(
-                f"{attempted}: the token lacks a permission: {read_error(response)}"
+                f"{operation}: the token lacks a permission: {read_error(response)}"
             )
         case status if status >= 500 or status in _TRANSIENT_STATUSES:
-            return AgentUnavailable(f"{attempted}: {read_error(response)} ({status})")
+            return AgentUnavailable(f"{operation}: {read_error(response)} ({status})")
         case status:
-            return AgentRejected(f"{attempted}: {read_error(response)} ({status})")
+            return AgentRejected(f"{operation}: {read_error(response)} ({status})")

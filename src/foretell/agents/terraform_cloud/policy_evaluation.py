@@ -1,6 +1,6 @@
-"""Read what policies, run tasks and the cost estimate say about a run.
+"""Read the results of a run's policies, run tasks and cost estimate.
 
-Only finished checks are read, because the output of a check that never ran doesn't end.
+Only finished checks are read, because the output of a check that never ran never ends.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -21,7 +21,7 @@ _NOT_REACHED: Final = frozenset({"pending", "queued", "running", "unreachable", 
 
 @dataclass(frozen=True, slots=True)
 class Evaluation:
-    """What was evaluated, its status, and what failed."""
+    """The result of a policy check, run task or cost estimate. `detail` describes any failures."""
 
     name: str
     status: str
@@ -47,17 +47,19 @@ async def read_evaluations(client: Client, run: Run) -> tuple[Evaluation, ...]:
     """
     evaluations: list[Evaluation] = []
     if run.policy_checks:
-        evaluations += await _read(
+        evaluations += await _fetch_evaluations(
             client, f"runs/{run.id}/policy-checks", _read_policy_checks, "policy check"
         )
     if run.task_stages:
         path = f"runs/{run.id}/task-stages?include=task_results,policy_evaluations"
-        evaluations += await _read(client, path, _read_task_stage, "task stage")
+        evaluations += await _fetch_evaluations(client, path, _read_task_stage, "task stage")
     if run.policy_evaluations:
         path = f"runs/{run.id}/tf-policy-evaluations"
-        evaluations += await _read(client, path, _read_policy_evaluation, "policy evaluation")
+        evaluations += await _fetch_evaluations(
+            client, path, _read_policy_evaluation, "policy evaluation"
+        )
     if run.cost_estimate:
-        evaluations += await _read(
+        evaluations += await _fetch_evaluations(
             client, f"cost-estimates/{run.cost_estimate}", _read_cost, "cost estimate"
         )
     reached = [evaluation for evaluation in evaluations if evaluation.status not in _NOT_REACHED]
@@ -70,17 +72,19 @@ async def _add_policy_names(client: Client, evaluation: Evaluation) -> Evaluatio
         return evaluation
     path = f"policy-evaluations/{evaluation.id}/policy-set-outcomes"
     names = [
-        outcome.name for outcome in await _read(client, path, _read_outcomes, "") if outcome.name
+        outcome.name
+        for outcome in await _fetch_evaluations(client, path, _read_outcomes, "")
+        if outcome.name
     ]
     return replace(evaluation, detail=_join_parts(evaluation.detail, ", ".join(names[:_MAX_NAMES])))
 
 
-async def _read(client: Client, path: str, read: _Read, name: str) -> list[Evaluation]:
+async def _fetch_evaluations(client: Client, path: str, read: _Read, name: str) -> list[Evaluation]:
     try:
-        answer = await client.call("GET", path)
-        if answer.status != 200:
-            return [Evaluation(name, _UNREADABLE, f"status {answer.status}")]
-        document = parse_document(answer.json())
+        response = await client.call("GET", path)
+        if response.status != 200:
+            return [Evaluation(name, _UNREADABLE, f"status {response.status}")]
+        document = parse_document(response.json())
     except (AgentError, InvalidRequest):
         return [Evaluation(name, _UNREADABLE)]
     return [evaluation for resource in document.data for evaluation in read(resource, document)]
@@ -139,10 +143,10 @@ def _read_task_stage(stage: Resource, document: Document) -> Iterator[Evaluation
 
 
 def _read_task(result: Members, stage: str) -> Evaluation:
-    weight = result.get_text("workspace-task-enforcement-level")
+    enforcement_level = result.get_text("workspace-task-enforcement-level")
     message = result.get_text("message")[:_MAX_MESSAGE_LENGTH]
     name = f"{stage} task {result.get_text('task-name')}".strip()
-    return Evaluation(name, _get_status(result), _join_parts(weight, message))
+    return Evaluation(name, _get_status(result), _join_parts(enforcement_level, message))
 
 
 def _read_policy_evaluation(evaluation: Resource, _: Document) -> Iterator[Evaluation]:
@@ -150,8 +154,8 @@ def _read_policy_evaluation(evaluation: Resource, _: Document) -> Iterator[Evalu
     counts = attributes.get_members("result-count")
     failures = _format_counts(counts, ("mandatory-failed", "advisory-failed", "errored"))
     kind = attributes.get_text("policy-kind") or attributes.get_text("stage-type")
-    opa = evaluation.id if evaluation.identifier[0] == "policy-evaluations" else ""
-    yield Evaluation(f"{kind} policies".strip(), _get_status(attributes), failures, opa)
+    evaluation_id = evaluation.id if evaluation.identifier[0] == "policy-evaluations" else ""
+    yield Evaluation(f"{kind} policies".strip(), _get_status(attributes), failures, evaluation_id)
 
 
 def _get_status(attributes: Members) -> str:

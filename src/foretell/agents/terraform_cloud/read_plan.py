@@ -34,7 +34,7 @@ from foretell.kit.output import tail
 from foretell.kit.terraform.diagnostics import read_diagnostics
 from foretell.kit.terraform.hcl import write_literal
 
-_PIECE: Final = 65536
+_CHUNK_BYTES: Final = 65536
 _MAX_BYTES: Final = 4 * 1024**2
 _STX: Final = b"\x02"
 _ETX: Final = b"\x03"
@@ -48,7 +48,7 @@ _ACTIONS: Final = {
     "delete": Action.DELETE,
     "replace": Action.REPLACE,
 }
-_WORDS: Final = {
+_ACTION_PHRASES: Final = {
     "create": "will be created",
     "update": "will be updated",
     "delete": "will be destroyed",
@@ -60,9 +60,9 @@ _WORDS: Final = {
 LOG_NOTE: Final = "only addresses and counts are shown, from the log of the run"
 
 
-WHOLE = "json-output"
+FULL = "json-output"
 REDACTED = "json-output-redacted"
-_MAX_ADDRESSES = 3
+_MAX_DOWNLOAD_ATTEMPTS = 3
 OUTPUT_TIMEOUT: Final = timedelta(seconds=60)
 """How long to wait for the JSON of a finished run."""
 _SHORT_DELAY: Final = timedelta(seconds=1)
@@ -87,7 +87,7 @@ class PlannedChange:
 
 @dataclass(frozen=True, slots=True)
 class PlanLog:
-    """A parsed log. A plain-text log only has its `end`."""
+    """A parsed log. For a plain-text log, only `end`, its last part, is set."""
 
     changes: tuple[PlannedChange, ...] = ()
     outputs: int = 0
@@ -101,13 +101,13 @@ class PlanLog:
 
 
 async def read_plan_log(urls: SignedUrls, url: str, *, secure: bool) -> PlanLog:
-    """Load and parse the log. An unreadable log gives an empty one."""
+    """Load and parse the log. If it can't be read, return an empty log."""
     if not url:
         return PlanLog()
     content = b""
     try:
         while len(content) < _MAX_BYTES and not content.endswith(_ETX):
-            params = {"limit": str(_PIECE), "offset": str(len(content))}
+            params = {"limit": str(_CHUNK_BYTES), "offset": str(len(content))}
             response = await urls.get(url, "the plan's log", secure=secure, params=params)
             if response.status != 200 or not response.body:
                 break
@@ -207,7 +207,7 @@ def _has_changes(log: PlanLog, plan: RunPlan) -> bool | None:
 def _make_resource_changes(log: PlanLog, secrets: InvocationSecrets) -> Iterator[ResourceChange]:
     for change in log.changes:
         address = secrets.mask(change.address)
-        line = f"# {address} {_WORDS.get(change.action, change.action)}\n"
+        line = f"# {address} {_ACTION_PHRASES.get(change.action, change.action)}\n"
         yield ResourceChange(
             kind=change.type,
             name=address,
@@ -248,37 +248,37 @@ _BY_STATUS = {403: Missing.FORBIDDEN, 404: Missing.FORBIDDEN, 422: Missing.TOO_O
 class PlanOutput:
     """The plan's JSON, empty if neither form is readable. `note` says what is missing.
 
-    It can be large, so it's parsed only in isolation. `is_whole`: it isn't the redacted form.
+    It can be large, so it's parsed only in isolation. `is_full` is false for the redacted form.
     """
 
     document: bytes = field(default=b"", repr=False)
-    is_whole: bool = False
+    is_full: bool = False
     note: str = ""
 
 
 async def read_plan_output(
     invocation: Invocation, plan_id: str, *, wait: bool
 ) -> PlanOutput | None:
-    """Read the full plan, else its redacted form.
+    """Read the full plan, or fall back to its redacted form.
 
     Returns None if the server is still writing it and `wait` is set.
     """
-    whole = await _read_form(invocation, plan_id, WHOLE)
-    if isinstance(whole, PlanOutput):
-        return whole
-    if whole is Missing.NOT_YET and wait:
+    full = await _read_form(invocation, plan_id, FULL)
+    if isinstance(full, PlanOutput):
+        return full
+    if full is Missing.NOT_YET and wait:
         return None
     redacted = await _read_form(invocation, plan_id, REDACTED)
     if isinstance(redacted, PlanOutput):
-        note = f"{_REASONS[whole]}: showing the redacted form, without a plan hash"
+        note = f"{_REASONS[full]}: showing the redacted form, without a plan hash"
         return replace(redacted, note=note)
     if redacted is Missing.NOT_YET and wait:
         return None
-    return PlanOutput(note=f"{_REASONS[whole]}, and there is no redacted form")
+    return PlanOutput(note=f"{_REASONS[full]}, and there is no redacted form")
 
 
 async def _read_form(invocation: Invocation, plan_id: str, form: str) -> PlanOutput | Missing:
-    attempted = f"{form} of {plan_id}"
+    operation = f"{form} of {plan_id}"
     try:
         response = await _request_plan(invocation.client, plan_id, form)
     except TooManyRequests:
@@ -286,7 +286,7 @@ async def _read_form(invocation: Invocation, plan_id: str, form: str) -> PlanOut
     except AgentUnavailable:
         return Missing.NOT_YET
     if response.status == 401:
-        raise make_api_error(response, attempted)
+        raise make_api_error(response, operation)
     if response.status != 200:
         is_unavailable = response.status < 300 or response.status >= 500
         return _BY_STATUS.get(
@@ -296,13 +296,13 @@ async def _read_form(invocation: Invocation, plan_id: str, form: str) -> PlanOut
         return Missing.NOT_YET
     if response.body.strip() in (b"", b"{}", b"null"):
         return Missing.EMPTY
-    is_whole = await invocation.isolation.run(_is_complete, response.body, attempted)
-    return PlanOutput(response.body, is_whole)
+    is_full = await invocation.isolation.run(_is_complete, response.body, operation)
+    return PlanOutput(response.body, is_full)
 
 
 async def _request_plan(client: Client, plan_id: str, form: str) -> Response:
     """Request the plan and follow the redirect. Retries get a new URL: each lasts a minute."""
-    for _ in range(_MAX_ADDRESSES):
+    for _ in range(_MAX_DOWNLOAD_ATTEMPTS):
         response = await client.call("GET", f"plans/{plan_id}/{form}")
         if response.status not in REDIRECTS:
             return response
@@ -315,11 +315,11 @@ async def _request_plan(client: Client, plan_id: str, form: str) -> Response:
     raise AgentUnavailable(f"{form} of {plan_id}: the server returned only broken addresses")
 
 
-def _is_complete(document: bytes, attempted: str) -> bool:
+def _is_complete(document: bytes, operation: str) -> bool:
     try:
         return not parse(document).partial_form
     except InvalidRequest as error:
-        raise AgentRejected(f"{attempted}: {error.message}") from error
+        raise AgentRejected(f"{operation}: {error.message}") from error
 
 
 async def read_errored_run(invocation: Invocation, progress: Progress, run: Run) -> Outcome:
@@ -327,7 +327,7 @@ async def read_errored_run(invocation: Invocation, progress: Progress, run: Run)
     if run.plan is not None and run.plan.status == "finished":
         failure = "a mandatory policy or run task rejected the plan"
         return await read_plan(invocation, progress, run, failure=failure)
-    reason = await _find_reason(invocation, run.plan) or "the log gives no reason"
+    reason = await _read_failure_reason(invocation, run.plan) or "the log gives no reason"
     advice = next((f"\n{hint}" for part, hint in _ADVICE.items() if part in reason), "")
     raise AgentRejected(f"the plan of run {run.id} failed: {reason}{advice}")
 
@@ -348,22 +348,24 @@ async def read_plan(
         )
     evaluations = await read_evaluations(invocation.client, run)
     variables = invocation.config.template.variables
-    others = await describe_other_variables(invocation.client, progress.workspace, variables)
-    read = await _read_result(invocation, output, run.plan)
+    variables_note = await describe_differing_variables(
+        invocation.client, progress.workspace, variables
+    )
+    plan_result = await _read_result(invocation, output, run.plan)
     await invocation.client.archive_configuration_version(progress.configuration_version)
     soft_failed = _SOFT_FAILED if run.stage is Stage.SOFT_FAILED else ""
-    notes = (note, output.note, *read.notes, soft_failed, *map(str, evaluations))
-    parts = (*notes, _describe_place(invocation, progress, run), others)
+    notes = (note, output.note, *plan_result.notes, soft_failed, *map(str, evaluations))
+    parts = (*notes, _describe_run(invocation, progress, run), variables_note)
     message = "; ".join(part for part in parts if part)
     return Done(
-        results=(read.result,),
+        results=(plan_result.result,),
         message=invocation.secrets.mask(message),
         phases=_make_phases(invocation, progress),
-        failure=failure or (_ERRORED if read.errored else ""),
+        failure=failure or (_ERRORED if plan_result.errored else ""),
     )
 
 
-async def _find_reason(invocation: Invocation, plan: RunPlan | None) -> str:
+async def _read_failure_reason(invocation: Invocation, plan: RunPlan | None) -> str:
     """Return why the plan failed. Mask sensitive values, which Terraform may quote."""
     reason = invocation.secrets.mask((await _read_log(invocation, plan)).reason)
     if plan is None or not reason:
@@ -380,12 +382,12 @@ def _mask_secrets(text: str, document: bytes) -> str:
 
 async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan) -> PlanResult:
     """Return the result. Use the server's counts if the full plan isn't readable."""
-    if not output.is_whole and not plan.status:
+    if not output.is_full and not plan.status:
         plan = await invocation.client.get_plan(plan.id)
     if not output.document:
         return make_log_result(await _read_log(invocation, plan), plan, invocation.secrets)
     run = UNKNOWN_RUN
-    if not output.is_whole and plan.has_changes is not None:
+    if not output.is_full and plan.has_changes is not None:
         run = RunOutcome(exit_code=2 if plan.has_changes else 0)
     secrets = invocation.secrets
     rules = Rules(choose_names(invocation.context.compare), secrets.values)
@@ -401,7 +403,7 @@ async def _read_log(invocation: Invocation, plan: RunPlan | None) -> PlanLog:
     return await read_plan_log(invocation.client.signed_urls, url, secure=invocation.client.secure)
 
 
-def _describe_place(invocation: Invocation, progress: Progress, run: Run) -> str:
+def _describe_run(invocation: Invocation, progress: Progress, run: Run) -> str:
     config = invocation.config
     address = (
         f"{config.address}/app/{config.organization}/workspaces/"
@@ -417,7 +419,7 @@ def _make_phases(invocation: Invocation, progress: Progress) -> tuple[Phase, ...
     return (Phase("queue", max(total - planning, 0.0)), Phase("plan", planning))
 
 
-async def describe_other_variables(
+async def describe_differing_variables(
     client: Client, workspace_id: str, values: Mapping[str, Any]
 ) -> str:
     """Return a note with the names of variables that differ in the workspace, or "".
@@ -431,14 +433,14 @@ async def describe_other_variables(
     except AgentError:
         return ""
     names = (
-        ", ".join(_find_other_variables(values, workspace_variables))
+        ", ".join(_find_differing_variables(values, workspace_variables))
         if workspace_variables is not None
         else ""
     )
     return f"the workspace has different values for: {names}" if names else ""
 
 
-def _find_other_variables(
+def _find_differing_variables(
     values: Mapping[str, Any], workspace_variables: Mapping[str, Members]
 ) -> Iterator[str]:
     for key, value in sorted(values.items()):
@@ -451,6 +453,6 @@ def _differs(value: Any, variable: Members) -> bool:
     """Return whether scalars differ. Ignore objects and lists, whose formatting can vary."""
     if isinstance(value, Mapping | list | tuple):
         return False
-    written = write_literal(value, "")
-    text = value if isinstance(value, str) else written
-    return variable.get_text("value").strip() not in (text.strip(), written)
+    literal = write_literal(value, "")
+    text = value if isinstance(value, str) else literal
+    return variable.get_text("value").strip() not in (text.strip(), literal)

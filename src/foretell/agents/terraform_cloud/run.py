@@ -1,4 +1,4 @@
-"""Runs of the API, and what their status means for plan-only runs."""
+"""Parse runs, and map their statuses to the stages of a plan-only run."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -20,11 +20,11 @@ _COUNTS: Final = {
 
 
 class Stage(Enum):
-    """Where a plan-only run is. Runs with an unknown status count as planning."""
+    """The stage of a plan-only run. Runs with an unknown status count as planning."""
 
     QUEUED = auto()
     PLANNING = auto()
-    WAITS_FOR_A_DECISION = auto()
+    AWAITING_DECISION = auto()
     FINISHED = auto()
     SOFT_FAILED = auto()
     ERRORED = auto()
@@ -42,7 +42,7 @@ _STAGES: Final[Mapping[Stage, tuple[str, ...]]] = {
         *("tf_policy_checked", "tf_policy_override", "cost_estimating", "cost_estimated"),
         *("policy_checking", "policy_checked"),
     ),
-    Stage.WAITS_FOR_A_DECISION: (
+    Stage.AWAITING_DECISION: (
         *("pre_plan_awaiting_decision", "post_plan_awaiting_decision", "policy_override"),
     ),
     Stage.FINISHED: ("planned_and_finished",),
@@ -55,12 +55,12 @@ _STAGES: Final[Mapping[Stage, tuple[str, ...]]] = {
         *("post_apply_completed", "applied"),
     ),
 }
-_BY_STATUS: Final = {status: stage for stage, all_ in _STAGES.items() for status in all_}
+_BY_STATUS: Final = {status: stage for stage, statuses in _STAGES.items() for status in statuses}
 FINAL: Final = frozenset({Stage.FINISHED, Stage.SOFT_FAILED, Stage.ERRORED, Stage.CANCELLED})
 ENDED: Final = frozenset(
     {status for status, stage in _BY_STATUS.items() if stage in FINAL} | {"applied"}
 )
-"""Statuses of runs that need no cancelling."""
+"""Statuses of runs that don't need to be canceled."""
 OPEN: Final = tuple(sorted(set(_BY_STATUS) - ENDED))
 
 
@@ -79,8 +79,8 @@ class RunPlan:
 class Run:
     """A run, as the API returned it.
 
-    `is_cancelling`: cancelled, but still running. After a cool-off it is `force_cancelable`.
-    `queue_position` is 0 if the run isn't queued or the server doesn't say.
+    `is_canceling` is true if the run was canceled but is still running. After a cool-off it is
+    `force_cancelable`. `queue_position` is 0 if the run isn't queued or the server doesn't say.
     """
 
     id: str
@@ -90,7 +90,7 @@ class Run:
     cancelable: bool
     discardable: bool
     force_cancelable: bool
-    is_cancelling: bool
+    is_canceling: bool
     queue_position: int
     plan: RunPlan | None
     workspace: str
@@ -108,7 +108,7 @@ class Run:
 
     @property
     def ended(self) -> bool:
-        """Return whether the run has ended, so that nothing needs to be cancelled."""
+        """Return whether the run has ended, so that nothing needs to be canceled."""
         return self.status in ENDED
 
 
@@ -121,7 +121,7 @@ def make_message_prefix(installation: str, invocation_id: str) -> str:
 
 
 def find_invocation(message: str, installation: str) -> str | None:
-    """Return the invocation that a run's message names, or None for runs of others."""
+    """Return the invocation that a run's message names, or None if the run isn't ours."""
     name, colon, _ = message.removeprefix(f"{MARK} {installation}/").partition(":")
     return name if colon and message.startswith(make_message_prefix(installation, name)) else None
 
@@ -139,7 +139,7 @@ def parse_run(run: Resource, included: Mapping[Identifier, Resource]) -> Run:
         cancelable=actions.get_flag("is-cancelable") is True,
         discardable=actions.get_flag("is-discardable") is True,
         force_cancelable=actions.get_flag("is-force-cancelable") is True,
-        is_cancelling=bool(attributes.get_text("force-cancel-available-at")),
+        is_canceling=bool(attributes.get_text("force-cancel-available-at")),
         queue_position=attributes.get_number("position-in-queue") or 0,
         plan=parse_plan(plan_id, included.get(("plans", plan_id), Resource())) if plan_id else None,
         workspace=run.get_related_id("workspace"),

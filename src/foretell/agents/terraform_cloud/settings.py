@@ -1,4 +1,4 @@
-"""The settings of the agents `terraform-cloud` and `tfe`."""
+"""The settings of the `terraform-cloud` and `tfe` agents."""
 
 from pydantic import BaseModel
 
