@@ -4,6 +4,17 @@
 -- jobs. The agent is then called with an earlier state, which its contract allows. The commit that
 -- completes the plan is synchronous, and flushes all earlier ones.
 
+-- columns: invocation_columns
+anchor.id, anchor.plan_id, anchor.target_id, anchor.dispatch_context, anchor.timeout_after,
+anchor.status, anchor.agent_state, anchor.message, anchor.started_at, anchor.attempts, plan.status,
+plan.reason, plan.deadline_at, EXISTS (SELECT FROM policy WHERE policy.workspace_id =
+plan.workspace_id)
+
+-- columns: kind_columns
+part.kind, part.current, part.proposed, part.has_changes, part.content_hash, part.plan_key_id,
+part.diff, part.additions, part.deletions, part.resources, part.resource_texts, part.suppressed,
+part.policy_sides
+
 -- name: copy_targets
 COPY deployment_plan_target (
     id, plan_id, environment_id, resource_id, environment_name, resource_name,
@@ -25,22 +36,10 @@ WHERE anchor.id = %(invocation_id)s
     AND anchor.status = 'computing'
     AND anchor.answered_at IS NULL
     AND plan.id = anchor.plan_id
-RETURNING anchor.id, anchor.plan_id, anchor.target_id, anchor.dispatch_context,
-    anchor.timeout_after, anchor.status, anchor.agent_state, anchor.message, anchor.started_at,
-    anchor.attempts,
-    plan.status, plan.reason, plan.deadline_at,
-    EXISTS (SELECT FROM policy WHERE policy.workspace_id = plan.workspace_id),
-    set_config('synchronous_commit', 'off', TRUE)
+RETURNING @invocation_columns, set_config('synchronous_commit', 'off', TRUE)
 
 -- name: invocation_to_validate
-SELECT anchor.id, anchor.plan_id, anchor.target_id, anchor.dispatch_context,
-    anchor.timeout_after, anchor.status, anchor.agent_state, anchor.message, anchor.started_at,
-    anchor.attempts,
-    plan.status, plan.reason, plan.deadline_at,
-    EXISTS (SELECT FROM policy WHERE policy.workspace_id = plan.workspace_id),
-    part.kind, part.current, part.proposed, part.has_changes, part.content_hash,
-    part.plan_key_id, part.diff, part.additions, part.deletions, part.resources,
-    part.resource_texts, part.suppressed, part.policy_sides
+SELECT @invocation_columns, @kind_columns
 FROM deployment_plan_target_result AS anchor
 JOIN deployment_plan AS plan ON plan.id = anchor.plan_id
 JOIN deployment_plan_target_result AS part
@@ -52,14 +51,7 @@ ORDER BY part.position
 
 -- The id can be that of the invocation or of one of its results.
 -- name: answered_invocation
-SELECT anchor.id, anchor.plan_id, anchor.target_id, anchor.dispatch_context,
-    anchor.timeout_after, anchor.status, anchor.agent_state, anchor.message, anchor.started_at,
-    anchor.attempts,
-    plan.status, plan.reason, plan.deadline_at,
-    EXISTS (SELECT FROM policy WHERE policy.workspace_id = plan.workspace_id),
-    part.kind, part.current, part.proposed, part.has_changes, part.content_hash,
-    part.plan_key_id, part.diff, part.additions, part.deletions, part.resources,
-    part.resource_texts, part.suppressed, part.policy_sides
+SELECT @invocation_columns, @kind_columns
 FROM deployment_plan_target_result AS anchor
 JOIN deployment_plan AS plan ON plan.id = anchor.plan_id
 JOIN deployment_plan_target_result AS part
@@ -189,9 +181,7 @@ ORDER BY target.environment_name, target.resource_name, target.resource_identifi
     part.place, part.invocation_id, part.position
 
 -- name: result
-SELECT anchor.status, part.kind, part.current, part.proposed, part.has_changes,
-    part.content_hash, part.plan_key_id, part.diff, part.additions, part.deletions,
-    part.resources, part.resource_texts, part.suppressed, part.policy_sides
+SELECT anchor.status, @kind_columns
 FROM deployment_plan_target_result AS part
 JOIN deployment_plan_target_result AS anchor ON anchor.id = part.invocation_id
 WHERE part.id = %(result_id)s AND part.plan_id = %(plan_id)s AND part.answered_at IS NOT NULL
