@@ -1,7 +1,8 @@
 """Encode values canonically, and compute digests of the form "scheme:<64 hex>".
 
-Two values have the same bytes only if they are the same JSON value. The order of keys doesn't
-matter, and tuples count as lists. 1, 1.0 and true are different, and so are null and a missing key.
+Two values have the same bytes if and only if they are the same JSON value. The order of keys
+doesn't matter, and tuples count as lists. 1, 1.0 and true are different, and so are null and a
+missing key.
 
 Each value is written as a tag, a length and the content, so no text can imitate a boundary:
 `n` None, `t` `f` bool, `#` number by its text, `s` text in UTF-8, `b` bytes, `l` list, `m` mapping.

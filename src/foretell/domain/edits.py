@@ -35,7 +35,7 @@ MANY_TARGETS = 20
 _HIDDEN_VALUES = ("(sensitive", "***", "(known after apply)")
 _INPUT_KIND = "values"
 _MAX_COMPARED_LENGTH = 32_000
-"""Longer differences keep the summary of the whole change: parsing them for each edit is slow."""
+"""Longer diffs keep the summary of the whole change: parsing them for each edit is slow."""
 
 
 @dataclass(eq=False)

@@ -1,4 +1,4 @@
-"""Mask on every target of a plan what is secret on one of them (ADR 16)."""
+"""Mask each target's secrets in the results of all targets of a plan (ADR 16)."""
 
 import asyncio
 from dataclasses import replace

@@ -41,7 +41,7 @@ async def reuse_results(
 def _select_reusable(
     targets: Sequence[TargetState], retry_target: TargetId | None
 ) -> dict[tuple[str, str, AgentRef], InvocationState]:
-    """Return the completed invocations, and those with another error than `retry_target`."""
+    """Return the completed invocations, and those whose error differs from `retry_target`'s."""
     rows = aggregate_targets(targets)
     retried_errors = {row.message for row in rows if retry_target in (None, row.target.id)}
     return {

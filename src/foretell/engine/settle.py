@@ -24,7 +24,7 @@ from foretell.ports import Clock, Job, Step, Store, Tx
 async def settle(store: Store, clock: Clock, key: bytes, plan_id: PlanId) -> None:
     """Complete the plan if it has its targets and no invocation is open.
 
-    Masks secrets across targets first, also in a plan that was stopped. `key` is the
+    Masks secrets across targets first, even in a plan that was stopped. `key` is the
     installation's key.
     """
     async with store.begin() as tx:

@@ -32,7 +32,7 @@ class _Entry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class CacheLimit:
-    """The size from which nothing is added to `cache_dir`. None means no limit.
+    """The size limit of `cache_dir`. If `max_bytes` is None, there is no limit.
 
     The entries that are being written when the cache becomes full can exceed it.
     """

@@ -12,8 +12,7 @@ def tail(output: bytes | str, limit: int = 2000) -> str:
     """Return the last `limit` characters of a program's output, from the start of a line, masked.
 
     Programs print the reason last. The text is masked before it is cut to `limit`, so that no
-    partial
-    token remains.
+    partial token remains.
     """
     end = output[-_MASKED_LENGTH:]
     text = end.decode("utf-8", "replace") if isinstance(end, bytes) else end

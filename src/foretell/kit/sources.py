@@ -72,7 +72,7 @@ class AllowList:
 
 
 def is_source(address: Address, source: Source | None) -> bool:
-    """Return whether `address` is the repository that a local plan is about."""
+    """Return whether `address` is the repository being planned locally."""
     if source is None or not isinstance(address, Path):
         return False
     return address.resolve() == Path(source.repository).resolve()
@@ -153,20 +153,20 @@ class Sources:
         )
 
 
-def _is_below(place: Address, allowed: Address) -> bool:
-    """Return whether `place` is `allowed` or below it. `…/acme` doesn't allow `…/acme-evil`."""
-    if isinstance(place, Path) and isinstance(allowed, Path):
-        return place.is_absolute() and is_inside_any(place, [allowed])
-    if isinstance(place, Path) or isinstance(allowed, Path):
+def _is_below(address: Address, allowed: Address) -> bool:
+    """Return whether `address` is `allowed` or below it. `…/acme` doesn't allow `…/acme-evil`."""
+    if isinstance(address, Path) and isinstance(allowed, Path):
+        return address.is_absolute() and is_inside_any(address, [allowed])
+    if isinstance(address, Path) or isinstance(allowed, Path):
         return False
     if (
-        ".." in place.path
-        or "%" in place.path
-        or _identify_server(place) != _identify_server(allowed)
+        ".." in address.path
+        or "%" in address.path
+        or _identify_server(address) != _identify_server(allowed)
     ):
         return False
     path, allowed_path = (
-        url.path.removesuffix("/").removesuffix(".git") for url in (place, allowed)
+        url.path.removesuffix("/").removesuffix(".git") for url in (address, allowed)
     )
     return path == allowed_path or path.startswith(f"{allowed_path}/")
 

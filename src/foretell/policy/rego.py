@@ -1,8 +1,7 @@
 """Read a Rego module's syntax tree: its package, its rules, and its references.
 
 The tree is the result of OPA's `rego.parse_module`. It has no line numbers, so a reference is
-looked
-up in the text.
+looked up in the text.
 """
 
 import json

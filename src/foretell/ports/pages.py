@@ -48,7 +48,7 @@ class PageTx(Protocol):
     async def list_plan_history(
         self, deployment_id: DeploymentId, before: str, limit: int
     ) -> Sequence[Plan]:
-        """Return the plans that are older than the plan `before`, or all for "", newest first.
+        """Return a page of plans, newest first. `before` is the last id of the previous page.
 
         All lists of this port include expired plans for 30 days, with only their tag and commit.
         """

@@ -128,10 +128,10 @@ class PlanTx(Protocol):
         """Save the verdicts and settle the invocation."""
 
     async def save_fingerprints(self, invocation: Invocation, fingerprints: bytes) -> None:
-        """Save the fingerprints of the invocation's secrets, in the block of `save_done`."""
+        """Save the fingerprints of the invocation's secrets, in the transaction of `save_done`."""
 
     async def take_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]:
-        """Delete and return the plan's fingerprints. A second caller waits for the first block."""
+        """Delete and return the plan's fingerprints. Other callers wait for this transaction."""
 
     async def list_messages(self, plan_id: PlanId) -> Mapping[InvocationId, str]:
         """Return the message of every invocation, "" if it has none."""
@@ -145,7 +145,7 @@ class PlanTx(Protocol):
         """Overwrite the message, and the texts of the saved results of the same kinds."""
 
     async def delete_verdicts(self, invocation_id: InvocationId) -> bool:
-        """Delete the verdicts and open the invocation again. Returns False if it has none."""
+        """Delete the verdicts and reopen the invocation. Returns False if it has none."""
 
     async def count_open_invocations(self, plan_id: PlanId) -> int:
         """Return how many invocations are not settled."""

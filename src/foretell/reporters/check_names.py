@@ -14,9 +14,7 @@ _SCOPE_DIGITS = 8
 def make_external_id(report: PlanReport, row: TargetRollup | None, request: PlanRequest) -> str:
     """Return the id of a target's check, or of the check for all targets if `row` is None.
 
-    It's `DEPLOYMENT/ENVIRONMENT/RESOURCE` or `DEPLOYMENT[?SCOPE]`, with ids that are the same in
-    every
-    plan.
+    It's `DEPLOYMENT/ENVIRONMENT/RESOURCE` or `DEPLOYMENT[?SCOPE]`, with ids that never change.
     """
     if row is not None:
         target = row.target
