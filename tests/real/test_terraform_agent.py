@@ -16,7 +16,7 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.result import Done
 from foretell.formats.tfplan.hash import EMPTY_HASH, hash_plan
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.result import to_result
+from foretell.formats.tfplan.result import make_plan_result
 from foretell.inventory.secrets import References
 from foretell.kit.tree import remove
 from foretell.settings import make_settings
@@ -220,7 +220,7 @@ async def test_a_targeted_plan_is_incomplete(world: World) -> None:
     )
     assert world.call("plan", "-target=terraform_data.a", "-out=p", cwd=own) == 0
     plan_json = world.read_output("show", "-json", "p", cwd=own)
-    converted = to_result(parse(plan_json), key=Key(KEY.encode()))
+    converted = make_plan_result(parse(plan_json), key=Key(KEY.encode()))
     assert [resource.name for resource in converted.result.resources] == ["terraform_data.a"]
     assert "incomplete: targeted" in str(converted.notes)
 

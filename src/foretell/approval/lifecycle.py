@@ -66,7 +66,7 @@ def _find_reason(run: Run, plans: Sequence[Plan], is_manual: bool) -> Reason | N
             return None
 
 
-def explain_moot(situation: Situation, decision: Decision) -> str:
+def find_supersede_reason(situation: Situation, decision: Decision) -> str:
     """Return why the live plan must be superseded, or "" if it stays."""
     plan = situation.plan
     if plan is None or not decision.is_conclusive or decision.plan == plan.name:

@@ -13,7 +13,7 @@ import structlog
 from foretell.approval.decision import Decision, Situation, decide
 from foretell.approval.exports import Exports
 from foretell.approval.history import Job, Operation, Outcome, Run, record_start
-from foretell.approval.lifecycle import explain_moot, make_job
+from foretell.approval.lifecycle import find_supersede_reason, make_job
 from foretell.approval.messages import Event, describe_run
 from foretell.approval.plan import Condition
 from foretell.controller import job_spec, metrics, storage
@@ -73,7 +73,7 @@ class _Reconcile:
             await self._finalize(situation)
             return decision.wait_for
         await self._adopt_secrets(situation, state)
-        if cause := explain_moot(situation, decision):
+        if cause := find_supersede_reason(situation, decision):
             await self.plans.supersede_live(cause)
         if decision.is_conclusive:
             await self.plans.prune()

@@ -23,7 +23,7 @@ from foretell.domain.inventory import CompareSettings
 from foretell.domain.plan import CommitRef, PlanId
 from foretell.domain.result import Action, Done, Leftovers, Pending, Unsupported
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.result import to_result
+from foretell.formats.tfplan.result import make_plan_result
 from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.services.in_process import call_in_process
 from tests.services.terraform_cloud.archivist import OBJECTS
@@ -966,7 +966,7 @@ async def test_rules_see_the_same_input_as_for_a_local_plan(world: World) -> Non
         await plan_until_done(world, world.make_context(planKey={"env": "PLAN_KEY"}))
     ).results[0]
     key = Key(b"k" * 32, remote.plan_key_id)
-    assert remote == to_result(parse(json.dumps(UPDATE)), key=key).result
+    assert remote == make_plan_result(parse(json.dumps(UPDATE)), key=key).result
 
 
 async def test_repeated_sweeps_rarely_list_the_runs(world: World) -> None:

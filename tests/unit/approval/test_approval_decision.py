@@ -7,7 +7,7 @@ import pytest
 from foretell.approval.decision import MINUTE, Decision, Situation, compute_retry_delay, decide
 from foretell.approval.exports import Exports
 from foretell.approval.history import Failures, History, Job, Operation, Outcome, Run, record_run
-from foretell.approval.lifecycle import explain_moot
+from foretell.approval.lifecycle import find_supersede_reason
 from foretell.approval.plan import EMPTY_HASH, Plan, Reason
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -138,7 +138,7 @@ def test_decision(situation, decision):
 def test_decisions_that_outrank_an_apply_keep_the_plan(changes, expected):
     situation = change(DELETING, plan=pending("Manual"), **changes)
     assert decide(situation) == replace(expected, is_conclusive=False)
-    assert not explain_moot(situation, decide(situation))
+    assert not find_supersede_reason(situation, decide(situation))
 
 
 @pytest.mark.parametrize(
@@ -162,7 +162,7 @@ def test_retry_delay(failures, limit, minutes):
 )
 def test_moot_plans(situation, plan, reason):
     situation = change(situation, plan=plan)
-    assert reason in explain_moot(situation, decide(situation))
+    assert reason in find_supersede_reason(situation, decide(situation))
 
 
 @pytest.mark.parametrize(

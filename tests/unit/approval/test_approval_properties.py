@@ -20,8 +20,8 @@ from foretell.approval.history import (
     record_start,
 )
 from foretell.approval.lifecycle import (
-    explain_moot,
     find_live_plan,
+    find_supersede_reason,
     make_job,
     supersede,
     sync_plans,
@@ -50,7 +50,7 @@ def reconcile(world: World, run: Run | None) -> World:
         situation, history=history, state_hash=state_hash, plan=find_live_plan(plans)
     )
     decision = decide(situation)
-    if explain_moot(situation, decision):
+    if find_supersede_reason(situation, decision):
         plans = [supersede(plan) for plan in plans]
     if job := make_job(TARGET, situation, decision):
         history = record_start(history, job)

@@ -11,7 +11,7 @@ from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import collect_secrets, redact
 from foretell.formats.tfplan.report import make_summary
-from foretell.formats.tfplan.result import PlanResult, to_result
+from foretell.formats.tfplan.result import PlanResult, make_plan_result
 from foretell.formats.tfplan.verdict import judge
 
 SECRET = "Canary-77-of-the-mine"
@@ -75,7 +75,7 @@ def everything_shown(plan_to_show: Plan) -> str:
     """
     redacted, secrets = redact(plan_to_show), collect_secrets(plan_to_show)
     verdict = judge(redacted)
-    result = to_result(plan_to_show, key=Key(KEY, "id"))
+    result = make_plan_result(plan_to_show, key=Key(KEY, "id"))
     other = parse(dumps({**plan_to_show.document, "resource_changes": [], "output_changes": {}}))
     return "\n".join(
         [

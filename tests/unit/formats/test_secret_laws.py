@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from foretell.formats.kubernetes import compare
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.result import to_result
+from foretell.formats.tfplan.result import make_plan_result
 from tests.unit.formats.manifests import config_map, deployment, fuzz, secret, stream
 from tests.unit.formats.plan_samples import (
     REAL_PLANS,
@@ -169,7 +169,7 @@ def test_names_of_changed_objects_are_readable(
         change("aws_s3_bucket.b", action, *sides),
         change("x_secret.s", "create", None, held, after_sensitive={"text": True}),
     )
-    shown = "\n".join(shown_texts(to_result(parse(plan))))
+    shown = "\n".join(shown_texts(make_plan_result(parse(plan))))
     assert f'bucket = "{name}"' in shown
     assert "Birch-Saddle-77" not in shown
     manifests = stream(secret(stringData={"text": text}), config_map(name, a="1"))

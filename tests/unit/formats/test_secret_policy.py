@@ -14,7 +14,7 @@ from foretell.formats.policy_input import make_policy_input
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.secrets.names import Names
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.result import to_result
+from foretell.formats.tfplan.result import make_plan_result
 from foretell.testing.agents import make_context, make_side
 from tests.unit.formats.manifests import config_map, secret, stream
 from tests.unit.formats.plan_samples import change, document, shown_texts
@@ -24,7 +24,7 @@ TOKEN = "q8Zt1VnR4kLw9XbC2mYd"
 
 
 def terraform_text(*changes: Any) -> str:
-    return "\n".join(shown_texts(to_result(parse(document(*changes)))))
+    return "\n".join(shown_texts(make_plan_result(parse(document(*changes)))))
 
 
 def created(address: str, after: Any, *marked: str) -> Any:

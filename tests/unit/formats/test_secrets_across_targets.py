@@ -19,7 +19,7 @@ from foretell.formats.policy_input import parse_manifests
 from foretell.formats.secrets.across_targets import PlanSecrets
 from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.result import to_result
+from foretell.formats.tfplan.result import make_plan_result
 from tests.unit.formats.manifests import config_map, stream
 from tests.unit.formats.plan_samples import change, document
 
@@ -35,7 +35,7 @@ def make_manifest_result(current: list[Any], proposed: list[Any]) -> KindResult:
 
 
 def make_terraform_result(*changes: Any) -> KindResult:
-    return to_result(parse(document(*changes))).result
+    return make_plan_result(parse(document(*changes))).result
 
 
 def mask(result: KindResult, *secrets: str) -> KindResult:

@@ -11,7 +11,7 @@ from foretell.formats.tfplan.hash import hash_plan
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.report import write_markdown
-from foretell.formats.tfplan.result import to_result
+from foretell.formats.tfplan.result import make_plan_result
 from foretell.formats.tfplan.verdict import judge
 from tests.unit.formats.plan_samples import KEY, REAL_PLANS, SECRET, change, document, plan
 
@@ -116,7 +116,7 @@ def test_parses_drift_of_terraform_1_0() -> None:
     del drifted["address"]
     parsed = plan(resource_drift=[{**drifted, "module_address": "module.m"}])
     assert [drifted_resource.address for drifted_resource in parsed.drift] == ['module.m.x.a["k"]']
-    assert to_result(parsed).result.has_changes is False
+    assert make_plan_result(parsed).result.has_changes is False
 
 
 def test_missing_flags_are_none() -> None:
@@ -166,4 +166,4 @@ def test_shows_or_refuses_a_plan_with_any_value_anywhere(whole, place, value) ->
     holder, key = all_places[place % len(all_places)]
     holder[key] = value
     with suppress(InvalidRequest):
-        to_result(parse(json.dumps(document)))
+        make_plan_result(parse(json.dumps(document)))

@@ -15,7 +15,7 @@ from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import Rules, redact
 from foretell.formats.tfplan.report import make_summary, write_markdown
-from foretell.formats.tfplan.result import to_result
+from foretell.formats.tfplan.result import make_plan_result
 from foretell.formats.tfplan.verdict import judge
 from foretell.web.files import write_terraform_file
 from tests.apply_diff import apply_diff
@@ -328,7 +328,7 @@ def test_compares_json_text_as_json() -> None:
     assert "b = " not in text
     same = plan(change("x.p", "update", {"j": '{"a":1,"b":2}'}, {"j": '{ "b":2, "a":1 }'}))
     assert "formatting only" in render(same)
-    assert to_result(same).result.resources[0].tags == ("formatting only",)
+    assert make_plan_result(same).result.resources[0].tags == ("formatting only",)
     assert judge(same).counts.update == 1
 
 
@@ -336,7 +336,7 @@ def test_compares_json_text_in_a_list() -> None:
     given = plan(change("x.p", "update", {"l": ['{"a":1,"b":2}']}, {"l": ['{"b": 2, "a": 1}']}))
     assert "~ jsonencode(…), # formatting only" in render(given)
     assert render(given).count("formatting only") == 1
-    assert to_result(given).result.resources[0].tags == ("formatting only",)
+    assert make_plan_result(given).result.resources[0].tags == ("formatting only",)
 
 
 @pytest.mark.parametrize(("old", "new"), [("\r\n", "\n"), ("\n", "\r\n")])
@@ -379,7 +379,7 @@ def test_shows_tags_that_change_everywhere_once_and_last(*, has_own_values: bool
     assert all(f"# x.queue[{n}] will be updated" in text for n in numbers)
     assert "(only these tags change, on 9 resources" in text
     assert ("The values are those of the first" in text) is has_own_values
-    changes = to_result(plan(*updates)).result.resources
+    changes = make_plan_result(plan(*updates)).result.resources
     assert [item.impact for item in changes[:2]] == [Impact.CONFIGURATION, Impact.METADATA]
 
 
@@ -428,7 +428,7 @@ def test_hides_secrets_in_encoded_text() -> None:
 def test_says_that_an_update_has_no_difference() -> None:
     same = plan(change("x.m", "update", {"a": {"b": 1}, "c": None}, {"a": {"b": 1}}))
     assert "# the plan shows no difference for this update" in render(same)
-    (resource,) = to_result(same).result.resources
+    (resource,) = make_plan_result(same).result.resources
     assert resource.tags == ("no difference",)
 
 
@@ -483,13 +483,13 @@ def test_a_sensitivity_change_is_shown_without_the_value() -> None:
     given = real("sensitivity_only")
     text = render(given)
     assert "(sensitive value) # sensitivity changes" in text
-    assert "sensitivity only" in to_result(given).result.resources[0].tags
+    assert "sensitivity only" in make_plan_result(given).result.resources[0].tags
 
 
 def test_notes_name_failed_checks_without_secrets() -> None:
     problem = {"problems": [{"message": f"port is\n  closed for {SECRET}"}]}
     check = {"address": {"to_display": "check.port"}, "status": "fail", "instances": [problem]}
-    result = to_result(plan(checks=[check]), rules=Rules(secrets=frozenset({SECRET})))
+    result = make_plan_result(plan(checks=[check]), rules=Rules(secrets=frozenset({SECRET})))
     assert result.notes == ("failed checks: 1", "check.port: port is closed for ***")
 
 
@@ -525,7 +525,7 @@ def test_shows_only_the_changed_line_of_a_long_text() -> None:
 def test_an_output_whose_value_stays_changes_its_sensitivity() -> None:
     given = plan(outputs={"o": output("update", SECRET, SECRET, before_sensitive=True)})
     assert "~ o = (sensitive value) # sensitivity changes" in render(given)
-    (changed,) = to_result(given).result.resources
+    (changed,) = make_plan_result(given).result.resources
     assert changed.diff.endswith("+o = (sensitive value) # sensitivity changes\n")
 
 
@@ -602,7 +602,7 @@ def test_escapes_control_characters() -> None:
         f'x.a["{hostile}"]', "update", {"v": hostile, hostile: 1}, {"v": "m\n" + hostile}
     )
     given = plan(entry, outputs={"o": output("create", None, hostile)})
-    result = to_result(given).result
+    result = make_plan_result(given).result
     texts = [render(given), result.current, result.proposed, result.diff or ""]
     texts += [item.name + item.diff for item in result.resources]
     assert not any(char in text for char in "\x1b\u202e\x07\x9b" for text in texts)
@@ -626,7 +626,7 @@ ENTRIES = [
 
 @pytest.mark.parametrize("entry", ENTRIES)
 def test_every_change_has_a_diff_that_applies(entry) -> None:
-    (item,) = to_result(plan(entry)).result.resources
+    (item,) = make_plan_result(plan(entry)).result.resources
     assert item.diff
     assert item.additions + item.deletions > 0
     assert apply_diff(item.before, item.diff) == item.after
@@ -646,7 +646,7 @@ def test_any_values_and_unknowns_give_a_page_and_a_diff_that_applies(
 ) -> None:
     given = plan(change("x.a", "update", before, after, after_unknown=unknown))
     assert "x.a" in render(given)
-    result = to_result(given, key=Key(KEY, "k")).result
+    result = make_plan_result(given, key=Key(KEY, "k")).result
     for item in result.resources:
         assert item.diff == "" or apply_diff(item.before, item.diff) == item.after
     assert result.content_hash.startswith("p2:")
@@ -661,7 +661,7 @@ def test_result_has_everything_that_reports_read() -> None:
         change("x.e", "no-op", {}, {}, previous_address="x.old"),
         outputs={"o": output("update", 1, 2)},
     )
-    whole = to_result(given, key=Key(KEY, "key-1"))
+    whole = make_plan_result(given, key=Key(KEY, "key-1"))
     result = whole.result
     assert (result.kind, result.has_changes, result.plan_key_id) == ("plan", True, "key-1")
     assert [(r.name, r.action) for r in result.resources] == [
@@ -683,7 +683,7 @@ def test_rules_get_a_redacted_plan_with_plain_numbers() -> None:
     marked = {"after_sensitive": {"pw": True}}
     made = change("x.a", "create", None, {**numbers, "pw": SECRET}, **marked)
     given = parse(dumps(document(made, prior_state={"note": SECRET})))
-    policy = to_result(given).result.policy
+    policy = make_plan_result(given).result.policy
     assert policy is not None
     told = json.loads(json.dumps(policy.proposed, allow_nan=False))
     after = told["resource_changes"][0]["change"]["after"]
@@ -694,11 +694,11 @@ def test_rules_get_a_redacted_plan_with_plain_numbers() -> None:
 
 def test_the_time_of_planning_does_not_change_the_result() -> None:
     one, two = (plan(change("x.a", "create", None, {"v": 1}), timestamp=t) for t in ("1", "2"))
-    assert to_result(one) == to_result(two)
+    assert make_plan_result(one) == make_plan_result(two)
 
 
 def test_result_has_no_hash_without_a_key() -> None:
-    result = to_result(plan(change("x.a", "create", None, {"v": 1}))).result
+    result = make_plan_result(plan(change("x.a", "create", None, {"v": 1}))).result
     assert (result.content_hash, result.plan_key_id) == ("", "")
 
 
@@ -752,7 +752,7 @@ def test_an_equal_output_is_listed_without_a_reason(mark: bool) -> None:
     marks = {"before_sensitive": mark, "after_sensitive": mark}
     given = plan(outputs={"o": output("update", "https://a.test", "https://a.test", **marks)})
     assert "~ o = (unchanged value)\n" in render(given)
-    assert "shows no difference" in to_result(given).result.resources[0].diff
+    assert "shows no difference" in make_plan_result(given).result.resources[0].diff
 
 
 @pytest.mark.parametrize(
@@ -772,7 +772,7 @@ def test_the_exception_among_many_updates_comes_first(noise: str, is_folded: boo
     text = write_markdown(redact(given), judge(given))
     assert text.index("x.q7") < text.index("timeout") < text.index("x.q0")
     assert ("(x.q7 also changes timeout)" in text) is is_folded
-    assert to_result(given).result.resources[0].name == "x.q7"
+    assert make_plan_result(given).result.resources[0].name == "x.q7"
 
 
 def test_a_few_tags_with_different_values_are_all_shown() -> None:
@@ -794,7 +794,7 @@ def test_replacements_are_listed_above_the_table() -> None:
 def test_mixed_line_endings_do_not_hide_an_added_line() -> None:
     given = plan(change("x.a", "update", {"v": "a\r\nb\nd\r\n"}, {"v": "a\nb\nc\nd\n"}))
     assert "line endings change from mostly CRLF to LF" in render(given)
-    assert "\n     a\n     b\n+    c\n     d\n" in to_result(given).result.resources[0].diff
+    assert "\n     a\n     b\n+    c\n     d\n" in make_plan_result(given).result.resources[0].diff
 
 
 def pack(*members: str) -> dict[str, str]:
@@ -821,5 +821,7 @@ def test_gzipped_text_that_is_unsafe_to_show_is_not_decoded(members: tuple[str, 
 
 def test_the_same_text_with_another_compression_is_a_change() -> None:
     repacked = {"v": b64encode(gzip.compress(b"a=1", compresslevel=0)).decode()}
-    (changed,) = to_result(plan(change("x.a", "update", pack("a=1"), repacked))).result.resources
+    (changed,) = make_plan_result(
+        plan(change("x.a", "update", pack("a=1"), repacked))
+    ).result.resources
     assert "only the encoding changes" in changed.diff

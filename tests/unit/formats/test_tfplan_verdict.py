@@ -4,7 +4,7 @@ from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.report import make_summary
-from foretell.formats.tfplan.result import to_result
+from foretell.formats.tfplan.result import make_plan_result
 from foretell.formats.tfplan.verdict import RunOutcome, Word, count, judge
 from tests.unit.formats.plan_samples import change, output, plan, real
 
@@ -57,9 +57,9 @@ def test_data_sources_are_never_destroyed() -> None:
 def test_a_removed_data_source_is_no_change() -> None:
     parsed = plan(change("data.a.b", "delete", {"v": 1}, mode="data"), applyable=True)
     assert (judge(parsed).word, judge(parsed).notes) == (Word.NO_CHANGES, ())
-    assert to_result(parsed).result.resources == ()
+    assert make_plan_result(parsed).result.resources == ()
     assert make_summary(redact(parsed), judge(parsed))["changes"] == []
-    assert "data.a.b" not in str(to_result(parsed).result.diff)
+    assert "data.a.b" not in str(make_plan_result(parsed).result.diff)
 
 
 def test_counts_outputs_deferred_changes_and_actions() -> None:

@@ -24,7 +24,7 @@ from foretell.formats.tfplan.fingerprint import make_fingerprint
 from foretell.formats.tfplan.hash import choose_plan_key
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import Rules
-from foretell.formats.tfplan.result import PlanResult, to_result
+from foretell.formats.tfplan.result import PlanResult, make_plan_result
 from foretell.formats.tfplan.verdict import RunOutcome
 from foretell.inventory.ignore import choose_names
 from foretell.inventory.validation import FieldError
@@ -217,7 +217,7 @@ def _read_plan(output: PlanOutput, key: Key, rules: Rules) -> PlanResult:
     """Return the result. Raises AgentRejected if the plan can't be read or has failed."""
     run = RunOutcome(exit_code=output.exit_code)
     try:
-        result = to_result(parse(output.document), key=key, rules=rules, run=run)
+        result = make_plan_result(parse(output.document), key=key, rules=rules, run=run)
     except InvalidRequest as error:
         raise AgentRejected(f"the plan can't be read: {error}") from error
     if result.errored:

@@ -26,7 +26,7 @@ from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable, 
 from foretell.domain.result import Action, Done, KindResult, Outcome, Phase, ResourceChange
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import Rules, collect_secrets
-from foretell.formats.tfplan.result import PLAN_KIND, PlanResult, to_result
+from foretell.formats.tfplan.result import PLAN_KIND, PlanResult, make_plan_result
 from foretell.formats.tfplan.verdict import UNKNOWN_RUN, RunOutcome
 from foretell.inventory.ignore import choose_names
 from foretell.kit.http import Response
@@ -395,7 +395,7 @@ async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan
 
 
 def _make_result(document: bytes, key: Key, rules: Rules, run: RunOutcome) -> PlanResult:
-    return to_result(parse(document), key=key, rules=rules, run=run)
+    return make_plan_result(parse(document), key=key, rules=rules, run=run)
 
 
 async def _read_log(invocation: Invocation, plan: RunPlan | None) -> PlanLog:

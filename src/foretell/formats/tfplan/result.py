@@ -48,7 +48,7 @@ class PlanResult:
     errored: bool = False
 
 
-def to_result(
+def make_plan_result(
     plan: Plan,
     *,
     key: Key | None = None,
