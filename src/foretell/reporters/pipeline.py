@@ -1,11 +1,12 @@
 """Show finished plans on the pull request of a CI job, without a database.
 
-To support another forge, implement `PullRequestClient` in a new folder and open it in `registry`.
+To support another forge, add a folder whose module `ci` has a `CiSystem` named `CI_SYSTEM`.
 """
 
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
@@ -18,6 +19,7 @@ from foretell.formats.markdown import MARKER_LENGTH, Check, make_plan_check, wri
 from foretell.ports.reports import Thread
 from foretell.reporters.check_names import choose_deployment_name, name_plan_check
 from foretell.reporters.comment import Comments, CommentWriter, make_marker
+from foretell.settings import Settings
 
 _RETRY_SECONDS = (1, 5)
 _MAX_WAIT = timedelta(minutes=2)
@@ -56,6 +58,17 @@ class PullRequestClient(Protocol):
 
     async def write_result(self, *, passed: bool) -> None:
         """Write the result of all deployments, if the forge supports an overall result."""
+
+
+@dataclass(frozen=True, slots=True)
+class CiSystem:
+    """The CI system of a forge. It sets the environment variable `variable` in every job."""
+
+    name: str
+    variable: str
+    open_pull_request: Callable[
+        [Settings, Mapping[str, str]], AbstractAsyncContextManager[PullRequestClient]
+    ]
 
 
 def require_variable(environ: Mapping[str, str], name: str) -> str:

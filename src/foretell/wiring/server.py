@@ -15,8 +15,9 @@ from foretell.kit.tree import make_private
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import InstalledOpa
 from foretell.ports import Agents, Clock, Ids, Isolation, Step, Store
+from foretell.reporters.github.connection import find_github_host, open_github
 from foretell.reporters.github.forge import GithubForge
-from foretell.reporters.registry import find_github_host, make_reporters, open_github
+from foretell.reporters.registry import make_reporters
 from foretell.settings import Settings
 from foretell.store.postgres import open_database, open_store
 from foretell.store.queue.link import QueueDatabase

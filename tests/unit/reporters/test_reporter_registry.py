@@ -5,10 +5,12 @@ from typing import Any
 
 import pytest
 
+from foretell import reporters
 from foretell.domain.errors import InvalidRequest
 from foretell.kit.clock import SystemClock
-from foretell.reporters.registry import open_github
-from foretell.settings import Settings
+from foretell.reporters.github.connection import open_github
+from foretell.reporters.registry import open_pull_request
+from foretell.settings import Settings, make_settings
 from foretell.testing.agents import UnlimitedBudget
 from tests.github_wire import make_fake_github
 from tests.services.github import app_key, listening
@@ -69,3 +71,16 @@ async def test_the_settings_can_name_an_enterprise_server() -> None:
         async with open_github(settings, UnlimitedBudget(), SystemClock()) as github:
             assert github is not None
             assert (await github.get_author()).login == "octocat"
+
+
+async def test_a_new_forge_needs_only_its_folder(tmp_path: Path, monkeypatch) -> None:
+    (tmp_path / "acme").mkdir()
+    (tmp_path / "acme/__init__.py").touch()
+    (tmp_path / "acme/ci.py").write_text(
+        "from contextlib import nullcontext\n"
+        "from foretell.reporters.pipeline import CiSystem\n"
+        "CI_SYSTEM = CiSystem('Acme CI', 'ACME_CI', lambda *_: nullcontext('client of Acme'))"
+    )
+    monkeypatch.setattr(reporters, "__path__", [*reporters.__path__, str(tmp_path)])
+    async with open_pull_request(make_settings(), {"ACME_CI": "true"}) as client:
+        assert str(client) == "client of Acme"

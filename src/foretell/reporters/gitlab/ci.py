@@ -15,7 +15,7 @@ from foretell.kit.http import Http, Options
 from foretell.reporters.comment import Comments
 from foretell.reporters.gitlab.client import TOKEN_HINT, Gitlab
 from foretell.reporters.gitlab.notes import Notes
-from foretell.reporters.pipeline import CiJob, require_variable
+from foretell.reporters.pipeline import CiJob, CiSystem, require_variable
 from foretell.settings import Settings
 
 _PASSING = (Conclusion.SUCCESS, Conclusion.NEUTRAL, Conclusion.SKIPPED)
@@ -109,3 +109,6 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
         url=variable("CI_JOB_URL"),
         pipeline_sha=commit,
     )
+
+
+CI_SYSTEM = CiSystem("GitLab CI/CD", "GITLAB_CI", open_merge_request)

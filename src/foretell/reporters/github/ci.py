@@ -4,7 +4,8 @@ Source: GitHub Actions docs, "Variables reference" and "Events that trigger work
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 
@@ -13,13 +14,16 @@ from pydantic import SecretStr
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import CommitRef
 from foretell.formats.markdown import Check
+from foretell.kit.budget import ProcessBudget
+from foretell.kit.clock import SystemClock
 from foretell.ports.reports import ShownCheck
 from foretell.reporters.comment import Comments
 from foretell.reporters.github.auth import Repository
 from foretell.reporters.github.checks import make_check_writer
 from foretell.reporters.github.client import Github
 from foretell.reporters.github.comment import GithubComments
-from foretell.reporters.pipeline import CiJob, require_variable
+from foretell.reporters.github.connection import open_github
+from foretell.reporters.pipeline import CiJob, CiSystem, require_variable
 from foretell.settings import Settings
 
 
@@ -93,3 +97,17 @@ class GithubPullRequest:
 
     async def write_result(self, *, passed: bool) -> None:
         """Do nothing: the job itself is a check with this result."""
+
+
+@asynccontextmanager
+async def open_pull_request(
+    settings: Settings, environ: Mapping[str, str]
+) -> AsyncIterator[GithubPullRequest]:
+    """Open a client for the job's pull request. Raises InvalidRequest without one, or a token."""
+    job, settings = read_workflow_job(environ), add_workflow_token(settings, environ)
+    async with open_github(settings, ProcessBudget(), SystemClock()) as github:
+        assert github is not None, "the settings have credentials"
+        yield GithubPullRequest(job, github, settings.github_check_prefix)
+
+
+CI_SYSTEM = CiSystem("GitHub Actions", "GITHUB_ACTIONS", open_pull_request)

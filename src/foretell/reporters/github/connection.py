@@ -1,0 +1,91 @@
+"""Connect to GitHub with the credentials of the settings."""
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from datetime import timedelta
+from pathlib import Path
+
+from foretell.domain.errors import InvalidRequest
+from foretell.formats.address import parse_url
+from foretell.kit.http import Http, Options, RetryPolicy
+from foretell.ports import Budget, Clock
+from foretell.reporters.github.auth import Access, AppAccess, TokenAccess, check_key
+from foretell.reporters.github.client import Github
+from foretell.settings import Settings
+
+_RETRY_POLICY = RetryPolicy(
+    read_for=timedelta(seconds=20), attempts=3, longest_pause=timedelta(seconds=10)
+)
+"""The timeouts are short, because the queue retries failed reports."""
+
+
+@asynccontextmanager
+async def open_github(
+    settings: Settings, budget: Budget, clock: Clock
+) -> AsyncIterator[Github | None]:
+    """Open a client for the configured GitHub, or yield None without credentials.
+
+    Raises InvalidRequest for wrong credentials.
+    """
+    _check_credentials(settings)
+    token = settings.github_token.get_secret_value() if settings.github_token else ""
+    if not token and not settings.github_app_id:
+        yield None
+        return
+    options = Options(secrets=frozenset({token} if token else ()), retry_policy=_RETRY_POLICY)
+    async with Http(settings.github_api_url, options) as http:
+        access: Access
+        if token:
+            access = TokenAccess(http, token)
+        else:
+            keys = _make_key_reader(settings)
+            check_key(keys())
+            access = AppAccess(http, settings.github_app_id, keys, clock)
+        yield Github(http, access, budget, clock)
+
+
+def find_github_host(settings: Settings) -> str | None:
+    """Return the host of the repositories, None without credentials, "" if it is unknown.
+
+    GitHub's API has an address such as https://api.github.com, and that of GitHub Enterprise Server
+    https://HOST/api/v3.
+    """
+    if not settings.github_token and not settings.github_app_id:
+        return None
+    url = parse_url(settings.github_api_url)
+    if url.host.startswith("api."):
+        return url.host.removeprefix("api.")
+    return url.host if url.path.startswith("/api/") else ""
+
+
+def _check_credentials(settings: Settings) -> None:
+    keys = [settings.github_private_key, settings.github_private_key_file]
+    if settings.github_token and settings.github_app_id:
+        raise InvalidRequest(
+            "FORETELL_GITHUB_TOKEN and FORETELL_GITHUB_APP_ID are both set: set one of them"
+        )
+    if settings.github_app_id and sum(key is not None for key in keys) != 1:
+        raise InvalidRequest(
+            "FORETELL_GITHUB_APP_ID needs the App's key: set one of"
+            " FORETELL_GITHUB_PRIVATE_KEY and FORETELL_GITHUB_PRIVATE_KEY_FILE"
+        )
+    if not settings.github_app_id and any(keys):
+        raise InvalidRequest("a GitHub App's key is set, but not FORETELL_GITHUB_APP_ID")
+
+
+def _make_key_reader(settings: Settings) -> Callable[[], str]:
+    """Return a function that reads the key each time, so a replaced file needs no restart."""
+    if settings.github_private_key is not None:
+        return settings.github_private_key.get_secret_value
+    path = settings.github_private_key_file
+    assert path is not None, "one of them is set"
+    return lambda: _read_key_file(path)
+
+
+def _read_key_file(path: Path) -> str:
+    try:
+        return path.read_text(encoding="utf-8")
+    except (OSError, UnicodeDecodeError) as error:
+        raise InvalidRequest(
+            f"cannot read FORETELL_GITHUB_PRIVATE_KEY_FILE={path}: {type(error).__name__}"
+        ) from error
