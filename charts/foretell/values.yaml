@@ -19,6 +19,8 @@ secretKey:
 # Settings that aren't secret, such as `FORETELL_PRIVATE_HOSTS: [argocd.internal]`.
 env:
   FORETELL_LOG_FORMAT: json
+  # Each step uses a database connection, and can run a helm with up to 1 GB of memory.
+  FORETELL_WORKER_CONCURRENCY: 4
 # Secrets with more variables, such as `- secretRef: {name: foretell-github}`.
 envFrom: []
 

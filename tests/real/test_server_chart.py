@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +22,7 @@ from tests.real.image import ROOT, Image
 
 CHART = ROOT / "charts" / "foretell"
 IMAGE = {"repository": "registry.example/foretell"}
+PROMETHEUS_OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.95.2"
 OPTIONAL_VALUES = {
     "ingress": {"enabled": True, "host": "a.test", "className": "web", "tlsSecretName": "tls"},
     "networkPolicy": {"from": [{"podSelector": {}}]},
@@ -119,6 +121,46 @@ def test_it_installs_and_upgrades_in_a_restricted_namespace(
         assert "violates PodSecurity" in kubernetes.http.post(pods, json=pod).text
 
 
+def read_service_monitor_crd(folder: Path) -> dict[str, Any]:
+    """Return the definition from the Go module of the Prometheus Operator."""
+    command = ["go", "mod", "download", "-json", PROMETHEUS_OPERATOR]
+    module = Path(json.loads(subprocess.check_output(command, cwd=folder))["Dir"])
+    file = module / "example/prometheus-operator-crd/monitoring.coreos.com_servicemonitors.yaml"
+    return yaml.safe_load(file.read_text())
+
+
+def test_the_service_monitor_matches_its_schema(
+    helm: Helm, kubernetes: Kubernetes, real_program: Callable[[str], Path]
+) -> None:
+    def kubectl(*arguments: str, text: str) -> str:
+        command = [real_program("kubectl"), f"--kubeconfig={kubernetes.kubeconfig}", *arguments]
+        return subprocess.run([*command, "-f-"], input=text, capture_output=True, text=True).stderr
+
+    crd = json.dumps(read_service_monitor_crd(helm.home))
+    assert kubectl("create", text=crd) == ""
+    kubectl("wait", "--for=condition=Established", text=crd)
+    monitor = helm.run(
+        "template",
+        "--show-only=templates/servicemonitor.yaml",
+        serviceMonitor={"enabled": True, "labels": {"team": "metrics"}},
+        commonLabels={"team": "platform"},
+    ).stdout
+    assert monitor.count("team: ") == monitor.count("team: metrics") == 1
+    create = ("create", "--dry-run=server", "--validate=strict")
+    assert kubectl(*create, text=monitor) == ""
+    assert "unknown field" in kubectl(*create, text=monitor.replace("interval", "period"))
+
+
+def test_a_default_postgresql_has_enough_connections_for_an_upgrade(helm: Helm) -> None:
+    specs, connections = helm.render(), 0
+    # The numbers are those of docs/reference/settings.md. An upgrade adds one pod of each kind.
+    for component, overhead in (("server", 15), ("worker", 4)):
+        env = resolve_env(get_container(specs, component), defaultdict(str))
+        pods = specs[f"Deployment/foretell-{component}"]["replicas"] + 1
+        connections += pods * (int(env["FORETELL_WORKER_CONCURRENCY"]) + overhead)
+    assert connections <= 97  # PostgreSQL reserves 3 of 100
+
+
 def test_only_servers_get_traffic_and_each_component_has_a_disruption_budget(helm: Helm) -> None:
     specs = helm.render()
 
@@ -141,7 +183,7 @@ def test_only_servers_get_traffic_and_each_component_has_a_disruption_budget(hel
 
 def test_settings_can_be_numbers_and_lists_and_null_removes_one(helm: Helm) -> None:
     env = {"ID": 1234567, "HOSTS": ["a", "b"], "FORETELL_LOG_FORMAT": None}
-    assert get_container(helm.render(env=env), "worker")["env"][2:] == [
+    assert get_container(helm.render(env=env), "worker")["env"][3:] == [
         {"name": "HOSTS", "value": '["a","b"]'},
         {"name": "ID", "value": "1234567"},
     ]
@@ -152,6 +194,7 @@ def test_settings_can_be_numbers_and_lists_and_null_removes_one(helm: Helm) -> N
     [
         ({"image": {}}, "image.repository is required"),
         ({"ingress": {"enabled": True}}, "ingress.host is required"),
+        ({"env": {"FORETELL_PORT": 80}}, "set service.port"),
         ({"worker": {"replicaCount": 3}}, "'replicaCount' not allowed"),
         ({"env": {"FORETELL_GITHUB_TOKEN": "canary"}}, "env.FORETELL_GITHUB_TOKEN is secret"),
     ],
@@ -216,6 +259,7 @@ def test_an_embedded_database_runs_in_one_pod_without_secrets(
 ) -> None:
     specs = helm.render(database={"embedded": True})
     assert specs["Deployment/foretell-server"]["replicas"] == 1
+    assert specs["Deployment/foretell-server"]["strategy"]["rollingUpdate"]["maxSurge"] == 0
     assert "Deployment/foretell-worker" not in specs
     start_server(children, image, get_container(specs, "server"), secret={})
 

@@ -36,6 +36,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if regexMatch "^FORETELL_(DATABASE_URL|.*(KEY|SECRET|TOKEN))$" $name }}
 {{- fail (printf "env.%s is secret: put it in a Secret, and name that in existingSecret or envFrom" $name) }}
 {{- end }}
+{{- if has $name (list "FORETELL_HOST" "FORETELL_PORT") }}
+{{- fail (printf "env.%s would break the probes: remove it. To change the port, set service.port" $name) }}
+{{- end }}
 {{- if not (kindIs "invalid" $value) }}
 - name: {{ $name }}
   {{- /* As JSON, the id of a GitHub App stays 1234567 and doesn't become 1.234567e+06. */}}

@@ -6,12 +6,17 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ include "foretell.fullname" $ }}-{{ $component }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "foretell.labels" $ | nindent 4 }}
     app.kubernetes.io/component: {{ $component }}
 spec:
   replicas: {{ $.Values.database.embedded | ternary 1 $values.replicas }}
+  {{- if $.Values.database.embedded }}
+  {{- /* With a second pod, requests would alternate between two databases. */}}
+  strategy:
+    rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "foretell.selectorLabels" $ | nindent 6 }}
