@@ -17,6 +17,8 @@ from tests.real.programs.build import cache_folder
 
 ROOT = Path(__file__).parents[2]
 NAME = "localhost/foretell:test"
+_CACHED_STAGES = 4
+"""How many untagged images stay in the cache. Each build adds up to three."""
 
 # `buildah run` can't make the root read-only.
 _MOUNT_AND_RUN = """
@@ -71,6 +73,9 @@ def build_image(find: Callable[[str], Path], debian_root: Path) -> Iterator[Imag
         env = os.environ | {"BUILDAH_ISOLATION": "chroot", "BUILDAH_LAYERS": "true"}
         subprocess.run(["make", "image", *variables], cwd=ROOT, env=env, check=True)
         container = run("from", NAME)
+        # Newest first. Removing fails for an image that another test process still uses.
+        for unused in run("images", "--quiet", "--filter=dangling=true").split()[_CACHED_STAGES:]:
+            subprocess.run([*buildah, "rmi", unused], capture_output=True, check=False)
 
     try:
         config = json.loads(run("inspect", "--type=image", NAME))["OCIv1"]["config"]

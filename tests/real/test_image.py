@@ -39,3 +39,8 @@ def test_python_compiles_no_module_at_startup(image: Image) -> None:
     loaded = [line for line in log.splitlines() if line.startswith("# code object from")]
     assert any("/foretell/cli/" in line for line in loaded)
     assert [line for line in loaded if ".pyc" not in line] == []
+
+
+def test_it_stays_small(image: Image) -> None:
+    usage = subprocess.check_output(["du", "--summarize", "--bytes", image.root], text=True)
+    assert int(usage.split()[0]) < 450_000_000
