@@ -20,6 +20,21 @@ inputs:
 runs:
   using: composite
   steps:
+    - id: checkout
+      name: Look for a checkout
+      shell: bash
+      working-directory: .
+      # actions/checkout would delete the files of earlier steps.
+      run: |
+        if [ -n "$(ls -A)" ]; then exists=true; else exists=false; fi
+        echo "exists=$exists" >> "$GITHUB_OUTPUT"
+
+    - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      if: steps.checkout.outputs.exists != 'true'
+      with:
+        fetch-depth: 2
+        persist-credentials: false
+
     - id: python
       uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
       with:

@@ -29,7 +29,10 @@ spec:
     GIT_DEPTH: "0"
     PLAN_FILE: $[[ inputs.file ]]
     PLAN_DEPLOYMENT: $[[ inputs.deployment ]]
-  # The project's default script is written for another image.
+  # The project's defaults are written for other jobs.
   before_script: []
+  after_script: []
+  cache: []
+  services: []
   script:
     - foretell plan --local --comment --file "$PLAN_FILE" --deployment "$PLAN_DEPLOYMENT"

@@ -49,13 +49,17 @@ class Runner:
         install = "apt-get install --yes --no-install-recommends python3-venv"
         self._run_script(f"apt-get update; {install}", {}, user=0)
 
-    def run_job(self, variables: Mapping[str, str], token: str, **inputs: str) -> None:
-        """Check out `~/origin` as actions/checkout does, and run the action.
+    def run_job(
+        self, variables: Mapping[str, str], token: str, *, checks_out: bool, **inputs: str
+    ) -> None:
+        """Run the action for `~/origin`, after actions/checkout if `checks_out` is true.
 
         Raises CalledProcessError if a step fails.
         """
         self._run_script(f"rm -rf temp checkout .cache .local; chown -R {_USER} .", {}, user=0)
-        self._run_script(f"mkdir temp; git clone --depth=1 file://{HOME}/origin checkout", {})
+        self._run_script("mkdir temp checkout", {})
+        if checks_out:
+            self._run_stand_in("actions/checkout", {"fetch-depth": "1"})
         action = yaml.safe_load((PROJECT / "action.yml").read_text())
         context = {
             "github.action_path": f"{HOME}/action",
@@ -82,6 +86,10 @@ class Runner:
 
     def _run_stand_in(self, action: str, inputs: Mapping[str, str]) -> dict[str, str]:
         match action:
+            case "actions/checkout":
+                depth = inputs["fetch-depth"]
+                self._run_script(f"git clone --depth={depth} file://{HOME}/origin checkout", {})
+                return {}
             case "actions/setup-python":
                 return {"python-path": f"/usr/bin/python{inputs['python-version']}"}
             case "actions/cache/save":

@@ -80,10 +80,12 @@ async def test_the_action_installs_once_and_keeps_one_comment(runner: Runner, ca
     github = make_github(branches.head)
     async with listening(github) as address:
         variables = make_github_variables(address, Path(HOME, "event.json"))
-        await asyncio.to_thread(runner.run_job, variables, GITHUB_TOKEN)
+        await asyncio.to_thread(runner.run_job, variables, GITHUB_TOKEN, checks_out=False)
         assert "Install Foretell" in runner.steps
         with pytest.raises(subprocess.CalledProcessError) as denial:
-            await asyncio.to_thread(runner.run_job, variables, GITHUB_TOKEN, file="with rules.yaml")
+            await asyncio.to_thread(
+                runner.run_job, variables, GITHUB_TOKEN, checks_out=True, file="with rules.yaml"
+            )
     assert denial.value.returncode == 3
     assert "Install Foretell" not in runner.steps
 
