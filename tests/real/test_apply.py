@@ -1,5 +1,6 @@
 """`foretell apply` with the real programs, on the files of its how-to."""
 
+import asyncio
 import os
 import re
 import shutil
@@ -13,8 +14,10 @@ import yaml
 
 from foretell.cli.app import run
 from foretell.formats.tfplan.hash import EMPTY_HASH
+from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, write_event
 from tests.e2e.program import FORETELL
 from tests.runner_pod import assert_no_secret
+from tests.services.github import listening
 from tests.unit.formats.plan_samples import KEY, SECRET
 
 HOWTO = (Path(__file__).parents[2] / "docs/howto/apply.md").read_text()
@@ -74,11 +77,23 @@ def find_command(workflow: str) -> str:
     return step["run"]
 
 
+async def plan_pull_request(head: str) -> str:
+    """Run the command of the plan workflow, and return its comment."""
+    github, event = make_github(head), Path("event.json")
+    write_event(event, head)
+    async with listening(github) as address:
+        variables = make_github_variables(address, event) | {"GITHUB_TOKEN": GITHUB_TOKEN}
+        await asyncio.to_thread(shell, find_command(PLAN_WORKFLOW), 0, **variables)
+    (comment,) = github.comments.values()
+    assert_no_secret(comment.body)
+    return comment.body
+
+
 def test_the_hash_on_the_pull_request_approves_exactly_its_plan(foretell: Foretell) -> None:
     Path("inventory.yaml").write_text(INVENTORY)
     shell("git init -q; git add .; git -c user.name=a -c user.email=a@example.com commit -qm infra")
     shell("git update-ref refs/remotes/origin/main HEAD")
-    comment = shell(f"{find_command(PLAN_WORKFLOW)}; cat plan.md", GITHUB_BASE_REF="main")
+    comment = asyncio.run(plan_pull_request(shell("git rev-parse HEAD").strip()))
     MODULE.write_text(MAIN.replace("small", "large"))
     assert DIFFERENCE in foretell(f"apply infra --expect-plan {find_hash(comment)}", 1)
     assert not STATE.exists()
