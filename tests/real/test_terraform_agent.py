@@ -192,7 +192,7 @@ check "c" {
 """
     outcome = await world.plan(NUMBER + thing() + check)
     assert only(outcome).has_changes is False
-    assert "failed checks: 1; check.c: n is not two" in outcome.message
+    assert "failed checks: 1\ncheck.c: n is not two" in outcome.message
     assert "n is not two" in str(only(outcome).diff)
 
 

@@ -17,7 +17,7 @@ from foretell.domain.digest import Key, derive_named_key, digest
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.inventory import CompareSettings
 from foretell.domain.plan import JsonObject
-from foretell.domain.result import KEPT, Action, Done, Kind, KindResult, Outcome
+from foretell.domain.result import KEPT, Action, Done, Kind, KindResult, Outcome, join_notes
 from foretell.formats.kubernetes import (
     CompareOptions,
     Comparison,
@@ -116,14 +116,14 @@ async def compare_manifests(
     Raises AgentRejected if Kubernetes could not read one of the texts.
     """
 
-    def compare_sides() -> Awaitable[ManifestDiff]:
-        # One render: copies for a child process would no longer show that.
+    def compare_in_child() -> Awaitable[ManifestDiff]:
+        # Check this here, because a child process gets two separate copies.
         same = current is proposed
         key = derive_named_key(tools.key, "content")
         return tools.isolation.run(compare_renders, current, proposed, terms, key, same=same)
 
     if not terms.is_shared:
-        return await compare_sides()
+        return await compare_in_child()
     key = digest(
         "manifest-diff",
         [None if side is None else (side.digest(), side.namespace) for side in (current, proposed)],
@@ -133,7 +133,7 @@ async def compare_manifests(
         asdict(terms.settings),
         (terms.renderer, terms.kind, f"{terms.adjust.__module__}.{terms.adjust.__qualname__}"),
     )
-    return await tools.renders.once(key, compare_sides)
+    return await tools.renders.once(key, compare_in_child)
 
 
 def compare_renders(
@@ -231,8 +231,8 @@ class ConfiguredSide(Generic[C]):
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """The results of all kinds, and notes for the report. `failure` is that of `Done`."""
+class TargetDiff:
+    """The results of all kinds for one target, with notes. A `failure` makes it errored."""
 
     results: tuple[KindResult, ...]
     warnings: tuple[str, ...] = ()
@@ -284,13 +284,13 @@ class ManifestAgent(Agent, Generic[C]):
         with reject_unreachable_hosts(self.tools.settings.trusted):
             return await self._plan(context)
 
-    async def answer(
+    async def compare_sides(
         self,
         current: Manifests | None,
         proposed: Manifests | None,
         context: DispatchContext,
         placeholders: frozenset[str],
-    ) -> Answer:
+    ) -> TargetDiff:
         """Compare both sides. Override it to add other kinds of results.
 
         `placeholders` are those that the renderer got in place of secrets.
@@ -302,7 +302,7 @@ class ManifestAgent(Agent, Generic[C]):
             warnings = (REMOVED, *warnings)
         if current is None:
             warnings = (*warnings, f"{UNKNOWN_CURRENT}: {self.unknown_current_advice}")
-        return Answer((diff.result,), warnings)
+        return TargetDiff((diff.result,), warnings)
 
     async def _plan(self, context: DispatchContext) -> Done:
         phases = Phases(self.tools.clock)
@@ -323,10 +323,8 @@ class ManifestAgent(Agent, Generic[C]):
                     self._render_current(current, proposed), self._render_proposed(proposed)
                 )
             phases.begin("compare")
-            answer = await self.answer(before, after, context, placeholders)
-        return Done(
-            answer.results, "; ".join(answer.warnings), phases.list_phases(), answer.failure
-        )
+            diff = await self.compare_sides(before, after, context, placeholders)
+        return Done(diff.results, join_notes(diff.warnings), phases.list_phases(), diff.failure)
 
     async def _configure(
         self, side: Side | None, context: DispatchContext, prefix: str

@@ -4,7 +4,7 @@
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -261,3 +261,8 @@ def find_kind_problem(results: Sequence[KindResult], reserved: frozenset[str]) -
         if kinds.count(kind) > 1:
             return f"the agent returned two results of the kind {kind!r}"
     return None
+
+
+def join_notes(notes: Iterable[str]) -> str:
+    """Return the message of `Done`, with one line per note. Reports list each line separately."""
+    return "\n".join(" ".join(note.splitlines()) for note in notes)

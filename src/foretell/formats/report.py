@@ -352,7 +352,7 @@ def collect_findings(targets: Sequence[TargetRollup]) -> list[Section]:
         ("Errors", "", lambda row: _find_messages(row, Status.ERRORED, "errored")),
         ("Not supported", "", lambda row: _find_messages(row, Status.UNSUPPORTED, "note")),
         ("Warnings", "warning from *", _find_warnings),
-        ("Notes", "", lambda row: _find_messages(row, Status.COMPLETED, "note")),
+        ("Notes", "", _find_notes),
     )
     return [
         Section(title, phrase, targets_by_finding)
@@ -416,6 +416,11 @@ def _find_refused_updates(row: TargetRollup) -> Iterator[Finding]:
         fields = [tag.removeprefix(RECREATE) for tag in change.tags if tag.startswith(RECREATE)]
         if fields:
             yield Finding(change.title, "", "denied", ", ".join(fields), is_object=True)
+
+
+def _find_notes(row: TargetRollup) -> Iterator[Finding]:
+    for finding in _find_messages(row, Status.COMPLETED, "note"):
+        yield from (finding._replace(message=line) for line in finding.message.split("\n") if line)
 
 
 def _find_messages(row: TargetRollup, status: Status, tone: str) -> Iterator[Finding]:

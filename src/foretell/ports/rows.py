@@ -164,10 +164,10 @@ class Settled:
     @classmethod
     def of(cls, done: Done) -> "Settled":
         """Return the final status for an agent's answer. A `failure` makes it errored."""
-        message = "; ".join(filter(None, (done.failure, done.message)))
         if done.failure:
+            message = "; ".join((done.failure, *done.message.splitlines()))
             return cls(Status.ERRORED, AgentRejected.reason, message)
-        return cls(Status.COMPLETED, "", message)
+        return cls(Status.COMPLETED, "", done.message)
 
 
 class InventoryKind(StrEnum):

@@ -49,7 +49,7 @@ async def test_the_message_says_which_revisions_are_compared(world: World) -> No
     outcome = await world.plan(template)
     assert set(kinds(outcome)) == {"manifest", "cr"}
     synced = world.repository.resolve("main")
-    assert outcome.message == f"current side: at the synced revision {synced}; proposed side: head"
+    assert outcome.message == f"current side: at the synced revision {synced}\nproposed side: head"
     assert "targetRevision: head" in kinds(outcome)["cr"].proposed
     assert [phase.name for phase in outcome.phases] == ["lookup", "render", "compare"]
 

@@ -9,7 +9,7 @@ import pytest
 from foretell.agents.charts.chart import Chart, ChartContent
 from foretell.agents.charts.render import Inputs
 from foretell.agents.helm.agent import ChartRender, HelmAgent
-from foretell.agents.manifests import Answer
+from foretell.agents.manifests import TargetDiff
 from foretell.domain.result import KEPT, Impact, KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side
 
@@ -36,7 +36,7 @@ async def compare(
     agent: HelmAgent, current: ChartRender | None, proposed: ChartRender | None
 ) -> KindResult:
     context = make_context("helm", current=None, proposed=make_side({}))
-    return (await agent.answer(current, proposed, context, frozenset())).results[0]
+    return (await agent.compare_sides(current, proposed, context, frozenset())).results[0]
 
 
 def tags(result: KindResult) -> dict[str, tuple[str, tuple[str, ...]]]:
@@ -104,18 +104,20 @@ def in_file(path: str, text: str) -> ChartRender:
     return a_render(f"---\n# Source: web/{path}\n{text}{other}")
 
 
-async def answer(agent: HelmAgent, current: ChartRender, proposed: ChartRender) -> Answer:
+async def compare_sides(
+    agent: HelmAgent, current: ChartRender, proposed: ChartRender
+) -> TargetDiff:
     context = make_context("helm", current=None, proposed=make_side({}))
-    return await agent.answer(current, proposed, context, frozenset())
+    return await agent.compare_sides(current, proposed, context, frozenset())
 
 
 async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(agent: HelmAgent) -> None:
-    moved = await answer(
+    moved = await compare_sides(
         agent, in_file("templates/lamp.yaml", LAMP % ""), in_file("crds/lamp.yaml", LAMP % "")
     )
     assert tags(moved.results[0]) == {"lamps.acme.test": ("delete", ())}
     assert "deleting lamps.acme.test also deletes all its custom resources" in moved.warnings
-    annotated = await answer(
+    annotated = await compare_sides(
         agent, in_file("templates/lamp.yaml", LAMP % KEEP), in_file("crds/lamp.yaml", LAMP % KEEP)
     )
     assert tags(annotated.results[0]) == {"lamps.acme.test": ("delete", ("kept",))}
@@ -123,7 +125,7 @@ async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(agent: HelmAgent) 
 
 
 async def test_a_crd_that_enters_the_release_may_block_the_upgrade(agent: HelmAgent) -> None:
-    moved = await answer(
+    moved = await compare_sides(
         agent, in_file("crds/lamp.yaml", LAMP % ""), in_file("templates/lamp.yaml", LAMP % "")
     )
     assert moved.results[0].has_changes is True
@@ -152,7 +154,7 @@ async def test_an_object_that_becomes_a_hook_is_deleted_unless_something_creates
     agent: HelmAgent, before: str, after: str, action: str
 ) -> None:
     sides = (in_file("templates/s.yaml", SETTINGS % annotations) for annotations in (before, after))
-    (change,) = (await answer(agent, *sides)).results[0].resources
+    (change,) = (await compare_sides(agent, *sides)).results[0].resources
     assert (change.name, str(change.action)) == ("settings", action)
     assert KEPT not in change.tags
 
@@ -165,7 +167,9 @@ async def test_a_keep_annotation_protects_an_object_that_becomes_a_hook_of_anoth
         in_file("templates/s.yaml", SETTINGS % annotations)
         for annotations in (keep, "helm.sh/hook: test")
     )
-    assert tags((await answer(agent, *sides)).results[0]) == {"settings": ("delete", (KEPT,))}
+    assert tags((await compare_sides(agent, *sides)).results[0]) == {
+        "settings": ("delete", (KEPT,))
+    }
 
 
 @pytest.mark.parametrize(
@@ -198,12 +202,12 @@ async def test_an_object_that_becomes_a_hook_is_found_if_only_one_side_names_its
     sides = (
         replace(in_file("templates/s.yaml", text), namespace="shop") for text in (before, after)
     )
-    assert tags((await answer(agent, *sides)).results[0]) == {"settings": ("delete", ())}
+    assert tags((await compare_sides(agent, *sides)).results[0]) == {"settings": ("delete", ())}
 
 
 async def test_a_hook_with_the_name_of_an_ordinary_object_is_an_add(agent: HelmAgent) -> None:
     ordinary, hook = SETTINGS % "", SETTINGS % "helm.sh/hook: pre-upgrade"
-    added = await answer(
+    added = await compare_sides(
         agent,
         in_file("templates/s.yaml", ordinary),
         in_file("templates/s.yaml", f"{ordinary}---\n{hook}"),
@@ -214,7 +218,7 @@ async def test_a_hook_with_the_name_of_an_ordinary_object_is_an_add(agent: HelmA
 
 async def test_a_crd_that_becomes_a_hook_is_deleted_or_blocks_the_upgrade(agent: HelmAgent) -> None:
     hook = LAMP % ", annotations: {helm.sh/hook: pre-upgrade}"
-    blocked = await answer(
+    blocked = await compare_sides(
         agent, in_file("templates/lamp.yaml", LAMP % ""), in_file("templates/lamp.yaml", hook)
     )
     assert [change.action for change in blocked.results[0].resources] == ["delete"]
@@ -226,7 +230,7 @@ async def test_a_hook_that_enters_the_release_may_block_the_upgrade(
     agent: HelmAgent, policy: str, is_blocked: bool
 ) -> None:
     hook = f"helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: '{policy}'"
-    moved = await answer(
+    moved = await compare_sides(
         agent,
         in_file("templates/s.yaml", SETTINGS % hook),
         in_file("templates/s.yaml", SETTINGS % ""),
@@ -246,9 +250,9 @@ async def test_a_crd_in_both_folders_belongs_to_the_release(agent: HelmAgent) ->
 async def test_another_release_with_the_same_objects_is_a_change(agent: HelmAgent) -> None:
     renamed = replace(a_render(CHART), inputs=replace(INPUTS, release_name="store"))
     context = make_context("helm", current=None, proposed=make_side({}))
-    answer = await agent.answer(a_render(CHART), renamed, context, frozenset())
-    assert answer.results[0].has_changes
-    assert "the release changes from shop/web to shop/store" in answer.warnings[0]
+    diff = await agent.compare_sides(a_render(CHART), renamed, context, frozenset())
+    assert diff.results[0].has_changes
+    assert "the release changes from shop/web to shop/store" in diff.warnings[0]
 
 
 @pytest.mark.parametrize("phase", ["pre-upgrade", "post-upgrade"])
@@ -257,7 +261,7 @@ async def test_a_volume_that_becomes_a_hook_ranks_as_data_loss(
 ) -> None:
     volume = SETTINGS.replace("ConfigMap", "PersistentVolumeClaim")
     sides = (in_file("templates/s.yaml", volume % text) for text in ("", f"helm.sh/hook: {phase}"))
-    (change,) = (await answer(agent, *sides)).results[0].resources
+    (change,) = (await compare_sides(agent, *sides)).results[0].resources
     assert (change.impact, change.summary) == (Impact.DATA_LOSS, "")
 
 

@@ -33,6 +33,7 @@ from foretell.domain.result import (
     KindResult,
     ResourceChange,
     Unsupported,
+    join_notes,
 )
 from foretell.formats.argo_inventory.application import deletes_objects, list_sources
 from foretell.formats.secrets.masking import Secrets
@@ -98,7 +99,7 @@ class Planner:
         results, notes = await self._compare(target, before, after, proposed)
         revision = after.revision if after else ""
         messages = (describe_current(target), *describe_proposed(target, proposed, revision))
-        return Done(results, "; ".join((*messages, *notes)), phases.list_phases())
+        return Done(results, join_notes((*messages, *notes)), phases.list_phases())
 
     async def _render_current(
         self, target: Target, query: ManifestQuery | None

@@ -16,7 +16,7 @@ from foretell.agents.gitops.kustomization import parse_image
 from foretell.agents.gitops.objects import Object, join_texts
 from foretell.agents.gitops.parts import Delivery, Folder, Location, Variables
 from foretell.agents.gitops.render import PartRenderer, Programs
-from foretell.agents.manifests import Answer, ConfiguredSide, ManifestAgent, Manifests
+from foretell.agents.manifests import ConfiguredSide, ManifestAgent, Manifests, TargetDiff
 from foretell.domain.context import DispatchContext
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
@@ -134,13 +134,13 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         variables = Variables(values) if values else None
         return Delivery((folder,), config.namespace, variables=variables)
 
-    async def answer(
+    async def compare_sides(
         self,
         current: Manifests | None,
         proposed: Manifests | None,
         context: DispatchContext,
         placeholders: frozenset[str],
-    ) -> Answer:
+    ) -> TargetDiff:
         """Compare the objects of each cluster. With a gap, "no changes" becomes "unknown"."""
         assert isinstance(current, TreeRender | None)
         assert isinstance(proposed, TreeRender | None)
@@ -154,24 +154,24 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         results, warnings = {}, list(proposed.notes if proposed else ())
         for cluster in clusters:
             before, after = _select(current, proposed, cluster), _select(proposed, current, cluster)
-            answer = await super().answer(before, after, context, placeholders)
-            results[cluster] = _add_files(answer.results[0], proposed, cluster)
+            diff = await super().compare_sides(before, after, context, placeholders)
+            results[cluster] = _add_files(diff.results[0], proposed, cluster)
             # "Renders no object" would be wrong for a part of the objects.
             is_partial = cluster or any(side.tree.gaps for side in sides)
             warnings += (
                 warning
-                for warning in answer.warnings
+                for warning in diff.warnings
                 if not (is_partial and warning.startswith(self.renderer))
             )
         hide = Secrets(choose_names(context.compare), placeholders).mask_text
         result = _merge([_tag(results[cluster], hide(cluster)) for cluster in clusters])
-        answer = Answer((result,), tuple(dict.fromkeys(warnings)))
+        diff = TargetDiff((result,), tuple(dict.fromkeys(warnings)))
         errors = {gap for gap in proposed.tree.gaps if gap.is_error} if proposed else set()
         gaps = list(_list_gaps(sides))
         for side, other, action in ((proposed, current, "added"), (current, proposed, "deleted")):
             reason = f"may be {action}, but the other side is incomplete"
             gaps += (Gap(item.title, reason) for item in _find_incomparable(side, other))
-        return _add_gaps(answer, gaps, errors, hide) if gaps else answer
+        return _add_gaps(diff, gaps, errors, hide) if gaps else diff
 
 
 class KustomizeAgent(ManifestsAgent):
@@ -278,15 +278,15 @@ def _group_definitions(tree: Tree) -> Mapping[tuple[str, ...], set[str]]:
 
 
 def _add_gaps(
-    answer: Answer, gaps: Sequence[Gap], errors: set[Gap], hide: Callable[[str], str]
-) -> Answer:
-    (result,) = answer.results
+    diff: TargetDiff, gaps: Sequence[Gap], errors: set[Gap], hide: Callable[[str], str]
+) -> TargetDiff:
+    (result,) = diff.results
     has_changes = result.has_changes or None
     result = replace(result, has_changes=has_changes, content_hash="", plan_key_id="")
     unknown = _describe((gap for gap in gaps if gap not in errors), "changes are unknown for")
     failures = _describe((gap for gap in gaps if gap in errors), "cannot render")
     results = (result, KindResult(UNRENDERED, "", "", has_changes=None))
-    return Answer(results, (*map(hide, unknown), *answer.warnings), hide("; ".join(failures)))
+    return TargetDiff(results, (*map(hide, unknown), *diff.warnings), hide("; ".join(failures)))
 
 
 def _describe(gaps: Iterable[Gap], prefix: str) -> Iterator[str]:

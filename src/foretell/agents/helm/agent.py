@@ -37,7 +37,7 @@ from foretell.agents.helm.live_secrets import (
     restore_placeholders,
 )
 from foretell.agents.helm.values import compare_values
-from foretell.agents.manifests import Answer, ConfiguredSide, ManifestAgent, Manifests
+from foretell.agents.manifests import ConfiguredSide, ManifestAgent, Manifests, TargetDiff
 from foretell.domain.context import DispatchContext, Side
 from foretell.domain.digest import Key, derive_named_key, digest
 from foretell.domain.errors import AgentRejected
@@ -166,13 +166,13 @@ class HelmAgent(ManifestAgent[HelmConfig]):
 
     adjust = staticmethod(mark_unmanaged)
 
-    async def answer(
+    async def compare_sides(
         self,
         current: Manifests | None,
         proposed: Manifests | None,
         context: DispatchContext,
         placeholders: frozenset[str],
-    ) -> Answer:
+    ) -> TargetDiff:
         """Add the kind `values`, the template of each object, and notes about the chart."""
         assert isinstance(current, ChartRender | None)
         assert isinstance(proposed, ChartRender | None)
@@ -187,8 +187,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         moves = await self._find_moves(current, proposed)
         before = await self._remove(moves.entering, current)
         after = await self._remove(moves.leaving, proposed)
-        answer = await super().answer(before, after, context, placeholders)
-        results, warnings = tuple(map(moves.mark, answer.results)), list(answer.warnings)
+        diff = await super().compare_sides(before, after, context, placeholders)
+        results, warnings = tuple(map(moves.mark, diff.results)), list(diff.warnings)
         hide = Secrets(values=placeholders).mask_text
         warnings.extend(map(hide, moves.make_warnings()))
         if renamed := _describe_renamed_release(current, proposed):
@@ -201,7 +201,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             results = (*results, values)
         if current is not None and current.note:
             warnings.append(hide(current.note))
-        return Answer(results, (*warnings, *_write_chart_notes(current, proposed, context)))
+        return TargetDiff(results, (*warnings, *_write_chart_notes(current, proposed, context)))
 
     async def _render_again(self, live: ChartRender, proposed: ChartRender) -> str | None:
         """Return a second render that shows what the chart computes from secrets.

@@ -16,7 +16,7 @@ from foretell.domain.context import DispatchContext, Side
 from foretell.domain.digest import Key
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.domain.plan import InvocationId, JsonObject
-from foretell.domain.result import Done, Leftovers, Outcome
+from foretell.domain.result import Done, Leftovers, Outcome, join_notes
 from foretell.formats.secrets.masking import Secrets as KnownSecrets
 from foretell.formats.secrets.names import DEFAULT_NAMES
 from foretell.formats.secrets.values import is_harmless
@@ -140,7 +140,7 @@ class TerraformAgent(Agent):
             async with self._slots.take():
                 phases.begin("plan")
                 planned = await self._plan_in_folder(context, prepared, program, tree)
-        return Done((planned.result,), "; ".join(planned.notes), phases.list_phases())
+        return Done((planned.result,), join_notes(planned.notes), phases.list_phases())
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Stop the plan if it runs on this machine, and remove the files of a dead worker."""

@@ -268,7 +268,8 @@ class _Section:
         headings = [f"### {join_target_names(name_targets(self.targets))}"] if self.targets else []
         headings += [escape_inline(self.note)] if headings and self.note else []
         message = self.agent.invocation.message
-        messages = [escape_inline(message)] if message else []
+        lines = message.split("\n") if self.agent.status is Status.COMPLETED else [message]
+        messages = [escape_inline(line) for line in lines if line]
         return "\n\n".join([*headings, f"#### {escape_inline(title) or 'No agent'}", *messages])
 
     def measure(self) -> int:
