@@ -41,6 +41,8 @@ class Site:
         self.types: dict[str, str] = {}
         self.credentials: set[str] = set()
         self.paths: list[str] = []
+        self.redirects: dict[str, str] = {}
+        self.login = ""
         site = self
 
         class Answers(BaseHTTPRequestHandler):
@@ -55,7 +57,14 @@ class Site:
                 path = self.path.partition("?")[0]
                 site.paths.append(path)
                 page = site.pages.get(path)
-                self.send_response(404 if page is None else 200)
+                if site.login not in self.headers.get("Authorization", ""):
+                    self.send_response(401)
+                    self.send_header("WWW-Authenticate", 'Basic realm="site"')
+                elif path in site.redirects:
+                    self.send_response(302)
+                    self.send_header("Location", site.redirects[path])
+                else:
+                    self.send_response(404 if page is None else 200)
                 body = page or b'{"kind":"Status","apiVersion":"v1","code":404}'
                 self.send_header("Content-Type", site.types.get(path, "application/json"))
                 self.send_header("Content-Length", str(len(body)))
@@ -118,6 +127,7 @@ async def tools(
         "KUBECONFIG_TEXT": kubeconfig(site.url),
         "PASSWORD": PASSWORD,
         "REPOSITORY": site.url.replace("://", f"://reader:{CANARY}@"),
+        "REGISTRY": f"oci://reader:{CANARY}@localhost:{site.server.server_port}/charts",
         "EXEC": kubeconfig(site.url).replace(f"token: {CANARY}", "exec: {command: sh}"),
         "FILES": kubeconfig(site.url).replace(f"token: {CANARY}", "tokenFile: /etc/hostname"),
     }

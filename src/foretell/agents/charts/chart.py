@@ -7,10 +7,12 @@ import os
 import re
 import shutil
 import tarfile
+import time
 import zlib
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -21,7 +23,7 @@ from foretell.formats.address import WEB, Address, parse_address
 from foretell.formats.yaml import load_documents
 from foretell.kit.scratch import make_draft
 from foretell.kit.sources import Sources, SourceTree
-from foretell.kit.tree import resolve_tree_inside
+from foretell.kit.tree import remove, resolve_tree_inside
 from foretell.ports import Isolation
 
 CHART_BYTES = 64 * 1024 * 1024
@@ -30,6 +32,7 @@ VALUES_BYTES = 5 * 1024 * 1024
 """Limit for a file with values. Helm reads no larger file of a chart."""
 _MAX_VALUES = 20_000
 _MAX_FILES = 20_000
+_KEEP_UNUSED_FOR = timedelta(days=7)
 _PACKED = (".tgz", ".tar.gz")
 _DOCUMENTATION = (".md", "NOTES.txt")
 """A template can render every file (`tpl (.Files.Get …)`), but hardly ever these."""
@@ -415,7 +418,16 @@ def add_dependencies(
         if not complete.is_dir():
             _rename(copy, complete)
     os.utime(complete)
+    prune_charts(cache)
     return complete, content
+
+
+def prune_charts(cache: Path) -> None:
+    """Delete the cached charts that were unused for a week."""
+    for path in cache.iterdir():
+        with suppress(OSError):  # another process deleted it first
+            if time.time() - path.stat().st_mtime > _KEEP_UNUSED_FOR.total_seconds():
+                remove(path)
 
 
 def _copy_complete(

@@ -1,5 +1,6 @@
 """Run the helm program: with limits, and without the server's environment."""
 
+import asyncio
 import json
 import os
 import re
@@ -7,11 +8,13 @@ import shutil
 import signal
 import sys
 import tempfile
+from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
 
+from foretell.agents.charts.chart import prune_charts
 from foretell.agents.charts.config import ChartReference
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
@@ -208,6 +211,7 @@ async def pull_chart(
         # They may be on different file systems, and other processes must not read half a chart.
         with make_draft(cache) as draft:
             os.replace(shutil.copyfile(packed, draft / cached.name), cached)
+    await asyncio.to_thread(prune_charts, cache)
     return cached
 
 
@@ -219,7 +223,11 @@ async def _pull(call: HelmCall, reference: ChartReference) -> None:
         options = ("--fail-on-repo-update-fail",) if call.program.is_version_3 else ()
         _check_pull(call, reference, await call.run("repo", "update", _REPOSITORY, *options))
         chart = f"{_REPOSITORY}/{reference.chart}"
+    elif reference.url.user:
+        call = _add_registry_login(call, reference.url)
     version = (f"--version={reference.version}",) if reference.version else ()
+    if not reference.chart and reference.version.startswith("sha256:"):
+        chart, version = f"{chart}@{reference.version}", ()
     _check_pull(call, reference, await call.run("pull", chart, *version))
 
 
@@ -245,3 +253,10 @@ def _add_repository(call: HelmCall, url: Url) -> HelmCall:
     }
     content = json.dumps({"apiVersion": "v1", "repositories": [entry]})
     return call.add_credentials(call.folder / "home" / "config" / "repositories.yaml", content)
+
+
+def _add_registry_login(call: HelmCall, url: Url) -> HelmCall:
+    """Return the call with the file that `helm registry login` would write."""
+    login = b64encode(f"{url.user}:{url.password}".encode()).decode()
+    content = json.dumps({"auths": {url.server: {"auth": login}}})
+    return call.add_credentials(call.folder / "home/config/registry/config.json", content)
