@@ -133,7 +133,11 @@ def test_the_service_monitor_matches_its_schema(
     helm: Helm, kubernetes: Kubernetes, real_program: Callable[[str], Path]
 ) -> None:
     def kubectl(*arguments: str, text: str) -> str:
-        command = [real_program("kubectl"), f"--kubeconfig={kubernetes.kubeconfig}", *arguments]
+        command = [
+            str(real_program("kubectl")),
+            f"--kubeconfig={kubernetes.kubeconfig}",
+            *arguments,
+        ]
         return subprocess.run([*command, "-f-"], input=text, capture_output=True, text=True).stderr
 
     crd = json.dumps(read_service_monitor_crd(helm.home))
