@@ -118,3 +118,53 @@ async def test_an_argo_cd_directory_is_not_built(planner: Planner, path: str) ->
         "base/web.yaml": DEPLOYMENT,
     }
     assert list_changes(await planner.manifests(files, SCALED)) == ["modify Deployment/shop/web"]
+
+
+@pytest.mark.parametrize("step", [1, -1], ids=["to", "from"])
+@pytest.mark.parametrize("case", ["new plug-in", "edited plug-in", "merging generator"])
+async def test_a_generator_that_moves_to_a_plugin_is_no_change(
+    planner: Planner, case: str, step: int
+) -> None:
+    generator = "\nsecretGenerator: [{name: db, literals: [%s=b], behavior: %s}]"
+    plugin = "\ngenerators: ['{apiVersion: viaduct.ai/v1, kind: ksops, files: [%s]}']"
+    files = OVERLAY | {
+        "base/web.yaml": DEPLOYMENT.replace("image:", "envFrom: [secretRef: {name: db}], image:")
+    }
+    built_in = generator % ("a", "merge" if case == "merging generator" else "create")
+    if case == "merging generator":
+        files["base/kustomization.yaml"] += generator % ("c", "create")
+    if case == "edited plug-in":
+        built_in += plugin % ""
+    before, after = [
+        {KUSTOMIZATION: OVERLAY[KUSTOMIZATION] + text} for text in (built_in, plugin % "db")
+    ][::step]
+    done = await planner.kustomize(files | before, after)
+    assert (list_changes(done), done.results[0].has_changes) == ([], None)
+    after["base/web.yaml"] = files["base/web.yaml"].replace("db", "other")
+    assert list_changes(await planner.kustomize(files | before, after)) == [
+        "modify Deployment/shop/web"
+    ]
+
+
+async def test_each_change_and_gap_belongs_to_one_application(planner: Planner) -> None:
+    root = application("web") + application("db", path="db") + application("x", plugin={})
+    moved = manifest("Service", "moved")
+    files = {ROOT: root, "base/web.yaml": DEPLOYMENT, "db/a.yaml": SECRET + moved}
+    edits = {
+        ROOT: root + application("new", path="new"),
+        "base/web.yaml": SCALED["base/web.yaml"] + moved,
+        "db/a.yaml": SECRET,
+        "new/a.yaml": manifest("ConfigMap", "new", data={"a": CANARY}),
+    }
+    for name, expected in {
+        "web": (["modify Deployment/shop/web"], True),
+        "db": ([], False),
+        "x": ([], None),
+        "missing": ([], None),
+        "cluster": (["add Application/default/new", "add ConfigMap/shop/new"], True),
+    }.items():
+        done = await planner.manifests(
+            files, edits, application=name, applications=["web", "db", "x", "missing"]
+        )
+        assert (list_changes(done), done.results[0].has_changes) == expected
+        assert CANARY not in repr(done)

@@ -3,18 +3,33 @@
 import asyncio
 import os
 import posixpath
-from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from foretell.agents.gitops.applications import Scope, select_scope
 from foretell.agents.gitops.config import FolderConfig, make_config_reader
 from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.folders import Files
 from foretell.agents.gitops.follow import Gap, Tree, render_tree
+from foretell.agents.gitops.gaps import (
+    align_references,
+    describe_gaps,
+    find_incomparable,
+    find_unchanged_inputs,
+    list_duplicate_gaps,
+    list_incomparable_gaps,
+)
 from foretell.agents.gitops.kustomization import parse_image
 from foretell.agents.gitops.objects import Object, join_texts
-from foretell.agents.gitops.parts import Delivery, Folder, Location, Variables
+from foretell.agents.gitops.parts import (
+    Delivery,
+    Folder,
+    Location,
+    Part,
+    Release,
+    Variables,
+)
 from foretell.agents.gitops.render import PartRenderer, Programs
 from foretell.agents.manifests import ConfiguredSide, ManifestAgent, Manifests, TargetDiff
 from foretell.domain.context import DispatchContext
@@ -31,7 +46,10 @@ from foretell.ports import AgentTools
 
 UNRENDERED = Kind("unrendered")
 """The kind that tells rules about gaps, even if other objects change."""
-_MAX_LISTED_GAPS = 10
+_INDEPENDENT_HINT = (
+    "the pinned sources that weren't fetched get the same inputs as before. If they don't refer to "
+    "files of this repository, set `independentRemotes: true` to count them as unchanged"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +60,7 @@ class TreeRender(Manifests):
     `.sourceignore` files. `render_without` renders again, and leaves some variables unresolved.
     """
 
+    config: FolderConfig = field(kw_only=True, repr=False)
     tree: Tree = field(default_factory=Tree)
     has_own_files: bool = False
     source_ignore: str = ""
@@ -86,9 +105,11 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         files: SourceTree,
         unresolved: Mapping[str, Sequence[str]],
     ) -> TreeRender:
-        plan, config = side.context.plan_id, repr(side.config)
-        key = digest("tree", self.type, plan, str(files.root), config, unresolved)
-        return await self.tools.renders.once(key, lambda: self._render(side, files, unresolved))
+        # The targets of all applications share one render.
+        config = repr(side.config.model_copy(update={"application": ""}))
+        key = digest("tree", self.type, side.context.plan_id, str(files.root), config, unresolved)
+        render = await self.tools.renders.once(key, lambda: self._render(side, files, unresolved))
+        return replace(render, config=side.config)
 
     async def _render(
         self,
@@ -116,6 +137,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         return TreeRender(
             text="",
             name=files.name,
+            config=config,
             tree=tree,
             has_own_files=_has_own_files(side),
             source_ignore=await self.tools.isolation.run(_hash_source_ignore, files.root, names),
@@ -127,12 +149,23 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         if config.images:
             images = [entry.value for entry in Fields(overrides).maps("images")]
             overrides["images"] = [*images, *map(parse_image, config.images)]
-        folder = Folder(
+        part: Part = Folder(
             Location(path), overrides, self.needs_kustomization, exclude=tuple(config.exclude)
         )
+        if helm := config.helm:
+            if overrides or config.exclude:
+                raise AgentRejected(
+                    "`helm` can't be combined with exclude, images or kustomization"
+                )
+            part = Release(
+                Location(path),
+                helm.release_name,
+                config.namespace,
+                (*map(Location, helm.values_files), helm.values),
+            )
         values = {name: str(value) for name, value in config.substitute.items()}
         variables = Variables(values) if values else None
-        return Delivery((folder,), config.namespace, variables=variables)
+        return Delivery((part,), config.namespace, variables=variables)
 
     async def compare_sides(
         self,
@@ -145,37 +178,45 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         assert isinstance(current, TreeRender | None)
         assert isinstance(proposed, TreeRender | None)
         if current and proposed:
-            aligned = await await_both_sides(
-                _align_variables(current, proposed), _align_variables(proposed, current)
-            )
-            current, proposed = aligned
+            current, proposed = await self._align(current, proposed)
         sides = [side for side in (current, proposed) if side]
-        clusters = sorted({"", *(item.cluster for side in sides for item in side.tree.objects)})
-        results, warnings = {}, list(proposed.notes if proposed else ())
-        for cluster in clusters:
-            before, after = _select(current, proposed, cluster), _select(proposed, current, cluster)
+        config = sides[-1].config
+        scope = select_scope([side.tree for side in sides], config.applications, config.application)
+        gaps = [gap for gap in _list_gaps(sides) if gap.owner in scope.titles]
+        hide = Secrets(choose_names(context.compare), placeholders).mask_text
+        results, warnings = [], list(proposed.notes if proposed else ())
+        for cluster in sorted({"", *(key[0] for key in scope.keys)}):
+            before = _select_comparable(current, proposed, scope, cluster)
+            after = _select_comparable(proposed, current, scope, cluster)
             diff = await super().compare_sides(before, after, context, placeholders)
-            results[cluster] = _add_files(diff.results[0], proposed, cluster)
+            results.append(
+                _tag_cluster(_add_files(diff.results[0], proposed, cluster), hide(cluster))
+            )
             # "Renders no object" would be wrong for a part of the objects.
-            is_partial = cluster or any(side.tree.gaps for side in sides)
+            is_partial = cluster or gaps or config.applications
             warnings += (
                 warning
                 for warning in diff.warnings
                 if not (is_partial and warning.startswith(self.renderer))
             )
-        hide = Secrets(choose_names(context.compare), placeholders).mask_text
-        result = _merge([_tag(results[cluster], hide(cluster)) for cluster in clusters])
-        diff = TargetDiff((result,), tuple(dict.fromkeys(warnings)))
-        errors = {gap for gap in proposed.tree.gaps if gap.is_error} if proposed else set()
-        gaps = list(_list_gaps(sides))
-        for side, other, action in ((proposed, current, "added"), (current, proposed, "deleted")):
-            reason = f"may be {action}, but the other side is incomplete"
-            gaps += (Gap(item.title, reason) for item in _find_incomparable(side, other))
-        return _add_gaps(diff, gaps, errors, hide) if gaps else diff
+        diff = TargetDiff((_merge_clusters(results),), tuple(dict.fromkeys(warnings)))
+        return _add_gaps(diff, gaps, current, proposed, hide) if gaps else diff
+
+    async def _align(
+        self, current: TreeRender, proposed: TreeRender
+    ) -> tuple[TreeRender, TreeRender]:
+        """Remove the differences that only exist because one side is less complete."""
+        current, proposed = await await_both_sides(
+            _align_variables(current, proposed), _align_variables(proposed, current)
+        )
+        before, after = current.tree, proposed.tree
+        if incomparable := find_incomparable(before, after) | find_incomparable(after, before):
+            after = await self.tools.isolation.run(align_references, before, after, incomparable)
+        return current, replace(proposed, tree=after)
 
 
 class KustomizeAgent(ManifestsAgent):
-    """Does the same for a folder that must have a kustomization."""
+    """Compares a kustomization, and what it deploys through Flux and Argo CD."""
 
     type = "kustomize"
     config_reader = make_config_reader(type)
@@ -214,45 +255,32 @@ async def _align_variables(side: TreeRender, other: TreeRender) -> TreeRender:
     return replace(aligned, tree=replace(aligned.tree, values=values))
 
 
-def _find_incomparable(side: TreeRender | None, other: TreeRender | None) -> set[Object]:
-    """Return the objects that the other side may lack only because it couldn't render them."""
-    if side is None or other is None:
-        return set()
-    new_gaps = Counter(other.tree.gaps) - Counter(side.tree.gaps)
-    incomplete = {gap.owner for gap in new_gaps if gap.lacks_objects}
-    keys = {item.key for item in other.tree.objects}
-    return {
-        item
-        for item in (*side.tree.objects, *side.tree.again)
-        if item.key not in keys and not incomplete.isdisjoint(item.owners)
-    }
-
-
-def _select(side: TreeRender | None, other: TreeRender | None, cluster: str) -> Manifests | None:
+def _select_comparable(
+    side: TreeRender | None, other: TreeRender | None, scope: Scope, cluster: str
+) -> Manifests | None:
     """Return the objects of one cluster that can be compared with the other side."""
     if side is None:
         return None
-    incomparable = _find_incomparable(side, other)
+    incomparable = find_incomparable(side.tree, other.tree) if other else set()
+
+    def is_compared(item: Object) -> bool:
+        return item.cluster == cluster and item.key in scope.keys and item not in incomparable
 
     def join(objects: Sequence[Object]) -> str:
-        unique = {
-            item.text: item
-            for item in objects
-            if item.cluster == cluster and item not in incomparable
-        }
+        unique = {item.text: item for item in objects if is_compared(item)}
         return join_texts(unique.values())
 
     text, again = join(side.tree.objects), join(side.tree.again)
     secrets = join_texts(
         item
         for item in side.tree.objects
-        if item in incomparable or (item.kind == "Secret" and item.cluster != cluster)
+        if item in incomparable or (item.kind == "Secret" and not is_compared(item))
     )
     return Manifests(
         text,
         None if again == text else again,
         name=side.name,
-        values=side.tree.values,
+        values=[values for owner, values in side.tree.values if owner in scope.titles],
         related=secrets,
     )
 
@@ -262,43 +290,42 @@ def _list_gaps(sides: Sequence[TreeRender]) -> Iterator[Gap]:
         yield from side.tree.gaps
     if len({side.source_ignore for side in sides}) > 1:
         yield Gap("", ".sourceignore changes, and only Flux applies it")
-    definitions = [_group_definitions(side.tree) for side in sides]
-    for key, texts in (entry for side in definitions for entry in side.items()):
-        # The comparison sees only the last definition of an object.
-        if len(texts) > 1 and any(side.get(key) != texts for side in definitions):
-            yield Gap(key[-1], "it has several definitions. Plan each cluster as its own target")
-
-
-def _group_definitions(tree: Tree) -> Mapping[tuple[str, ...], set[str]]:
-    texts = defaultdict(set)
-    for item in tree.objects:
-        if not item.is_hook:  # hooks can share a name
-            texts[*item.key, item.title].add(item.text)
-    return texts
+    trees = [side.tree for side in sides]
+    yield from list_duplicate_gaps(trees)
+    if len(trees) == 2:
+        yield from list_incomparable_gaps(*trees)
 
 
 def _add_gaps(
-    diff: TargetDiff, gaps: Sequence[Gap], errors: set[Gap], hide: Callable[[str], str]
+    diff: TargetDiff,
+    gaps: Sequence[Gap],
+    current: TreeRender | None,
+    proposed: TreeRender | None,
+    hide: Callable[[str], str],
 ) -> TargetDiff:
-    (result,) = diff.results
-    has_changes = result.has_changes or None
-    result = replace(result, has_changes=has_changes, content_hash="", plan_key_id="")
-    unknown = _describe((gap for gap in gaps if gap not in errors), "changes are unknown for")
-    failures = _describe((gap for gap in gaps if gap in errors), "cannot render")
-    results = (result, KindResult(UNRENDERED, "", "", has_changes=None))
-    return TargetDiff(results, (*map(hide, unknown), *diff.warnings), hide("; ".join(failures)))
-
-
-def _describe(gaps: Iterable[Gap], prefix: str) -> Iterator[str]:
-    """Yield one message for each reason."""
-    titles = defaultdict(set)
+    """Add notes and errors. "No changes" becomes "unknown", unless all gaps are unchanged."""
+    inputs = find_unchanged_inputs(current.tree, proposed.tree) if current and proposed else set()
+    is_independent = all(side and side.config.independent_remotes for side in (current, proposed))
+    errors, unchanged, unknown = [], [], []
     for gap in gaps:
-        titles[gap.reason].add(gap.owner or "some objects")
-    for reason, names in list(titles.items())[:_MAX_LISTED_GAPS]:
-        others = f" and {len(names) - 1} more" if len(names) > 1 else ""
-        yield f"{prefix} {min(names)}{others}: {reason}"[:2000]
-    if len(titles) > _MAX_LISTED_GAPS:
-        yield f"{prefix} {len(titles) - _MAX_LISTED_GAPS} more"
+        if gap.is_error and proposed and gap in proposed.tree.gaps:
+            errors.append(gap)
+        elif is_independent and gap.inputs in inputs:
+            unchanged.append(gap)
+        else:
+            unknown.append(gap)
+    notes = [
+        *describe_gaps(unknown, "changes are unknown for"),
+        *describe_gaps(unchanged, "not rendered, but version and inputs are unchanged for"),
+    ]
+    if unknown and all(gap.inputs in inputs for gap in unknown):
+        notes.append(_INDEPENDENT_HINT)
+    unrendered = KindResult(UNRENDERED, "", "", has_changes=None if errors or unknown else False)
+    (result,) = diff.results
+    has_changes = unrendered.has_changes if result.has_changes is False else result.has_changes
+    result = replace(result, has_changes=has_changes, content_hash="", plan_key_id="")
+    failure = hide("; ".join(describe_gaps(errors, "cannot render")))
+    return TargetDiff((result, unrendered), (*map(hide, notes), *diff.warnings), failure)
 
 
 def _add_files(result: KindResult, proposed: TreeRender | None, cluster: str) -> KindResult:
@@ -313,13 +340,13 @@ def _add_files(result: KindResult, proposed: TreeRender | None, cluster: str) ->
     return replace(result, resources=tuple(changes))
 
 
-def _tag(result: KindResult, cluster: str) -> KindResult:
+def _tag_cluster(result: KindResult, cluster: str) -> KindResult:
     tags = (f"cluster {cluster}",) if cluster else ()
     changes = (replace(change, tags=(*change.tags, *tags)) for change in result.resources)
     return replace(result, resources=tuple(changes))
 
 
-def _merge(results: Sequence[KindResult]) -> KindResult:
+def _merge_clusters(results: Sequence[KindResult]) -> KindResult:
     """Return one result for all clusters, so that rules see every change in the same place."""
     if len(results) == 1:
         return results[0]

@@ -62,7 +62,7 @@ def _read_source(source: Fields, release: Release) -> Part:
         raise NotFollowed("only Argo CD can run its plug-in")
     if any(variable in str(source.value) for variable in ("$ARGOCD_", "${ARGOCD_")):
         raise NotFollowed("only Argo CD knows the variables of its build environment")
-    if source.text("chart"):
+    if isinstance(release.chart, RemoteChart):
         return release
     directory = source.map("directory")
     return Folder(
@@ -117,8 +117,13 @@ def _read_release(
     if source.text("chart"):
         url = location.url if "://" in location.url else f"oci://{location.url}"
         chart = RemoteChart(url, source.text("chart"), location.revision)
-        if files[:1] == ["values.yaml"]:  # the chart's defaults, which apply anyway
-            files = files[1:]
+    elif location.url.startswith("oci://"):
+        if location.path != ".":
+            raise NotFollowed("of OCI artifacts, only charts are supported")
+        registry, _, chart_name = location.url.rpartition("/")
+        chart = RemoteChart(registry, chart_name, location.revision)
+    if isinstance(chart, RemoteChart) and files[:1] == ["values.yaml"]:
+        files = files[1:]  # the chart's defaults, which apply anyway
     inline = helm.map("valuesObject").value or Fields.parse(helm.text("values"), "values").value
     parameters = (
         parse_parameter(entry.text("name"), entry.text("value"), is_text=entry.flag("forceString"))

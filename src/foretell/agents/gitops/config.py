@@ -5,9 +5,19 @@ from typing import Any
 
 from pydantic import BaseModel, Field
 
-from foretell.agents.charts.config import ApiVersion, KubeVersion, Namespace, Revision
+from foretell.agents.charts.config import ApiVersion, KubeVersion, Namespace, ReleaseName, Revision
 from foretell.inventory.agent_config import AddressText, ConfigReader, OneLine
 from foretell.inventory.validation import STRICT, Duration
+
+
+class ReleaseConfig(BaseModel):
+    """The key `helm`, for a `path` that is a chart."""
+
+    model_config = STRICT
+
+    release_name: ReleaseName
+    values_files: list[OneLine] = []
+    values: dict[str, Any] = {}
 
 
 class FolderConfig(BaseModel):
@@ -23,7 +33,11 @@ class FolderConfig(BaseModel):
     images: list[OneLine] = []
     kustomization: dict[str, Any] = {}
     substitute: dict[str, str | int] = {}
+    helm: ReleaseConfig | None = None
     follow: bool = True
+    applications: list[OneLine] = []
+    application: str = ""
+    independent_remotes: bool = False
     repo_aliases: list[AddressText] = []
     branch: Revision | None = None
     allowed_sources: list[AddressText] = []

@@ -154,8 +154,9 @@ def _read_chart(
         )
         if reference.text("kind") == "OCIRepository":
             ref, (url, _, name) = chart.map("ref"), chart.text("url").rpartition("/")
-            ref.refuse("digest", "semverFilter")
-            return RemoteChart(url, name, ref.text("semver") or ref.text("tag") or "latest"), []
+            ref.refuse("semverFilter")
+            version = ref.text("digest") or ref.text("semver") or ref.text("tag") or "latest"
+            return RemoteChart(url, name, version), []
     source = chart.map("sourceRef")
     chart.refuse("valuesFile")
     if source.text("kind") == "HelmRepository":

@@ -1,13 +1,14 @@
 """Find the manifests in a folder."""
 
 import os
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.agents.charts.chart import CHART_BYTES
-from foretell.agents.gitops.parts import Folder, NotFollowed
+from foretell.agents.gitops.parts import Folder, NotFollowed, Omission
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import load_documents
 from foretell.kit.tree import resolve_inside
@@ -21,10 +22,13 @@ class Files:
     """Reads files of the repository at `root`, a real path, up to the limits of a chart."""
 
     root: Path
-    unknown: list[str] = field(default_factory=list)
-    """What was left out, and why."""
-    _bytes: int = 0
-    _count: int = 0
+    omissions: list[Omission] = field(default_factory=list)
+    usage: Counter[str] = field(default_factory=Counter)
+    """The `bytes` and `files` read so far. A copy for a remote base shares it."""
+
+    def omit(self, reason: str) -> None:
+        """Record why some objects are missing."""
+        self.omissions.append(Omission(reason))
 
     def name(self, path: Path) -> str:
         """Return the path from the top of the repository."""
@@ -42,22 +46,25 @@ class Files:
         path = self.find(path.parent, path.name)
         if not path.is_file():
             raise AgentRejected(f"{self.name(path)} is a folder: expected a file")
-        self._bytes += path.stat().st_size
-        self._count += 1
-        if self._bytes > CHART_BYTES or self._count > _MAX_FILES:
+        self.add_usage(path.stat().st_size)
+        return path.read_bytes()
+
+    def add_usage(self, size_bytes: int) -> None:
+        """Count one more file. Raises AgentRejected if that exceeds a limit."""
+        self.usage.update(bytes=size_bytes, files=1)
+        if self.usage["bytes"] > CHART_BYTES or self.usage["files"] > _MAX_FILES:
             raise AgentRejected(
                 f"cannot read more than {_MAX_FILES:,} files or {CHART_BYTES // 1024**2} MB: "
                 "plan a smaller folder"
             )
-        return path.read_bytes()
 
-    def list_resources(self, top: Path, folder: Folder, below: Path = Path()) -> Iterator[Path]:
+    def list_resources(self, top: Path, folder: Folder, subfolder: Path = Path()) -> Iterator[Path]:
         """Yield the files with manifests and the folders with a kustomization, as Flux does."""
-        paths = sorted((top / below).iterdir())
+        paths = sorted((top / subfolder).iterdir())
         if not paths:
-            self.unknown.append(f"{self.name(top / below)} is empty: submodules aren't read")
+            self.omit(f"{self.name(top / subfolder)} is empty: submodules aren't read")
         for path in paths:
-            name = below / path.name
+            name = subfolder / path.name
             # Argo CD's patterns match only files, so they must cover everything in a folder.
             subject = name / "*" if folder.is_directory and path.is_dir() else name
             if path.name.startswith(".git") or _matches(subject, folder.exclude):
@@ -73,13 +80,13 @@ class Files:
         if not folder.is_directory and find_kustomization(path):
             yield path
         elif path.is_symlink() or is_chart(path):
-            self.unknown.append(f"{self.name(path)} is a chart or a link: plan it separately")
+            self.omit(f"{self.name(path)} is a chart or a link: plan it separately")
         else:
             yield from self.list_resources(top, folder, name)
 
     def _has_manifests(self, path: Path, folder: Folder) -> bool:
         if path.suffix == ".jsonnet":
-            self.unknown.append(f"{self.name(path)} needs Jsonnet")
+            self.omit(f"{self.name(path)} needs Jsonnet")
         if path.suffix not in (".yaml", ".yml", ".json"):
             return False
         content = self.read(path)

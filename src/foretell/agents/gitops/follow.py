@@ -2,12 +2,18 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 from typing import Any
 
 from foretell.agents.gitops import argo, flux
 from foretell.agents.gitops.objects import Object, Output, Source, find_variables, read_objects
-from foretell.agents.gitops.parts import Delivery, NotFollowed, Variables
+from foretell.agents.gitops.parts import (
+    Delivery,
+    NotFollowed,
+    Omission,
+    Variables,
+    add_inputs,
+)
 from foretell.agents.gitops.render import PartRenderer, check_size
 from foretell.domain.errors import AgentRejected, AgentUnavailable, ForetellError
 
@@ -27,26 +33,31 @@ class Gap:
     """Why a render is incomplete. `owner` deploys the missing part, and is "" for the planned path.
 
     `is_error`: the deployment would fail too. Without `lacks_objects`, only values are missing.
+    For `inputs` and `plugin`, see `Omission`.
     """
 
     owner: str
     reason: str
     is_error: bool = False
     lacks_objects: bool = True
+    inputs: str = field(default="", compare=False, repr=False)
+    plugin: str = field(default="", compare=False, repr=False)
 
 
 @dataclass(slots=True)
 class Tree:
     """All objects of one side. `again` is a second render.
 
-    `values` has the values of charts and variables. `unresolved` has the Flux variables that only
-    the cluster knows, by the title of their Kustomization.
+    `values` has the values of charts and variables, and `generators` the names of Kustomize's
+    generators, each after the title of its owner. `unresolved` has the Flux variables that only the
+    cluster knows, by the title of their Kustomization.
     """
 
     objects: list[Object] = field(default_factory=list)
     again: list[Object] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
-    values: list[Mapping[str, Any]] = field(default_factory=list, repr=False)
+    values: list[tuple[str, Mapping[str, Any]]] = field(default_factory=list, repr=False)
+    generators: list[tuple[str, str]] = field(default_factory=list)
     unresolved: dict[str, list[str]] = field(default_factory=dict)
 
     def extend(self, other: "Tree") -> None:
@@ -55,6 +66,7 @@ class Tree:
         self.again += other.again
         self.gaps += other.gaps
         self.values += other.values
+        self.generators += other.generators
         self.unresolved |= other.unresolved
         for objects in (self.objects, self.again):
             check_size(sum(len(item.text) for item in objects))
@@ -73,7 +85,7 @@ async def render_tree(renderer: PartRenderer, delivery: Delivery) -> Tree:
     while renderer.config.follow and (owners := _list_owners(tree, followed)):
         referable = list(filter(flux.can_be_referenced, tree.objects))
         deliveries = await renderer.tools.isolation.run(_read_deliveries, owners, referable)
-        # What an object lacks, such as its source, may come from one of the others.
+        # Render complete deliveries first: they may define the sources that the others need.
         best = min(map(_rank, deliveries))
         ready = [pair for pair in zip(owners, deliveries, strict=True) if _rank(pair[1]) == best]
         followed.update((owner.cluster, owner.text) for owner, _ in ready)
@@ -131,6 +143,7 @@ async def _follow(renderer: PartRenderer, owner: Object, delivery: Delivery | Ga
 
 async def _render(renderer: PartRenderer, delivery: Delivery, owner: Object | None) -> Tree:
     owners = (*owner.owners, owner.title) if owner else ("",)
+    title, config = owners[-1], renderer.config
     cluster, file = (delivery.cluster or owner.cluster, owner.file) if owner else ("", "")
     if len(owners) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
@@ -141,18 +154,32 @@ async def _render(renderer: PartRenderer, delivery: Delivery, owner: Object | No
             for item in await renderer.tools.isolation.run(read_objects, sources, delivery)
         ]
 
-    tree = Tree(gaps=[Gap(owners[-1], reason, lacks_objects=False) for reason in delivery.unknown])
+    tree = Tree(gaps=[Gap(title, reason, lacks_objects=False) for reason in delivery.unknown])
     if delivery.variables:
-        tree.values.append(delivery.variables.values)
-    for part in delivery.parts:
+        tree.values.append((title, delivery.variables.values))
+    for position, part in enumerate(delivery.parts):
         try:
             output = await renderer.render(part)
         except NotFollowed as error:
-            output = Output((), unknown=(error.message,))
+            output = Output((), omissions=(Omission(error.message),))
         objects = await read(output.sources)
         again = objects if output.again is None else await read(output.again)
-        gaps = [Gap(owners[-1], reason) for reason in output.unknown]
-        tree.extend(Tree(objects, again, gaps, list(output.values)))
+        omissions = add_inputs(
+            output.omissions,
+            title,
+            cluster,
+            position,
+            astuple(replace(delivery, parts=())),
+            config.kube_version,
+            config.api_versions,
+        )
+        gaps = [
+            Gap(title, entry.reason, inputs=entry.inputs, plugin=entry.plugin)
+            for entry in omissions
+        ]
+        values = [(title, chart_values) for chart_values in output.values]
+        generators = [(title, name) for name in output.generators]
+        tree.extend(Tree(objects, again, gaps, values, generators))
     if delivery.unknown:
-        tree.unresolved[owners[-1]] = find_variables(tree.objects)
+        tree.unresolved[title] = find_variables(tree.objects)
     return tree

@@ -1,7 +1,7 @@
 """Prepare the input of kustomize, so that it reads nothing but checked files.
 
 Kustomize opens any folder and address that a kustomization names, and has no option against that.
-So it gets copies: each kustomization is written anew into a numbered folder, and each reference in
+So it gets copies: each kustomization is rewritten into a numbered folder, and each reference in
 it points to a copy. See docs/adr/0019-kustomize-builds-a-checked-copy.md.
 """
 
@@ -20,14 +20,24 @@ from foretell.agents.gitops.folders import (
     refuse_parameter_overrides,
 )
 from foretell.agents.gitops.objects import Output, Source
-from foretell.agents.gitops.parts import Folder, Location, NotFollowed, Release, RemoteChart
+from foretell.agents.gitops.parts import (
+    Folder,
+    Location,
+    NotFollowed,
+    Omission,
+    Release,
+    RemoteChart,
+    RemoteFile,
+    add_inputs,
+)
+from foretell.agents.gitops.remotes import Remote, parse_remote
+from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import dump, load_documents
 from foretell.kit.tree import resolve_inside
 
 _MAX_KUSTOMIZATIONS = 1000
 _MAX_DEPTH = 40
-_REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
 _SUPPORTED_FIELDS = re.compile(
     "apiVersion|kind|metadata|namespace|namePrefix|nameSuffix|labels|commonLabels|commonAnnotations"
     "|images|imageTags|replicas|vars|sortOptions|generatorOptions|buildMetadata|resources|bases"
@@ -53,11 +63,26 @@ class Build:
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     charts: dict[str, Release] = field(default_factory=dict)
     folders: list[str] = field(default_factory=list)
-    unknown: list[str] = field(default_factory=list)
+    omissions: list[Omission] = field(default_factory=list)
+    generators: list[str] = field(default_factory=list)
 
 
-def prepare_folder(root: Path, folder: Folder) -> Build | Release | Output:
-    """Return the input for kustomize or helm, or the manifests if they need neither."""
+Fetched = Mapping[Remote, Path | bytes | Omission]
+"""The checkout of each remote base and the content of each remote file, or why it's missing."""
+
+
+class _NeedsFetch(Exception):
+    def __init__(self, remote: Remote) -> None:
+        self.remote = remote
+
+
+def prepare_folder(
+    root: Path, folder: Folder, fetched: Fetched
+) -> Build | Release | Output | Remote:
+    """Return the input for kustomize or helm, or the manifests if they need neither.
+
+    If a remote base or file isn't in `fetched`, return it. The caller fetches it and calls again.
+    """
     files = Files(root.resolve())
     path = files.find(files.root, folder.location.path)
     if folder.release:
@@ -67,22 +92,25 @@ def prepare_folder(root: Path, folder: Folder) -> Build | Release | Output:
         kustomization = _read_kustomization(files, path)
     elif folder.needs_chart or is_chart(path):
         if folder.release is None:
-            raise AgentRejected(f"{files.name(path)} is a chart: plan it with the agent helm")
+            raise AgentRejected(f"{files.name(path)} is a chart: use the agent helm, or set `helm`")
         return folder.release
     else:
         resources = list(files.list_resources(path, folder)) if path.is_dir() else [path]
         if not resources or (not folder.overrides and all(map(Path.is_file, resources))):
             sources = tuple(_read_source(files, file) for file in resources)
-            return Output(sources, unknown=tuple(files.unknown))
+            return Output(sources, omissions=tuple(files.omissions))
         path = path if path.is_dir() else path.parent
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
-    build = Build(unknown=files.unknown)
-    kustomization = _track_origins(_override(kustomization, Fields(folder.overrides)), build)
-    _Copier(build, files, folder.location, (path,)).copy(kustomization)
+    build = Build(omissions=files.omissions)
+    kustomization = _track_origins(_override(kustomization, Fields(folder.overrides)), files)
+    try:
+        _Copier(build, files, folder.location, (path,), fetched).copy(kustomization)
+    except _NeedsFetch as error:
+        return error.remote
     return build
 
 
-def _track_origins(kustomization: Fields, build: Build) -> Fields:
+def _track_origins(kustomization: Fields, files: Files) -> Fields:
     """Make kustomize annotate each object with its file.
 
     If the kustomization asks for such annotations itself, they're unknown: they'd name the copies.
@@ -90,7 +118,7 @@ def _track_origins(kustomization: Fields, build: Build) -> Fields:
     options = ["originAnnotations"]
     for option in kustomization.texts("buildMetadata"):
         if option.endswith("Annotations"):
-            build.unknown.append(f"{kustomization.prefix}buildMetadata {option} isn't supported")
+            files.omit(f"{kustomization.prefix}buildMetadata {option} isn't supported")
         else:
             options.append(option)
     return replace(kustomization, value={**kustomization.value, "buildMetadata": options})
@@ -158,10 +186,16 @@ class _Copier:
     """Adds one kustomization to a build. `chain` leads from the first folder to its own."""
 
     def __init__(
-        self, build: Build, files: Files, location: Location, chain: Sequence[Path]
+        self,
+        build: Build,
+        files: Files,
+        location: Location,
+        chain: Sequence[Path],
+        fetched: Fetched,
     ) -> None:
         self._build, self._files, self._location, self._chain = build, files, location, chain
-        self._folder = chain[-1]
+        self._folder, self._fetched = chain[-1], fetched
+        self._is_remote = not chain[0].is_relative_to(files.root)
         self._name = files.name(self._folder)
         self._copy = f"k{len(build.folders)}"
 
@@ -174,7 +208,9 @@ class _Copier:
                 f"cannot build more than {_MAX_KUSTOMIZATIONS:,} kustomizations or {_MAX_DEPTH} "
                 "levels: plan a smaller folder"
             )
-        self._build.folders.append(self._name)
+        self._build.folders.append(f"{self._name} (remote)" if self._is_remote else self._name)
+        for key in ("configMapGenerator", "secretGenerator"):
+            self._build.generators += (entry.text("name") for entry in kustomization.maps(key))
         content = self._rewrite(kustomization)
         content.pop("helmGlobals", None)
         if content.pop("helmCharts", None):
@@ -188,7 +224,7 @@ class _Copier:
         return {key: self._rewrite_field(fields, key) for key in fields.value if key in fields}
 
     def _rewrite_field(self, fields: Fields, key: str) -> Any:
-        # Kustomize ignores the case of keys, and takes some other letters for ASCII.
+        # Kustomize ignores the case of keys, and matches some Unicode letters as ASCII.
         if not (key.isascii() and key.isalnum()):
             raise AgentRejected(f"{fields.prefix}{key}: unknown field")
         name = key.lower()
@@ -201,8 +237,15 @@ class _Copier:
         return self._rewrite(fields.map(key)) if name == "openapi" else fields.value[key]
 
     def copy_file(self, reference: str) -> str:
+        if isinstance(remote := parse_remote(reference), RemoteFile):
+            content = self._require_fetched(remote)
+            assert isinstance(content, bytes)
+            self._files.add_usage(len(content))
+            return self._write(f"download-{list(self._fetched).index(remote)}.yaml", content)
         path = self._find(reference)
-        return self._write(f"files/{self._files.name(path)}", self._files.read(path))
+        # Changes name only the files in `files/`.
+        folder = "remote" if self._is_remote else "files"
+        return self._write(f"{folder}/{self._files.name(path)}", self._files.read(path))
 
     def copy_named_file(self, entry: str) -> str:
         key, _, reference = entry.rpartition("=")
@@ -212,23 +255,38 @@ class _Copier:
         return self._write_inline(entry) if _is_inline(entry) else self.copy_file(entry)
 
     def copy_folder(self, reference: str) -> str:
-        path = self._find(reference)
-        copier = _Copier(self._build, self._files, self._location, (*self._chain, path))
-        return copier.copy(_read_kustomization(self._files, path))
+        if isinstance(location := parse_remote(reference), Location):
+            root = self._require_fetched(location)
+            assert isinstance(root, Path)
+            files = replace(self._files, root=root.resolve())
+            path = files.find(files.root, location.path)
+        else:
+            files, location, path = self._files, self._location, self._find(reference)
+        copier = _Copier(self._build, files, location, (*self._chain, path), self._fetched)
+        return copier.copy(_read_kustomization(files, path))
 
     def copy_resource(self, reference: str) -> str:
-        try:
-            is_folder = self._find(reference).is_dir()
-        except NotFollowed as error:
-            self._build.unknown.append(error.message)
+        remote = parse_remote(reference)
+        if remote and isinstance(omission := self._fetched.get(remote), Omission):
+            self._build.omissions += add_inputs([omission], self._copy)
             return ""
+        is_folder = isinstance(remote, Location) if remote else self._find(reference).is_dir()
         return self.copy_folder(reference) if is_folder else self.copy_file(reference)
+
+    def _require_fetched(self, remote: Remote) -> Path | bytes:
+        if remote not in self._fetched:
+            raise _NeedsFetch(remote)
+        if isinstance(content := self._fetched[remote], Omission):
+            raise NotFollowed(content.reason)
+        return content
 
     def copy_generator(self, entry: str) -> str:
         try:
             return self.copy_plugin(entry)
         except NotFollowed as error:
-            self._build.unknown.append(error.message)
+            is_file = not (_is_inline(entry) or parse_remote(entry)) and self._find(entry).is_file()
+            plugin = digest("plugin", self._files.read(self._find(entry)) if is_file else entry)
+            self._build.omissions.append(Omission(error.message, plugin=plugin))
             return ""
 
     def copy_plugin(self, entry: str) -> str:
@@ -283,9 +341,8 @@ class _Copier:
         return replace(self._location, path=self._files.name(self._find(reference)))
 
     def _find(self, reference: str) -> Path:
-        if _REMOTE.match(reference):
-            address = re.sub(r"//[^/]*@", "//", reference).partition("?")[0]
-            raise NotFollowed(f"{self._name} uses {address}, and remote files aren't fetched")
+        if parse_remote(reference):
+            raise NotFollowed(f"{self._name} has an address where only a local file is supported")
         return self._files.find(self._folder, reference)
 
     def _write_inline(self, text: str) -> str:

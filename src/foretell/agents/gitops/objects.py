@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.agents.gitops.fields import Fields
-from foretell.agents.gitops.parts import Delivery, NotFollowed, Variables
+from foretell.agents.gitops.parts import Delivery, NotFollowed, Omission, Variables
 from foretell.domain.context import merge_config
 from foretell.formats.kubernetes.identity import read_hook_phases
 from foretell.formats.kubernetes.manifests import RenderedText, read_renders
@@ -26,15 +26,17 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """What a part renders. `again` is a second render, which differs in random values.
+    """The objects of a part. `again` is a second render, which differs in random values.
 
-    `unknown` says what is missing. `values` are those that charts got.
+    `values` are the values of its charts. `generators` has the names of its ConfigMap and Secret
+    generators.
     """
 
     sources: tuple[Source, ...]
     again: tuple[Source, ...] | None = None
-    unknown: tuple[str, ...] = ()
+    omissions: tuple[Omission, ...] = ()
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
+    generators: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +55,12 @@ class Object:
 
     @property
     def key(self) -> tuple[str, ...]:
-        """What identifies the object among all clusters."""
+        """Return a key that is unique across clusters."""
         return self.cluster, self.group, self.kind, self.namespace, self.name
 
     @property
     def title(self) -> str:
-        """Kind, namespace and name."""
+        """Return `KIND/NAMESPACE/NAME`."""
         return "/".join(filter(None, (self.kind, self.namespace, self.name)))
 
     def parse(self) -> Fields:

@@ -1,14 +1,53 @@
-"""What can be rendered, independent of the tool that asks for it."""
+"""Folders, releases and ApplicationSets to render, in one form for Flux, Argo CD and Kustomize."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any
 
+from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 
 
 class NotFollowed(AgentRejected):
     """Something may be valid, but can't be rendered here. Its changes are unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class Omission:
+    """Objects that are missing from a render.
+
+    If they come from a pinned remote source, `inputs` is a digest of everything that they depend
+    on. If they come from a generator plug-in, `plugin` is a digest of its configuration.
+    """
+
+    reason: str
+    inputs: str = field(default="", repr=False)
+    plugin: str = field(default="", repr=False)
+
+
+def add_inputs(omissions: Sequence[Omission], *inputs: object) -> tuple[Omission, ...]:
+    """Return the omissions with more `inputs` in their digests. Inputs must be plain data.
+
+    Inputs that name a Flux or Argo CD source remove the digests: any file may then be an input.
+    """
+    if not any(omission.inputs for omission in omissions):
+        return tuple(omissions)
+    text = repr(inputs)
+    names_source = any(key in text for key in ("repoURL", "sourceRef", "chartRef"))
+    added = "" if names_source else digest("inputs", text)
+    return tuple(
+        replace(
+            omission, inputs=omission.inputs and added and digest("inputs", omission.inputs, added)
+        )
+        for omission in omissions
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class RemoteFile:
+    """A file on a web server."""
+
+    url: str = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)

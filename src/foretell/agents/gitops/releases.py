@@ -11,6 +11,7 @@ from foretell.agents.charts.config import HelmConfig
 from foretell.agents.charts.objects import find_template_files, remove_crds_folder
 from foretell.agents.charts.render import Inputs, make_inputs, read_values_file
 from foretell.agents.gitops.fields import Fields
+from foretell.agents.gitops.folders import Files
 from foretell.agents.gitops.objects import Source, parse_objects
 from foretell.agents.gitops.parts import Location, NotFollowed, Release
 from foretell.formats.yaml import dump
@@ -45,6 +46,12 @@ def read_inputs(
     inputs = make_inputs(config, chart, release.name, layers)
     check_value_count(inputs.values, f"release {release.name}")
     return inputs
+
+
+def read_values_bytes(roots: Mapping[Location, Path]) -> list[bytes | None]:
+    """Return the content of each values file in its checkout, or None if it doesn't exist."""
+    paths = ((root.resolve(), resolve_inside(root, file.path)) for file, root in roots.items())
+    return [Files(root).read(path) if path.exists() else None for root, path in paths]
 
 
 def read_release_output(text: str, release: Release, chart: Chart) -> tuple[Source, ...]:

@@ -3,21 +3,80 @@
 import re
 from contextlib import suppress
 from dataclasses import replace
+from urllib.parse import parse_qsl
 
 from foretell.agents.charts.config import ChartReference
 from foretell.agents.gitops.config import FolderConfig
-from foretell.agents.gitops.parts import Location, NotFollowed, RemoteChart
+from foretell.agents.gitops.parts import (
+    Location,
+    NotFollowed,
+    RemoteChart,
+    RemoteFile,
+)
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.address import WEB, Url, parse_address
 
-_PINNED = re.compile(r"[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
+_PINNED = re.compile(r"(?:sha256:)?[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
 _NAME = r"\w[\w.-]*"
+_REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
+
+Remote = Location | RemoteFile
 
 
-def choose_repository(location: Location, config: FolderConfig) -> str | None:
-    """Return the address from the config to check out, or None for the planned files.
+def parse_remote(reference: str) -> Remote | None:
+    """Parse a remote base or file of a kustomization. Return None for a local path.
 
-    Raises NotFollowed if the config doesn't have the repository.
+    Source: kustomize's examples/remoteBuild.md. Raises NotFollowed for an invalid address.
+    """
+    if not _REMOTE.match(reference):
+        return None
+    address, _, query = reference.removeprefix("git::").partition("?")
+    if address.lower().startswith(("github.com/", "github.com:")):
+        address = f"https://github.com/{address[len('github.com/') :]}"
+    url = _parse(address)
+    if url.scheme in WEB and url.path.endswith((".yaml", ".yml", ".json")) and not query:
+        return RemoteFile(str(url))
+    parameters = dict(parse_qsl(query))
+    path = _find_folder_in_url(url.path.lstrip("/"))
+    revision = parameters.get("ref") or parameters.get("version", "")
+    return Location(path or ".", address.removesuffix(path).rstrip("/"), revision)
+
+
+def _find_folder_in_url(path: str) -> str:
+    """Return what follows the repository, which is `OWNER/NAME` unless its end is marked."""
+    if "_git/" in path:  # Azure DevOps
+        return path.partition("_git/")[2].partition("/")[2].lstrip("/")
+    if "//" in path:
+        return path.partition("//")[2]
+    if ".git/" in f"{path}/":
+        return path.partition(".git/")[2]
+    return "/".join(path.split("/")[2:])
+
+
+def is_pinned(source: Remote | RemoteChart) -> bool:
+    """Return whether the source names a commit, a digest, a tag or an exact version."""
+    match source:
+        case RemoteFile():
+            versions = _parse(source.url).path.split("/")[:-1]
+        case RemoteChart():
+            versions = [source.version]
+        case Location():
+            versions = [source.revision]
+    return any(map(_PINNED.fullmatch, versions))
+
+
+def allow_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> Url:
+    """Return the address to download. Raises NotFollowed if the config doesn't allow it."""
+    if file.url not in config.allowed_sources and not (trusted and is_pinned(file)):
+        raise NotFollowed(f"it uses {file.url}. To download that, add it to allowedSources")
+    return _parse(file.url)
+
+
+def choose_repository(location: Location, config: FolderConfig, *, trusted: bool) -> str | None:
+    """Return the address to check out, or None for the planned files.
+
+    Raises NotFollowed if the config doesn't have the repository. If `trusted`, a pinned revision
+    needs no entry. A branch does, because it may be the planned branch under another address.
     """
     if not location.url:
         return None
@@ -27,7 +86,7 @@ def choose_repository(location: Location, config: FolderConfig) -> str | None:
         branches = (config.branch,) if config.branch else ("main", "master")
         if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
             return None
-        if _PINNED.fullmatch(location.revision):
+        if is_pinned(location):
             return own_addresses[0]
         raise NotFollowed(
             f"it follows {location.revision}. If you merge into that branch, set it as `branch`"
@@ -35,6 +94,8 @@ def choose_repository(location: Location, config: FolderConfig) -> str | None:
     for address in config.allowed_sources:
         if is_same_repository(url, address):
             return address
+    if trusted and is_pinned(location):
+        return location.url
     raise NotFollowed(
         f"its files are in {url}. Add that to repoAliases if it's this repository, or else to "
         "allowedSources"
@@ -48,7 +109,7 @@ def is_same_repository(url: Url, address: str) -> bool:
 
 
 def make_reference(chart: RemoteChart) -> ChartReference:
-    """Return what helm has to pull."""
+    """Return the chart in the form that `helm pull` takes."""
     url = _parse(chart.url)
     if url.scheme == "oci":
         return ChartReference(url.add_path(chart.name), "", chart.version)
@@ -58,7 +119,7 @@ def make_reference(chart: RemoteChart) -> ChartReference:
 def allow_chart(chart: ChartReference, config: FolderConfig, *, trusted: bool) -> ChartReference:
     """Return the chart with the address and credentials from `allowedSources`.
 
-    Raises NotFollowed if it isn't there, except on a person's own machine.
+    Raises NotFollowed if it isn't there, unless the files are `trusted`.
     """
     url, name = chart.url, chart.chart
     if url.scheme == "oci" and re.fullmatch(f"(/{_NAME})+", url.path):

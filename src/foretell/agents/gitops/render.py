@@ -3,8 +3,9 @@
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 from pathlib import Path
+from typing import TypeVar
 
 from foretell.agents.charts.chart import Chart, Charts, read_chart
 from foretell.agents.charts.config import CONFIG, ChartReference, HelmConfig
@@ -21,13 +22,23 @@ from foretell.agents.gitops.parts import (
     Folder,
     Location,
     NotFollowed,
+    Omission,
     Part,
     Release,
     RemoteChart,
+    RemoteFile,
+    add_inputs,
 )
 from foretell.agents.gitops.program import run_kustomize
-from foretell.agents.gitops.releases import read_inputs, read_release_output
-from foretell.agents.gitops.remotes import allow_chart, choose_repository, make_reference
+from foretell.agents.gitops.releases import read_inputs, read_release_output, read_values_bytes
+from foretell.agents.gitops.remotes import (
+    Remote,
+    allow_chart,
+    allow_file,
+    choose_repository,
+    is_pinned,
+    make_reference,
+)
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.domain.inventory import COMPARE_ALL, CompareSettings
@@ -40,6 +51,8 @@ from foretell.ports import AgentTools
 
 _MAX_PARTS = 2000
 _MAX_POST_RENDERERS = 20
+_MAX_REMOTES = 50
+T = TypeVar("T", Path, bytes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,26 +90,68 @@ class PartRenderer:
             raise AgentRejected(
                 f"cannot render more than {_MAX_PARTS:,} folders and charts: plan a smaller folder"
             )
-        match part:
-            case ApplicationSet():
-                return await self._generate(Fields(part.spec, "spec."))
-            case Folder():
-                return self._keep_own_files(await self._render_folder(part), part.location)
-            case Release():
-                return self._keep_own_files(await self._render_release(part), part.chart)
-
-    def _keep_own_files(self, output: Output, origin: Location | RemoteChart) -> Output:
-        """Remove the names of files that aren't in the planned revision."""
-        if isinstance(origin, Location) and choose_repository(origin, self.config) is None:
+        if isinstance(part, ApplicationSet):
+            return await self._generate(Fields(part.spec, "spec."))
+        origin = part.location if isinstance(part, Folder) else part.chart
+        if isinstance(omission := await self._fetch_source(origin), Omission):
+            return await self._omit(part, origin, omission)
+        output = await (
+            self._render_folder(part) if isinstance(part, Folder) else self._render_release(part)
+        )
+        if self.is_planned(origin):
             return output
+        # Changes must not name files of another repository or revision.
         return replace(output, sources=tuple(Source(source.text) for source in output.sources))
+
+    def is_planned(self, origin: Location | RemoteChart) -> bool:
+        """Return whether the origin is in the planned revision. Raises NotFollowed if unknown."""
+        return isinstance(origin, Location) and self._choose_repository(origin) is None
+
+    def _choose_repository(self, location: Location) -> str | None:
+        return choose_repository(location, self.config, trusted=self.tools.settings.trusted)
+
+    async def _fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | Omission:
+        """Return a checkout, a packed chart or the content of a file, or else why it's missing."""
+        try:
+            match source:
+                case Location():
+                    return await self._check_out(source)
+                case RemoteChart():
+                    return await self._pull(make_reference(source))
+                case RemoteFile():
+                    return await self._download(source)
+        except NotFollowed as error:
+            inputs = digest("source", astuple(source)) if is_pinned(source) else ""
+            return Omission(error.message, inputs)
+
+    async def _omit(
+        self, part: Folder | Release, origin: Location | RemoteChart, omission: Omission
+    ) -> Output:
+        """Return the output of a part whose source is missing, with a digest of its inputs."""
+        release = part.release if isinstance(part, Folder) else part
+        roots = {
+            file: await self._check_out(file)
+            for file in (release.values if release and omission.inputs else ())
+            if isinstance(file, Location)
+            and not (isinstance(origin, Location) and file == replace(origin, path=file.path))
+        }
+        values = await self.tools.isolation.run(read_values_bytes, roots)
+        return Output((), omissions=add_inputs([omission], astuple(part), values))
 
     async def _render_folder(self, folder: Folder) -> Output:
         root = await self._check_out(folder.location)
-        prepared = await self.tools.isolation.run(prepare_folder, root, folder)
-        if isinstance(prepared, Release):
-            return await self._render_release(prepared)
-        return await self.build(prepared) if isinstance(prepared, Build) else prepared
+        fetched: dict[Remote, Path | bytes | Omission] = {}
+        while len(fetched) <= _MAX_REMOTES:
+            match await self.tools.isolation.run(prepare_folder, root, folder, fetched):
+                case Output() as output:
+                    return output
+                case Build() as build:
+                    return await self.build(build)
+                case Release() as release:
+                    return await self._render_release(release)
+                case remote:
+                    fetched[remote] = await self._fetch_source(remote)
+        raise NotFollowed(f"it has more than {_MAX_REMOTES} remote bases and files")
 
     async def build(self, build: Build) -> Output:
         """Render the charts of a build, then run kustomize."""
@@ -105,21 +160,35 @@ class PartRenderer:
             try:
                 charts[file] = await self.render(release)
             except NotFollowed as error:
-                charts[file] = Output((), unknown=(error.message,))
-            check_size(sum(len(source.text) for c in charts.values() for source in c.sources))
-        unknown = (*build.unknown, *(text for chart in charts.values() for text in chart.unknown))
+                charts[file] = Output((), omissions=(Omission(error.message),))
+            check_size(
+                sum(len(source.text) for chart in charts.values() for source in chart.sources)
+            )
+        omissions = add_inputs(
+            [
+                *build.omissions,
+                *(
+                    omission
+                    for file, chart in charts.items()
+                    for omission in add_inputs(chart.omissions, file)
+                ),
+            ],
+            build.files,
+            [source.text for chart in charts.values() for source in chart.sources],
+        )
         first = {file: chart.sources for file, chart in charts.items()}
         second = {file: chart.again or chart.sources for file, chart in charts.items()}
         try:
             sources = await self._run_kustomize(build, first)
             again = None if first == second else await self._run_kustomize(build, second)
         except RendererError:
-            if not unknown:
+            if not omissions:
                 raise
             # A patch fails if its object is among the missing ones.
-            raise NotFollowed(f"{unknown[0]}. The rest doesn't build without it") from None
+            reason = f"{omissions[0].reason}. The kustomization doesn't build without it"
+            return Output((), omissions=(replace(omissions[0], reason=reason), *omissions[1:]))
         values = tuple(values for chart in charts.values() for values in chart.values)
-        return Output(sources, again, unknown, values)
+        return Output(sources, again, omissions, values, tuple(build.generators))
 
     async def _run_kustomize(
         self, build: Build, charts: Mapping[str, Sequence[Source]]
@@ -202,14 +271,14 @@ class PartRenderer:
 
     async def _generate(self, spec: Fields) -> Output:
         applications: list[Source] = []
-        unknown = []
+        omissions = []
         for generator in spec.maps("generators"):
             try:
                 applications += await self._run_generator(spec, generator)
             except NotFollowed as error:
-                unknown.append(error.message)
+                omissions.append(Omission(error.message))
             check_size(sum(len(application.text) for application in applications))
-        return Output(tuple(applications), unknown=tuple(unknown))
+        return Output(tuple(applications), omissions=tuple(omissions))
 
     async def _run_generator(self, spec: Fields, generator: Fields) -> list[Source]:
         isolate, locations = self.tools.isolation.run, application_set.list_repositories(generator)
@@ -229,7 +298,7 @@ class PartRenderer:
         return await isolate(application_set.fill_go_templates, spec, rendered.text)
 
     async def _check_out(self, location: Location) -> Path:
-        address, revision = choose_repository(location, self.config), location.revision
+        address, revision = self._choose_repository(location), location.revision
         if address is None:
             return self.root
 
@@ -237,13 +306,13 @@ class PartRenderer:
             tree = await self.sources.find(".", repo_url=address, revision=revision, source=None)
             return tree.root
 
-        return await self._fetch(str(parse_address(address)), [address, revision], check_out)
+        return await self.fetch_once(str(parse_address(address)), [address, revision], check_out)
 
     async def _pull(self, reference: ChartReference) -> Path:
         settings = self.tools.settings
         chart = allow_chart(reference, self.config, trusted=settings.trusted)
         program, cache = await self._find_helm(), settings.cache_dir / "charts"
-        return await self._fetch(
+        return await self.fetch_once(
             f"a chart from {chart.url.server}",
             [chart.name, chart.url.user, chart.url.password],
             lambda: pull_chart(
@@ -251,15 +320,22 @@ class PartRenderer:
             ),
         )
 
-    async def _fetch(
-        self, name: str, key: Sequence[str], fetch: Callable[[], Awaitable[Path]]
-    ) -> Path:
+    async def _download(self, file: RemoteFile) -> bytes:
+        from foretell.agents.gitops.download import download_file  # slow to import
+
+        url = allow_file(file, self.config, trusted=self.tools.settings.trusted)
+        network = Network.of(self.tools.settings)
+        return await self.fetch_once(file.url, [file.url], lambda: download_file(url, network))
+
+    async def fetch_once(
+        self, name: str, key: Sequence[str], fetch: Callable[[], Awaitable[T]]
+    ) -> T:
         """Fetch once per plan, so that both sides get the same, even if a branch moves.
 
         Raises NotFollowed if that fails: the cluster may have access that Foretell lacks.
         """
 
-        async def try_fetch() -> Path | str:
+        async def try_fetch() -> T | str:
             try:
                 return await fetch()
             except AgentError as error:
@@ -271,10 +347,10 @@ class PartRenderer:
                     return f"cannot fetch {name}: {message.rpartition(': ')[2]}"
                 return message
 
-        path = await self.tools.renders.once(digest("fetch", self.plan_id, key), try_fetch)
-        if isinstance(path, str):
-            raise NotFollowed(path)
-        return path
+        fetched = await self.tools.renders.once(digest("fetch", self.plan_id, key), try_fetch)
+        if isinstance(fetched, str):
+            raise NotFollowed(fetched)
+        return fetched
 
 
 def check_size(size_bytes: int) -> None:

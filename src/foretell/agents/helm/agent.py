@@ -1,6 +1,7 @@
 """The agent `helm`: see docs/agents/helm.md."""
 
 import asyncio
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from datetime import timedelta
@@ -54,6 +55,7 @@ _PLACEHOLDER_HINT = (
     "*** may be a placeholder: charts get no secrets. If the chart needs a certain form, add "
     "`placeholder` to the secret's reference in the inventory"
 )
+_GITOPS_KIND = re.compile(r"\nkind: (?:Application|ApplicationSet|HelmRelease|Kustomization)\n")
 
 Values = dict[str, object]
 
@@ -356,6 +358,11 @@ def _write_chart_notes(
         yield (
             "the chart asks which APIs the cluster has, and only those of Kubernetes itself are "
             "known here: list the others in apiVersions, or objects may be missing on both sides"
+        )
+    if _GITOPS_KIND.search(proposed.text):
+        yield (
+            "the chart has Flux or Argo CD objects. To compare what they deploy, use the agent "
+            "`manifests` with its key `helm`"
         )
     if chart.content.has_external_schema:
         yield (

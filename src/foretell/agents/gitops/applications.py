@@ -1,0 +1,54 @@
+"""Divide the objects of a root among targets: one per application, and one for all others.
+
+An application is an Argo CD Application or a Flux Kustomization, identified by its name.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from foretell.agents.gitops.follow import Tree
+from foretell.agents.gitops.objects import Object
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """The objects of one target. `titles` has theirs, and those of the objects that deploy them."""
+
+    keys: Collection[tuple[str, ...]]
+    titles: Collection[str]
+
+
+def select_scope(trees: Sequence[Tree], applications: Collection[str], name: str) -> Scope:
+    """Return the objects of the application `name`.
+
+    If `name` isn't one of `applications`, return the objects that belong to none of them. An object
+    that moves between applications belongs to that of the last tree, so it isn't a deletion.
+    """
+    objects = [item for tree in trees for item in (*tree.again, *tree.objects)]
+    innermost = {
+        item.key: next((owner for owner in _list_applications(item) if owner in applications), "")
+        for item in objects
+    }
+    selected = name if name in applications else ""
+    keys = {key for key, application in innermost.items() if application == selected}
+    titles = {title for item in objects if item.key in keys for title in (*item.owners, item.title)}
+    if selected and not keys:
+        # Any of the missing parts may define the application.
+        titles = {gap.owner for tree in trees for gap in tree.gaps}
+    return Scope(keys, {"", *titles})
+
+
+def list_leaf_applications(tree: Tree) -> list[str]:
+    """Return the names of the applications that deploy no other application."""
+    chains = list(map(_list_applications, tree.objects))
+    parents = {name for chain in chains for name in chain[1:]}
+    return sorted({chain[0] for chain in chains if chain} - parents)
+
+
+def _list_applications(item: Object) -> list[str]:
+    """Return the names of the applications that the object belongs to, the innermost first."""
+    return [
+        title.rpartition("/")[2]
+        for title in (item.title, *reversed(item.owners))
+        if title.startswith(("Application/", "Kustomization/"))
+    ]

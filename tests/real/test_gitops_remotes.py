@@ -1,0 +1,129 @@
+"""Remote bases, remote files and OCI charts, and what a plan says if it can't fetch them."""
+
+import os
+from base64 import b64encode
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from foretell.domain.errors import AgentRejected
+from foretell.ports import AgentTools
+from tests.real.git_server import git_server
+from tests.real.gitops import (
+    DEPLOYMENT,
+    OVERLAY,
+    SCALED,
+    URL,
+    Planner,
+    commit_files,
+    list_changes,
+    manifest,
+)
+from tests.real.test_flux_and_argo_files import ROOT, application
+from tests.real.test_helm_elsewhere import CANARY, Site, packed, push_chart, site, tools
+
+__all__ = ["packed", "site", "tools"]
+TOP = "overlays/production/kustomization.yaml"
+BASE = "resources: ['https://git.example.test/acme/base?ref=v1.0.0']"
+PATCH = f"{BASE}\npatches: [{{path: patch.yaml}}]"
+HELM = "helmCharts: [{name: web, repo: 'https://charts.test', version: 1.0.0, valuesFile: a.yaml}]"
+
+
+def trust(planner: Planner) -> Planner:
+    settings = replace(planner.tools.settings, trusted=True)
+    return replace(planner, tools=replace(planner.tools, settings=settings))
+
+
+async def test_a_remote_base_is_built_if_it_is_allowed(planner: Planner) -> None:
+    commit_files(planner.folder / "acme/base", OVERLAY, "v1.0.0")
+    commit_files(planner.folder / "acme/base", SCALED, "v2.0.0")
+    with git_server(planner.folder) as url:
+        first, second, branch = (
+            {TOP: f"resources: ['{url}/acme/base//overlays/production?ref={ref}']"}
+            for ref in ("v1.0.0", "v2.0.0", "HEAD")
+        )
+        for done in (
+            await planner.kustomize(first, second, allowedSources=[f"{url}/acme/base"]),
+            await trust(planner).kustomize(first, second),
+        ):
+            (change,) = done.results[0].resources
+            assert (change.title, change.file, done.message) == ("Deployment/shop/web", "", "")
+        assert "allowedSources" in (await planner.kustomize(first, second)).message
+        assert "repoAliases" in (await trust(planner).kustomize(branch, {})).message
+        with pytest.raises(AgentRejected, match="leads outside"):
+            await trust(planner).kustomize({TOP: first[TOP].replace("overlays", "../..")}, {})
+
+
+async def test_a_remote_base_in_the_planned_branch_has_the_change(planner: Planner) -> None:
+    files = OVERLAY | {TOP: f"resources: ['{URL}/base?ref=main']"}
+    done = await planner.kustomize(files, SCALED, repoAliases=[URL])
+    assert list_changes(done) == ["modify Deployment/default/web"]
+
+
+async def test_a_remote_file_is_downloaded_if_it_is_allowed(planner: Planner, site: Site) -> None:
+    site.pages = {"/v1.0.0/web.yaml": DEPLOYMENT.encode(), "/new": SCALED["base/web.yaml"].encode()}
+    site.redirects["/v2.0.0/web.yaml"] = "/new"
+    first, second, missing = (
+        {TOP: f"resources: [{site.url}/v{major}.0.0/web.yaml]"} for major in "123"
+    )
+    assert "allowedSources" in (await planner.kustomize(first, second)).message
+    assert site.paths == []
+    assert "+  replicas: 2" in str((await trust(planner).kustomize(first, second)).results[0].diff)
+    done = await trust(planner).kustomize(first, missing)
+    assert (list_changes(done), done.results[0].has_changes) == ([], None)
+    assert "status 404" in done.message
+
+
+async def test_a_chart_is_pulled_from_a_private_registry(
+    tools: AgentTools, site: Site, packed: Path, tmp_path: Path
+) -> None:
+    url = push_chart(site, packed)
+    digest = next(path for path in site.pages if "manifests/sha256" in path).rpartition("/")[2]
+    site.login = f"Basic {b64encode(f'reader:{CANARY}'.encode()).decode()}"
+    unused = tools.settings.cache_dir / "charts/unused.tgz"
+    unused.parent.mkdir(parents=True)
+    unused.touch()
+    os.utime(unused, (0, 0))
+    root = application(repoURL=url, path=".", targetRevision="1.2.3")
+    root += manifest("OCIRepository", "web", url=url, ref={"digest": digest})
+    root += manifest("HelmRelease", "web", chartRef={"kind": "OCIRepository", "name": "web"})
+    done = await Planner(tools, tmp_path).manifests(
+        {ROOT: ""}, {ROOT: root}, allowedSources=[{"env": "REGISTRY"}]
+    )
+    assert (done.message, done.failure) == ("", "")
+    assert {"add ConfigMap/default/web", "add ConfigMap/shop/web"} < set(list_changes(done))
+    assert CANARY not in repr(done)
+    assert not unused.exists()
+
+
+@pytest.mark.parametrize(
+    ("before", "edits", "has_changes"),
+    [
+        (BASE, {}, False),
+        (PATCH, {}, False),
+        (HELM, {}, False),
+        (BASE, {TOP: BASE.replace("v1", "v2")}, None),
+        (BASE, {TOP: f"{BASE}\nnamespace: shop"}, None),
+        (PATCH, {"overlays/production/patch.yaml": SCALED["base/web.yaml"]}, None),
+        (HELM, {"overlays/production/a.yaml": "a: 2"}, None),
+        (HELM, {TOP: HELM.replace("1.0.0", "1.0.1")}, None),
+        (BASE.replace("v1.0.0", "main"), {}, None),
+        (HELM.replace("1.0.0", "1.x"), {}, None),
+        (HELM.replace("}", ", valuesInline: {repoURL: x}}"), {}, None),
+    ],
+)
+async def test_a_missing_source_is_unchanged_only_with_equal_pinned_inputs(
+    planner: Planner, before: str, edits: dict[str, str], has_changes: bool | None
+) -> None:
+    files = {"overlays/production/patch.yaml": DEPLOYMENT, "overlays/production/a.yaml": "a: 1"}
+    done = await planner.kustomize(files | {TOP: before}, edits, independentRemotes=True)
+    assert [result.has_changes for result in done.results] == [has_changes] * 2
+
+
+async def test_a_missing_source_may_refer_to_any_file_by_default(planner: Planner) -> None:
+    done = await planner.kustomize({TOP: BASE}, {})
+    assert done.results[0].has_changes is None
+    reason, hint = done.message.splitlines()
+    assert "acme/base" in reason
+    assert "independentRemotes" in hint
