@@ -1,5 +1,6 @@
 """`foretell init` in repositories of different layouts."""
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -111,3 +112,39 @@ def test_nothing_is_overwritten_or_invented(capsys) -> None:
     assert "already exists" in errors
     assert "found no chart" in errors
     assert Path("inventory.yaml").read_text() == "hosts: []"
+
+
+@pytest.mark.parametrize(
+    ("file", "warning"),
+    [
+        ("charts/web/values-dev.yml", "charts/web/values-dev.yml"),
+        ("charts/web/values-new.yaml", "charts/web/values-new.yaml"),
+        ("charts/web/extra.yaml", "charts/web/extra.yaml"),
+        ("overlays/new/kustomization.yaml", "overlays/new"),
+        ("charts/web/values-eu.yaml", ""),
+    ],
+)
+def test_a_changed_file_that_no_target_reads_is_a_warning(file: str, warning: str, capsys) -> None:
+    names = ("eu.yaml", "us.yaml", "dev.yml")
+    init(CHART | OVERLAY | {f"charts/web/values-{name}": "a: b" for name in names})
+    write_files(Path(), {file: "a: c"})
+    assert run(["plan", "--local", "--output=markdown"]) == 0
+    warnings = re.findall(r"not in the inventory: (.*)\. Add", capsys.readouterr().out)
+    assert warnings == ([warning] if warning else [])
+
+
+def test_a_chart_of_applications_is_followed_with_one_row_for_each(capsys) -> None:
+    source = "{source: {repoURL: '{{ .Values.repoURL }}', path: %s}}"
+    text = manifest("Application", "%s").replace("{}", source)
+    files = {
+        "apps/Chart.yaml": "{apiVersion: v2, name: apps, version: 1.0.0}",
+        "apps/values.yaml": f"repoURL: {URL}",
+        "apps/values-prod.yaml": "overlay: production",
+        "apps/templates/all.yaml": text % ("api", "charts/web")
+        + text % ("web", "overlays/{{ .Values.overlay }}"),
+    }
+    assert list(init(CHART | OVERLAY | files)[1]) == ["apps"]
+    write_files(Path(), SCALED)
+    assert run(["plan", "--local", "--output=markdown"]) == 0
+    rows = dict(re.findall(r"\| prod \| (\w+) \| ([^|]+) \|", capsys.readouterr().out))
+    assert rows == {"web": "1 modified", "api": "No changes", "cluster": "No changes"}

@@ -132,6 +132,8 @@ def _print_report(
     if report.status is PlanStatus.FAILED:
         message = f": {escape_invisible(report.message)}" if report.message else ""
         console.print(Text(f"Failed: {report.reason or 'internal'}{message}", style="bold red"))
+    elif report.message:
+        console.print(Text(f"Warning: {escape_invisible(report.message)}", style="yellow"))
     edits = group_edits(report.targets)
     print_highlights(console, edits)
     if len(report.targets) > MANY_TARGETS:

@@ -126,7 +126,8 @@ class PlanReport:
     """A plan as every output shows it. `summary` is None until the targets are known.
 
     An empty selector selects all targets. `push` is set if an earlier commit of the pull request
-    was planned. `url` is the address of its page, if a server has a public address.
+    was planned. `url` is the address of its page, if a server has a public address. `message`
+    says why the plan failed. For other plans, it's a warning.
     """
 
     id: PlanId

@@ -112,8 +112,10 @@ def _list_writes(
 ) -> Iterator[Callable[[], Awaitable[object]]]:
     names = Counter(report.deployment_name for report in reports)
     for report in reports:
-        may_create = len(reports) == 1 or is_noteworthy(
-            report.status, report.reason, report.summary
+        may_create = (
+            len(reports) == 1
+            or bool(report.message)
+            or is_noteworthy(report.status, report.reason, report.summary)
         )
         yield partial(_write_comment, client, report, may_create=may_create)
         deployment = choose_deployment_name(

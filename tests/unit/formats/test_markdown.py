@@ -322,13 +322,15 @@ def test_equal_notes_of_agents_are_listed_once_with_their_targets() -> None:
         replace(
             state,
             change="",
-            invocations=(replace(state.invocations[0], message=note, results=results),),
+            invocations=(
+                replace(state.invocations[0], message=f"{note}\nsecond note", results=results),
+            ),
         )
         for state, results in zip(states[:2], (states[0].invocations[0].results, ()), strict=True)
     ]
     text = write_comment(replace(report, targets=aggregate_targets([*noted, states[2]])))
     assert f"**Notes**\n\n- production / cluster-0000, production / cluster-0001: {note}\n" in text
-    assert text.count(note) == 1
+    assert text.count(note) == text.count("cluster-0001: second note\n") == 1
 
 
 def first_column(diff: str) -> list[str]:

@@ -8,8 +8,8 @@ from typing import Annotated
 import typer
 
 from foretell.cli.init.inventory import Deployments, group_targets, write_inventory
-from foretell.cli.init.layout import Layout
 from foretell.cli.init.roots import find_aliases, select_roots
+from foretell.cli.layout import Layout
 from foretell.cli.options import CommandExit, Output, find_program_name
 from foretell.cli.output import write_reports
 from foretell.cli.plan.command import choose_worst_exit_code
@@ -60,7 +60,7 @@ def init(
         environments = escape_invisible(", ".join(target.environment for target in targets))
         typer.echo(f"  {slug:{width}}  {targets[0].agent:9}  {environments}")
     for slug, targets in deployments.items():
-        for unused in targets[0].unused:
+        for unused in sorted({file for target in targets for file in target.unused}):
             message = f"warning: {slug} is planned without {unused}: add the file if you deploy it"
             typer.echo(escape_invisible(message), err=True)
     code = _show_first_plan(root, file, deployments) if plan else 0

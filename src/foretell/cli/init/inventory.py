@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
 from textwrap import indent
 
-from foretell.cli.init.layout import Target
+from foretell.cli.layout import Target
 from foretell.formats.yaml import dump
 
 _HEADER = """\
@@ -25,6 +25,17 @@ _TERRAFORM = """\
       env: []
     # A Terraform plan runs code with your credentials. To allow that, remove the next line.
     plan: {enabled: false}"""
+_CLUSTER = "cluster"
+_APPLICATIONS_COMMENT = """\
+  # One row per Application or Flux Kustomization. New ones appear in the row of their cluster.
+  # If you remove a line, also remove its name from the variable `applications`."""
+_APPLICATIONS_CONFIG = """\
+      application: "{{ resource.name }}"
+      applications: "{{ variables.applications }}"
+    variables:
+      - key: applications
+        default: []
+        values:"""
 
 Deployments = Mapping[str, Sequence[Target]]
 
@@ -38,15 +49,16 @@ def group_targets(targets: Sequence[Target], repository: str) -> Deployments:
     # Charts come first, because their slug is the name of the release.
     for group in sorted(groups.values(), key=lambda group: group[0].agent != "helm"):
         first = group[0]
-        name = _make_slug(first.name or repository)
+        name = make_slug(first.name or repository)
         if name in deployments:
-            name = _make_slug(f"{name}-{(*first.path.parts, first.agent)[0]}")
+            name = make_slug(f"{name}-{(*first.path.parts, first.agent)[0]}")
         slugs = (f"{name}-{number}" if number > 1 else name for number in count(1))
         deployments[next(slug for slug in slugs if slug not in deployments)] = group
     return dict(sorted(deployments.items()))
 
 
-def _make_slug(name: str) -> str:
+def make_slug(name: str) -> str:
+    """Return a name that is valid for a deployment and for a Helm release."""
     return re.sub(r"[^a-z0-9]+", "-", name.lower())[:48].strip("-") or "app"
 
 
@@ -62,20 +74,46 @@ def write_inventory(deployments: Deployments) -> str:
         selector = f"resource.metadata.environment == {json.dumps(name)}"
         lines += [f"  - name: {_quote(name)}", f"    resourceSelector: {_quote(selector)}"]
     lines += ["", "# Your clusters or accounts. An environment can have several.", "resources:"]
-    for name in map(_quote, environments):
-        lines.append(f"  - {{identifier: {name}, metadata: {{environment: {name}}}}}")
+    has_cluster = {target.environment for target in targets if target.agent != "terraform"}
+    for name in environments:
+        resource = _CLUSTER if name in has_cluster else "account"
+        lines.append(_write_resource(name, resource, environment=name))
+    applications = [
+        _write_resource(f"{slug}.{target.environment}.{name}", name, environment=target.environment)
+        for slug, group in deployments.items()
+        for target in group
+        for name in _list_applications(target)
+    ]
+    if applications:
+        lines += [_APPLICATIONS_COMMENT, *applications]
     lines += ["", "deployments:"]
     for slug, group in deployments.items():
-        lines += _write_deployment(slug, group, environments)
+        lines += _write_deployment(slug, group, environments, has_applications=bool(applications))
     return "\n".join(lines)
 
 
+def _list_applications(target: Target) -> list[str]:
+    """Return the applications that get their own row. A single one needs none."""
+    names = [name for name in target.applications if name != _CLUSTER and "{" not in name]
+    return names if len(names) > 1 else []
+
+
+def _write_resource(identifier: str, name: str, environment: str) -> str:
+    fields = f"environment: {_quote(environment)}"
+    return f"  - {{identifier: {_quote(identifier)}, name: {_quote(name)}, metadata: {{{fields}}}}}"
+
+
 def _write_deployment(
-    slug: str, targets: Sequence[Target], all_environments: Sequence[str]
+    slug: str, targets: Sequence[Target], all_environments: Sequence[str], *, has_applications: bool
 ) -> Iterator[str]:
     agent, environments = targets[0].agent, sorted(target.environment for target in targets)
     yield f"  - name: {_quote(slug)}"
-    if environments != all_environments:
+    is_split = any(map(_list_applications, targets))
+    if has_applications:
+        selector = f"resource.identifier in {json.dumps(environments)}"
+        selector += f' || resource.identifier.startsWith("{slug}.")' if is_split else ""
+        yield f"    resourceSelector: {_quote(selector)}"
+    elif environments != all_environments:
         selector = f"resource.metadata.environment in {json.dumps(environments)}"
         yield f"    resourceSelector: {_quote(selector)}"
     yield f'    jobAgentSelector: jobAgent.name == "{agent}"'
@@ -84,9 +122,21 @@ def _write_deployment(
         if key in _KEY_COMMENTS:
             yield f"      # {_KEY_COMMENTS[key]}"
         yield indent(dump({key: value}).rstrip(), " " * 6)
+    for file in sorted({file for target in targets for file in target.unused}):
+        yield f"      # Not planned: {json.dumps(str(file))}. Add it if you deploy it."
     if agent == "terraform":
         yield _TERRAFORM
+    if is_split:
+        yield from _write_applications(targets)
     yield ""
+
+
+def _write_applications(targets: Sequence[Target]) -> Iterator[str]:
+    yield _APPLICATIONS_CONFIG
+    for target in targets:
+        selector = f"resource.metadata.environment == {json.dumps(target.environment)}"
+        yield f"          - resourceSelector: {_quote(selector)}"
+        yield f"            value: {json.dumps(_list_applications(target))}"
 
 
 def _quote(text: str) -> str:

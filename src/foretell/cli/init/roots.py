@@ -7,16 +7,26 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
+from foretell.agents.gitops.applications import list_leaf_applications
 from foretell.agents.gitops.config import FolderConfig
-from foretell.agents.gitops.follow import READERS, render_tree
+from foretell.agents.gitops.follow import READERS, Tree, render_tree
 from foretell.agents.gitops.kustomization import Build
 from foretell.agents.gitops.objects import Output
-from foretell.agents.gitops.parts import Delivery, Folder, Location, Part, Release, RemoteChart
-from foretell.agents.gitops.remotes import choose_repository, is_same_repository
+from foretell.agents.gitops.parts import (
+    Delivery,
+    Folder,
+    Location,
+    NotFollowed,
+    Part,
+    Release,
+    RemoteChart,
+)
+from foretell.agents.gitops.remotes import is_same_repository
 from foretell.agents.gitops.render import PartRenderer, Programs
-from foretell.cli.init.layout import Layout, Target
+from foretell.cli.init.inventory import make_slug
+from foretell.cli.layout import Layout, Target
 from foretell.domain.errors import ForetellError, InvalidRequest
 from foretell.formats.address import Url, parse_address
 from foretell.kit.sources import Sources
@@ -34,7 +44,9 @@ def find_aliases(layout: Layout, root: Path, origin: str) -> list[str]:
     with a path that exists here.
     """
     votes = Counter[Url]()
-    for text in filter(_OWNER.search, layout.texts.values()):
+    for file in _list_owner_files(layout):
+        # The templates of an app of apps take the address from the chart's values.
+        text = layout.texts[file] + layout.texts.get(file.parent.parent / "values.yaml", "")
         has_own_path = any((root / path).exists() for path in _PATH.findall(text))
         for url in filter(None, map(_parse_url, _ADDRESS.findall(text))):
             votes[url] += has_own_path
@@ -42,6 +54,11 @@ def find_aliases(layout: Layout, root: Path, origin: str) -> list[str]:
     if own and any(is_same_repository(url, origin) for url in votes):
         return own
     return [*(str(url) for url, count in votes.most_common(1) if count), *own]
+
+
+def _list_owner_files(layout: Layout) -> list[Path]:
+    """Return the files with Flux or Argo CD objects."""
+    return [file for file, text in layout.texts.items() if _OWNER.search(text)]
 
 
 def _parse_url(text: str) -> Url | None:
@@ -62,7 +79,7 @@ class _PathRecorder(PartRenderer):
             case Release(chart=RemoteChart()):
                 return Output(())
             case Folder(location=location) | Release(chart=Location() as location):
-                if choose_repository(location, self.config) is None:
+                if self.is_planned(location):
                     self.paths.add(Path(os.path.normpath(location.path)))
             case _:
                 pass
@@ -72,6 +89,9 @@ class _PathRecorder(PartRenderer):
         self.paths.update(map(Path, build.folders))
         return await super().build(build)
 
+    async def fetch_once(self, name: str, key: Sequence[str], fetch: object) -> NoReturn:
+        raise NotFollowed("only local files are recorded")
+
 
 async def select_roots(
     tools: AgentTools, root: Path, layout: Layout, repository: Mapping[str, Any]
@@ -80,31 +100,52 @@ async def select_roots(
 
     Targets with Flux or Argo CD objects get `repository`: the keys `repoAliases` and `branch`.
     """
-    targets = layout.list_targets()
-    owner_files = [file for file, text in layout.texts.items() if _OWNER.search(text)]
-    owner_paths = {path for file in owner_files for path in (file, *file.parents)}
+    owner_paths = {path for file in _list_owner_files(layout) for path in (file, *file.parents)}
+    targets = [
+        _make_app_of_apps(target)
+        if target.agent == "helm" and target.path / "templates" in owner_paths
+        else target
+        for target in layout.list_targets()
+    ]
     config = FolderConfig.model_validate({"path": ".", **repository})
-    folders = [target for target in targets if owner_files and "path" in target.config]
+    folders = [target for target in targets if owner_paths and "path" in target.config]
     for target in sorted(folders, key=lambda target: target.path not in owner_paths):
         if target not in targets:
             continue
         recorder = _PathRecorder(tools, Sources(tools.settings), Programs(), config, root)
-        folder = Folder(Location(str(target.path)), exclude=tuple(target.config.get("exclude", ())))
-        has_owners = target.path in owner_paths
-        with suppress(ForetellError):  # the first plan shows it
-            tree = await render_tree(recorder, Delivery((folder,), "default"))
+        has_owners, tree = target.path in owner_paths, Tree()
+        with suppress(ForetellError):  # the first plan shows the error
+            tree = await render_tree(recorder, Delivery((_make_part(target),), "default"))
             has_owners = any((item.group, item.kind) in READERS for item in tree.objects)
             recorder.paths |= {Path(item.file) for item in tree.objects if item.file}
-        if has_owners:
+        if has_owners or "helm" in target.config:
+            applications = tuple(list_leaf_applications(tree))
+            owner = replace(
+                target, config={**target.config, **repository}, applications=applications
+            )
             targets = [
-                replace(other, config={**other.config, **repository}) if other is target else other
+                owner if other is target else other
                 for other in targets
-                if other is target or not _is_deployed(other, recorder.paths)
+                if other.path == target.path or not _is_deployed(other, recorder.paths)
             ]
     return targets
 
 
+def _make_app_of_apps(chart: Target) -> Target:
+    """Return a chart's target with the agent `manifests`, which follows its Applications."""
+    helm = {"releaseName": make_slug(chart.name), **chart.config}
+    return replace(chart, agent="manifests", config={"path": helm.pop("chart"), "helm": helm})
+
+
+def _make_part(target: Target) -> Part:
+    location = Location(str(target.path))
+    if helm := target.config.get("helm"):
+        values = tuple(Location(str(file)) for file in target.files)
+        return Release(location, helm["releaseName"], "default", values)
+    return Folder(location, exclude=tuple(target.config.get("exclude", ())))
+
+
 def _is_deployed(target: Target, paths: set[Path]) -> bool:
-    if target.agent == "manifests" and target.files:
+    if target.agent == "manifests" and target.files and "helm" not in target.config:
         return paths.issuperset(target.files)
     return target.agent != "terraform" and target.path in paths

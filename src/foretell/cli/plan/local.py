@@ -6,7 +6,7 @@ base's policies apply together with new ones, so a change can't remove a rule th
 
 import asyncio
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -15,8 +15,9 @@ from pathlib import Path
 import typer
 
 from foretell.cli.log import start_log
+from foretell.cli.plan.unplanned import list_config_strings, warn_about_unplanned_files
 from foretell.cli.progress import ProgressCallback
-from foretell.domain.context import Source, merge_config
+from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected, ForetellError, InvalidRequest
 from foretell.domain.inventory import Deployment, Inventory, Policy
 from foretell.domain.plan import CommitRef, PlanRequest
@@ -35,10 +36,11 @@ from foretell.wiring.local import find_installed_agents, open_runner
 
 @dataclass(frozen=True, slots=True)
 class InventoryRevision:
-    """An inventory, and the revision at which its paths are read."""
+    """An inventory, and the revision at which its paths are read. `folder` is its checkout."""
 
     loaded: LoadedInventory
     source: Source
+    folder: Path
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,10 @@ async def read_sides(
         current = _remove_new_deployments(proposed, head.folder, base.folder)
     for name in _find_changed_policies(current, proposed):
         typer.echo(f"policy {name} changed: using the version at {base.revision}", err=True)
-    return InventoryRevision(current, base.source), InventoryRevision(proposed, head.source)
+    return (
+        InventoryRevision(current, base.source, base.folder),
+        InventoryRevision(proposed, head.source, head.folder),
+    )
 
 
 def _find_changed_policies(base: LoadedInventory, head: LoadedInventory) -> list[str]:
@@ -132,24 +137,11 @@ def _remove_new_deployments(loaded: LoadedInventory, head: Path, base: Path) -> 
     inventory = loaded.inventory
 
     def existed(deployment: Deployment) -> bool:
-        layers = (
-            merge_config(agent.config, deployment.job_agent_config) for agent in inventory.agents
-        )
-        names = [name for layer in layers for name in _find_strings(layer)]
+        names = list_config_strings(inventory, deployment)
         return all(os.path.exists(base / name) for name in names if os.path.exists(head / name))
 
     deployments = tuple(filter(existed, inventory.deployments))
     return replace(loaded, inventory=replace(inventory, deployments=deployments))
-
-
-def _find_strings(value: object) -> Iterator[str]:
-    if isinstance(value, str):
-        yield value
-    elif isinstance(value, Mapping):
-        yield from _find_strings(tuple(value.values()))
-    elif isinstance(value, Sequence):
-        for item in value:
-            yield from _find_strings(item)
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,10 +198,11 @@ async def plan_locally(
         await write_policy_inputs(plans, options.policy_input)
     # Uncommitted files are planned with the base's version, so that only the edits show as changes.
     display_tag = options.tag or head.source.revision or WORKTREE
-    return [
+    reports = [
         replace(make_report_with_context(plan, options.context), tag=display_tag, github=None)
         for plan in plans
     ]
+    return warn_about_unplanned_files(reports, head.loaded.inventory, base.folder, head.folder)
 
 
 async def run_plans(

@@ -117,7 +117,8 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
     edits = group_edits(report.targets)
     rows = write_target_table(report.targets, edits, limit // 3) if report.targets else ""
     failed = f"**Failed:** {escape_inline(describe_failure(report))}"
-    parts = [failed if report.status is PlanStatus.FAILED else "", rows]
+    warning = report.message and f"**Warning:** {escape_inline(report.message)}"
+    parts = [failed if report.status is PlanStatus.FAILED else warning, rows]
     return Check(
         title=shorten(title, NAME_LIMIT),
         summary=_write_summary(report, report.targets, edits, parts, limit),

@@ -122,6 +122,8 @@ def _write_opening(report: PlanReport) -> Iterator[str]:
         yield f"**Only targets that match:** {escape_inline(scope[:MAX_SCOPE_LENGTH])}{ellipsis}"
     if report.status is PlanStatus.FAILED:
         yield f"**Failed:** {escape_inline(describe_failure(report))}"
+    elif report.message:
+        yield f"> [!WARNING]\n> {escape_inline(report.message)}"
 
 
 def _write_closing(report: PlanReport) -> Iterator[str]:

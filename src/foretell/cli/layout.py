@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.agents.gitops.folders import KUSTOMIZATION_FILES
+from foretell.kit.tree import is_inside_any
 
 ENVIRONMENT = "{{ environment.name }}"
 _YAML = (".yaml", ".yml")
@@ -19,6 +20,7 @@ _STAGE = re.compile(
 )
 _VALUES_FILE = re.compile(r"values[-._](.+)\.ya?ml|(.+)[-._]values\.ya?ml")
 _SHARED_FILE = re.compile(r"(values[-._])?(base|common|global|shared)([-._]values)?")
+_CHART_CONTENT = re.compile(r"templates|charts|ci|crds|(Chart|values|requirements)\.yaml")
 _GENERIC_FOLDER = re.compile(r"apps|charts|deploy|k8s|kubernetes|kustomize|manifests")
 _MANIFEST = re.compile(
     r"^apiVersion: *[\"']?(?!skaffold|backstage|kind\.x-k8s|kustomize\.config)\w", re.M
@@ -28,11 +30,12 @@ _ROOT_MODULE = re.compile(r'^[ \t]*(backend|provider) +"', re.MULTILINE)
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Something to plan with one agent. `path` is its file or folder.
+    """A chart, folder or file to plan in one environment.
 
     `config` has the template `ENVIRONMENT` in place of `environment`, so it's equal for all targets
     of a deployment. `files` are its plain manifests, values files or variable files. `unused`
-    are files that seem to belong to the deployment, but fit none of its targets.
+    are files that seem to belong to the deployment, but fit none of its targets. `applications`
+    are the names of the Argo CD Applications and Flux Kustomizations that it deploys.
     """
 
     agent: str
@@ -42,13 +45,18 @@ class Target:
     config: Mapping[str, Any] = field(default_factory=dict)
     files: tuple[Path, ...] = ()
     unused: tuple[Path, ...] = ()
+    applications: tuple[str, ...] = ()
 
 
 class Layout:
     """The YAML and Terraform files of a repository. All paths are relative to its top."""
 
     def __init__(self, root: Path) -> None:
-        paths = (path.relative_to(root) for path in sorted(root.rglob("*")) if path.is_file())
+        paths = (
+            path.relative_to(root)
+            for path in sorted(root.rglob("*"))
+            if _is_file_inside(path, root)
+        )
         self.texts = {
             path: (root / path).read_text("utf-8", "replace")
             for path in paths
@@ -125,14 +133,16 @@ class Layout:
             match = re.search(r"(?m)^name: *[\"']?([\w.-]+)", self.texts[chart / "Chart.yaml"])
             name = match[1] if match and chart.name in ("chart", "helm") else chart.name
             target = Target("helm", chart, name, config={"chart": str(chart)})
-            files = (file for file in self.texts if self._has_values(file, chart, len(charts)))
+            files = (file for file in self.texts if self._is_values_file(file, chart, len(charts)))
             yield from _split_by_files(target, "valuesFiles", files, Path())
 
-    def _has_values(self, file: Path, chart: Path, chart_count: int) -> bool:
+    def _is_values_file(self, file: Path, chart: Path, chart_count: int) -> bool:
         if file.suffix not in _YAML or re.search(r"(?m)^apiVersion:", self.texts[file]):
             return False
         if chart in file.parents:
-            return file.relative_to(chart).parts[0] not in ("templates", "charts", "ci")
+            name = file.relative_to(chart)
+            is_likely = file.parent == chart or "values" in str(name) or _split_environment(name)[0]
+            return bool(is_likely) and not _CHART_CONTENT.fullmatch(name.parts[0])
         if any(folder in self._charts or folder in self._kustomizations for folder in file.parents):
             return False
         is_named = "values" in str(file) or any(map(_GROUP_FOLDER.fullmatch, file.parts))
@@ -152,9 +162,20 @@ class Layout:
                 for file in self.texts
                 if file.suffix == ".tfvars"
                 and next((parent for parent in file.parents if parent in folders), None) == folder
-                and not _split_environment(folder)[0]
+                and not (file.parent == folder and _is_loaded_automatically(file))
             ]
-            yield from _split_by_files(target, "varFiles", files, folder)
+            if _split_environment(folder)[0]:
+                yield replace(target, unused=tuple(files))
+            else:
+                yield from _split_by_files(target, "varFiles", files, folder)
+
+
+def _is_file_inside(path: Path, root: Path) -> bool:
+    return path.is_file() and (not path.is_symlink() or is_inside_any(path, [root]))
+
+
+def _is_loaded_automatically(file: Path) -> bool:
+    return file.name == "terraform.tfvars" or file.name.endswith(".auto.tfvars")
 
 
 def _list_references(folder: Path, kustomization: str) -> set[Path]:
@@ -200,13 +221,10 @@ def _split_by_files(target: Target, key: str, files: Iterable[Path], base: Path)
     such as `values-common.yaml`, come before it.
     """
     patterns: dict[str, dict[str, Path]] = defaultdict(dict)
-    candidates = []
-    for file in files:
+    candidates = list(files)
+    for file in candidates:
         environment, pattern = _split_environment(file.relative_to(base))
-        if _SHARED_FILE.fullmatch(file.stem):
-            candidates.append(file)
-        elif environment and file != target.path / "values.yaml":
-            candidates.append(file)
+        if environment and not _SHARED_FILE.fullmatch(file.stem):
             patterns[pattern][environment] = file
     if not patterns:
         return [replace(target, unused=tuple(candidates))]
