@@ -83,7 +83,10 @@ def test_an_app_of_apps_is_planned_from_its_root() -> None:
         "{}", f"{{source: {{repoURL: '{url}', path: %s}}}}"
     )
     files = {"root.yaml": text % ("root", "apps"), "apps/web.yaml": text % ("web", "charts/web")}
-    assert init(CHART | files)[1] == {"root": {"path": "root.yaml", "repoAliases": [URL]}}
+    files["apps/custom.yaml"] = text % ("custom", "custom, plugin: {name: custom}")
+    files["custom/kustomization.yaml"] = "resources: [generated.yaml]"
+    ((name, config),) = init(CHART | files)[1].items()
+    assert (name, config["path"], config["repoAliases"]) == ("root", "root.yaml", [URL])
 
 
 def test_terraform_is_found_but_does_not_run(capsys) -> None:

@@ -20,7 +20,9 @@ _STAGE = re.compile(
 )
 _VALUES_FILE = re.compile(r"values[-._](.+)\.ya?ml|(.+)[-._]values\.ya?ml")
 _SHARED_FILE = re.compile(r"(values[-._])?(base|common|global|shared)([-._]values)?")
-_CHART_CONTENT = re.compile(r"templates|charts|ci|crds|(Chart|values|requirements)\.yaml")
+_CHART_CONTENT = re.compile(
+    r"templates|charts|ci|crds|(Chart|kustomization|values|requirements)\.yaml"
+)
 _GENERIC_FOLDER = re.compile(r"apps|charts|deploy|k8s|kubernetes|kustomize|manifests")
 _MANIFEST = re.compile(
     r"^apiVersion: *[\"']?(?!skaffold|backstage|kind\.x-k8s|kustomize\.config)\w", re.M

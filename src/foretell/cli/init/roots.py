@@ -3,7 +3,7 @@
 import os
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -118,6 +118,7 @@ async def select_roots(
             tree = await render_tree(recorder, Delivery((_make_part(target),), "default"))
             has_owners = any((item.group, item.kind) in READERS for item in tree.objects)
             recorder.paths |= {Path(item.file) for item in tree.objects if item.file}
+            recorder.paths.update(_list_plugin_folders(tree, recorder))
         if has_owners or "helm" in target.config:
             applications = tuple(list_leaf_applications(tree))
             owner = replace(
@@ -129,6 +130,16 @@ async def select_roots(
                 if other.path == target.path or not _is_deployed(other, recorder.paths)
             ]
     return targets
+
+
+def _list_plugin_folders(tree: Tree, renderer: PartRenderer) -> Iterator[Path]:
+    """Yield the folders that Argo CD renders with a plug-in. They may not build without it."""
+    for application in (item for item in tree.objects if item.kind == "Application"):
+        source = application.parse().map("spec").map("source")
+        location = Location(*map(source.text, ("path", "repoURL", "targetRevision")))
+        with suppress(NotFollowed):
+            if "plugin" in source and renderer.is_planned(location):
+                yield Path(location.path)
 
 
 def _make_app_of_apps(chart: Target) -> Target:
