@@ -1,4 +1,4 @@
-"""What agents that render Kubernetes manifests have in common.
+"""The base class and the comparison for agents that render Kubernetes manifests.
 
 `ManifestAgent` does everything except rendering: see docs/howto/write-an-agent.md. An agent that
 needs its own order of steps calls `compare_manifests` alone, as the agent `argo-cd` does.
@@ -41,18 +41,17 @@ C = TypeVar("C", bound=BaseModel)
 MANIFEST = Kind("manifest")
 REMOVED = "the deployment no longer reaches this target: everything is deleted"
 UNKNOWN_CURRENT = "it is unknown what is deployed here, so everything is an add"
-_CURRENT = "the current side: "
+_CURRENT_PREFIX = "the current side: "
 
 
 @dataclass(frozen=True, slots=True)
 class Manifests:
     """The objects that one side renders, as a stream of YAML or JSON documents.
 
-    `again` is a second render of the same input, for tools that may generate random values: what
-    differs between the two is not a change. `namespace` is that of objects which name none. `name`
-    stands for the render in errors. `key` is equal for equal renders; without it, the text counts.
-    `values` is what the renderer got: secrets among them are masked in the objects too.
-    So are those in `related`, which has other objects of the same target.
+    `again` is a second render of the same input. Fields that differ between the two are random, and
+    don't count as changes. `namespace` is the default namespace. `name` identifies the render in
+    errors. `key` is a cache key; by default, the text is hashed. `values` are the renderer's input,
+    and `related` has other objects of the same target. Secrets in both are masked in `text` too.
     """
 
     text: str = field(repr=False)
@@ -64,13 +63,13 @@ class Manifests:
     related: str = field(default="", repr=False)
 
     def digest(self) -> str:
-        """Return what identifies the render in this process."""
+        """Return a cache key for the render, valid in this process."""
         content = [self.key] if self.key else [self.text, self.again, self.values, self.related]
         return digest("manifests", *content)
 
 
 Adjust = Callable[[Comparison, str, str], Comparison]
-"""Changes a comparison of the texts (current, proposed), for what they alone don't show."""
+"""Corrects a comparison for the deployment tool's behavior. Takes the current and proposed text."""
 
 
 def _keep_comparison(comparison: Comparison, current: str, proposed: str) -> Comparison:
@@ -85,7 +84,7 @@ class CompareTerms:
     "the chart renders no object". `adjust` must be a function at the top of its module, or a static
     method, because it runs in a child process. Set `is_shared` to False if no two targets have the
     same objects: then a cache would only fill up. `related` are YAML or JSON texts of the same
-    target: what is secret in them is masked too.
+    target: their secrets are masked too.
     """
 
     settings: CompareSettings
@@ -118,9 +117,11 @@ async def compare_manifests(
 
     def compare_in_child() -> Awaitable[ManifestDiff]:
         # Check this here, because a child process gets two separate copies.
-        same = current is proposed
+        is_same_render = current is proposed
         key = derive_named_key(tools.key, "content")
-        return tools.isolation.run(compare_renders, current, proposed, terms, key, same=same)
+        return tools.isolation.run(
+            compare_renders, current, proposed, terms, key, is_same_render=is_same_render
+        )
 
     if not terms.is_shared:
         return await compare_in_child()
@@ -142,9 +143,9 @@ def compare_renders(
     terms: CompareTerms,
     key: Key,
     *,
-    same: bool,
+    is_same_render: bool,
 ) -> ManifestDiff:
-    """Compare both sides. `same`: they are one render, so hidden values are equal too."""
+    """Compare both sides. If they are the same render, hidden values count as equal too."""
 
     async def compare_with_rules() -> ManifestDiff:
         async with open_compare_options(terms.settings) as (options, rules):
@@ -158,7 +159,7 @@ def compare_renders(
     else:
         options = CompareOptions(names=choose_names(terms.settings))
         diff = _diff(current, proposed, terms, options, key)
-    return replace(diff, result=replace(diff.result, has_changes=False)) if same else diff
+    return replace(diff, result=replace(diff.result, has_changes=False)) if is_same_render else diff
 
 
 def _diff(
@@ -219,7 +220,7 @@ def _describe_deleted_crds(result: KindResult) -> list[str]:
 class ConfiguredSide(Generic[C]):
     """One side of a target with its config: templates rendered, references resolved, validated.
 
-    `secrets` are those of its connections. `hidden` has the secret for each placeholder that the
+    `secrets` are its connection credentials. `hidden` has the secret for each placeholder that the
     renderer gets instead.
     """
 
@@ -258,7 +259,7 @@ class ManifestAgent(Agent, Generic[C]):
 
     @abstractmethod
     async def render(self, side: ConfiguredSide[C]) -> Manifests:
-        """Return what the side renders. Many targets may ask for the same at the same time.
+        """Render one side. Many targets may call this concurrently with the same config.
 
         Raises AgentRejected if trying again doesn't help, else AgentUnavailable.
         """
@@ -272,7 +273,7 @@ class ManifestAgent(Agent, Generic[C]):
 
     @staticmethod
     def adjust(comparison: Comparison, current: str, proposed: str) -> Comparison:
-        """Change the comparison for what the texts of both sides don't show."""
+        """Correct the comparison for behavior of the deployment tool, such as hooks."""
         return comparison
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
@@ -308,7 +309,7 @@ class ManifestAgent(Agent, Generic[C]):
         phases = Phases(self.tools.clock)
         phases.begin("config")
         proposed = await self._configure(context.proposed, context, "")
-        current = await self._configure(context.current, context, _CURRENT)
+        current = await self._configure(context.current, context, _CURRENT_PREFIX)
         sides = [side for side in (current, proposed) if side]
         # Masking the request's own text would confirm a guessed secret.
         request_text = str([(side.side.version, side.side.request_config) for side in sides])
@@ -339,7 +340,7 @@ class ManifestAgent(Agent, Generic[C]):
     async def _render_current(
         self, current: ConfiguredSide[C] | None, proposed: ConfiguredSide[C] | None
     ) -> Manifests | None:
-        with mask_errors(prefix=_CURRENT):
+        with mask_errors(prefix=_CURRENT_PREFIX):
             if current is not None:
                 return await self.render(current)
             return None if proposed is None else await self.read_deployed(proposed)
@@ -349,4 +350,6 @@ class ManifestAgent(Agent, Generic[C]):
 
 
 def _deletes_objects(result: KindResult) -> bool:
-    return any(c.action is Action.DELETE and KEPT not in c.tags for c in result.resources)
+    return any(
+        change.action is Action.DELETE and KEPT not in change.tags for change in result.resources
+    )

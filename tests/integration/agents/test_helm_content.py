@@ -72,7 +72,7 @@ def write_chart(folder: Path, file: str, template: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("file", "template", "is_random", "is_guessable"),
+    ("file", "template", "is_random", "has_low_entropy"),
     [
         ("templates/a.yaml", "{{ randAlphaNum 12 }}", True, False),
         ("templates/a.yaml", "{{ randNumeric 1 }}", True, True),
@@ -84,11 +84,11 @@ def write_chart(folder: Path, file: str, template: str) -> None:
     ],
 )
 def test_random_functions_are_found_in_all_files_that_a_template_can_render(
-    tmp_path: Path, file: str, template: str, is_random: bool, is_guessable: bool
+    tmp_path: Path, file: str, template: str, is_random: bool, has_low_entropy: bool
 ) -> None:
     write_chart(tmp_path, file, template)
     content = read_chart(tmp_path)
-    assert (content.is_random, content.is_guessable) == (is_random, is_guessable)
+    assert (content.is_random, content.has_low_entropy) == (is_random, has_low_entropy)
 
 
 async def test_a_random_value_that_is_the_same_twice_by_chance_is_still_found(

@@ -31,7 +31,7 @@ MASK = "(sensitive value 1)"
 def make_manifest_result(current: list[Any], proposed: list[Any]) -> KindResult:
     before, after = Manifests(stream(*current)), Manifests(stream(*proposed))
     terms = CompareTerms(CompareSettings(), frozenset(), "the chart")
-    return compare_renders(before, after, terms, Key(KEY), same=False).result
+    return compare_renders(before, after, terms, Key(KEY), is_same_render=False).result
 
 
 def make_terraform_result(*changes: Any) -> KindResult:

@@ -1,4 +1,4 @@
-"""Find a chart, read what is in it, and add its missing dependencies."""
+"""Find a chart, inspect its files, and add its missing dependencies."""
 
 import gzip
 import hashlib
@@ -35,7 +35,7 @@ _MAX_FILES = 20_000
 _KEEP_UNUSED_FOR = timedelta(days=7)
 _PACKED = (".tgz", ".tar.gz")
 _DOCUMENTATION = (".md", "NOTES.txt")
-"""A template can render every file (`tpl (.Files.Get …)`), but hardly ever these."""
+"""Files that aren't searched for template functions. `tpl (.Files.Get …)` can render any other."""
 _MAX_DEPTH = 8
 """Limit for dependencies of dependencies."""
 
@@ -44,7 +44,7 @@ _RANDOM_FUNCTION = re.compile(
     rb"|genSigned\w*|htpasswd|bcrypt|encryptAES)\b"
 )
 CLOCK_FUNCTION = re.compile(rb"\{\{[^{}]*\b(?:now|ago)\b")
-GUESSABLE_FUNCTION = re.compile(
+LOW_ENTROPY_FUNCTION = re.compile(
     rb"\{\{[^{}]*(?:\b(?:randInt|shuffle|rand[A-Z]\w*\s+[1-4])\b"
     rb"|(?<![.$\w])(?:keys|values)\s(?![^{}]{0,200}\bsortAlpha\b))"
 )
@@ -95,11 +95,11 @@ class Dependency:
 
 @dataclass(frozen=True, slots=True)
 class ChartContent:
-    """What Foretell reads from a chart before Helm does.
+    """The properties of a chart that Foretell reads from its files.
 
     `fingerprint` is a digest of all files. `vendored` has `NAME` and `NAME-VERSION` of everything
-    in `charts/`. `is_random`: a template may render differently each time. `is_guessable`: it may
-    also render the same by chance. `reads_clock`: a template uses the time. `queries_apis` and
+    in `charts/`. `is_random`: a template may render differently each time. `has_low_entropy`: two
+    renders may be equal by chance. `reads_clock`: a template uses the time. `queries_apis` and
     `queries_objects`: a template asks the cluster for APIs beyond those of Kubernetes, or for
     objects. `has_external_schema`: the schema of the values refers to an address or a file, which
     Helm would open.
@@ -113,18 +113,18 @@ class ChartContent:
     queries_apis: bool = False
     queries_objects: bool = False
     reads_clock: bool = False
-    is_guessable: bool = False
+    has_low_entropy: bool = False
     has_external_schema: bool = False
 
     @property
     def missing(self) -> tuple[Dependency, ...]:
         """Return the dependencies that are not in `charts/`."""
-        return tuple(d for d in self.dependencies if not self._is_vendored(d))
+        return tuple(entry for entry in self.dependencies if not self._is_vendored(entry))
 
     def _is_vendored(self, dependency: Dependency) -> bool:
-        """Compare versions only if the chart needs several of one dependency.
+        """Return whether `charts/` has the dependency.
 
-        Helm renders the chart without the missing version, and without an error.
+        The version only matters if the chart needs several. Helm silently skips a missing one.
         """
         name, version = dependency.name, dependency.version
         versions = {other.version for other in self.dependencies if other.name == name}
@@ -185,7 +185,9 @@ class Charts:
         pulled: PulledCharts = {}
         if self.pulls_dependencies:
             references = await self.isolation.run(_find_references_to_pull, tree)
-            pulled = {need: await self.pull(chart) for need, chart in references.items()}
+            pulled = {
+                dependency: await self.pull(chart) for dependency, chart in references.items()
+            }
         await self.sources.cache_limit.make_room()
         return await self.isolation.run(open_chart, tree, self.cache, pulled)
 
@@ -210,19 +212,19 @@ def read_chart(path: Path, reader: "_Reader | None" = None) -> ChartContent:
     digest = hashlib.sha256()
     metadata: dict[str, bytes] = {}
     vendored, queries = set[str](), set[bytes]()
-    is_random, is_guessable, reads_clock, has_external_schema = False, False, False, False
+    is_random, has_low_entropy, reads_clock, has_external_schema = False, False, False, False
     reader = reader or _Reader()
-    for name, data in reader.files(path):
+    for name, data in reader.read_files(path):
         digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
         digest.update(data)
-        for inner_name, template in reader.contents(name, data):
+        for inner_name, template in reader.expand(name, data):
             if inner_name.endswith(_SCHEMA):
                 is_external = _EXTERNAL_REFERENCE.search(template) is not None
                 has_external_schema = has_external_schema or is_external
             if inner_name.endswith(_DOCUMENTATION):
                 continue
             is_random = is_random or _RANDOM_FUNCTION.search(template) is not None
-            is_guessable = is_guessable or GUESSABLE_FUNCTION.search(template) is not None
+            has_low_entropy = has_low_entropy or LOW_ENTROPY_FUNCTION.search(template) is not None
             reads_clock = reads_clock or CLOCK_FUNCTION.search(template) is not None
             queries.update(match[0][:1] for match in _CLUSTER_QUERY.finditer(template))
         if name.startswith("charts/"):
@@ -234,24 +236,24 @@ def read_chart(path: Path, reader: "_Reader | None" = None) -> ChartContent:
     return ChartContent(
         fingerprint=digest.hexdigest(),
         values=_read_map(metadata.get("values.yaml", b""), "values.yaml"),
-        is_random=is_random or is_guessable,
+        is_random=is_random or has_low_entropy,
         dependencies=_read_dependencies(metadata),
         vendored=frozenset(vendored),
         queries_apis=b"." in queries,
         queries_objects=b"{" in queries,
         reads_clock=reads_clock,
-        is_guessable=is_guessable,
+        has_low_entropy=has_low_entropy,
         has_external_schema=has_external_schema,
     )
 
 
 class _Reader:
-    """Reads the files of a chart. Everything counts for the limits, also in packed charts in it."""
+    """Reads the files of a chart. The limits also cover its packed dependencies."""
 
     def __init__(self) -> None:
         self._bytes_left, self._files_left = CHART_BYTES, _MAX_FILES
 
-    def files(self, path: Path) -> Iterator[tuple[str, bytes]]:
+    def read_files(self, path: Path) -> Iterator[tuple[str, bytes]]:
         """Yield the name and content of each file of a folder or packed chart."""
         if path.is_dir():
             # Helm follows links to folders. Folders count too, because links can form loops.
@@ -265,13 +267,13 @@ class _Reader:
         self._count(path.stat().st_size, path.name)
         yield from self._unpack(path.read_bytes(), path.name)
 
-    def contents(self, name: str, data: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
+    def expand(self, name: str, data: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
         """Yield the file, or the files in a packed dependency."""
         if _PACKED_DEPENDENCY.search(name):
             if depth > _MAX_DEPTH:
                 raise AgentRejected(f"packed charts are nested more than {_MAX_DEPTH} times")
             for inner_name, inner_data in self._unpack(data, PurePosixPath(name).name):
-                yield from self.contents(inner_name, inner_data, depth + 1)
+                yield from self.expand(inner_name, inner_data, depth + 1)
         else:
             yield name, data
 
@@ -289,7 +291,7 @@ class _Reader:
                     is_link = member.issym() or member.islnk()
                     unpacked = None if is_link else archive.extractfile(member)
                     if unpacked is not None:
-                        yield _name_member(member), unpacked.read()
+                        yield _read_member_path(member), unpacked.read()
                 # Python stops at a header that it can't read, and Helm ignores global headers.
                 if content[archive.offset :].strip(b"\0") or {*archive.pax_headers} - {"comment"}:
                     raise AgentRejected(f"chart {name} has unusual headers: pack it again")
@@ -305,7 +307,7 @@ class _Reader:
             raise AgentRejected(f"chart {name} has more than {_MAX_FILES:,} files")
 
 
-def _name_member(member: tarfile.TarInfo) -> str:
+def _read_member_path(member: tarfile.TarInfo) -> str:
     """Return the path in the chart as Helm reads it, also from an archive made on Windows."""
     separator = "\\" if "\\" in member.name else "/"
     return os.path.normpath("/".join(member.name.split(separator)[1:]))
@@ -320,7 +322,7 @@ def _read_map(data: bytes, name: str) -> dict[str, Any]:
         raise AgentRejected(str(error)) from error
     value = documents[0].value if documents else {}
     if not isinstance(value, dict):
-        raise AgentRejected(f"the chart's {name} is wrong: expected a map")
+        raise AgentRejected(f"the chart's {name} is invalid: expected a map")
     check_value_count(value, f"the chart's {name}")
     return value
 
@@ -345,7 +347,7 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
     locked = _list_dependencies(metadata, "Chart.lock")
     locked = locked or _list_dependencies(metadata, "requirements.lock")
     # Compare by position: a chart may have a dependency several times, under aliases.
-    is_current = [e.get("name") for e in locked] == [e.get("name") for e in entries]
+    is_current = [entry.get("name") for entry in locked] == [entry.get("name") for entry in entries]
     return tuple(
         Dependency(
             name=str(entry.get("name", "")),
@@ -358,7 +360,9 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
 
 def _list_dependencies(metadata: dict[str, bytes], name: str) -> list[dict[str, Any]]:
     entries = _read_map(metadata.get(name, b""), name).get("dependencies")
-    return [e for e in entries if isinstance(e, dict)] if isinstance(entries, list) else []
+    return (
+        [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
+    )
 
 
 def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
@@ -377,19 +381,19 @@ def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
 
 
 def _find_references_to_pull(tree: SourceTree) -> dict[Dependency, ChartReference]:
-    """Return what the chart, and the local charts that it depends on, need from elsewhere."""
+    """Return the missing remote dependencies of the chart and of its local dependencies."""
     path = tree.resolve()
-    return dict(_list_remote(path, tree.root.resolve(), ())) if path.is_dir() else {}
+    return dict(_list_remote_dependencies(path, tree.root.resolve(), ())) if path.is_dir() else {}
 
 
-def _list_remote(
+def _list_remote_dependencies(
     chart: Path, root: Path, parents: Sequence[Path]
 ) -> Iterator[tuple[Dependency, ChartReference]]:
     _check_cycle(chart, parents)
     for dependency in read_chart(chart).missing:
         name, address = dependency.name, dependency.address
         if isinstance(address, Path):
-            yield from _list_remote(
+            yield from _list_remote_dependencies(
                 _find_local_chart(chart, root, dependency), root, (*parents, chart)
             )
         elif address is not None and address.scheme == "oci":
@@ -405,18 +409,18 @@ def add_dependencies(
 
     The repository isn't changed: if anything is missing, the result is a copy in `cache`.
 
-    Raises AgentRejected for a dependency from elsewhere that was not pulled.
+    Raises AgentRejected for a remote dependency that was not pulled.
     """
     content = read_chart(chart)
     if not content.missing:
         return chart, content
     with make_draft(cache) as draft:
         copy = draft / "chart"
-        _copy_complete(chart, root, copy, pulled, (), _Reader())
+        _copy_with_dependencies(chart, root, copy, pulled, (), _Reader())
         content = read_chart(copy)
         complete = cache / content.fingerprint
         if not complete.is_dir():
-            _rename(copy, complete)
+            _move_into_cache(copy, complete)
     os.utime(complete)
     prune_charts(cache)
     return complete, content
@@ -430,7 +434,7 @@ def prune_charts(cache: Path) -> None:
                 remove(path)
 
 
-def _copy_complete(
+def _copy_with_dependencies(
     chart: Path,
     root: Path,
     copy: Path,
@@ -457,7 +461,7 @@ def _copy_complete(
     # One copy serves all aliases. Helm reads names from Chart.yaml, so any folder name will do.
     for number, source in enumerate(sorted(local_charts)):
         target = charts / f"local-{number}-{source.name}"
-        _copy_complete(source, root, target, pulled, (*parents, chart), reader)
+        _copy_with_dependencies(source, root, target, pulled, (*parents, chart), reader)
 
 
 def _check_cycle(chart: Path, parents: Sequence[Path]) -> None:
@@ -481,7 +485,7 @@ def _find_local_chart(chart: Path, root: Path, dependency: Dependency) -> Path:
     return path
 
 
-def _rename(copy: Path, target: Path) -> None:
+def _move_into_cache(copy: Path, target: Path) -> None:
     try:
         copy.rename(target)
     except OSError:

@@ -1,4 +1,4 @@
-"""The `config` of a job agent of type `helm`, after templates and references."""
+"""The `config` of a job agent of type `helm`, with templates and references resolved."""
 
 from dataclasses import dataclass
 from datetime import timedelta
@@ -38,7 +38,7 @@ Revision = Annotated[
 
 
 class HelmConfig(BaseModel):
-    """The keys in `docs/agents/helm.md`. No type is converted: 1.30 is the number 1.3."""
+    """The keys in `docs/agents/helm.md`. Types are strict, because YAML reads 1.30 as 1.3."""
 
     model_config = STRICT
 
@@ -83,7 +83,7 @@ class ChartReference:
 
     @property
     def name(self) -> str:
-        """Return what messages call it, without credentials."""
+        """Return the name for messages, without credentials."""
         version = self.version or "(latest)"
         return f"{self.chart} {version} of {self.url}" if self.chart else f"{self.url} {version}"
 

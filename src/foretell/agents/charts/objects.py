@@ -1,4 +1,4 @@
-"""What Helm does with the objects of a chart, and which template each one comes from."""
+"""Predict how an upgrade treats hooks and CRDs, and find the template of each object."""
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -57,16 +57,16 @@ def mark_unmanaged(comparison: Comparison, current: str, proposed: str) -> Compa
     if crds:
         names = _list_crds_folder_names(current) | _list_crds_folder_names(proposed)
         # A CRD that is also a template belongs to the release.
-        parts = _split(current, "") + _split(proposed, "")
+        parts = _split_documents(current, "") + _split_documents(proposed, "")
         released = _find_released(parts, [], [key for key in crds if key[2] in names])
         names -= {name for _, _, name in released}
     changes = tuple(
         _mark(change)
         if (change.kind == _CRD and change.name in names) or _is_removed_hook(change)
-        else _check_kept(change, _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL)
+        else _remove_foreign_keep_tag(change, _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL)
         for change in comparison.changes
     )
-    deletes = any(c.action is Action.DELETE and KEPT not in c.tags for c in changes)
+    deletes = any(change.action is Action.DELETE and KEPT not in change.tags for change in changes)
     return replace(
         comparison,
         changes=changes,
@@ -78,8 +78,8 @@ def _is_removed_hook(change: ResourceChange) -> bool:
     return change.action is Action.DELETE and _HOOK.search(change.before) is not None
 
 
-def _check_kept(change: ResourceChange, keep: re.Pattern[str]) -> ResourceChange:
-    """Helm ignores the annotations by which Argo CD and Flux keep objects."""
+def _remove_foreign_keep_tag(change: ResourceChange, keep: re.Pattern[str]) -> ResourceChange:
+    """Remove the tag `kept` if it comes from an Argo CD or Flux annotation, which Helm ignores."""
     if KEPT not in change.tags or not change.before or keep.search(change.before):
         return change
     return assess_change(replace(change, tags=tuple(tag for tag in change.tags if tag != KEPT)))
@@ -177,31 +177,31 @@ class _Object:
     is_released: bool
 
     @property
-    def has_keep(self) -> bool:
+    def has_keep_policy(self) -> bool:
         return self.annotations.get("helm.sh/resource-policy") == "keep"
 
     @property
     def phases(self) -> set[str]:
         """Return the phases of an upgrade in which Helm creates the object."""
-        return self._list(_HOOK_ANNOTATION) & _UPGRADE_PHASES
+        return self._split_annotation(_HOOK_ANNOTATION) & _UPGRADE_PHASES
 
     @property
     def is_deleted_after_use(self) -> bool:
-        return self.key[0] != _CRD and "hook-succeeded" in self._list(_DELETE_POLICY)
+        return self.key[0] != _CRD and "hook-succeeded" in self._split_annotation(_DELETE_POLICY)
 
     @property
     def is_deleted_before_use(self) -> bool:
         """Return whether the hook replaces an existing object. Helm never deletes CRDs for it."""
-        policies = self._list(_DELETE_POLICY) or {"before-hook-creation"}
+        policies = self._split_annotation(_DELETE_POLICY) or {"before-hook-creation"}
         return self.key[0] != _CRD and "before-hook-creation" in policies
 
-    def _list(self, annotation: str) -> set[str]:
+    def _split_annotation(self, annotation: str) -> set[str]:
         text = str(self.annotations.get(annotation) or "")
         return {item.strip().lower() for item in text.split(",")} - {""}
 
 
 @dataclass(frozen=True, slots=True)
-class _Part:
+class _Document:
     """One document of helm's output. `namespace` is that of the release."""
 
     text: str
@@ -213,7 +213,7 @@ class _Part:
         return self.is_in_crds or _HOOK_ANNOTATION in self.text
 
     def read(self) -> list[_Object]:
-        """Return the objects: several of a `List`. The comparison reports invalid YAML."""
+        """Return the object, or the items of a `List`. The comparison reports invalid YAML."""
         try:
             (render,) = read_renders([RenderedText(self.text, "the render", self.namespace)])
         except InvalidRequest:
@@ -230,10 +230,13 @@ class _Part:
 def find_moves(
     current: str, proposed: str, *, current_namespace: str = "", namespace: str = ""
 ) -> Moves:
-    """Compare where each object is on both sides of an upgrade."""
-    before, after = _split(current, current_namespace), _split(proposed, namespace)
+    """Return the objects that an upgrade moves between the release, `crds/` and the hooks."""
+    before, after = (
+        _split_documents(current, current_namespace),
+        _split_documents(proposed, namespace),
+    )
     unmanaged_before, unmanaged_after = _find_changed_unmanaged(before, after)
-    # Hooks on both sides are compared with each other, apart from a namesake in the release.
+    # Hooks on both sides are compared with each other, not with a release object of that name.
     both = {key for key in unmanaged_before.keys() & unmanaged_after if key[0] != _CRD}
     leaving = _find_released(before, after, unmanaged_after.keys() - both)
     entering = _find_released(after, before, unmanaged_before.keys() - both).keys()
@@ -241,19 +244,22 @@ def find_moves(
     blocked = {key for key, hook in hooks.items() if _is_blocked(leaving[key], hook)}
     remaining = {key for key, hook in hooks.items() if _exists_after_upgrade(hook)}
     updated = {
-        key for key in blocked if hooks[key].has_keep or hooks[key].phases == {"post-upgrade"}
+        key
+        for key in blocked
+        if hooks[key].has_keep_policy or hooks[key].phases == {"post-upgrade"}
     }
     return Moves(
         leaving=frozenset(leaving.keys() - remaining),
         deleted=frozenset(
             key
             for key in leaving.keys() - remaining
-            if hooks[key].phases or not leaving[key].has_keep
+            if hooks[key].phases or not leaving[key].has_keep_policy
         ),
         replaced=frozenset(
             key
             for key in remaining - updated
-            if key[0] == _VOLUME or not (leaving[key].has_keep and hooks[key].has_keep)
+            if key[0] == _VOLUME
+            or not (leaving[key].has_keep_policy and hooks[key].has_keep_policy)
         ),
         blocked=frozenset(blocked),
         entering=frozenset(entering),
@@ -265,7 +271,7 @@ def find_moves(
 
 def _is_blocked(released: _Object, hook: _Object) -> bool:
     """Return whether the object is still there when Helm creates the hook."""
-    exists = "pre-upgrade" in hook.phases or (bool(hook.phases) and released.has_keep)
+    exists = "pre-upgrade" in hook.phases or (bool(hook.phases) and released.has_keep_policy)
     return exists and not hook.is_deleted_before_use
 
 
@@ -278,28 +284,28 @@ def _exists_after_upgrade(hook: _Object) -> bool:
     """
     if not hook.phases or hook.is_deleted_after_use:
         return False
-    return "post-upgrade" in hook.phases or hook.has_keep
+    return "post-upgrade" in hook.phases or hook.has_keep_policy
 
 
-def _split(text: str, namespace: str) -> list[_Part]:
+def _split_documents(text: str, namespace: str) -> list[_Document]:
     """Split helm's output. Only the first document of a file in `crds/` names that file."""
     parts, is_in_crds = [], False
     for part in _DOCUMENTS.split(text):
         if part.startswith(f"---\n{_SOURCE}"):
             is_in_crds = _IN_CRDS_FOLDER.match(part) is not None
-        parts.append(_Part(part, is_in_crds, namespace))
+        parts.append(_Document(part, is_in_crds, namespace))
     return parts
 
 
 def _find_changed_unmanaged(
-    before: list[_Part], after: list[_Part]
+    before: list[_Document], after: list[_Document]
 ) -> tuple[dict[ObjectKey, _Object], dict[ObjectKey, _Object]]:
     """Read the objects in `crds/` and the hooks that may have moved."""
     changed = {*before} ^ {*after}
     # An unchanged file in `crds/` matters if its copy in `templates/` is added or removed.
     has_crd_template = any(_CRD in part.text and not part.is_in_crds for part in changed)
 
-    def read_unmanaged(parts: list[_Part]) -> dict[ObjectKey, _Object]:
+    def read_unmanaged(parts: list[_Document]) -> dict[ObjectKey, _Object]:
         objects = [
             candidate
             for part in parts
@@ -315,10 +321,10 @@ def _find_changed_unmanaged(
 
 
 def _find_released(
-    parts: list[_Part], other_side: list[_Part], keys: Collection[ObjectKey]
+    parts: list[_Document], other_side: list[_Document], keys: Collection[ObjectKey]
 ) -> dict[ObjectKey, _Object]:
     """Return the objects with these keys that are in the release on this side only."""
-    own_keys, other_keys = (
+    own_objects, other_objects = (
         {
             candidate.key: candidate
             for part in side
@@ -329,23 +335,25 @@ def _find_released(
         }
         for side in (parts, other_side)
     )
-    return {key: released for key, released in own_keys.items() if key not in other_keys}
+    return {key: released for key, released in own_objects.items() if key not in other_objects}
 
 
 def remove_unmanaged(
     renders: Sequence[str | None], keys: Collection[ObjectKey], namespace: str = ""
 ) -> list[str | None]:
     """Remove objects in `crds/` and hooks from each output of helm."""
-    return [None if text is None else _remove(text, keys, namespace) for text in renders]
+    return [
+        None if text is None else _remove_from_render(text, keys, namespace) for text in renders
+    ]
 
 
-def _remove(text: str, keys: Collection[ObjectKey], namespace: str) -> str:
+def _remove_from_render(text: str, keys: Collection[ObjectKey], namespace: str) -> str:
     names = {name for _, _, name in keys}
     texts = []
-    for part in _split(text, namespace):
+    for part in _split_documents(text, namespace):
         may_match = part.may_be_unmanaged and any(name in part.text for name in names)
         objects = part.read() if may_match else []
-        if objects and all(not o.is_released and o.key in keys for o in objects):
+        if objects and all(not item.is_released and item.key in keys for item in objects):
             # Keep the name of the file, which may have more documents.
             header = _HEADER.match(part.text)
             texts.append((header[0] if header else "") + _REMOVED)

@@ -72,9 +72,7 @@ async def find_helm(configured: Path | None, cache: Path) -> HelmProgram:
     """
     for path in _find_candidates(configured, cache):
         return await _check_program(path)
-    raise AgentRejected(
-        "there is no helm program: install helm 3.17 or newer on PATH, or name it in FORETELL_HELM"
-    )
+    raise AgentRejected("helm not found: install helm 3.17 or newer on PATH, or set FORETELL_HELM")
 
 
 def _find_candidates(configured: Path | None, cache: Path) -> Iterator[Path]:
@@ -172,7 +170,7 @@ def _make_environment(folder: Path) -> Mapping[str, str]:
 
 
 def read_error(completed: Completed, paths: Mapping[Path, str] | Sequence[Path] = ()) -> str:
-    """Return what helm printed as an error, shortened and without credentials.
+    """Return helm's error output, shortened and without credentials.
 
     `paths` of this machine are removed, or replaced by the given names.
     """
@@ -208,7 +206,7 @@ async def pull_chart(
             raise AgentRejected(f"helm pulled no chart for {reference.name}")
         await limit.make_room()
         cached = cache / f"{digest('c1', packed.read_bytes()).partition(':')[2]}.tgz"
-        # They may be on different file systems, and other processes must not read half a chart.
+        # Copy, then rename: the cache may be on another file system, and has concurrent readers.
         with make_draft(cache) as draft:
             os.replace(shutil.copyfile(packed, draft / cached.name), cached)
     await asyncio.to_thread(prune_charts, cache)

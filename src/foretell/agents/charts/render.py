@@ -1,4 +1,4 @@
-"""Render a chart, or read what a live release was rendered from."""
+"""Render a chart, or read the manifests and values of a live release."""
 
 import asyncio
 import json
@@ -12,7 +12,7 @@ from typing import Any
 
 from foretell.agents.charts.chart import (
     CLOCK_FUNCTION,
-    GUESSABLE_FUNCTION,
+    LOW_ENTROPY_FUNCTION,
     VALUES_BYTES,
     Chart,
     check_value_count,
@@ -28,7 +28,7 @@ from foretell.kit.process import Completed
 from foretell.kit.scratch import get_scratch_folder
 from foretell.kit.tree import resolve_inside
 
-_GUESSABLE_RENDERS = 6
+_LOW_ENTROPY_RENDERS = 6
 """Renders of a chart whose random values are often equal by chance."""
 _PROGRAM_KEYS = ("exec", "auth-provider")
 _FILE_KEYS = ("tokenFile", "client-certificate", "client-key", "certificate-authority")
@@ -69,7 +69,7 @@ class Inputs:
 
 @dataclass(frozen=True, slots=True)
 class Rendered:
-    """What helm printed. `again` is a second render, if the chart may render random values."""
+    """The output of helm. `again` is a second render, if the chart may render random values."""
 
     text: str = field(repr=False)
     again: str | None = field(default=None, repr=False)
@@ -97,9 +97,9 @@ def _merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, A
     """Merge maps at any depth. Unlike `merge_config`, keep null: it removes a chart's default."""
     merged = dict(base)
     for key, value in override.items():
-        below = merged.get(key)
-        if isinstance(below, dict) and isinstance(value, dict):
-            merged[key] = _merge_values(below, value)
+        existing = merged.get(key)
+        if isinstance(existing, dict) and isinstance(value, dict):
+            merged[key] = _merge_values(existing, value)
         else:
             merged[key] = value
     return merged
@@ -124,13 +124,13 @@ def read_values_file(chart: Chart, name: str) -> dict[str, Any]:
         raise AgentRejected(str(error)) from error
     value = documents[0].value if documents else {}
     if not isinstance(value, dict) or len(documents) > 1:
-        raise AgentRejected(f"values file {name} is wrong: expected one map")
+        raise AgentRejected(f"values file {name} is invalid: expected one map")
     check_value_count(value, f"values file {name}")
     return value
 
 
 class Renderer:
-    """Runs `helm template`, at most once per core at the same time. `runs` counts all runs."""
+    """Runs `helm template`, with at most one process per core. `runs` counts all runs."""
 
     def __init__(self) -> None:
         self._slots = asyncio.Semaphore(os.cpu_count() or 1)
@@ -144,7 +144,7 @@ class Renderer:
         if _reads_clock(inputs):
             # Charts often write the time in seconds, so render in another second.
             await asyncio.sleep(1)
-        renders = _GUESSABLE_RENDERS if _is_guessable(inputs) else 2
+        renders = _LOW_ENTROPY_RENDERS if _has_low_entropy(inputs) else 2
         others = await asyncio.gather(
             *(self._run_template(program, inputs) for _ in range(renders - 1))
         )
@@ -174,9 +174,9 @@ def _may_be_random(inputs: Inputs) -> bool:
     return inputs.chart.content.is_random or "{{" in json.dumps(inputs.values)
 
 
-def _is_guessable(inputs: Inputs) -> bool:
+def _has_low_entropy(inputs: Inputs) -> bool:
     values = json.dumps(inputs.values).encode()
-    return inputs.chart.content.is_guessable or GUESSABLE_FUNCTION.search(values) is not None
+    return inputs.chart.content.has_low_entropy or LOW_ENTROPY_FUNCTION.search(values) is not None
 
 
 def _reads_clock(inputs: Inputs) -> bool:
@@ -227,7 +227,7 @@ async def read_live_release(
         call = HelmCall(program, folder, config.timeout).allow_network(network)
         call = call.add_credentials(file, kubeconfig)
         target = (release_name, f"--namespace={config.namespace}", f"--kubeconfig={file}")
-        history = json.loads(await _query(call, target, "history", "--output=json") or "[]")
+        history = json.loads(await _query_release(call, target, "history", "--output=json") or "[]")
         if not history or history[-1]["status"] == "uninstalled":
             return None
         latest = history[-1]
@@ -235,9 +235,10 @@ async def read_live_release(
         number = (deployed or history)[-1]["revision"]
         revision = f"--revision={number}"
         texts = [
-            await _query(call, target, "get", part, revision) for part in ("manifest", "hooks")
+            await _query_release(call, target, "get", part, revision)
+            for part in ("manifest", "hooks")
         ]
-        values = await _query(call, target, "get", "values", revision, "--output=json")
+        values = await _query_release(call, target, "get", "values", revision, "--output=json")
     text = "\n---\n".join(text for text in texts if text is not None)
     release = LiveRelease(text, json.loads(values or "null") or {})
     if latest["status"] == "deployed":
@@ -249,10 +250,10 @@ async def read_live_release(
     return replace(release, note=note)
 
 
-async def _query(
+async def _query_release(
     call: HelmCall, target: tuple[str, ...], command: str, *options: str
 ) -> str | None:
-    """Return what helm prints about a release, or None if there is no such release."""
+    """Return helm's output for a release, or None if there is no such release."""
     completed = await call.run(command, *options, *target)
     if completed.returncode == 0:
         return completed.stdout.decode("utf-8", "replace")
@@ -277,10 +278,8 @@ def check_kubeconfig(text: str) -> None:
         raise AgentRejected(str(error)) from error
     value = documents[0].value if documents else None
     if not isinstance(value, dict) or len(documents) > 1:
-        raise AgentRejected("the kubeconfig is wrong: expected one map")
-    keys = _list_keys_of_entries(value, "users", "user") | _list_keys_of_entries(
-        value, "clusters", "cluster"
-    )
+        raise AgentRejected("the kubeconfig is invalid: expected one map")
+    keys = _list_entry_keys(value, "user") | _list_entry_keys(value, "cluster")
     for key in sorted(keys):
         if key in _PROGRAM_KEYS:
             raise AgentRejected(
@@ -293,11 +292,12 @@ def check_kubeconfig(text: str) -> None:
             )
 
 
-def _list_keys_of_entries(config: dict[str, Any], entries: str, inner: str) -> set[str]:
-    listed = config.get(entries)
+def _list_entry_keys(kubeconfig: dict[str, Any], kind: str) -> set[str]:
+    """Return the keys of all entries of one kind: `user` or `cluster`."""
+    entries = kubeconfig.get(f"{kind}s")
     return {
         str(key)
-        for entry in (listed if isinstance(listed, list) else [])
-        if isinstance(entry, dict) and isinstance(entry.get(inner), dict)
-        for key in entry[inner]
+        for entry in (entries if isinstance(entries, list) else [])
+        if isinstance(entry, dict) and isinstance(entry.get(kind), dict)
+        for key in entry[kind]
     }

@@ -183,14 +183,14 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         config = sides[-1].config
         scope = select_scope([side.tree for side in sides], config.applications, config.application)
         gaps = [gap for gap in _list_gaps(sides) if gap.owner in scope.titles]
-        hide = Secrets(choose_names(context.compare), placeholders).mask_text
+        mask = Secrets(choose_names(context.compare), placeholders).mask_text
         results, warnings = [], list(proposed.notes if proposed else ())
         for cluster in sorted({"", *(key[0] for key in scope.keys)}):
             before = _select_comparable(current, proposed, scope, cluster)
             after = _select_comparable(proposed, current, scope, cluster)
             diff = await super().compare_sides(before, after, context, placeholders)
             results.append(
-                _tag_cluster(_add_files(diff.results[0], proposed, cluster), hide(cluster))
+                _tag_cluster(_add_files(diff.results[0], proposed, cluster), mask(cluster))
             )
             # "Renders no object" would be wrong for a part of the objects.
             is_partial = cluster or gaps or config.applications
@@ -200,7 +200,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
                 if not (is_partial and warning.startswith(self.renderer))
             )
         diff = TargetDiff((_merge_clusters(results),), tuple(dict.fromkeys(warnings)))
-        return _add_gaps(diff, gaps, current, proposed, hide) if gaps else diff
+        return _add_gaps(diff, gaps, current, proposed, mask) if gaps else diff
 
     async def _align(
         self, current: TreeRender, proposed: TreeRender
@@ -301,7 +301,7 @@ def _add_gaps(
     gaps: Sequence[Gap],
     current: TreeRender | None,
     proposed: TreeRender | None,
-    hide: Callable[[str], str],
+    mask: Callable[[str], str],
 ) -> TargetDiff:
     """Add notes and errors. "No changes" becomes "unknown", unless all gaps are unchanged."""
     inputs = find_unchanged_inputs(current.tree, proposed.tree) if current and proposed else set()
@@ -324,8 +324,8 @@ def _add_gaps(
     (result,) = diff.results
     has_changes = unrendered.has_changes if result.has_changes is False else result.has_changes
     result = replace(result, has_changes=has_changes, content_hash="", plan_key_id="")
-    failure = hide("; ".join(describe_gaps(errors, "cannot render")))
-    return TargetDiff((result, unrendered), (*map(hide, notes), *diff.warnings), failure)
+    failure = mask("; ".join(describe_gaps(errors, "cannot render")))
+    return TargetDiff((result, unrendered), (*map(mask, notes), *diff.warnings), failure)
 
 
 def _add_files(result: KindResult, proposed: TreeRender | None, cluster: str) -> KindResult:

@@ -13,7 +13,7 @@ from typing import Any
 from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.folders import Files
 from foretell.agents.gitops.objects import Source
-from foretell.agents.gitops.parts import Location, NotFollowed
+from foretell.agents.gitops.parts import Location, NotRenderable
 from foretell.domain.context import merge_config
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import dump, load_documents
@@ -49,48 +49,53 @@ def generate_parameters(
 @dataclass(frozen=True, slots=True)
 class _Generators:
     roots: Mapping[Location, Path]
-    is_go: bool
+    uses_go_template: bool
 
     def generate(self, generator: Fields) -> Iterator[Parameters]:
-        generator.refuse("selector", "merge")
+        generator.reject_unsupported("selector", "merge")
         kind = next(iter(generator.value), "")
         fields = generator.map(kind)
-        fields.refuse("elementsYaml", "template")
+        fields.reject_unsupported("elementsYaml", "template")
         if kind == "list":
             return (element.value for element in fields.maps("elements"))
         if kind == "git":
             return self._generate_from_git(fields)
         if kind == "matrix":
             return self._combine(fields.maps("generators"))
-        raise NotFollowed(f"only Argo CD knows what its generator {kind} finds")
+        raise NotRenderable(f"only Argo CD knows what its generator {kind} finds")
 
     def _combine(self, generators: Sequence[Fields]) -> Iterator[Parameters]:
         if len(generators) != 2 or any("matrix" in generator for generator in generators):
-            raise NotFollowed("only a matrix of two generators of type list or git is supported")
+            raise NotRenderable("only a matrix of two generators of type list or git is supported")
         if "{{" in json.dumps(generators[1].value):
-            raise NotFollowed("templates in the second generator of a matrix aren't supported")
+            raise NotRenderable("templates in the second generator of a matrix aren't supported")
         for first, second in product(*map(self.generate, generators)):
             yield merge_config(second, first)
 
     def _generate_from_git(self, git: Fields) -> Iterator[Parameters]:
         if "{{" in json.dumps(git.value):
-            raise NotFollowed("templates in a git generator aren't supported")
+            raise NotRenderable("templates in a git generator aren't supported")
         files = Files(self.roots[_locate(git)].resolve())
         folder_rules, file_rules = git.maps("directories"), git.maps("files")
         for path in sorted(files.root.rglob("*")):
             name = PurePosixPath(files.name(path))
             if path.is_dir() and not path.is_symlink():
                 if _is_selected(folder_rules, partial(_matches_folder, name)):
-                    yield self._describe_path(git, name)
+                    yield self._make_path_parameters(git, name)
             elif _is_selected(file_rules, partial(fnmatchcase, str(name))):
                 for content in _read_parameter_file(files, path):
-                    yield {**content.value, **self._describe_path(git, name.parent, name.name)}
+                    yield {
+                        **content.value,
+                        **self._make_path_parameters(git, name.parent, name.name),
+                    }
 
-    def _describe_path(self, git: Fields, folder: PurePosixPath, file: str = "") -> Parameters:
+    def _make_path_parameters(
+        self, git: Fields, folder: PurePosixPath, file: str = ""
+    ) -> Parameters:
         names = {"basename": folder.name or "."} | ({"filename": file} if file else {})
         names |= {f"{key}Normalized": _normalize(name) for key, name in names.items()}
         parameters: dict[str, Any]
-        if self.is_go:
+        if self.uses_go_template:
             parameters = {"path": {**names, "path": str(folder), "segments": list(folder.parts)}}
         else:
             parameters = {"path": str(folder), **dict(_flatten(names, "path."))}

@@ -13,7 +13,7 @@ from foretell.agents.gitops.parts import (
     Delivery,
     Folder,
     Location,
-    NotFollowed,
+    NotRenderable,
     Part,
     Release,
     RemoteChart,
@@ -22,7 +22,7 @@ from foretell.agents.gitops.releases import parse_parameter
 
 _OWN_CLUSTER = ("https://kubernetes.default.svc", "in-cluster")
 _MAX_GENERATORS = 200
-"""The worker itself loops over them, outside of a child process."""
+"""Limits a loop that runs in the worker, without the limits of a child process."""
 
 
 def read_application_set(owner: Object, objects: Sequence[Object]) -> Delivery:
@@ -30,14 +30,14 @@ def read_application_set(owner: Object, objects: Sequence[Object]) -> Delivery:
     spec = owner.parse().map("spec")
     count = sum(1 + len(item.map("matrix").maps("generators")) for item in spec.maps("generators"))
     if count > _MAX_GENERATORS:
-        raise NotFollowed(f"it has more than {_MAX_GENERATORS} generators. Split it")
+        raise NotRenderable(f"it has more than {_MAX_GENERATORS} generators. Split it")
     return Delivery((ApplicationSet(spec.value),), owner.namespace)
 
 
 def read_application(owner: Object, objects: Sequence[Object]) -> Delivery:
     """Return what an Application deploys."""
     spec = owner.parse().map("spec")
-    spec.refuse("sourceHydrator")
+    spec.reject_unsupported("sourceHydrator")
     sources, destination = spec.maps("sources") or [spec.map("source")], spec.map("destination")
     namespace = destination.text("namespace") or "default"
     cluster = destination.text("name") or destination.text("server").rstrip("/")
@@ -52,16 +52,16 @@ def read_application(owner: Object, objects: Sequence[Object]) -> Delivery:
 
 def _locate(source: Fields) -> Location:
     if not source.text("repoURL"):
-        raise NotFollowed(f"{source.prefix}repoURL is missing")
+        raise NotRenderable(f"{source.prefix}repoURL is missing")
     path = posixpath.normpath(source.text("path"))
     return Location(path, source.text("repoURL"), source.text("targetRevision"))
 
 
 def _read_source(source: Fields, release: Release) -> Part:
     if "plugin" in source:
-        raise NotFollowed("only Argo CD can run its plug-in")
+        raise NotRenderable("only Argo CD can run its plug-in")
     if any(variable in str(source.value) for variable in ("$ARGOCD_", "${ARGOCD_")):
-        raise NotFollowed("only Argo CD knows the variables of its build environment")
+        raise NotRenderable("only Argo CD knows the variables of its build environment")
     if isinstance(release.chart, RemoteChart):
         return release
     directory = source.map("directory")
@@ -80,14 +80,14 @@ def _read_source(source: Fields, release: Release) -> Part:
 def _expand_braces(pattern: str) -> tuple[str, ...]:
     """Return `a.yaml` and `b.yaml` for `{a,b}.yaml`."""
     if pattern.count("{") > 1:
-        raise NotFollowed("patterns with several pairs of braces aren't supported")
+        raise NotRenderable("patterns with several pairs of braces aren't supported")
     prefix, _, remainder = pattern.partition("{")
     choices, _, suffix = remainder.partition("}")
     return tuple(prefix + choice + suffix for choice in choices.split(",") if pattern)
 
 
 def _read_overrides(kustomize: Fields) -> dict[str, Any]:
-    kustomize.refuse("kubeVersion", "apiVersions")
+    kustomize.reject_unsupported("kubeVersion", "apiVersions")
     overrides = kustomize.pick(
         "namePrefix", "nameSuffix", "namespace", "commonAnnotations", "patches", "components"
     )
@@ -111,7 +111,7 @@ def _read_release(
     source: Fields, name: str, namespace: str, refs: Mapping[str, Location]
 ) -> Release:
     helm, location = source.map("helm"), _locate(source)
-    helm.refuse("fileParameters")
+    helm.reject_unsupported("fileParameters")
     chart: Location | RemoteChart = location
     files = helm.texts("valueFiles")
     if source.text("chart"):
@@ -119,7 +119,7 @@ def _read_release(
         chart = RemoteChart(url, source.text("chart"), location.revision)
     elif location.url.startswith("oci://"):
         if location.path != ".":
-            raise NotFollowed("of OCI artifacts, only charts are supported")
+            raise NotRenderable("of OCI artifacts, only charts are supported")
         registry, _, chart_name = location.url.rpartition("/")
         chart = RemoteChart(registry, chart_name, location.revision)
     if isinstance(chart, RemoteChart) and files[:1] == ["values.yaml"]:
@@ -144,10 +144,10 @@ def _locate_values(
     file: str, chart: Location | RemoteChart, refs: Mapping[str, Location]
 ) -> Location:
     if "://" in file or set(file) & set("*?["):
-        raise NotFollowed("addresses and patterns in valueFiles aren't supported")
+        raise NotRenderable("addresses and patterns in valueFiles aren't supported")
     ref, _, path = file.partition("/")
     if ref in refs:
         return replace(refs[ref], path=path)
     if isinstance(chart, RemoteChart):
-        raise NotFollowed(f"values file {file} is inside a packed chart")
+        raise NotRenderable(f"values file {file} is inside a packed chart")
     return replace(chart, path=posixpath.join(chart.path, file).lstrip("/"))

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from foretell.agents.gitops.parts import NotFollowed
+from foretell.agents.gitops.parts import NotRenderable
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import load_documents
 
@@ -50,13 +50,13 @@ class Fields:
         return [items.map(index) for index in items.value]
 
     def pick(self, *keys: str) -> dict[str, Any]:
-        """Return those of the fields that aren't empty."""
+        """Return the named fields, without empty ones."""
         return {key: self.value[key] for key in keys if self.value.get(key)}
 
-    def refuse(self, *keys: str) -> None:
-        """Raise NotFollowed if one of the fields is set."""
+    def reject_unsupported(self, *keys: str) -> None:
+        """Raise NotRenderable if one of the fields is set."""
         for key in self.pick(*keys):
-            raise NotFollowed(f"{self.prefix}{key} isn't supported")
+            raise NotRenderable(f"{self.prefix}{key} isn't supported")
 
     def _index(self, key: str) -> "Fields":
         items: list[Any] = self._get(key, [], "a list")

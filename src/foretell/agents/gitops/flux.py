@@ -12,7 +12,7 @@ from foretell.agents.gitops.parts import (
     Delivery,
     Folder,
     Location,
-    NotFollowed,
+    NotRenderable,
     Release,
     RemoteChart,
     Variables,
@@ -45,18 +45,18 @@ class _References:
         if (kind, name) == ("GitRepository", _BOOTSTRAP):
             return Fields({})
         reason = "Secrets aren't read" if kind == "Secret" else "the planned files don't have it"
-        raise NotFollowed(f"it needs {kind}/{namespace}/{name}, and {reason}")
+        raise NotRenderable(f"it needs {kind}/{namespace}/{name}, and {reason}")
 
     def locate(self, reference: Fields, path: str) -> Location:
         kind, path = reference.text("kind"), posixpath.normpath(path.lstrip("/"))
         if kind == "ExternalArtifact":
             return self._locate_in_artifact(reference, path)
         if kind != "GitRepository":
-            raise NotFollowed(f"its files come from a source of kind {kind}, not from git")
+            raise NotRenderable(f"its files come from a source of kind {kind}, not from git")
         spec = self.find(reference).map("spec")
-        spec.refuse("include")
+        spec.reject_unsupported("include")
         ref = spec.map("ref")
-        ref.refuse("semver")
+        ref.reject_unsupported("semver")
         tag = ref.text("tag") and f"refs/tags/{ref.text('tag')}"
         revision = ref.text("commit") or ref.text("name") or tag or ref.text("branch")
         return Location(path, spec.text("url"), revision)
@@ -73,7 +73,7 @@ class _References:
                 source = sources.get(alias, Fields({}))
                 if artifact.text("name") == name and source.text("kind") == "GitRepository":
                     return replace(self, namespace=namespace).locate(source, folder + path)
-        raise NotFollowed(f"ExternalArtifact {name} isn't a plain copy of folders in git")
+        raise NotRenderable(f"ExternalArtifact {name} isn't a plain copy of folders in git")
 
 
 def _find_copied_folder(artifact: Fields, path: str) -> str:
@@ -91,13 +91,13 @@ def _find_copied_folder(artifact: Fields, path: str) -> str:
 def read_kustomization(owner: Object, objects: Sequence[Object]) -> Delivery:
     """Return what a Kustomization deploys. `objects` are those that it may refer to."""
     spec, references = owner.parse().map("spec"), _References(objects, owner.namespace)
-    spec.refuse("patchesStrategicMerge", "patchesJson6902")
+    spec.reject_unsupported("patchesStrategicMerge", "patchesJson6902")
     overrides = spec.pick("patches", "images", "components", "namePrefix", "nameSuffix")
     if namespace := spec.text("targetNamespace"):
         overrides["namespace"] = namespace
     folder = Folder(references.locate(spec.map("sourceRef"), spec.text("path")), overrides)
     variables, unknown = _read_variables(spec.map("postBuild"), references)
-    return replace(_deliver(folder, spec, namespace), variables=variables, unknown=unknown)
+    return replace(_make_delivery(folder, spec, namespace), variables=variables, unknown=unknown)
 
 
 def _read_variables(
@@ -107,7 +107,7 @@ def _read_variables(
     for reference in post_build.maps("substituteFrom"):
         try:
             layers.append(references.find(reference).map("data"))
-        except NotFollowed as error:
+        except NotRenderable as error:
             unknown.append(error.message)
     layers.append(post_build.map("substitute"))
     values = {name: layer.text(name) for layer in layers for name in layer.value}
@@ -124,7 +124,7 @@ def read_helm_release(owner: Object, objects: Sequence[Object]) -> Delivery:
     values += [spec.map("values").value, *(_read_values(path, references) for path in paths)]
     post_renderers = [entry.map("kustomize") for entry in spec.maps("postRenderers")]
     for post_renderer in post_renderers:
-        post_renderer.refuse("patchesStrategicMerge", "patchesJson6902")
+        post_renderer.reject_unsupported("patchesStrategicMerge", "patchesJson6902")
     target = spec.text("targetNamespace")
     name = spec.text("releaseName") or (f"{target}-{owner.name}" if target else owner.name)
     if len(name) > _MAX_RELEASE_NAME:
@@ -138,7 +138,7 @@ def read_helm_release(owner: Object, objects: Sequence[Object]) -> Delivery:
         includes_crds=spec.map("install").text("crds") != "Skip",
         post_renderers=tuple(post_renderer.value for post_renderer in post_renderers),
     )
-    return _deliver(release, spec, release.namespace)
+    return _make_delivery(release, spec, release.namespace)
 
 
 def _read_chart(
@@ -154,19 +154,19 @@ def _read_chart(
         )
         if reference.text("kind") == "OCIRepository":
             ref, (url, _, name) = chart.map("ref"), chart.text("url").rpartition("/")
-            ref.refuse("semverFilter")
+            ref.reject_unsupported("semverFilter")
             version = ref.text("digest") or ref.text("semver") or ref.text("tag") or "latest"
             return RemoteChart(url, name, version), []
     source = chart.map("sourceRef")
-    chart.refuse("valuesFile")
+    chart.reject_unsupported("valuesFile")
     if source.text("kind") == "HelmRepository":
-        chart.refuse("valuesFiles")
+        chart.reject_unsupported("valuesFiles")
         url = references.find(source).map("spec").text("url")
         return RemoteChart(url, chart.text("chart"), chart.text("version")), []
     location = references.locate(source, chart.text("chart"))
     files = [references.locate(source, file) for file in chart.texts("valuesFiles")]
     if files and references.locate(source, f"{chart.text('chart')}/values.yaml") not in files:
-        raise NotFollowed("valuesFiles without the chart's own values.yaml aren't supported")
+        raise NotRenderable("valuesFiles without the chart's own values.yaml aren't supported")
     return location, files
 
 
@@ -174,13 +174,13 @@ def _read_values(reference: Fields, references: _References) -> Mapping[str, Any
     data, key = references.find(reference).map("data"), reference.text("valuesKey") or "values.yaml"
     source = f"ConfigMap {reference.text('name')}"
     if key not in data:
-        raise NotFollowed(f"{source} has no key {key}")
+        raise NotRenderable(f"{source} has no key {key}")
     if path := reference.text("targetPath"):
         return parse_parameter(path, data.text(key))
     return Fields.parse(data.text(key), f"{key} of {source}").value
 
 
-def _deliver(part: Folder | Release, spec: Fields, namespace: str) -> Delivery:
+def _make_delivery(part: Folder | Release, spec: Fields, namespace: str) -> Delivery:
     kubeconfig = spec.map("kubeConfig")
     names = (kubeconfig.map(key).text("name") for key in ("secretRef", "configMapRef"))
     metadata = spec.map("commonMetadata").pick("labels", "annotations")

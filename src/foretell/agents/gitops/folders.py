@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.agents.charts.chart import CHART_BYTES
-from foretell.agents.gitops.parts import Folder, NotFollowed, Omission
+from foretell.agents.gitops.parts import Folder, NotRenderable, Omission
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import load_documents
 from foretell.kit.tree import resolve_inside
@@ -115,7 +115,7 @@ def is_chart(folder: Path) -> bool:
     return os.path.lexists(folder / "Chart.yaml")
 
 
-def refuse_parameter_overrides(folder: Path) -> None:
-    """Raise NotFollowed if a file in the folder changes the source of an Application."""
+def reject_parameter_overrides(folder: Path) -> None:
+    """Raise NotRenderable if a file in the folder changes the source of an Application."""
     for file in folder.glob(".argocd-source*.yaml"):
-        raise NotFollowed(f"the overrides in {file.name} aren't supported")
+        raise NotRenderable(f"the overrides in {file.name} aren't supported")

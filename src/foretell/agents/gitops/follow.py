@@ -9,7 +9,7 @@ from foretell.agents.gitops import argo, flux
 from foretell.agents.gitops.objects import Object, Output, Source, find_variables, read_objects
 from foretell.agents.gitops.parts import (
     Delivery,
-    NotFollowed,
+    NotRenderable,
     Omission,
     Variables,
     add_inputs,
@@ -73,21 +73,25 @@ class Tree:
 
 
 async def render_tree(renderer: PartRenderer, delivery: Delivery) -> Tree:
-    """Return the objects of the delivery, and of all objects that it leads to.
+    """Return the objects of the delivery, and everything that its Flux and Argo CD objects deploy.
 
     Raises ForetellError if the delivery itself fails. Later failures are gaps.
     """
     try:
         tree = await _render(renderer, delivery, None)
-    except NotFollowed as error:
+    except NotRenderable as error:
         return Tree(gaps=[Gap("", error.message)])
     followed: set[tuple[str, str]] = set()
     while renderer.config.follow and (owners := _list_owners(tree, followed)):
         referable = list(filter(flux.can_be_referenced, tree.objects))
         deliveries = await renderer.tools.isolation.run(_read_deliveries, owners, referable)
         # Render complete deliveries first: they may define the sources that the others need.
-        best = min(map(_rank, deliveries))
-        ready = [pair for pair in zip(owners, deliveries, strict=True) if _rank(pair[1]) == best]
+        best_rank = min(map(_rank_completeness, deliveries))
+        ready = [
+            pair
+            for pair in zip(owners, deliveries, strict=True)
+            if _rank_completeness(pair[1]) == best_rank
+        ]
         followed.update((owner.cluster, owner.text) for owner, _ in ready)
         for start in range(0, len(ready), _BATCH):
             batch = (_follow(renderer, *pair) for pair in ready[start : start + _BATCH])
@@ -108,22 +112,22 @@ def _list_owners(tree: Tree, followed: set[tuple[str, str]]) -> list[Object]:
 def _read_deliveries(owners: Sequence[Object], objects: Sequence[Object]) -> list[Delivery | Gap]:
     deliveries: list[Delivery | Gap] = []
     for owner in owners:
-        neighbors = [item for item in objects if item.cluster == owner.cluster]
+        cluster_objects = [item for item in objects if item.cluster == owner.cluster]
         try:
-            deliveries.append(READERS[owner.group, owner.kind](owner, neighbors))
+            deliveries.append(READERS[owner.group, owner.kind](owner, cluster_objects))
         except ForetellError as error:
             deliveries.append(_make_gap(owner, error))
     return deliveries
 
 
-def _rank(delivery: Delivery | Gap) -> tuple[bool, bool]:
+def _rank_completeness(delivery: Delivery | Gap) -> tuple[bool, bool]:
     """Sort complete deliveries first, then incomplete ones, then gaps."""
     return (True, True) if isinstance(delivery, Gap) else (False, bool(delivery.unknown))
 
 
 def _make_gap(owner: Object, error: ForetellError) -> Gap:
     # With a variable that only the cluster knows, the object may be valid there.
-    is_error = not isinstance(error, NotFollowed) and "${" not in owner.text
+    is_error = not isinstance(error, NotRenderable) and "${" not in owner.text
     return Gap(owner.title, str(error), is_error)
 
 
@@ -160,7 +164,7 @@ async def _render(renderer: PartRenderer, delivery: Delivery, owner: Object | No
     for position, part in enumerate(delivery.parts):
         try:
             output = await renderer.render(part)
-        except NotFollowed as error:
+        except NotRenderable as error:
             output = Output((), omissions=(Omission(error.message),))
         objects = await read(output.sources)
         again = objects if output.again is None else await read(output.again)

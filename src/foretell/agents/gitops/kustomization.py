@@ -17,13 +17,13 @@ from foretell.agents.gitops.folders import (
     Files,
     find_kustomization,
     is_chart,
-    refuse_parameter_overrides,
+    reject_parameter_overrides,
 )
 from foretell.agents.gitops.objects import Output, Source
 from foretell.agents.gitops.parts import (
     Folder,
     Location,
-    NotFollowed,
+    NotRenderable,
     Omission,
     Release,
     RemoteChart,
@@ -86,7 +86,7 @@ def prepare_folder(
     files = Files(root.resolve())
     path = files.find(files.root, folder.location.path)
     if folder.release:
-        refuse_parameter_overrides(path)
+        reject_parameter_overrides(path)
     detects_tool = not (folder.needs_chart or folder.is_directory)
     if folder.needs_kustomization or (detects_tool and find_kustomization(path)):
         kustomization = _read_kustomization(files, path)
@@ -215,7 +215,9 @@ class _Copier:
         content.pop("helmGlobals", None)
         if content.pop("helmCharts", None):
             content.setdefault("resources", []).extend(self._add_charts(kustomization))
-        kustomization.refuse(*(key for key in content if not _SUPPORTED_FIELDS.fullmatch(key)))
+        kustomization.reject_unsupported(
+            *(key for key in content if not _SUPPORTED_FIELDS.fullmatch(key))
+        )
         self._write("kustomization.yaml", dump(content).encode())
         return f"../{self._copy}"
 
@@ -277,13 +279,13 @@ class _Copier:
         if remote not in self._fetched:
             raise _NeedsFetch(remote)
         if isinstance(content := self._fetched[remote], Omission):
-            raise NotFollowed(content.reason)
+            raise NotRenderable(content.reason)
         return content
 
     def copy_generator(self, entry: str) -> str:
         try:
             return self.copy_plugin(entry)
-        except NotFollowed as error:
+        except NotRenderable as error:
             is_file = not (_is_inline(entry) or parse_remote(entry)) and self._find(entry).is_file()
             plugin = digest("plugin", self._files.read(self._find(entry)) if is_file else entry)
             self._build.omissions.append(Omission(error.message, plugin=plugin))
@@ -291,7 +293,7 @@ class _Copier:
 
     def copy_plugin(self, entry: str) -> str:
         if not _is_inline(entry) and self._find(entry).is_dir():
-            raise NotFollowed(f"{self._name} has plug-ins in a folder, which isn't supported")
+            raise NotRenderable(f"{self._name} has plug-ins in a folder, which isn't supported")
         text = entry if _is_inline(entry) else self._files.read(self._find(entry))
         plugins = []
         for document in load_documents(text, source=f"a plug-in of {self._name}"):
@@ -301,7 +303,7 @@ class _Copier:
                 ):
                     plugins.append(dump(self._rewrite(Fields(document.value, f"{kind}: "))))
                 case _:
-                    raise NotFollowed(f"{self._name} needs a plug-in, and plug-ins don't run")
+                    raise NotRenderable(f"{self._name} needs a plug-in, and plug-ins don't run")
         return self._write_inline("---\n".join(plugins))
 
     def _add_charts(self, kustomization: Fields) -> Iterator[str]:
@@ -313,7 +315,7 @@ class _Copier:
 
     def _read_release(self, entry: Fields, home: str) -> Release:
         """Translate an entry of `helmCharts` (kustomize's HelmChartInflationGenerator)."""
-        entry.refuse("nameTemplate", "devel")
+        entry.reject_unsupported("nameTemplate", "devel")
         name, repository, version = map(entry.text, ("name", "repo", "version"))
         if repository and version:
             home = f"{home}/{name}-{version}"
@@ -324,7 +326,7 @@ class _Copier:
         if entry.text("valuesFile") and not (inline and mode == "replace"):
             values.append(self._locate(entry.text("valuesFile")))
         elif inline and mode == "merge":
-            raise NotFollowed(f"{entry.prefix}valuesMerge: merge needs a valuesFile here")
+            raise NotRenderable(f"{entry.prefix}valuesMerge: merge needs a valuesFile here")
         values.insert(0 if mode == "merge" else len(values), inline)
         tests = "test" if entry.flag("skipTests") else None
         return Release(
@@ -342,7 +344,7 @@ class _Copier:
 
     def _find(self, reference: str) -> Path:
         if parse_remote(reference):
-            raise NotFollowed(f"{self._name} has an address where only a local file is supported")
+            raise NotRenderable(f"{self._name} has an address where only a local file is supported")
         return self._files.find(self._folder, reference)
 
     def _write_inline(self, text: str) -> str:

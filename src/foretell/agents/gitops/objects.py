@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.agents.gitops.fields import Fields
-from foretell.agents.gitops.parts import Delivery, NotFollowed, Omission, Variables
+from foretell.agents.gitops.parts import Delivery, NotRenderable, Omission, Variables
 from foretell.domain.context import merge_config
 from foretell.formats.kubernetes.identity import read_hook_phases
 from foretell.formats.kubernetes.manifests import RenderedText, read_renders
@@ -122,7 +122,9 @@ def _substitute(value: dict[str, Any], variables: Variables) -> str:
         if name is None:
             return "$"
         if match["argument"] and (not match["operator"] or "${" in match["argument"]):
-            raise NotFollowed("only the variable forms ${name} and ${name:=default} are supported")
+            raise NotRenderable(
+                "only the variable forms ${name} and ${name:=default} are supported"
+            )
         return variables.values.get(name, "").replace("\n", "") or match["argument"]
 
     metadata = Fields(value).map("metadata")

@@ -8,8 +8,8 @@ from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 
 
-class NotFollowed(AgentRejected):
-    """Something may be valid, but can't be rendered here. Its changes are unknown."""
+class NotRenderable(AgentRejected):
+    """A part may be valid, but can't be rendered here. Its changes are unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,9 +127,9 @@ class Variables:
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """What one object deploys, and where.
+    """The parts that one Flux or Argo CD object deploys, and their destination.
 
-    `namespace` is for objects that name none. `cluster` is "" for the object's own cluster.
+    `namespace` is the default namespace. `cluster` is "" for the object's own cluster.
     `metadata` has labels and annotations for all objects. `unknown` says why variables are missing.
     """
 

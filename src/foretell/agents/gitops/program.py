@@ -1,4 +1,4 @@
-"""Run kustomize with the limits of helm, and read what it prints."""
+"""Run kustomize with the limits of helm, and parse its output."""
 
 import asyncio
 import re
@@ -55,8 +55,7 @@ def _find_command(configured: Path | None) -> list[str]:
     program = configured or shutil.which("kustomize") or shutil.which("kubectl")
     if program is None:
         raise AgentRejected(
-            "there is no kustomize program: install kustomize 5 or kubectl on PATH, or name one "
-            "in FORETELL_KUSTOMIZE"
+            "kustomize not found: install kustomize 5 or kubectl, or set FORETELL_KUSTOMIZE"
         )
     return [str(program), "kustomize" if Path(program).name.startswith("kubectl") else "build"]
 

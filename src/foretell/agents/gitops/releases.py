@@ -13,7 +13,7 @@ from foretell.agents.charts.render import Inputs, make_inputs, read_values_file
 from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.folders import Files
 from foretell.agents.gitops.objects import Source, parse_objects
-from foretell.agents.gitops.parts import Location, NotFollowed, Release
+from foretell.agents.gitops.parts import Location, NotRenderable, Release
 from foretell.formats.yaml import dump
 from foretell.kit.tree import resolve_inside
 
@@ -21,9 +21,9 @@ _CONSTANTS = {"true": True, "false": False, "null": None}
 
 
 def parse_parameter(name: str, text: str, *, is_text: bool = False) -> dict[str, Any]:
-    """Return the values for `helm --set name=text`. Raises NotFollowed for lists and escapes."""
+    """Return the values for `helm --set name=text`. Raises NotRenderable for lists and escapes."""
     if "[" in name or text.startswith("{") or "\\" in text:
-        raise NotFollowed(f"parameter {name} has a list or an escape, which isn't supported")
+        raise NotRenderable(f"parameter {name} has a list or an escape, which isn't supported")
     value: Any = text
     if not is_text:
         is_number = re.fullmatch(r"0|-?[1-9][0-9]{0,17}", text)

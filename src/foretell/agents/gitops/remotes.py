@@ -9,7 +9,7 @@ from foretell.agents.charts.config import ChartReference
 from foretell.agents.gitops.config import FolderConfig
 from foretell.agents.gitops.parts import (
     Location,
-    NotFollowed,
+    NotRenderable,
     RemoteChart,
     RemoteFile,
 )
@@ -26,7 +26,7 @@ Remote = Location | RemoteFile
 def parse_remote(reference: str) -> Remote | None:
     """Parse a remote base or file of a kustomization. Return None for a local path.
 
-    Source: kustomize's examples/remoteBuild.md. Raises NotFollowed for an invalid address.
+    Source: kustomize's examples/remoteBuild.md. Raises NotRenderable for an invalid address.
     """
     if not _REMOTE.match(reference):
         return None
@@ -66,16 +66,16 @@ def is_pinned(source: Remote | RemoteChart) -> bool:
 
 
 def allow_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> Url:
-    """Return the address to download. Raises NotFollowed if the config doesn't allow it."""
+    """Return the address to download. Raises NotRenderable if the config doesn't allow it."""
     if file.url not in config.allowed_sources and not (trusted and is_pinned(file)):
-        raise NotFollowed(f"it uses {file.url}. To download that, add it to allowedSources")
+        raise NotRenderable(f"it uses {file.url}. To download that, add it to allowedSources")
     return _parse(file.url)
 
 
 def choose_repository(location: Location, config: FolderConfig, *, trusted: bool) -> str | None:
     """Return the address to check out, or None for the planned files.
 
-    Raises NotFollowed if the config doesn't have the repository. If `trusted`, a pinned revision
+    Raises NotRenderable if the config doesn't have the repository. If `trusted`, a pinned revision
     needs no entry. A branch does, because it may be the planned branch under another address.
     """
     if not location.url:
@@ -88,7 +88,7 @@ def choose_repository(location: Location, config: FolderConfig, *, trusted: bool
             return None
         if is_pinned(location):
             return own_addresses[0]
-        raise NotFollowed(
+        raise NotRenderable(
             f"it follows {location.revision}. If you merge into that branch, set it as `branch`"
         )
     for address in config.allowed_sources:
@@ -96,7 +96,7 @@ def choose_repository(location: Location, config: FolderConfig, *, trusted: bool
             return address
     if trusted and is_pinned(location):
         return location.url
-    raise NotFollowed(
+    raise NotRenderable(
         f"its files are in {url}. Add that to repoAliases if it's this repository, or else to "
         "allowedSources"
     )
@@ -119,19 +119,19 @@ def make_reference(chart: RemoteChart) -> ChartReference:
 def allow_chart(chart: ChartReference, config: FolderConfig, *, trusted: bool) -> ChartReference:
     """Return the chart with the address and credentials from `allowedSources`.
 
-    Raises NotFollowed if it isn't there, unless the files are `trusted`.
+    Raises NotRenderable if it isn't there, unless the files are `trusted`.
     """
     url, name = chart.url, chart.chart
     if url.scheme == "oci" and re.fullmatch(f"(/{_NAME})+", url.path):
         path, _, name = url.path.rpartition("/")
         url = replace(url, path=path)
     elif url.scheme not in WEB or not re.fullmatch(_NAME, name):
-        raise NotFollowed(f"{chart.name} isn't a chart in a chart repository or an OCI registry")
+        raise NotRenderable(f"{chart.name} isn't a chart in a chart repository or an OCI registry")
     for allowed in map(parse_address, config.allowed_sources):
         if isinstance(allowed, Url) and str(allowed).rstrip("/") == str(url).rstrip("/"):
             return replace(chart, url=allowed if chart.chart else allowed.add_path(name))
     if not trusted:
-        raise NotFollowed(f"a server pulls chart {name} only if allowedSources has {url}")
+        raise NotRenderable(f"a server pulls chart {name} only if allowedSources has {url}")
     return chart
 
 
@@ -139,4 +139,4 @@ def _parse(text: str) -> Url:
     with suppress(InvalidRequest):
         if isinstance(address := parse_address(text), Url):
             return address
-    raise NotFollowed("its source isn't the address of a server")
+    raise NotRenderable("its source isn't the address of a server")

@@ -21,7 +21,7 @@ from foretell.agents.gitops.parts import (
     ApplicationSet,
     Folder,
     Location,
-    NotFollowed,
+    NotRenderable,
     Omission,
     Part,
     Release,
@@ -84,7 +84,7 @@ class PartRenderer:
     _parts: int = 0
 
     async def render(self, part: Part) -> Output:
-        """Render a part. Raises NotFollowed, or another ForetellError if the part is invalid."""
+        """Render a part. Raises NotRenderable, or another ForetellError if the part is invalid."""
         self._parts += 1
         if self._parts > _MAX_PARTS:
             raise AgentRejected(
@@ -104,7 +104,7 @@ class PartRenderer:
         return replace(output, sources=tuple(Source(source.text) for source in output.sources))
 
     def is_planned(self, origin: Location | RemoteChart) -> bool:
-        """Return whether the origin is in the planned revision. Raises NotFollowed if unknown."""
+        """Return whether the origin is in the planned revision. Raises NotRenderable if unknown."""
         return isinstance(origin, Location) and self._choose_repository(origin) is None
 
     def _choose_repository(self, location: Location) -> str | None:
@@ -120,7 +120,7 @@ class PartRenderer:
                     return await self._pull(make_reference(source))
                 case RemoteFile():
                     return await self._download(source)
-        except NotFollowed as error:
+        except NotRenderable as error:
             inputs = digest("source", astuple(source)) if is_pinned(source) else ""
             return Omission(error.message, inputs)
 
@@ -151,7 +151,7 @@ class PartRenderer:
                     return await self._render_release(release)
                 case remote:
                     fetched[remote] = await self._fetch_source(remote)
-        raise NotFollowed(f"it has more than {_MAX_REMOTES} remote bases and files")
+        raise NotRenderable(f"it has more than {_MAX_REMOTES} remote bases and files")
 
     async def build(self, build: Build) -> Output:
         """Render the charts of a build, then run kustomize."""
@@ -159,7 +159,7 @@ class PartRenderer:
         for file, release in build.charts.items():
             try:
                 charts[file] = await self.render(release)
-            except NotFollowed as error:
+            except NotRenderable as error:
                 charts[file] = Output((), omissions=(Omission(error.message),))
             check_size(
                 sum(len(source.text) for chart in charts.values() for source in chart.sources)
@@ -205,7 +205,7 @@ class PartRenderer:
     async def _render_release(self, release: Release) -> Output:
         isolate = self.tools.isolation.run
         if len(release.post_renderers) > _MAX_POST_RENDERERS:
-            raise NotFollowed(f"it has more than {_MAX_POST_RENDERERS} post-renderers")
+            raise NotRenderable(f"it has more than {_MAX_POST_RENDERERS} post-renderers")
         if release.post_renderers:
             return await self.build(await isolate(prepare_post_renderer, release))
         config, chart = self._configure_helm(release), await self._find_chart(release.chart)
@@ -275,7 +275,7 @@ class PartRenderer:
         for generator in spec.maps("generators"):
             try:
                 applications += await self._run_generator(spec, generator)
-            except NotFollowed as error:
+            except NotRenderable as error:
                 omissions.append(Omission(error.message))
             check_size(sum(len(application.text) for application in applications))
         return Output(tuple(applications), omissions=tuple(omissions))
@@ -292,7 +292,7 @@ class PartRenderer:
             rendered = await self._run_helm(Inputs(chart, "set", "default", None, (), values))
         except RendererError:
             # Helm's message quotes the template, which may contain secrets.
-            raise NotFollowed(
+            raise NotRenderable(
                 "its template is invalid, or uses a function that only Argo CD has"
             ) from None
         return await isolate(application_set.fill_go_templates, spec, rendered.text)
@@ -332,7 +332,7 @@ class PartRenderer:
     ) -> T:
         """Fetch once per plan, so that both sides get the same, even if a branch moves.
 
-        Raises NotFollowed if that fails: the cluster may have access that Foretell lacks.
+        Raises NotRenderable if that fails: the cluster may have access that Foretell lacks.
         """
 
         async def try_fetch() -> T | str:
@@ -349,7 +349,7 @@ class PartRenderer:
 
         fetched = await self.tools.renders.once(digest("fetch", self.plan_id, key), try_fetch)
         if isinstance(fetched, str):
-            raise NotFollowed(fetched)
+            raise NotRenderable(fetched)
         return fetched
 
 

@@ -62,13 +62,13 @@ Values = dict[str, object]
 
 @dataclass(frozen=True, slots=True)
 class ChartRender(Manifests):
-    """What a chart renders. `inputs` is None for a live release, whose values are not read."""
+    """The objects of a chart or a live release. `inputs` is None for a live release."""
 
     inputs: Inputs | None = None
     folder: str = ""
     """The chart's folder in the pull request's repository, "" if it is elsewhere."""
     uses_latest_chart: bool = False
-    """Whether the chart is the newest one, whatever the version."""
+    """Whether the config has no revision, so that all versions use the same chart."""
     note: str = ""
     hidden: Mapping[str, HiddenSecret] = field(default_factory=dict, repr=False)
     """The secret for each placeholder in the render."""
@@ -187,22 +187,22 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             )
             current = replace(current, text=text)
         moves = await self._find_moves(current, proposed)
-        before = await self._remove(moves.entering, current)
-        after = await self._remove(moves.leaving, proposed)
+        before = await self._remove_unmanaged(moves.entering, current)
+        after = await self._remove_unmanaged(moves.leaving, proposed)
         diff = await super().compare_sides(before, after, context, placeholders)
         results, warnings = tuple(map(moves.mark, diff.results)), list(diff.warnings)
-        hide = Secrets(values=placeholders).mask_text
-        warnings.extend(map(hide, moves.make_warnings()))
+        mask = Secrets(values=placeholders).mask_text
+        warnings.extend(map(mask, moves.make_warnings()))
         if renamed := _describe_renamed_release(current, proposed):
             results = tuple(replace(result, has_changes=True) for result in results)
-            warnings.append(hide(renamed))
+            warnings.append(mask(renamed))
         if proposed is not None and proposed.folder:
             results = await self._add_files(results, proposed)
         if not is_live:
             values = await self._compare_values(current, proposed, context, placeholders)
             results = (*results, values)
         if current is not None and current.note:
-            warnings.append(hide(current.note))
+            warnings.append(mask(current.note))
         return TargetDiff(results, (*warnings, *_write_chart_notes(current, proposed, context)))
 
     async def _render_again(self, live: ChartRender, proposed: ChartRender) -> str | None:
@@ -239,7 +239,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             ),
         )
 
-    async def _remove(
+    async def _remove_unmanaged(
         self, keys: frozenset[ObjectKey], side: ChartRender | None
     ) -> ChartRender | None:
         """Return the side without these hooks and objects in `crds/`."""
@@ -319,7 +319,7 @@ def _mask_and_compare(
     placeholders: frozenset[str],
     key: Key,
 ) -> KindResult:
-    """Compare the values of both sides. What is secret in the manifests is masked too."""
+    """Compare the values of both sides. Secrets of the manifests are masked too."""
     secrets = Secrets(names, placeholders)
     for manifest in manifests:
         collect_secrets(manifest, secrets)

@@ -26,7 +26,7 @@ def hide_live_secrets(live: str, rendered: str, hidden: Mapping[str, HiddenSecre
         hide_deployed_secrets(value, proposed.get(_make_key(value)), hidden)
         for value in _read_objects(live)
     ]
-    # Otherwise they would be masked in the render, too, which would confirm a guessed secret.
+    # Replace the live values that differ. Masking them in the render would confirm a guess.
     changed = dict.fromkeys(
         text
         for value in objects
@@ -44,13 +44,13 @@ def hide_live_secrets(live: str, rendered: str, hidden: Mapping[str, HiddenSecre
 
 
 def has_same_secrets(live: Any, values: Any, hidden: Mapping[str, HiddenSecret]) -> bool:
-    """Return whether `values` have placeholders, and the live ones the same secrets in place."""
-    placed = _find_placed(values, (), hidden)
-    deployed = _find_placed(hide_deployed_secrets(live, values, hidden), (), hidden)
-    return placed != {} and placed == {path: deployed.get(path) for path in placed}
+    """Return whether `values` has placeholders, and `live` has the secret for each of them."""
+    proposed = _find_placeholders(values, (), hidden)
+    deployed = _find_placeholders(hide_deployed_secrets(live, values, hidden), (), hidden)
+    return proposed != {} and proposed == {path: deployed.get(path) for path in proposed}
 
 
-def _find_placed(
+def _find_placeholders(
     value: Any, path: tuple[Any, ...], hidden: Mapping[str, HiddenSecret]
 ) -> dict[Any, str]:
     """Return the texts with placeholders by their path."""
@@ -58,9 +58,9 @@ def _find_placed(
         return {path: value} if any(name in value for name in hidden) else {}
     items = dict(enumerate(value)) if isinstance(value, list | tuple) else value
     return {
-        place: text
+        item_path: text
         for key, item in (items.items() if isinstance(items, Mapping) else ())
-        for place, text in _find_placed(item, (*path, key), hidden).items()
+        for item_path, text in _find_placeholders(item, (*path, key), hidden).items()
     }
 
 
@@ -76,7 +76,7 @@ def change_placeholders(
 
 
 def restore_placeholders(rendered: str, hidden: Mapping[str, HiddenSecret]) -> str:
-    """Return a render of `change_placeholders` with the original ones, also in Secrets."""
+    """Undo `change_placeholders` in a render, including the data of Secrets."""
     try:
         text = "\n---\n".join(map(dump, _read_objects(remove_crds_folder(rendered))))
     except InvalidRequest:

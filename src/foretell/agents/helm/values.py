@@ -27,8 +27,8 @@ def compare_values(
         secrets.collect(side)
     masked_current, masked_proposed = secrets.mask_value(current), secrets.mask_value(proposed)
     before, after = (
-        _write(masked_current),
-        _write(secrets.note_changes(current, proposed, masked_current, masked_proposed)),
+        _dump_values(masked_current),
+        _dump_values(secrets.note_changes(current, proposed, masked_current, masked_proposed)),
     )
     diff = diff_texts(
         before, after, current_name="values (current)", proposed_name="values (proposed)"
@@ -37,7 +37,7 @@ def compare_values(
         kind=VALUES,
         current=before,
         proposed=after,
-        has_changes=_write(current) != _write(proposed),
+        has_changes=_dump_values(current) != _dump_values(proposed),
         content_hash=digest_with_key("k1", key.secret, proposed),
         plan_key_id=key.id,
         diff=diff.text,
@@ -46,5 +46,5 @@ def compare_values(
     )
 
 
-def _write(values: Mapping[str, Any] | None) -> str:
+def _dump_values(values: Mapping[str, Any] | None) -> str:
     return "" if values is None else dump(values)

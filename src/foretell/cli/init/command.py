@@ -102,7 +102,7 @@ def _show_first_plan(root: Path, file: Path, deployments: Deployments) -> int:
 
 
 async def _choose_base(root: Path, deployments: Deployments) -> tuple[str, str]:
-    """Return a revision that probably differs from the files, and what the plan then shows."""
+    """Return the base revision for the first plan, and a description of the planned change."""
 
     async def git(*arguments: str) -> str:
         completed = await run_git("-C", str(root), *arguments, env={})

@@ -18,7 +18,7 @@ from foretell.agents.gitops.parts import (
     Delivery,
     Folder,
     Location,
-    NotFollowed,
+    NotRenderable,
     Part,
     Release,
     RemoteChart,
@@ -40,8 +40,8 @@ _PATH = re.compile(r"\bpath: *[\"']?(?:\./)?(\w[\w./-]*)")
 def find_aliases(layout: Layout, root: Path, origin: str) -> list[str]:
     """Return the addresses by which Flux and Argo CD objects may name this repository.
 
-    That is `origin`. If no file has it, as in a fork, it's also the address that most often comes
-    with a path that exists here.
+    The list has `origin`. If no file mentions `origin`, as in a fork, it also has the address that
+    appears most often next to a path of this repository.
     """
     votes = Counter[Url]()
     for file in _list_owner_files(layout):
@@ -90,7 +90,7 @@ class _PathRecorder(PartRenderer):
         return await super().build(build)
 
     async def fetch_once(self, name: str, key: Sequence[str], fetch: object) -> NoReturn:
-        raise NotFollowed("only local files are recorded")
+        raise NotRenderable("only local files are recorded")
 
 
 async def select_roots(
@@ -137,7 +137,7 @@ def _list_plugin_folders(tree: Tree, renderer: PartRenderer) -> Iterator[Path]:
     for application in (item for item in tree.objects if item.kind == "Application"):
         source = application.parse().map("spec").map("source")
         location = Location(*map(source.text, ("path", "repoURL", "targetRevision")))
-        with suppress(NotFollowed):
+        with suppress(NotRenderable):
             if "plugin" in source and renderer.is_planned(location):
                 yield Path(location.path)
 
