@@ -22,7 +22,7 @@ from tests.real.image import ROOT, Image
 
 CHART = ROOT / "charts" / "foretell"
 IMAGE = {"repository": "registry.example/foretell"}
-PROMETHEUS_OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.95.2"
+PROMETHEUS_OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.85.0"
 OPTIONAL_VALUES = {
     "ingress": {"enabled": True, "host": "a.test", "className": "web", "tlsSecretName": "tls"},
     "networkPolicy": {"from": [{"podSelector": {}}]},

@@ -3,6 +3,7 @@
 import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,8 @@ from fastapi import Response
 
 from foretell.api.server import serve_app
 from foretell.cli.app import run
+from foretell.cli.plan.local import LocalPlan, plan_locally
+from foretell.reporters.pipeline import publish_reports
 from foretell.reporters.registry import open_pull_request
 from foretell.settings import read_settings
 from tests.ci_jobs import (
@@ -262,3 +265,14 @@ async def test_a_wrong_pipeline_is_explained(
     monkeypatch.setenv(variable, value)
     assert await plan("-d", "web") == 1
     assert message in capsys.readouterr().err
+
+
+async def test_a_warning_gets_a_comment_without_changes(github, branches) -> None:
+    options = LocalPlan(Path("inventory.yaml"), "HEAD", "HEAD", "web")
+    (report,) = await plan_locally(options, lambda *_: None)
+    reports = [report, replace(report, message="not in the inventory")]
+    async with open_pull_request(read_settings(), os.environ) as client:
+        await publish_reports(client, reports, passed=True)
+    [comment] = list_comments(github)
+    assert "No changes" in comment
+    assert "> [!WARNING]\n> not in the inventory" in comment
