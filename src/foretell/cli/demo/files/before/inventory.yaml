@@ -45,8 +45,9 @@ deployments:
 policies:
   - name: guard-rails
     selector: environment.name == "production"
+    overrides: {role: admin}
     rules:
       - planValidationOpa:
           name: two-replicas
-          description: What runs once is gone while its node is replaced.
+          description: A single replica is unavailable while its node is replaced.
           file: policies/two_replicas.rego
