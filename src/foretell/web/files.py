@@ -13,7 +13,7 @@ from foretell.web.edit_view import ObjectDiff, list_objects
 from foretell.web.plan_view import EditRow, PlanView, Query
 from foretell.web.render import render
 
-LINES_SHOWN = 2_000
+MAX_DIFF_LINES = 2_000
 """The limit for one diff. Unlike a page, a file has the diffs of all edits at once."""
 
 
@@ -68,4 +68,4 @@ def write_terraform_file(plan: Plan, verdict: PlanVerdict) -> str:
 
 
 def _render_file(template: str, **values: object) -> str:
-    return render(f"file/{template}", is_file=True, line_limit=LINES_SHOWN, **values)
+    return render(f"file/{template}", is_file=True, line_limit=MAX_DIFF_LINES, **values)

@@ -34,7 +34,7 @@ def load_assets() -> dict[str, str]:
 
 @cache
 def _link_asset(name: str) -> str:
-    """Return an address that changes with the content, so that browsers can cache it forever."""
+    """Return a URL that changes with the content, so that browsers can cache it forever."""
     return f"/static/{name}?v={sha256(load_assets()[name].encode()).hexdigest()[:12]}"
 
 

@@ -1,4 +1,4 @@
-"""Signing in and out, and what protects a session."""
+"""Signing in and out, and session security."""
 
 import re
 from dataclasses import replace
@@ -28,24 +28,24 @@ async def test_every_page_of_a_workspace_needs_a_session_for_it(fleet: Fleet) ->
     for route in routes:
         path = re.sub(r"{(.*?)}", lambda match: names.get(match[1], "1"), route["path"])
         (method,) = route["methods"]
-        answer = await anonymous.request(method, path, headers=SAME_ORIGIN)
-        assert answer.headers["location"].startswith("/login?next=%2Fw%2Fshop")
+        response = await anonymous.request(method, path, headers=SAME_ORIGIN)
+        assert response.headers["location"].startswith("/login?next=%2Fw%2Fshop")
         assert (await rival.request(method, path)).status_code == 404
     assert "shop" not in (await rival.get("/")).text
     assert (await rival.get(f"/w/rival/web/plans/{names['plan']}")).status_code == 404
 
 
-async def test_the_cookie_is_protected_and_is_no_token(fleet: Fleet) -> None:
+async def test_the_cookie_is_protected_and_is_not_a_token(fleet: Fleet) -> None:
     state, token = fleet.site.app.state, fleet.site.tokens["admin"]
     state.services = replace(state.services, public_url="https://foretell.example.com")
     client = fleet.site.client("")
     with capture_logs() as log:
-        answer = await client.post("/login", data={"token": token}, headers=SAME_ORIGIN)
-    cookie, *attributes = answer.headers["set-cookie"].split("; ")
+        response = await client.post("/login", data={"token": token}, headers=SAME_ORIGIN)
+    cookie, *attributes = response.headers["set-cookie"].split("; ")
     name, secret = cookie.split("=")
     assert name.startswith("__Host-")
     assert {"HttpOnly", "Secure", "SameSite=lax"} <= set(attributes)
-    assert token not in f"{log} {answer.headers}"
+    assert token not in f"{log} {response.headers}"
     page = await client.get("/", headers={"Cookie": cookie})
     assert page.status_code == 200
     assert "default-src 'none'; script-src 'self';" in page.headers["content-security-policy"]
@@ -63,13 +63,13 @@ async def test_a_session_ends_with_its_token_and_the_form_says_why(fleet: Fleet)
     fleet.site.clock.ahead = timedelta(hours=2)
     for reason, client in clients.items():
         assert "session has ended" in (await client.get("/", follow_redirects=True)).text
-        answer = await client.post("/login", data={"token": fleet.site.tokens[reason]})
-        assert reason in answer.text
-        assert fleet.site.tokens[reason] not in answer.text
+        response = await client.post("/login", data={"token": fleet.site.tokens[reason]})
+        assert reason in response.text
+        assert fleet.site.tokens[reason] not in response.text
         assert "is unknown" in (await client.post("/login", data={"token": "ft_x"})).text
 
 
-async def test_a_session_ends_after_signing_out_or_its_time(fleet: Fleet) -> None:
+async def test_a_session_ends_on_sign_out_or_expiry(fleet: Fleet) -> None:
     leaving, staying = await fleet.sign_in(), await fleet.sign_in()
     copy = {"Cookie": f"foretell_session={leaving.cookies['foretell_session']}"}
     await leaving.post("/logout")
@@ -92,13 +92,13 @@ async def test_a_code_starts_one_session_and_expires(fleet: Fleet) -> None:
     assert (await site.client("").get(f"/login?code={late}")).status_code == 403
 
 
-async def test_signing_in_never_leads_to_another_site(fleet: Fleet) -> None:
+async def test_signing_in_never_redirects_to_another_site(fleet: Fleet) -> None:
     client = await fleet.sign_in()
     for path in ("//evil.test", "/\\evil.test", "https://evil.test", "/\t/evil.test", "/w\nX: y"):
         assert (await client.get("/login", params={"next": path})).headers["location"] == "/"
 
 
-async def test_forms_of_other_sites_are_refused(fleet: Fleet) -> None:
+async def test_cross_site_forms_are_rejected(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), locate(await fleet.submit())
     del client.headers["Sec-Fetch-Site"]
     own = {"Origin": "http://foretell.test"}

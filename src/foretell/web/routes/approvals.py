@@ -1,4 +1,4 @@
-"""The page of the TerraformPlans that wait in Kubernetes."""
+"""The page that lists the TerraformPlans waiting for approval."""
 
 from http import HTTPStatus
 

@@ -1,4 +1,4 @@
-"""What all pages share: sessions, CSRF protection, security headers and error pages."""
+"""Shared by all pages: sessions, CSRF protection, security headers and error pages."""
 
 from collections.abc import Callable, Coroutine
 from http import HTTPStatus
@@ -53,12 +53,12 @@ class _PageRoute(APIRoute):
 
 
 def make_router(prefix: str = "") -> APIRouter:
-    """Return a router that refuses forms of other sites, and shows errors as pages."""
+    """Return a router that rejects cross-site forms, and shows errors as pages."""
     return APIRouter(prefix=prefix, route_class=_PageRoute, include_in_schema=False)
 
 
 async def authenticate(request: Request) -> Caller:
-    """Return who is signed in. Raises SignInRequired."""
+    """Return the signed-in caller. Raises SignInRequired."""
     caller, _ = await _read_context(request)
     return caller
 
@@ -75,7 +75,7 @@ async def authorize(request: Request, role: Role = Role.VIEWER) -> Access:
 
 
 def show_page(request: Request, template: str, status: int = 200, **values: object) -> Response:
-    """Render a page. Its template also gets `visitor`: who is signed in, or None."""
+    """Render a page. Its template also gets `visitor`: the signed-in caller, or None."""
     caller = getattr(request.state, "caller", None)
     return HTMLResponse(render(template, visitor=caller, **values), status)
 
@@ -86,25 +86,25 @@ def redirect(path: str) -> Response:
 
 
 async def read_form(request: Request) -> dict[str, str]:
-    """Return the non-empty fields of a URL-encoded form. Answers 413 above 64 KiB."""
+    """Return the non-empty fields of a URL-encoded form. Responds with 413 above 64 KiB."""
     body = b"".join([chunk async for chunk in read_chunks(request, _MAX_FORM_BYTES)])
     return dict(parse_qsl(body.decode(errors="replace")))
 
 
 def uses_https(request: Request) -> bool:
-    """Return whether browsers reach the server by HTTPS, which may end at a proxy."""
+    """Return whether browsers reach the server over HTTPS, directly or through a proxy."""
     public_url = get_services(request).public_url
     return request.scope["scheme"] == "https" or public_url.startswith("https:")
 
 
-def name_cookie(request: Request) -> str:
+def choose_cookie_name(request: Request) -> str:
     """Return the name of the session cookie. With `__Host-`, other subdomains can't set it."""
     return "__Host-foretell_session" if uses_https(request) else "foretell_session"
 
 
 def digest_session(request: Request) -> str:
     """Return the digest by which the request's session is stored."""
-    return digest_token(request.cookies.get(name_cookie(request), ""))
+    return digest_token(request.cookies.get(choose_cookie_name(request), ""))
 
 
 async def _read_context(request: Request) -> tuple[Caller, RequestContext]:
@@ -120,7 +120,7 @@ async def _read_context(request: Request) -> tuple[Caller, RequestContext]:
 
 
 def _check_origin(request: Request) -> None:
-    """Raise Forbidden for a change, unless the browser says that one of these pages sent it.
+    """Raise Forbidden unless the request is a GET or comes from the server's own origin.
 
     Browsers send `Sec-Fetch-Site` only to HTTPS and localhost, and `Origin` with every POST.
     """

@@ -49,7 +49,7 @@ async def list_deployments(request: Request) -> Response:
 
 @router.get("/w/{workspace}/{deployment}")
 async def list_plans(request: Request, before: str = "") -> Response:
-    """Show the plans of a deployment, newest first. `before` is the last of the previous page."""
+    """Show the plans of a deployment, newest first. `before` is the pagination cursor."""
     services, access = get_services(request), await authorize(request)
     cursor = before and require_uuid(before, "plan")
     async with services.store.begin() as tx:
@@ -72,7 +72,7 @@ async def list_plans(request: Request, before: str = "") -> Response:
 
 @router.get("/w/{workspace}/pulls/{owner}/{repo}/{number}")
 async def show_pull_request(request: Request, owner: str, repo: str, number: int) -> Response:
-    """Show each deployment that a pull request plans, the worst first."""
+    """Show the newest plan of each deployment in a pull request, the worst first."""
     services, workspace = get_services(request), (await authorize(request)).workspace
     async with services.store.begin() as tx:
         plans = await tx.list_newest_plans_of_pull_request(workspace.id, owner, repo, number)

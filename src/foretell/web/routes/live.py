@@ -1,4 +1,4 @@
-"""Update the page of a computing plan by server-sent events.
+"""Update the page of a computing plan with server-sent events.
 
 htmx swaps the parts in unnamed events into the page. The event `reload` reloads the page, and `end`
 closes the connection. After a reconnect, all settled targets are sent again.
@@ -23,22 +23,22 @@ from foretell.web.routes.base import SignInRequired, make_router
 
 router = make_router(plan.router.prefix)
 _RELOAD, _END, _HEARTBEAT = "event: reload\n\nevent: end\n\n", "event: end\n\n", ": computing\n\n"
-_PAUSE_PER_SECOND = 4
-"""A large plan takes long to read and changes often, so it's read less often."""
+_PAUSE_FACTOR = 4
+"""The pause after an update, as a multiple of its duration. Large plans update less often."""
 
 
 @router.get("/events")
 async def follow_plan(request: Request, is_empty: bool = False) -> Response:
     """Stream updates. A page that `is_empty` is reloaded as soon as the targets are known."""
-    _, followed = await plan.authorize_plan(request)
+    _, stored_plan = await plan.authorize_plan(request)
     events = _stream_events(
-        request, followed.id, _Page(Query.parse(request.query_params), is_empty)
+        request, stored_plan.id, _Page(Query.parse(request.query_params), is_empty)
     )
     return StreamingResponse(events, media_type=EVENT_STREAM, headers=STREAM_HEADERS)
 
 
 class _Page:
-    """What one browser shows."""
+    """Tracks the rows that one browser has received."""
 
     def __init__(self, query: Query, is_empty: bool) -> None:
         self._query = query
@@ -79,4 +79,4 @@ async def _stream_events(request: Request, plan_id: PlanId, page: _Page) -> Asyn
                 yield events
                 if events.endswith(_END):
                     return
-                await asyncio.sleep(_PAUSE_PER_SECOND * seconds)
+                await asyncio.sleep(_PAUSE_FACTOR * seconds)

@@ -14,9 +14,9 @@ from foretell.ports import Tx
 from foretell.web.routes.base import (
     SignInRequired,
     authenticate,
+    choose_cookie_name,
     digest_session,
     make_router,
-    name_cookie,
     read_form,
     redirect,
     show_page,
@@ -30,13 +30,13 @@ _LOCAL_PATH = re.compile(r"/[a-z][!-~]*")
 
 @router.get("/login")
 async def show_login(request: Request, code: str = "") -> Response:
-    """Show the form, or sign in with the code of a link."""
+    """Show the form, or sign in with a one-time code."""
     with suppress(SignInRequired):
         await authenticate(request)
         return redirect(_read_next_path(request))
     if code:
         return await _start_session(request, exchange_code, code)
-    has_ended = name_cookie(request) in request.cookies
+    has_ended = choose_cookie_name(request) in request.cookies
     return _show_form(request, 200, "Your session has ended. Sign in again." if has_ended else "")
 
 
@@ -53,7 +53,7 @@ async def sign_out(request: Request) -> Response:
     async with get_services(request).store.begin() as tx:
         await tx.delete_session(digest_session(request), is_code=False)
     response = redirect("/login")
-    response.delete_cookie(name_cookie(request), secure=uses_https(request))
+    response.delete_cookie(choose_cookie_name(request), secure=uses_https(request))
     return response
 
 
@@ -69,7 +69,11 @@ async def _start_session(
     response = redirect(_read_next_path(request))
     # With `strict`, each link from a pull request would lead to the sign-in page.
     response.set_cookie(
-        name_cookie(request), secret, secure=uses_https(request), httponly=True, samesite="lax"
+        choose_cookie_name(request),
+        secret,
+        secure=uses_https(request),
+        httponly=True,
+        samesite="lax",
     )
     return response
 

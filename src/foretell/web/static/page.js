@@ -1,4 +1,4 @@
-// For all pages: ages, copy buttons and keys.
+// For all pages: relative times, copy buttons and keyboard shortcuts.
 
 const UNITS = { day: 86400, hour: 3600, minute: 60 };
 

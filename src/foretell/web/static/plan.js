@@ -1,5 +1,5 @@
 // For the page of a plan: dialog, filters, reviewed marks and the live connection.
-// The address holds all state. Each action changes it, and then loads what it describes.
+// The URL holds all state. Each action updates the URL, then loads the content for it.
 
 const SEARCH_DELAY_MS = 150;
 const RECONNECT_DELAY_MS = 2000;
@@ -10,7 +10,7 @@ const toast = document.getElementById("toast");
 
 const hasEdit = (url) => new URLSearchParams(url.search).has("edit");
 
-function changeAddress(parameters) {
+function buildUrl(parameters) {
   const url = new URL(location);
   for (const [name, value] of Object.entries(parameters)) {
     if (value) url.searchParams.set(name, value);
@@ -53,7 +53,7 @@ function openDialog(url) {
 }
 
 function closeDialog() {
-  history.pushState(null, "", changeAddress(DIALOG_PARAMETERS));
+  history.pushState(null, "", buildUrl(DIALOG_PARAMETERS));
   dialog.close();
 }
 
@@ -68,12 +68,12 @@ if (dialog.open) {
 
 // Filters
 
-const readFilters = () => changeAddress({ ...DIALOG_PARAMETERS, layout: "" }).search;
+const readFilters = () => buildUrl({ ...DIALOG_PARAMETERS, layout: "" }).search;
 let shownFilters = readFilters();
 let searchTimer;
 
 async function applyFilters(form) {
-  history.replaceState(null, "", changeAddress(Object.fromEntries(new FormData(form))));
+  history.replaceState(null, "", buildUrl(Object.fromEntries(new FormData(form))));
   shownFilters = readFilters();
   showToast("");
   const options = { source: results, select: "#results", swap: "outerMorph" };
@@ -144,7 +144,7 @@ document.addEventListener("click", (event) => {
   else if (event.target.matches("[data-retry]")) loadDialog();
   else if (link && hasEdit(link)) {
     const { edit, kind, object } = Object.fromEntries(new URLSearchParams(link.search));
-    openDialog(changeAddress({ edit, kind, object }));
+    openDialog(buildUrl({ edit, kind, object }));
   } else return;
   event.preventDefault();
 });
@@ -152,5 +152,5 @@ dialog.addEventListener("mousedown", ({ target }) => target === dialog && closeD
 document.addEventListener("change", ({ target: { dataset, checked, value } }) => {
   if (dataset.review) lastReview = lastReview.then(() => saveReview(dataset.review, checked));
   if (!dataset.parameter) return;
-  openDialog(changeAddress({ [dataset.parameter]: checked === false ? "" : value }));
+  openDialog(buildUrl({ [dataset.parameter]: checked === false ? "" : value }));
 });
