@@ -31,7 +31,7 @@ async def open_browser(dsn: str) -> AsyncIterator[tuple[Fleet, Page]]:
         async_playwright() as playwright,
     ):
         browser = await playwright.chromium.launch(executable_path=shutil.which("chromium"))
-        page = await browser.new_page(base_url=address, viewport={"width": 1360, "height": 680})
+        page = await browser.new_page(base_url=address, viewport={"width": 1360, "height": 720})
         token = fleet.site.tokens["admin"]
         await page.request.post("/login", form={"token": token}, headers={"Origin": address})
         yield fleet, page
@@ -56,7 +56,7 @@ async def take_screenshots(data_dir: Path) -> None:
         await page.screenshot(path=DOCS / "page-plan.png", full_page=True)
         await page.emulate_media(color_scheme="dark")
         await page.get_by_role("link", name="limits.memory").click()
-        await page.get_by_text("needs the role admin").click()
+        await page.get_by_text("needs the admin role").click()
         await page.screenshot(path=DOCS / "page-edit.png")
 
 

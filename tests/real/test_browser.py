@@ -11,14 +11,22 @@ from playwright.async_api import Page, async_playwright, expect
 from foretell.auth.sessions import SESSION_VALID_FOR
 from foretell.domain.diff import diff_texts
 from foretell.domain.result import Action, Done, Kind, KindResult, ResourceChange
-from foretell.web.files import write_plan_file
-from tests.fleet import CLUSTERS, PULL_REQUEST, Fleet, locate, open_fleet
+from foretell.domain.summary import PlanReport
+from foretell.formats.kubernetes import compare
+from foretell.formats.terraformplan import StoredPlan, parse_plan
+from foretell.formats.tfplan.redaction import redact
+from foretell.formats.tfplan.verdict import judge
+from foretell.web.approvals import Approvals
+from foretell.web.files import write_comparison_file, write_plan_file, write_terraform_file
+from tests import admission_cases
+from tests.fleet import CLUSTERS, PULL_REQUEST, Fleet, locate, make_results, open_fleet
 from tests.integration.api.installation import served
+from tests.unit.formats import plan_samples
 
 TIMEOUT_MS = 60_000
 ONE_TARGET = 'resource.name == "stage-02"'
 COLOR_RULES = ["color-contrast", "link-in-text-block"]
-"""Those of axe's default rules whose result can differ between light and dark."""
+"""The axe rules whose result can differ between light and dark."""
 expect.set_options(timeout=TIMEOUT_MS)
 
 
@@ -63,6 +71,36 @@ def make_change(name: str, before: str, after: str) -> ResourceChange:
     )
 
 
+class FixedApprovals(Approvals):
+    """A pending and an approved plan. test_operator_pages.py reads them from a real cluster."""
+
+    async def list_live(self, workspace: str) -> list[StoredPlan]:
+        summary = {"delete": 2, "resources": ["aws_vpc.main (delete)"], "truncated": True}
+        documents = {
+            "pending": admission_cases.plan(summary=summary, planHash=f"p2:{'a' * 64}"),
+            "approved": admission_cases.plan("Approved", "alice"),
+        }
+        metadata = {"namespace": "infra", "creationTimestamp": "2026-01-01T00:00:00Z"}
+        return [
+            parse_plan(document | {"metadata": metadata | {"name": name}})
+            for name, document in documents.items()
+        ]
+
+
+def write_html_files(folder: Path, report: PlanReport) -> list[str]:
+    """Write the HTML output of `plan`, `diff` and `tfplan show`, and return the files' URLs."""
+    manifests, terraform = make_results("no volume")[0], plan_samples.real("replace")
+    comparison = compare(manifests.current, manifests.proposed)
+    files = {
+        folder / "plan.html": write_plan_file([report]),
+        folder / "diff.html": write_comparison_file(comparison, "before", "after"),
+        folder / "tfplan.html": write_terraform_file(redact(terraform), judge(terraform)),
+    }
+    for file, content in files.items():
+        file.write_text(content)
+    return [file.as_uri() for file in files]
+
+
 async def fits_screen(page: Page) -> bool:
     return await page.locator("html, dialog[open], #diffs").evaluate_all(
         "boxes => boxes.every(box => box.scrollWidth <= box.clientWidth)"
@@ -89,7 +127,7 @@ async def test_a_review_by_mouse(fleet: Fleet, page: Page) -> None:
     await expect(dialog.get_by_text("Copied")).to_be_visible()
     assert '["eu-central-02"]' in await page.evaluate("navigator.clipboard.readText()")
 
-    await dialog.get_by_text("needs the role admin").click()
+    await dialog.get_by_text("needs the admin role").click()
     await dialog.get_by_label("Reason").fill("load test")
     await dialog.get_by_role("button", name="Override").click()
     await expect(dialog).to_contain_text("overridden by admin: load test")
@@ -121,10 +159,10 @@ async def test_a_review_by_keyboard(fleet: Fleet, page: Page) -> None:
     await expect(page.get_by_role("link", name="sessions deleted")).to_be_focused()
     await expect(page.get_by_text("2 of 4 reviewed")).to_be_visible()
     await keys.type("/eu-")
-    await expect(page.get_by_text("Showing 2 of 7 edits")).to_be_visible()
+    await expect(page.get_by_text("Showing 2 of 7 rows")).to_be_visible()
     await expect(page.locator("table :checked")).to_have_count(2)
     await keys.type("west")
-    await expect(page.get_by_text("Showing 1 of 7 edits")).to_be_visible()
+    await expect(page.get_by_text("Showing 1 of 7 rows")).to_be_visible()
     await keys.press("ControlOrMeta+a")
     await keys.type("us-east")
     await expect(page.locator(".row-link")).to_contain_text("requests.cpu")
@@ -255,19 +293,21 @@ async def test_all_pages_are_accessible_in_light_and_dark_and_fit_a_phone(
     async with fleet.site.store.begin() as tx:
         report = await tx.get_report(plan.id)
     assert report
-    file = tmp_path / "plan.html"
-    file.write_text(write_plan_file([report]))
+    files = write_html_files(tmp_path, report)
+    fleet.site.app.state.approvals = FixedApprovals(namespaces={"shop": ["infra"]})
     ids = {row.target.resource_name: row.target.id for row in report.targets}
     queries = ["view=edits", "view=targets", "view=objects", f"edit={ids['eu-central-02']}"]
     queries += [f"edit={ids['ap-south-01']}&layout=split"]
     paths = ["/", "/w/shop", "/w/shop/web", "/w/shop/storefront", "/w/shop/pulls/acme/shop/482"]
     paths += ["/w/none", locate(computing), *(f"{locate(plan)}?{query}" for query in queries)]
     problems, backgrounds = [], set()
-    for path in (*paths, file.as_uri(), "/login?code=used"):
+    for path in (*paths, "/approvals/shop", *files, "/login?code=used"):
         if path.startswith("/login"):
             await page.context.clear_cookies()
         await page.set_viewport_size({"width": 1280, "height": 900})
-        await page.goto(path)
+        response = await page.goto(path)
+        assert response
+        assert response.ok or path in ("/w/none", "/login?code=used")
         await page.locator("dialog details").evaluate_all("all => all.forEach(d => d.open = true)")
         await page.evaluate(Axe().axe_script)
         for scheme, rules in (("light", {}), ("dark", {"runOnly": COLOR_RULES})):

@@ -28,7 +28,7 @@ class Approvals:
     namespaces: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     async def list_live(self, workspace: str) -> list[StoredPlan] | None:
-        """Return the plans that wait, or None if the cluster can't be read.
+        """Return the unfinished plans, or None if the cluster can't be read.
 
         Raises NotFound if the workspace has no namespaces.
         """
@@ -45,11 +45,11 @@ class Approvals:
         return sort_for_review(plans)
 
     def may_match(self, report: PlanReport) -> bool:
-        """Return whether a plan can have a TerraformPlan, now or later."""
+        """Return whether the report has a plan hash that a TerraformPlan could match."""
         return report.workspace in self.namespaces and bool(_list_plan_hashes(report))
 
-    async def find_equal(self, report: PlanReport) -> list[StoredPlan] | None:
-        """Return the waiting plans that have the hash of a result, or None if that's unknown."""
+    async def find_matching(self, report: PlanReport) -> list[StoredPlan] | None:
+        """Return the unfinished plans with the same hash as a result, or None after an error."""
         plans, hashes = await self.list_live(report.workspace), _list_plan_hashes(report)
         return plans and [stored for stored in plans if stored.plan.plan_hash in hashes]
 

@@ -40,7 +40,7 @@ def render_diff(diff: str, is_split: bool = False, limit: int | None = None) -> 
     numbered = _number_lines(lines)
     rows = list(_write_pairs(numbered) if is_split else map(_write_line, numbered))
     if omitted:
-        rows.append(f'<div class="hunk">… {omitted:,} more lines, which --output json has</div>')
+        rows.append(f'<div class="hunk">… {omitted:,} more lines: see --output json</div>')
     blocks = (rows[start : start + _BLOCK_LINES] for start in range(0, len(rows), _BLOCK_LINES))
     body = "".join(
         f'<div class="{"full " if len(block) == _BLOCK_LINES else ""}block">{"".join(block)}</div>'

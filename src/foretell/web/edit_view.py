@@ -1,4 +1,4 @@
-"""Arrange the edit of one target for the dialog: its kinds, and its objects with folded hunks."""
+"""Build the view model of the dialog: one target's kinds, objects and folded hunks."""
 
 from collections.abc import Set
 from dataclasses import dataclass, replace
@@ -16,12 +16,12 @@ from foretell.formats.invisible import escape_invisible
 from foretell.formats.report import format_count
 from foretell.web.plan_view import PlanView, Query, TargetRow, name_kind, sum_lines
 
-LINES_AT_ONCE = 5_000
-"""Further diffs are loaded on request. The first and the requested object are always complete."""
+MAX_PRELOADED_LINES = 5_000
+"""Diffs above this total load on demand. The first and the selected object always load."""
 
 
 class Hunks(NamedTuple):
-    """The hunks of an object: those that are shown, and the folded ones by their captions.
+    """The hunks of an object: the visible ones, and the folded ones by caption.
 
     `only_swaps` has the swapped versions if nothing else changes.
     """
@@ -68,7 +68,7 @@ class ObjectDiff:
         common = [hunk for hunk in hunks if hunk not in special]
         folds = {
             " ".join(describe_swaps(folded.folded_lines)): swapped,
-            f"{format_count(len(common), 'more hunk')} as in the common edit.": common,
+            f"{format_count(len(common), 'more hunk')} shared with the common edit.": common,
         }
         has_only_swaps = folded.has_only_swaps and not common
         return Hunks(
@@ -103,7 +103,7 @@ class EditView:
         )
         self.kind = next(iter(candidates), "")
         self.diffs = [item for item in self.objects if item.kind == self.kind]
-        remaining = LINES_AT_ONCE
+        remaining = MAX_PRELOADED_LINES
         for item in self.diffs[1:]:
             lines = item.change.diff.count("\n")
             item.is_loaded = item.is_selected or lines <= remaining

@@ -1,4 +1,4 @@
-"""Say in one sentence what a reviewer has to know about a plan."""
+"""Summarize a plan in one sentence, with its risks first."""
 
 from collections.abc import Iterator, Sequence
 from enum import StrEnum
@@ -48,11 +48,11 @@ def write_headline(
     summary: Summary | None,
     targets: Sequence[TargetRollup] = (),
 ) -> list[Clause]:
-    """Return at least one clause, the worst first. With `targets`, they are more specific."""
+    """Return at least one clause, the worst first. `targets` adds rules and kinds."""
     if status is PlanStatus.FAILED:
         return [_FAILURES.get(reason, Clause("This plan failed", Tone.ERRORED))]
     if summary is None:
-        return [Clause("Planning has started", Tone.COMPUTING)]
+        return [Clause("Computing", Tone.COMPUTING)]
     if status is PlanStatus.COMPUTING:
         planned = summary.total - summary.computing
         return [Clause(f"{planned:,} of {summary.total:,} planned", Tone.COMPUTING)]
@@ -73,11 +73,14 @@ def _list_problems(summary: Summary, targets: Sequence[TargetRollup]) -> Iterato
     if summary.resource_changes.delete and (deletions := _describe_deletions(summary, targets)):
         yield deletions, Tone.DELETES
     if summary.errored:
-        yield _count(summary.errored, "target has an error", "targets have errors"), Tone.ERRORED
+        yield (
+            _pluralize(summary.errored, "target has an error", "targets have errors"),
+            Tone.ERRORED,
+        )
     if count := sum(map(changes_immutable_field, targets)):
         yield f"{format_count(count, 'target')} can't be updated in place", Tone.IMMUTABLE
     if summary.unknown:
-        yield _count(summary.unknown, "target is unknown", "targets are unknown"), Tone.UNKNOWN
+        yield _pluralize(summary.unknown, "target is unknown", "targets are unknown"), Tone.UNKNOWN
 
 
 def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
@@ -88,8 +91,8 @@ def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
         if verdict.blocks and verdict.status is VerdictStatus.DENIED
     }
     if rules:
-        return _count(len(rules), "rule denies this", "rules deny this")
-    return _count(summary.blocking, "violation blocks this", "violations block this")
+        return _pluralize(len(rules), "rule denies this", "rules deny this")
+    return _pluralize(summary.blocking, "violation blocks this", "violations block this")
 
 
 def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> str:
@@ -100,14 +103,14 @@ def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> st
         for change in filter(is_destructive, row.resources)
     ]
     if not deletions:
-        objects = _count(summary.resource_changes.delete, "object is", "objects are")
+        objects = _pluralize(summary.resource_changes.delete, "object is", "objects are")
         return "" if targets else f"{objects} deleted or replaced"
     worst = min((change for _, change in deletions), key=rank_danger)
     ids = {
         id for id, other in deletions if (other.kind, other.action) == (worst.kind, worst.action)
     }
     verb = "replace" if worst.action is Action.REPLACE else "delete"
-    subject = _count(len(ids), f"target {verb}s", f"targets {verb}")
+    subject = _pluralize(len(ids), f"target {verb}s", f"targets {verb}")
     article = "an" if worst.kind.lower().startswith(tuple("aeio")) else "a"
     others = len(deletions) - len(ids)
     return f"{subject} {article} {worst.kind}" + (f" (+{others:,} more)" if others else "")
@@ -118,7 +121,7 @@ def _describe_result(summary: Summary) -> Clause:
         return Clause("No target is selected", Tone.UNKNOWN)
     of_total = f"of {format_count(summary.total, 'target')}"
     if summary.changed:
-        text = _count(summary.changed, f"{of_total} changes", f"{of_total} change")
+        text = _pluralize(summary.changed, f"{of_total} changes", f"{of_total} change")
         return Clause(text, Tone.CHANGED)
     if summary.unchanged < summary.total:
         return Clause(f"{summary.unsupported:,} {of_total} can't be planned", Tone.UNSUPPORTED)
@@ -126,5 +129,5 @@ def _describe_result(summary: Summary) -> Clause:
     return Clause(f"No changes{suppressed}", Tone.UNCHANGED)
 
 
-def _count(number: int, singular: str, plural: str) -> str:
+def _pluralize(number: int, singular: str, plural: str) -> str:
     return f"{number:,} {singular if number == 1 else plural}"

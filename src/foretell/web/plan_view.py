@@ -1,4 +1,4 @@
-"""Arrange a plan for its page: rows for edits, targets and objects, and their filters."""
+"""Build the view model of a plan: rows for edits, targets and objects, and their filters."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -19,9 +19,16 @@ from foretell.domain.edits import (
 )
 from foretell.domain.impact import DENIAL_RANK, is_destructive, rank_danger
 from foretell.domain.plan import PlanStatus
-from foretell.domain.result import KindChanges, ResourceChange
+from foretell.domain.result import Action, Impact, KindChanges, ResourceChange
 from foretell.domain.rollup import TargetRollup
-from foretell.domain.summary import Group, LineCounts, PlanReport, build_selector, name_targets
+from foretell.domain.summary import (
+    Group,
+    LineCounts,
+    PlanReport,
+    build_selector,
+    explain_missing_result,
+    name_targets,
+)
 from foretell.domain.versions import VersionSwap, find_version_swaps, fold_versions
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.report import (
@@ -36,6 +43,7 @@ from foretell.web.headline import Tone, changes_immutable_field, write_headline
 
 NEW = "new"
 """The filter for targets whose result differs from that of the last push."""
+_HEADER_DENIALS = 3
 
 
 class Query(NamedTuple):
@@ -115,6 +123,19 @@ class EditRow:
         ]
 
     @cached_property
+    def extra_notices(self) -> list[Notice]:
+        """The notices that don't repeat the title."""
+        first, special = self.edit.targets[0], self.edit.special
+        worst = special[0].change if special and self.edit.group is Group.CHANGED else None
+        in_title = worst.title if worst and worst.action is Action.DELETE else None
+        return [
+            notice
+            for notice in self.notices
+            if notice.text != explain_missing_result(first)
+            and (notice.finding.subject, notice.finding.message) != (in_title, "")
+        ]
+
+    @cached_property
     def special_lines(self) -> LineCounts:
         """The lines that the common edit doesn't have."""
         counts = [_count_special_lines(shared) for shared in self.edit.special]
@@ -122,7 +143,7 @@ class EditRow:
 
     @cached_property
     def search_text(self) -> str:
-        """Its title, objects and the rules that have findings, in lower case."""
+        """The text to search in: title, objects and rule messages, in lowercase."""
         objects = (shared.change.short_title for shared in (*self.edit.special, *self.edit.common))
         rules = (notice.text for notice in self.notices if not notice.finding.is_object)
         return " ".join([self.title, *objects, *rules]).casefold()
@@ -155,7 +176,7 @@ class TargetRow:
         return max(durations, default=0)
 
     def matches(self, query: Query, search_text: str) -> bool:
-        """Return whether it passes the filters, with each word in its names or in `search_text`."""
+        """Return whether the target matches the filters. The search also covers `search_text`."""
         names = f"{self.name} {self.rollup.target.ref}".casefold()
         return (
             query.show in ("", *self.filters)
@@ -164,12 +185,20 @@ class TargetRow:
         )
 
 
+class Variant(NamedTuple):
+    """One distinct change of an object, with the first of the targets that get it."""
+
+    target: TargetRow
+    change: ResourceChange
+    target_count: int
+
+
 class ObjectRow(NamedTuple):
     """An object, the number of targets per environment that change it, and each distinct change."""
 
     change: ResourceChange
     counts: Counter[str]
-    variants: list[tuple[TargetRow, ResourceChange]]
+    variants: list[Variant]
 
 
 class PlanView:
@@ -184,6 +213,7 @@ class PlanView:
         self.highlights = list_highlights(edits)
         self.changes = list_shared_changes(edits)
         self.edits = sorted(map(EditRow, edits), key=lambda row: _SECTIONS.index(row.edit.group))
+        self.edit_count = sum(edit.group is Group.CHANGED for edit in edits)
         self.targets = _make_target_rows(report, self.edits)
         self.filters = Counter(name for row in self.targets.values() for name in row.filters)
         self.environments = Counter(row.environment for row in self.targets.values())
@@ -204,17 +234,33 @@ class PlanView:
         """The number of rows in the table of objects without filters."""
         return len({_identify_object(shared.change) for shared in self.changes})
 
-    def name_objects(self, edit: Edit) -> list[str]:
-        """Name the special objects of an edit, except those in which only versions change."""
-        return [
-            shared.change.short_title
+    @property
+    def header_denials(self) -> list[str]:
+        """The first denials of a small plan. Its default view shows only the names of rules."""
+        rows = self.edits if len(self.targets) <= MANY_TARGETS else []
+        notices = (notice for row in rows if Tone.BLOCKED in row.tones for notice in row.notices)
+        denials = list(dict.fromkeys(notice.text for notice in notices if notice.is_denial))
+        omitted = len(denials[_HEADER_DENIALS:])
+        return denials[:_HEADER_DENIALS] + ([f"and {omitted:,} more"] if omitted else [])
+
+    def split_objects(self, edit: Edit) -> tuple[list[str], int]:
+        """Name an edit's special objects, but only count those in which just a version changes."""
+        # Helm values only repeat the changes of the rendered objects.
+        changes = [
+            shared.change
             for shared in edit.special
-            if rank_danger(shared.change) < DENIAL_RANK
-            or not fold_versions(shared.change.diff, self.swaps).has_only_swaps
+            if shared.change.kind or shared.change.impact is not Impact.NONE
         ]
+        names = [
+            change.short_title
+            for change in changes
+            if rank_danger(change) < DENIAL_RANK
+            or not fold_versions(change.diff, self.swaps).has_only_swaps
+        ]
+        return names, len(changes) - len(names)
 
     def choose_view(self, query: Query) -> str:
-        """Return the requested view, or the default. Only the view of targets updates live."""
+        """Return the requested view, or the default. Only the Targets view updates live."""
         if query.view in ("edits", "targets", "objects"):
             return query.view
         return "edits" if len(self.targets) > MANY_TARGETS and not self.is_computing else "targets"
@@ -240,7 +286,7 @@ class PlanView:
     def select_objects(self, query: Query) -> list[ObjectRow]:
         """Return the matching objects of the matching targets, the most dangerous first."""
         objects: dict[tuple[str, str], ObjectRow] = {}
-        counted: dict[tuple[str, str], set[TargetRow]] = {}
+        targets_by_object: dict[tuple[str, str], set[TargetRow]] = {}
         for shared in sorted(self.changes, key=lambda shared: rank_danger(shared.change)):
             key = _identify_object(shared.change)
             rows = (self.targets[rollup.target.id] for rollup in shared.targets)
@@ -251,10 +297,10 @@ class PlanView:
             }
             if variants:
                 entry = objects.setdefault(key, ObjectRow(shared.change, Counter(), []))
-                entry.variants.append(next(iter(variants.items())))
-                counted.setdefault(key, set()).update(variants)
+                entry.variants.append(Variant(*next(iter(variants.items())), len(variants)))
+                targets_by_object.setdefault(key, set()).update(variants)
         for key, entry in objects.items():
-            entry.counts.update(row.environment for row in counted[key])
+            entry.counts.update(row.environment for row in targets_by_object[key])
         return list(objects.values())
 
     def build_selector(self, rows: Iterable[TargetRow]) -> str | None:
@@ -277,7 +323,7 @@ _SECTIONS = (
 
 
 def name_kind(kind: str) -> str:
-    """Return the name of a kind. Results from before kinds existed have none."""
+    """Return the name of a kind. Legacy results have no kind."""
     return kind or "Manifest"
 
 

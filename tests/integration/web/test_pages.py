@@ -1,4 +1,4 @@
-"""What the pages say, and what their forms do."""
+"""The content of the pages, and their forms."""
 
 import json
 import re
@@ -22,10 +22,10 @@ NEXT_PUSH = replace(PULL_REQUEST, sha="b" * 40)
 
 async def read(client: AsyncClient, path: str) -> str:
     """Return the text of a page on one line."""
-    answer = await client.get(path)
-    assert answer.status_code == 200, answer.text
-    assert CANARY not in answer.text
-    return " ".join(unescape(re.sub("<[^>]*>", "", answer.text.replace("</td>", " "))).split())
+    response = await client.get(path)
+    assert response.status_code == 200, response.text
+    assert CANARY not in response.text
+    return " ".join(unescape(re.sub("<[^>]*>", "", response.text.replace("</td>", " "))).split())
 
 
 async def find_target(client: AsyncClient, path: str, name: str) -> str:
@@ -37,14 +37,17 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
     expected = {
         "": "1 rule denies this, 1 target deletes a PersistentVolumeClaim, and 2 targets have",
         "show=blocked": "eu-central-02 Blocked +8 \N{MINUS SIGN}10 2 memory-limits payments:",
+        "view=targets": "errors. Denied by memory-limits: payments has no memory limit Of 9",
+        "view=edits&show=deletes": "sessions deleted may lose data ap-south-01",
+        "show=changed": "Edits 4 Targets 9",
         "show=errored": "af-south-01 Error Unknown",
         "environment=staging": "Showing 2 of 9 targets",
         "q=EU+central": "Showing 2 of 9 targets",
         "q=memory-limits": "Showing 1 of 9 targets",
-        "view=edits": "Secret/gateway and 4 objects with only new versions",
+        "view=edits": "Affects Secret/gateway. In 4 other objects, only the version changes.",
         "view=edits&q=limit": "+0 \N{MINUS SIGN}2 of +8 \N{MINUS SIGN}10",
-        "view=edits&q=sessions": "Showing 1 of 7 edits",
-        "view=objects": "Deployment payments modified 5 1 2",
+        "view=edits&q=sessions": "Showing 1 of 7 rows",
+        "view=objects": "Deployment payments modified 5 1 2 5 targets eu-central-02",
         "view=objects&q=deployment": "Showing 3 of 6 objects",
     }
     for query, text in expected.items():
@@ -52,15 +55,15 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
     assert re.search(r"expired \d+\.\d s", await read(client, path))
 
 
-async def test_the_dialog_folds_and_counts_what_is_not_special(fleet: Fleet) -> None:
+async def test_the_dialog_folds_and_counts_the_common_changes(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     dialog = f"{path}/dialog?edit={await find_target(client, path, 'eu-central-02')}"
     text = await read(client, dialog)
     in_order = (
         "no memory limit values/eu.yaml:41",
         "- memory: 768Mi",
-        "2 more hunks as in the common edit",
-        "3 objects as in the common edit",
+        "2 more hunks shared with the common edit",
+        "3 objects shared with the common edit",
         "(sensitive value, changed)",
         "only 2.30.4 → 2.31.0",
         "1 more line only swaps 2.30.4 for 2.31.0",
@@ -103,6 +106,7 @@ async def test_marks_belong_to_a_person_and_survive_a_push_of_other_edits(fleet:
     text = await read(client, f"{pushed}?show=new")
     assert "3 of 4 reviewed" in text
     assert "Showing 2 of 10 targets" in text
+    assert "new on 1 target" in await read(client, f"{pushed}?view=edits")
     assert "Open the newer plan" in await read(client, f"{path}?view=edits")
     await client.post(f"{pushed}/reviews", data={"digest": digests[0], "reviewed": "false"})
     assert "2 of 4 reviewed" in await read(client, pushed)
@@ -168,7 +172,7 @@ async def test_a_pull_request_can_be_planned_with_a_long_selector(fleet: Fleet) 
         assert names[10] not in text
 
 
-async def test_a_huge_number_of_a_pull_request_is_refused(fleet: Fleet) -> None:
+async def test_a_huge_pull_request_number_is_rejected(fleet: Fleet) -> None:
     response = await (await fleet.sign_in()).get(f"/w/shop/pulls/acme/shop/{'9' * 5000}")
     assert response.status_code == 422
 

@@ -32,7 +32,7 @@ _CACHE_SECONDS = 300
 
 
 class PlanViews:
-    """Loads plans. It keeps the last completed ones for a while, so that dialogs open quickly."""
+    """Loads plans, and caches the most recent completed ones so that dialogs open quickly."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -57,13 +57,13 @@ class PlanViews:
 
 
 async def authorize_plan(request: Request, role: Role = Role.VIEWER) -> tuple[Access, Plan]:
-    """Return the plan in the address. Raises as `authorize` does."""
+    """Return the plan that the URL names. Raises the same errors as `authorize`."""
     access, path = await authorize(request, role), request.path_params
     return access, find_plan(get_services(request), access, path["deployment"], path["plan"])
 
 
 async def load_view(request: Request, plan: Plan) -> PlanView:
-    """Return the plan, arranged for its page."""
+    """Return the view model of a plan."""
     views: PlanViews = request.app.state.plan_views
     return await views.load(plan)
 
@@ -130,9 +130,9 @@ async def _show(request: Request, template: str) -> Response:
         return HTMLResponse(cached.body)
     view, approvals = await load_view(request, plan), get_approvals(request)
     has_approvals = template == "plan.html" and approvals.may_match(view.report)
-    waiting = await approvals.find_equal(view.report) if has_approvals else []
+    waiting = await approvals.find_matching(view.report) if has_approvals else []
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.targets
-    why_empty = await _explain_empty(services, plan) if is_empty else ""
+    empty_reason = await _explain_empty(services, plan) if is_empty else ""
 
     def render_page() -> str:
         return render(
@@ -146,7 +146,7 @@ async def _show(request: Request, template: str) -> Response:
             reviewed=reviewed & view.reviewable,
             newer_plan=newer_plan,
             approvals=waiting,
-            why_empty=why_empty,
+            empty_reason=empty_reason,
             retry_of=plan.request.retry_of,
             dialog=EditView(view, _find_target(view, query.edit), query) if query.edit else None,
         )
