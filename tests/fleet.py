@@ -1,7 +1,7 @@
 """A server with pages, and a release to many clusters whose steps the test runs one by one."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -150,6 +150,7 @@ class Fleet:
     site: Site
     outcome: Outcome | None = None
     errors: dict[str, str] = field(default_factory=_ERRORS.copy)
+    render: Callable[[str], tuple[KindResult, ...]] = make_results
     planned: list[str] = field(default_factory=list)
 
     async def put_clusters(self, clusters: dict[str, str]) -> None:
@@ -207,7 +208,7 @@ class Fleet:
         self.planned.append(context.side.resource["name"])
         if variant in self.errors:
             raise AgentRejected(self.errors[variant])
-        return self.outcome or Done(make_results(variant))
+        return self.outcome or Done(self.render(variant))
 
 
 @asynccontextmanager

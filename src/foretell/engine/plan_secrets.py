@@ -41,6 +41,8 @@ async def mask_saved_results(tx: Tx, plan_id: PlanId, plan_key: bytes) -> None:
     groups = await tx.take_fingerprints(plan_id)
     if not groups:
         return
+    # A retry needs the secrets again, so it repeats one invocation for each distinct set of them.
+    await tx.forbid_reuse(list({group: id for id, group in groups.items()}.values()))
     fingerprints = await asyncio.to_thread(Fingerprints, groups.values(), plan_key)
     secrets = PlanSecrets(fingerprints)
     for id, message in (await tx.list_messages(plan_id)).items():
@@ -50,6 +52,7 @@ async def mask_saved_results(tx: Tx, plan_id: PlanId, plan_key: bytes) -> None:
         masked, masked_message = await asyncio.to_thread(secrets.mask_answer, results, message)
         if (masked, masked_message) != (results, message):
             await tx.replace_texts(id, masked, masked_message)
+            await tx.forbid_reuse([id])  # another plan numbers its masks differently
         if masked != results and await tx.delete_verdicts(id):
             await tx.enqueue([Job(Step.VALIDATE, id)])
 

@@ -28,17 +28,20 @@ async def reuse_results(
     earlier_id = plan.request.retry_of
     if earlier_id is None:
         return {}
-    reusable = _select_reusable(await tx.get_targets(earlier_id), plan.request.retry_target)
+    reusable_ids = await tx.list_reusable_invocations(earlier_id)
+    candidates = _select_candidates(await tx.get_targets(earlier_id), plan.request.retry_target)
     jobs = {}
     for planned in targets:
         for invocation in planned.invocations:
-            earlier = reusable.get((*planned.target.key, invocation.agent))
-            if earlier and (job := await _copy_result(tx, earlier_id, earlier, invocation, now)):
+            earlier = candidates.get((*planned.target.key, invocation.agent))
+            if earlier is None or earlier.id not in reusable_ids:
+                continue
+            if job := await _copy_result(tx, earlier_id, earlier, invocation, now):
                 jobs[invocation.id] = job
     return jobs
 
 
-def _select_reusable(
+def _select_candidates(
     targets: Sequence[TargetState], retry_target: TargetId | None
 ) -> dict[tuple[str, str, AgentRef], InvocationState]:
     """Return the completed invocations, and those whose error differs from `retry_target`'s."""

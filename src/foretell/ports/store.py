@@ -147,6 +147,12 @@ class PlanTx(Protocol):
     async def delete_verdicts(self, invocation_id: InvocationId) -> bool:
         """Delete the verdicts and reopen the invocation. Returns False if it has none."""
 
+    async def forbid_reuse(self, ids: Sequence[InvocationId]) -> None:
+        """Make a retry repeat these invocations instead of copying their results."""
+
+    async def list_reusable_invocations(self, plan_id: PlanId) -> frozenset[InvocationId]:
+        """Return the invocations that weren't passed to `forbid_reuse`."""
+
     async def count_open_invocations(self, plan_id: PlanId) -> int:
         """Return how many invocations are not settled."""
 

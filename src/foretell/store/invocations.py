@@ -141,6 +141,13 @@ class Invocations(Session):
     async def delete_verdicts(self, invocation_id: InvocationId) -> bool:
         return await self.has_row("delete_verdicts", {"invocation_id": invocation_id})
 
+    async def forbid_reuse(self, ids: Sequence[InvocationId]) -> None:
+        await self.send("forbid_reuse", {"ids": list(ids)})
+
+    async def list_reusable_invocations(self, plan_id: PlanId) -> frozenset[InvocationId]:
+        rows = await self.fetch_rows("reusable_invocations", {"plan_id": plan_id})
+        return frozenset(id for (id,) in rows)
+
     async def count_open_invocations(self, plan_id: PlanId) -> int:
         return int(await self.fetch_value("open_invocations", {"plan_id": plan_id}))
 

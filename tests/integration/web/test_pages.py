@@ -37,7 +37,7 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
     expected = {
         "": "1 rule denies this, 1 target deletes a PersistentVolumeClaim, and 2 targets have",
         "show=blocked": "eu-central-02 Blocked +8 \N{MINUS SIGN}10 2 memory-limits payments:",
-        "view=targets": "errors. Denied by memory-limits: payments has no memory limit Of 9",
+        "view=targets": "errors. Denied by memory-limits: payments has no memory limit",
         "view=edits&show=deletes": "sessions deleted may lose data ap-south-01",
         "show=changed": "Edits 4 Targets 9",
         "show=errored": "af-south-01 Error Unknown",

@@ -3,10 +3,20 @@
 from dataclasses import replace
 
 from foretell.domain.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
+from foretell.domain.result import Kind, KindResult
 from foretell.engine.report import report
 from tests.fakes import RecordingReporter
-from tests.fleet import PULL_REQUEST, Fleet, locate
+from tests.fleet import PULL_REQUEST, Fleet, locate, make_results
+from tests.integration.api.installation import CANARY
 from tests.integration.web.test_pages import NEXT_PUSH, find_target, read
+
+
+def render_with_secret(variant: str) -> tuple[KindResult, ...]:
+    """Return a plain copy of a secret for the errored targets. Only the others know the secret."""
+    if variant in ("expired", "slow"):
+        text = f"greeting: {CANARY}\n"
+        return (KindResult(Kind("manifest"), "", text, True, diff=f"@@ -0,0 +1 @@\n+{text}"),)
+    return tuple(replace(result, secrets=frozenset({CANARY})) for result in make_results(variant))
 
 
 async def retry(fleet: Fleet, path: str, edit: str = "") -> Plan:
@@ -48,6 +58,14 @@ async def test_a_retry_uses_the_current_inventory_and_policies(fleet: Fleet) -> 
     assert sorted(fleet.planned) == ["af-south-01", "me-central-01", "stage-01", "stage-03"]
     text = await read(await fleet.sign_in(), f"{locate(plan)}?view=edits")
     assert "denied by pinned-images" in text
+
+
+async def test_a_retried_target_does_not_reveal_the_secret_of_another(fleet: Fleet) -> None:
+    fleet.render = render_with_secret
+    client, path = await fleet.sign_in(), locate(await retry(fleet, await fleet.plan()))
+    dialog = await read(client, f"{path}?edit={await find_target(client, path, 'af-south-01')}")
+    assert "greeting: (sensitive value" in dialog
+    assert len(fleet.planned) == 3  # the errored targets, and one that has the secret
 
 
 async def test_only_a_planner_can_retry_and_only_the_newest_plan(fleet: Fleet) -> None:

@@ -42,3 +42,10 @@ WITH deleted AS (
 UPDATE deployment_plan_target_result SET status = 'computing', completed_at = NULL
 WHERE id = %(invocation_id)s AND EXISTS (SELECT FROM deleted)
 RETURNING id
+
+-- name: forbid_reuse
+UPDATE deployment_plan_target_result SET is_reusable = FALSE WHERE id = ANY(%(ids)s::uuid[])
+
+-- name: reusable_invocations
+SELECT id FROM deployment_plan_target_result
+WHERE plan_id = %(plan_id)s AND position = 0 AND is_reusable

@@ -1,4 +1,4 @@
-"""Expired plans in the lists of the pages."""
+"""Expired plans for the pages, and results that a retry can reuse."""
 
 from foretell.store.migrations import run_sql_file
 

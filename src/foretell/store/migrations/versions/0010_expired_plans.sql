@@ -11,3 +11,6 @@ CREATE TABLE expired_plan (
 );
 CREATE INDEX expired_plan_deployment ON expired_plan (deployment_id, created_at, id);
 CREATE INDEX expired_plan_expiry ON expired_plan (expires_at);
+
+-- False if a retry must repeat the invocation to mask secrets across targets (ADR 16).
+ALTER TABLE deployment_plan_target_result ADD COLUMN is_reusable BOOLEAN NOT NULL DEFAULT TRUE;
