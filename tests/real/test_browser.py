@@ -12,6 +12,7 @@ from foretell.auth.sessions import SESSION_VALID_FOR
 from foretell.domain.diff import diff_texts
 from foretell.domain.result import Action, Done, Kind, KindResult, ResourceChange
 from foretell.domain.summary import PlanReport
+from foretell.formats.comparison import make_target_report
 from foretell.formats.kubernetes import compare
 from foretell.formats.terraformplan import StoredPlan, parse_plan
 from foretell.formats.tfplan.redaction import redact
@@ -90,7 +91,7 @@ class FixedApprovals(Approvals):
 def write_html_files(folder: Path, report: PlanReport) -> list[str]:
     """Write the HTML output of `plan`, `diff` and `tfplan show`, and return the files' URLs."""
     manifests, terraform = make_results("no volume")[0], plan_samples.real("replace")
-    comparison = compare(manifests.current, manifests.proposed)
+    comparison = make_target_report(compare(manifests.current, manifests.proposed))
     files = {
         folder / "plan.html": write_plan_file([report]),
         folder / "diff.html": write_comparison_file(comparison, "before", "after"),

@@ -42,7 +42,7 @@ def write_plan_file(reports: Sequence[PlanReport]) -> str:
 
 
 def write_comparison_file(report: TargetReport, before: str, after: str) -> str:
-    """Return what `foretell diff` shows as an HTML document, with the names of both sides."""
+    """Return the result of `foretell diff` as HTML. `before` and `after` name its inputs."""
     return _render_file(
         "comparison.html",
         sides=(before, after),
