@@ -127,7 +127,7 @@ class Client:
     async def put_inventory(
         self, workspace: str, text: str, *, dry_run: bool = False
     ) -> Mapping[str, Any]:
-        """Apply the inventory in `text` (YAML) and return what changes."""
+        """Apply the inventory in `text` (YAML) and return the list of changes."""
         response = await self._http.request(
             "PUT",
             f"v1/workspaces/{quote(workspace, safe='')}/inventory",
@@ -189,7 +189,7 @@ async def open_client(address: str, token: str) -> AsyncIterator[Client]:
         try:
             yield Client(http)
         except Unavailable as error:
-            if error.__cause__ is None:  # the server answered
+            if error.__cause__ is None:  # the server responded
                 raise
             raise Unavailable(f"{error}. Check --server or FORETELL_URL") from error
 
@@ -251,7 +251,7 @@ def make_error(response: Response) -> ForetellError:
 
 def _explain_unknown_response(response: Response) -> str:
     return (
-        f"the server answered {response.status} without a reason, so it may not be Foretell. "
+        f"the server returned {response.status} without a reason, so it may not be Foretell. "
         "Check --server or FORETELL_URL"
     )
 
@@ -263,7 +263,7 @@ def _read_problem(response: Response) -> Mapping[str, Any]:
         problem = None
     if isinstance(problem, dict):
         return problem
-    return {"detail": f"the server answered {response.status}: {response.text(200)}"}
+    return {"detail": f"the server returned {response.status}: {response.text(200)}"}
 
 
 def _read_field_errors(problem: Mapping[str, Any]) -> list[Problem]:

@@ -21,11 +21,13 @@ def start_log(settings: Settings) -> None:
     logging.basicConfig(stream=sys.stderr, level=max(level, logging.WARNING), format="%(message)s")
     # The pool warns about each connection that the store closes.
     logging.getLogger("psycopg.pool").setLevel(logging.ERROR)
-    plain = structlog.dev.plain_traceback
+    formatter = structlog.dev.plain_traceback
     renderer: Processor = (
         structlog.processors.JSONRenderer()
         if settings.log_format == "json"
-        else structlog.dev.ConsoleRenderer(colors=sys.stderr.isatty(), exception_formatter=plain)
+        else structlog.dev.ConsoleRenderer(
+            colors=sys.stderr.isatty(), exception_formatter=formatter
+        )
     )
     secrets = Secrets(values=settings.list_secrets())
 

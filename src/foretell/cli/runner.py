@@ -78,7 +78,7 @@ class _RunnerCommand(TyperCommand):
             message = re.sub(r"(?s)(extra argument\S*) .*", r"\1", error.format_message())
             failure = RunError(ErrorKind.STEP, "flags", message)
             op = flags["--op"] if flags.get("--op") in tuple(Operation) else ""
-            _report(make_result(op, failure), Path(flags.get("--result", _TERMINATION_LOG)))
+            _write_result(make_result(op, failure), Path(flags.get("--result", _TERMINATION_LOG)))
             raise CommandExit(USAGE_ERROR) from None
         return remaining
 
@@ -156,10 +156,10 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
     async def run() -> RunResult:
         return await run_job(request, pod, os.environ, Control(log, stop_timeout, stop_on_signal()))
 
-    raise CommandExit(_report(asyncio.run(run()), result))
+    raise CommandExit(_write_result(asyncio.run(run()), result))
 
 
-def _report(result: RunResult, file: Path) -> int:
+def _write_result(result: RunResult, file: Path) -> int:
     """Log the error, write the result, and return the exit code."""
     if result.error:
         log(describe_error(result.error))

@@ -48,7 +48,7 @@ class TargetReport:
 
     @property
     def headline(self) -> str:
-        """Return what a plan shows in the target's Changes column, and the changed lines."""
+        """Return the text of the Changes column, with the number of changed lines."""
         lines = self.summary.line_changes
         suffix = f" (+{lines.additions} -{lines.deletions} lines)" if self.summary.changed else ""
         return describe_changes(self.target) + suffix
@@ -62,7 +62,7 @@ class TargetReport:
         return [replace(group, target_names=()) for group in group_diffs(self.edits)]
 
     def list_notes(self, limit: int | None = None) -> list[str]:
-        """Return the first `limit` warnings, and count what the report doesn't show."""
+        """Return the first `limit` warnings, followed by counts of the omitted items."""
         warnings = self.warnings[:limit]
         counts = (
             (len(self.warnings) - len(warnings), "and {}", "more warning"),

@@ -172,14 +172,14 @@ def _make_group(
 def _write_title(shared: SharedChange, ambiguous: set[str]) -> str:
     change = shared.change
     has_one_namespace = all(variant.namespace == change.namespace for variant in shared.variants)
-    words = (
+    parts = (
         change.title if has_one_namespace else change.short_title,
         f"({change.api_version})" if change.title in ambiguous else "",
         PAST_TENSE.get(change.action) if change.kind and KEPT not in change.tags else "",
         f"({', '.join(change.tags)})" if change.tags else "",
         "(context of the first)" if any(v.diff != change.diff for v in shared.variants) else "",
     )
-    return " ".join(filter(None, words))
+    return " ".join(filter(None, parts))
 
 
 def _write_notes(entries: Sequence[_Entry], singles: Sequence[_Entry]) -> Iterator[str]:

@@ -95,9 +95,9 @@ def _decode_text(document: bytes) -> str:
 
 
 def _parse(text: str) -> Any:
-    plain = _MINUS_ZERO.search(text) is None
+    can_use_int = _MINUS_ZERO.search(text) is None
     try:
-        return _decode(text, int if plain else _parse_integer)
+        return _decode(text, int if can_use_int else _parse_integer)
     except json.JSONDecodeError:
         raise
     except ValueError:  # an integer beyond the interpreter's digit limit

@@ -140,7 +140,7 @@ EDIT_COLUMNS: tuple[Column[Edit], ...] = (
         "Changes",
         lambda edit: Cell([Part(describe_changes(edit.targets[0]), Style.WORDS)], edit.group),
     ),
-    Column("What is special", _describe_edit),
+    Column("Details", _describe_edit),
 )
 """The columns of the table that has a row for each edit."""
 
@@ -149,7 +149,7 @@ class NamedChange(NamedTuple):
     """A change with a name that is unique in the report.
 
     `others` is the number of other objects with a similar change that share this table row.
-    `action` replaces the usual phrase, such as `update, import`. `anchor` is that of its diff.
+    `action` replaces the usual phrase, such as `update, import`. `anchor` links to its diff.
     """
 
     name: str

@@ -63,8 +63,8 @@ class ConfigReader(Generic[M]):
     def find_errors(self, config: JsonObject, *, partial: bool) -> list[FieldError]:
         """Return the errors in a config whose templates aren't rendered yet.
 
-        A template or a reference may stand for any valid value. `partial`: another layer of the
-        config may still add missing keys.
+        A template or a reference may stand for any valid value. If `partial` is set, another layer
+        of the config may still add missing keys.
         """
         plain_secrets = _find_plain_secrets(config, self._secrets)
         paths = {error.path for error in plain_secrets}
@@ -309,6 +309,6 @@ OneLine = Annotated[
 AddressText = Annotated[OneLine, AfterValidator(_check_address)]
 """The address of a repository, for `formats.address.parse_address`."""
 PlanKey = Annotated[str, AfterValidator(_check_key_length)]
-"""`planKey`: the key of the hash of a Terraform plan."""
+"""`planKey`: the key that is used to hash a Terraform plan."""
 Token = Annotated[str, make_pattern_validator(r"[\x21-\x7e]+", "one word")]
 """Text for an HTTP header: no spaces or line breaks."""

@@ -101,11 +101,11 @@ def _flatten(item: InventoryItem) -> dict[str, Any]:
         if part.name == "id":
             continue
         key, value = _NESTED.get(part.name) or to_camel(part.name), getattr(item, part.name)
-        named = _index_by_name(value)
-        if named is None:
+        children = _index_by_name(value)
+        if children is None:
             flat[key] = value
         else:
-            flat |= {f"{key}.{name}": inner for name, inner in named.items()}
+            flat |= {f"{key}.{name}": inner for name, inner in children.items()}
     return flat
 
 

@@ -18,7 +18,7 @@ def make_workspace_id(slug: str) -> WorkspaceId:
 
 
 def parse_uuid(ref: str) -> str | None:
-    """Return `ref` in canonical form if it is a UUID, else None."""
+    """Return `ref` in canonical form if it is a UUID, otherwise None."""
     try:
         return str(UUID(ref))
     except ValueError:

@@ -84,11 +84,11 @@ class Placeholders:
         if not isinstance(value, str) or self._prefix.rstrip(":") not in value:
             return value
         for placeholder, secret in self.used.items():
-            plain = secret.value
-            for old, new in ((placeholder, plain), (quote(placeholder), quote(plain))):
+            plaintext = secret.value
+            for old, new in ((placeholder, plaintext), (quote(placeholder), quote(plaintext))):
                 if old in value:
                     value = value.replace(old, new)
-                    restored.add(plain)
+                    restored.add(plaintext)
         return value
 
     def _add(self, secret: str, pattern: str) -> str:

@@ -117,7 +117,7 @@ class CelSelectors:
         inventory: Inventory,
         request: PlanRequest,
     ) -> T:
-        """Call `function` with a matcher, in the isolation if the request has a selector."""
+        """Call `function` with a matcher, in isolation if the request has a selector."""
         has_selector = request.environment_selector or request.resource_selector
         isolation = self._isolation if has_selector else InThread()
         with reject_expensive_input("the selector"):

@@ -72,7 +72,11 @@ def _list_names(names: Any) -> str:
 
 
 class _Unknown(str):
-    """A text that is also each of its own keys, items and method results. It's empty in loops."""
+    """A stand-in for any value.
+
+    Looking up a key or an item, or calling it, returns the same string. Iterating over it yields
+    nothing.
+    """
 
     __slots__ = ()
 

@@ -94,7 +94,7 @@ def describe_field_errors(error: ValidationError, model: type[BaseModel]) -> lis
     return [
         FieldError(
             path=detail["loc"],
-            message=_describe(detail, detail["loc"], model),
+            message=_describe_error(detail, detail["loc"], model),
             missing=detail["type"] == "missing",
             unknown=detail["type"] == "extra_forbidden",
         )
@@ -102,7 +102,7 @@ def describe_field_errors(error: ValidationError, model: type[BaseModel]) -> lis
     ]
 
 
-def _describe(detail: Any, path: Sequence[str | int], model: type[BaseModel]) -> str:
+def _describe_error(detail: Any, path: Sequence[str | int], model: type[BaseModel]) -> str:
     kind = detail["type"]
     if kind == "extra_forbidden":
         return f"unknown key; {suggest(str(path[-1]), _list_keys(model, path[:-1]))}"

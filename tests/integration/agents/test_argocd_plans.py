@@ -95,7 +95,7 @@ async def test_fields_that_the_server_adds_or_leaves_out_are_no_change(world: Wo
 async def test_a_new_application_adds_every_object(world: World) -> None:
     world.repository.commit("head", {"app": chart()})
     outcome = await world.plan(an_application("web", a_source(revision="head")))
-    assert "there is no Application web yet: everything is an add" in outcome.message
+    assert "there is no Application web yet: all objects are new" in outcome.message
     for result in outcome.results:
         (change,) = result.resources
         assert (change.action, change.tags) == (Action.ADD, ("new target",))

@@ -175,13 +175,13 @@ class BackgroundPlans:
         """Cancel a plan, if it's running."""
         task = self._tasks.pop(id, None)
         if task is not None:
-            await _cancel([task])
+            await _cancel_tasks([task])
 
     async def close(self) -> None:
         """Cancel all plans."""
         tasks = list(self._tasks.values())
         self._tasks.clear()
-        await _cancel(tasks)
+        await _cancel_tasks(tasks)
 
     def _start(
         self, id: InvocationId, start: Callable[[], Awaitable[Outcome]]
@@ -202,7 +202,7 @@ async def _call(start: Callable[[], Awaitable[Outcome]]) -> Outcome:
     return await start()
 
 
-async def _cancel(tasks: "list[asyncio.Task[Outcome]]") -> None:
+async def _cancel_tasks(tasks: "list[asyncio.Task[Outcome]]") -> None:
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)

@@ -45,7 +45,7 @@ from foretell.ports import AgentTools
 
 NOT_HYDRATED = (
     "an Application with a sourceHydrator can only be planned for commits to its hydrated branch: "
-    "Argo CD does not show what it would hydrate from another one"
+    "Argo CD can't preview the hydration of other commits"
 )
 _TOOLS = ("helm", "kustomize", "plugin", "directory")
 _NO_CACHE_SINCE = (3, 2)

@@ -329,7 +329,7 @@ def describe_current(target: Target) -> str:
     """
     original, name = target.original, target.desired.name
     if original is None:
-        return f"there is no Application {name} yet: everything is an add"
+        return f"there is no Application {name} yet: all objects are new"
     sources, revisions = list_sources(original.spec), _list_synced_revisions(original)
     plural = "s" if len(sources) > 1 else ""
     if revisions is not None:

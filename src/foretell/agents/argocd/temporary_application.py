@@ -222,14 +222,14 @@ def restore_tracking(
         if not any(name in manifest for name in (recognizable, *renames.labels)):
             texts.append(manifest)
             continue
-        value = _rename_tracking(_parse(manifest), renames)
+        value = _rename_tracking(_parse_manifest(manifest), renames)
         texts.append(json.dumps(value))
         if recognizable in texts[-1]:
             leaks.append(_make_title(value))
     return texts, leaks
 
 
-def _parse(manifest: str) -> JsonMap:
+def _parse_manifest(manifest: str) -> JsonMap:
     try:
         value = json.loads(manifest)
     except ValueError as error:

@@ -132,9 +132,9 @@ class TerraformAgent(Agent):
         with mask_errors(prepared.references):
             program = await self._find_program(prepared.config.binary)
             repository = prepared.config.repository
-            place = RepositoryLocation(repository.url, repository.token or "")
+            location = RepositoryLocation(repository.url, repository.token or "")
             head = context.head if context.proposed else None
-            commit = await self._repositories.find(place, context.plan_id, side, head)
+            commit = await self._repositories.find(location, context.plan_id, side, head)
             tree = await self._repositories.check_out(commit)
             phases.begin("queue")
             async with self._slots.take():

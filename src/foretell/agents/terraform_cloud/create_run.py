@@ -67,9 +67,9 @@ async def upload_configuration(
 ) -> Progress:
     """Pack the commit's files, and upload them as a configuration version."""
     repository, context = invocation.config.repository, invocation.context
-    place = RepositoryLocation(repository.url, repository.token or "")
+    location = RepositoryLocation(repository.url, repository.token or "")
     commit = await invocation.repositories.find(
-        place, context.plan_id, invocation.side, context.head
+        location, context.plan_id, invocation.side, context.head
     )
     archive = await invocation.archives.pack(commit, repository.path, workspace.working_directory)
     created = await invocation.client.create_configuration_version(workspace.id)
@@ -101,7 +101,7 @@ async def create_run(invocation: Invocation, progress: Progress) -> Pending:
     queue, organization = invocation.run_queue, invocation.config.organization
     if ahead := await queue.reserve_slot(invocation.client, organization, invocation.id):
         reason = f"waiting: {ahead} runs are queued in the organization {organization}"
-        return _wait(invocation, progress, reason)
+        return _schedule_poll(invocation, progress, reason)
     workspace = await find_workspace(invocation)
     if invocation.context.attempt == 0:
         # The number of calls is unknown, so an earlier one may have created a run.
@@ -136,7 +136,7 @@ async def _create_run_from_upload(invocation: Invocation, progress: Progress) ->
             return _record_run(invocation, progress, lost_run)
     try:
         if not await is_uploaded(invocation, upload):
-            return _wait(invocation, progress, "the server is unpacking the configuration")
+            return _schedule_poll(invocation, progress, "the server is unpacking the configuration")
     except AgentUnavailable as error:
         return _retry_later(invocation, progress, error)
     body = _make_run_body(invocation, progress)
@@ -157,7 +157,7 @@ async def _create_run_from_upload(invocation: Invocation, progress: Progress) ->
     return _record_run(invocation, progress, run)
 
 
-def _wait(invocation: Invocation, progress: Progress, reason: str) -> Pending:
+def _schedule_poll(invocation: Invocation, progress: Progress, reason: str) -> Pending:
     """Return Pending until a run can be created. Raises AgentRejected after `queueTimeout`."""
     limit = invocation.config.queue_timeout
     remaining = limit - compute_time_since(progress.queued_at, invocation.clock.now())

@@ -55,7 +55,7 @@ async def follow_run(invocation: Invocation, progress: Progress) -> Outcome:
     run = await _read_run(invocation, progress.run)
     match run.stage:
         case Stage.QUEUED | Stage.PLANNING:
-            return await _wait(invocation, progress, run)
+            return await _schedule_poll(invocation, progress, run)
         case Stage.AWAITING_DECISION:
             return await _wait_for_decision(invocation, progress, await _add_plan(invocation, run))
         case Stage.FINISHED | Stage.SOFT_FAILED:
@@ -92,7 +92,7 @@ async def _add_plan(invocation: Invocation, run: Run) -> Run:
     return replace(run, plan=await invocation.client.get_plan(run.plan.id))
 
 
-async def _wait(invocation: Invocation, progress: Progress, run: Run) -> Pending:
+async def _schedule_poll(invocation: Invocation, progress: Progress, run: Run) -> Pending:
     now = invocation.clock.now()
     if run.stage is Stage.PLANNING and not progress.left_queue_at:
         progress = progress.update(left_queue_at=now.isoformat(), polls=0)

@@ -67,7 +67,7 @@ class RunQueue:
         self._slots: dict[InvocationId, _Slot] = {}
 
     async def reserve_slot(self, client: Client, organization: str, id: InvocationId) -> int:
-        """Return 0 if a run may be created now, else the number of runs ahead."""
+        """Return 0 if a run may be created now, otherwise the number of runs ahead."""
         queue = f"{client.name}:{organization}"
         capacity = await self._read_capacity(client, organization, queue)
         slots = self._list_slots(queue)

@@ -246,7 +246,7 @@ _BY_STATUS = {403: Missing.FORBIDDEN, 404: Missing.FORBIDDEN, 422: Missing.TOO_O
 
 @dataclass(frozen=True, slots=True)
 class PlanOutput:
-    """The plan's JSON, empty if neither form is readable. `note` says what is missing.
+    """The plan's JSON, empty if neither form is readable. `note` explains any missing details.
 
     It can be large, so it's parsed only in isolation. `is_full` is false for the redacted form.
     """

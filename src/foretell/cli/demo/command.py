@@ -43,7 +43,7 @@ def demo(
       foretell plan --local -f /tmp/shop/inventory.yaml --base 1.8.2 --head 1.9.0
     """
     with tempfile.TemporaryDirectory(prefix="foretell-demo-") as folder:
-        reports = asyncio.run(_plan(read_settings(), keep or Path(folder) / "shop"))
+        reports = asyncio.run(_plan_example(read_settings(), keep or Path(folder) / "shop"))
     write_reports(reports, output)
     code = choose_worst_exit_code(reports, detailed=True, allow_empty=False)
     if output is Output.TABLE:
@@ -70,7 +70,7 @@ To do the same on a server:
     {find_program_name()} serve --demo"""
 
 
-async def _plan(settings: Settings, folder: Path) -> list[PlanReport]:
+async def _plan_example(settings: Settings, folder: Path) -> list[PlanReport]:
     helm = await find_or_download_helm(settings.cache_dir, find_configured_helm(settings))
     repository = await make_repository(folder)
     options = LocalPlan(repository.path / "inventory.yaml", BASE_TAG, HEAD_TAG)

@@ -226,8 +226,8 @@ def _print_affected(all_affected: Sequence[Affected], total: int) -> None:
 def _select_deployments(inventories: Inventories, slug: str) -> list[Deployment]:
     """Return the deployments of both sides: a removed one is only in the current inventory."""
     current, proposed = inventories.current.inventory, inventories.proposed.inventory
-    both = (*current.deployments, *proposed.deployments)
-    deployments = {deployment.slug: deployment for deployment in both}
+    all_deployments = (*current.deployments, *proposed.deployments)
+    deployments = {deployment.slug: deployment for deployment in all_deployments}
     if slug and slug not in deployments:
         affected = ", ".join(sorted(deployments)) or "none"
         raise InvalidRequest(f"the change doesn't affect deployment {slug!r}. Affected: {affected}")

@@ -246,8 +246,8 @@ def _select_deployments(
     base: InventoryRevision, head: InventoryRevision, slug: str
 ) -> list[Deployment]:
     """Return the head's deployments and the removed ones, which only the base has."""
-    both = (*base.loaded.inventory.deployments, *head.loaded.inventory.deployments)
-    deployments = {deployment.slug: deployment for deployment in both}
+    all_deployments = (*base.loaded.inventory.deployments, *head.loaded.inventory.deployments)
+    deployments = {deployment.slug: deployment for deployment in all_deployments}
     if not slug:
         return [deployments[slug] for slug in sorted(deployments)]
     if slug not in deployments:
@@ -279,5 +279,5 @@ async def _print_rule_warnings(validator: Validator, policies: Iterable[Policy])
 
 def _merge_policies(base: InventoryRevision, head: InventoryRevision) -> list[Policy]:
     """Return the base's policies and the head's new ones."""
-    both = (*head.loaded.inventory.policies, *base.loaded.inventory.policies)
-    return [*{policy.name: policy for policy in both}.values()]
+    policies = (*head.loaded.inventory.policies, *base.loaded.inventory.policies)
+    return [*{policy.name: policy for policy in policies}.values()]

@@ -160,12 +160,12 @@ def make_slugs(paths: Sequence[str]) -> list[str]:
 
     A slug that is too long or not unique ends in a digest of its path.
     """
-    plain = ["root" if path == "." else _make_slug(path) for path in paths]
+    slugs = ["root" if path == "." else _make_slug(path) for path in paths]
     return [
         slug
-        if 0 < len(slug) <= _MAX_SLUG_LENGTH and plain.count(slug) == 1
+        if 0 < len(slug) <= _MAX_SLUG_LENGTH and slugs.count(slug) == 1
         else _append_digest(path, slug)
-        for path, slug in zip(paths, plain, strict=True)
+        for path, slug in zip(paths, slugs, strict=True)
     ]
 
 

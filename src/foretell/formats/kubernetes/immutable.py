@@ -108,15 +108,15 @@ def find_immutable_changes(kind: GroupKind, before: Value, after: Value) -> list
     fields = [
         field
         for field in _IMMUTABLE.get(kind, ())
-        if _get(before, field) != _get(after, field)
+        if _get_field(before, field) != _get_field(after, field)
         and not _is_only_default(before, after, field)
         and not _is_elastic_job(after, field)
     ]
-    if _get(before, "spec.type") != "ExternalName":
+    if _get_field(before, "spec.type") != "ExternalName":
         fields += [
             field
             for field in _KEPT_IF_ABSENT.get(kind, ())
-            if _get(after, field) not in (None, "", _get(before, field))
+            if _get_field(after, field) not in (None, "", _get_field(before, field))
         ]
     match kind:
         case ("", "Service"):
@@ -133,7 +133,7 @@ def find_immutable_changes(kind: GroupKind, before: Value, after: Value) -> list
     return fields
 
 
-def _get(value: Any, field: str) -> Any:
+def _get_field(value: Any, field: str) -> Any:
     for step in field.split("."):
         value = value.get(step) if isinstance(value, dict) else None
     return value
@@ -141,7 +141,11 @@ def _get(value: Any, field: str) -> Any:
 
 def _is_only_default(before: Value, after: Value, field: str) -> bool:
     """Return whether one side writes the default value and the other side leaves it out."""
-    values = [value for value in (_get(before, field), _get(after, field)) if value is not None]
+    values = [
+        value
+        for value in (_get_field(before, field), _get_field(after, field))
+        if value is not None
+    ]
     return len(values) == 1 and values[0] == _DEFAULTS.get(field)
 
 
@@ -149,22 +153,28 @@ def _is_elastic_job(after: Value, field: str) -> bool:
     """Return whether an indexed Job changes its completions together with its parallelism."""
     return (
         field == "spec.completions"
-        and _get(after, "spec.completionMode") == "Indexed"
-        and _get(after, field) == _get(after, "spec.parallelism")
+        and _get_field(after, "spec.completionMode") == "Indexed"
+        and _get_field(after, field) == _get_field(after, "spec.parallelism")
     )
 
 
 def _find_load_balancer_changes(before: Value, after: Value) -> list[str]:
     """Return the class field if it changes while the Service remains a LoadBalancer."""
     field = "spec.loadBalancerClass"
-    is_load_balancer = all(_get(side, "spec.type") == "LoadBalancer" for side in (before, after))
-    return [field] if is_load_balancer and _get(before, field) != _get(after, field) else []
+    is_load_balancer = all(
+        _get_field(side, "spec.type") == "LoadBalancer" for side in (before, after)
+    )
+    return (
+        [field]
+        if is_load_balancer and _get_field(before, field) != _get_field(after, field)
+        else []
+    )
 
 
 def _find_storage_decrease(before: Value, after: Value) -> list[str]:
     """Return the storage field if the volume gets smaller, which Kubernetes rejects."""
     field = "spec.resources.requests.storage"
-    old, new = parse_quantity(_get(before, field)), parse_quantity(_get(after, field))
+    old, new = parse_quantity(_get_field(before, field)), parse_quantity(_get_field(after, field))
     return [field] if old is not None and new is not None and new < old else []
 
 

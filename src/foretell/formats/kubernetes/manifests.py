@@ -104,7 +104,9 @@ def _read_render(
     overridden: list[Manifest] = []
     warnings = list(warnings)
     for value, location in objects:
-        manifest = Manifest(_identify(value, location, scopes, default_namespace), value, location)
+        manifest = Manifest(
+            _read_identity(value, location, scopes, default_namespace), value, location
+        )
         if manifest.identity.name.endswith(GENERATED) or read_hook_phases(value):
             hooks_and_generated.append(manifest)
             continue
@@ -123,7 +125,9 @@ def _read_render(
     return Render((*unique.values(), *hooks_and_generated), tuple(warnings), tuple(overridden))
 
 
-def _identify(value: Value, location: str, scopes: "_Scopes", default_namespace: str) -> Identity:
+def _read_identity(
+    value: Value, location: str, scopes: "_Scopes", default_namespace: str
+) -> Identity:
     kind = read_group_kind(value)
     metadata = value.get("metadata")
     subject = f"{location}, a {kind[1]}"

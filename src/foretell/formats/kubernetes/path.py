@@ -64,7 +64,7 @@ def is_equal(before: Any, after: Any) -> bool:
 def find_by_pointer(value: Any, pointer: str) -> Iterator[Path]:
     """Find the paths of a JSON pointer (RFC 6901), in which `*` matches any one segment."""
     if steps := _split_pointer(pointer):
-        yield from _follow(value, steps, ())
+        yield from _follow_steps(value, steps, ())
 
 
 @lru_cache(maxsize=1024)
@@ -75,12 +75,12 @@ def _split_pointer(pointer: str) -> tuple[str, ...]:
     return tuple(step.replace("~1", "/").replace("~0", "~") for step in steps)
 
 
-def _follow(value: Any, steps: tuple[str, ...], path: Path) -> Iterator[Path]:
+def _follow_steps(value: Any, steps: tuple[str, ...], path: Path) -> Iterator[Path]:
     if not steps:
         yield path
         return
     for step, item in _list_items(value) if steps[0] == "*" else _find_items(value, steps[0]):
-        yield from _follow(item, steps[1:], (*path, step))
+        yield from _follow_steps(item, steps[1:], (*path, step))
 
 
 def _find_items(value: Any, step: str) -> Iterator[tuple[str | int, Any]]:

@@ -54,7 +54,7 @@ class _Hunk(NamedTuple):
         return " -0,0 " in head or " +0,0 " in head
 
     def estimate_minimum(self) -> int:
-        """Return how many characters it takes even if space is short, with its overhead."""
+        """Return the minimum number of characters that the hunk needs, including its overhead."""
         return self.overhead + (
             0 if self.is_whole_object else min(len(self.text), _MAX_UNCUT_LENGTH // 2)
         )

@@ -110,7 +110,7 @@ def fit_folds(head: str, folds: Sequence[Fold], limit: int, footer: str = "") ->
     If anything is omitted, `footer` follows, which says where to find the full plan.
     """
     budget = limit - len(head) - len("\n")
-    if fits(folds, budget):
+    if _can_fit_all(folds, budget):
         return "\n\n".join([head, *map(render_fold, folds)]) + "\n"
     budget -= len(describe_missing_diffs(len(folds))) + len(footer) + 2 * _SEPARATOR_LENGTH
     diffs = (
@@ -127,7 +127,7 @@ def fit_folds(head: str, folds: Sequence[Fold], limit: int, footer: str = "") ->
     return cut("\n\n".join([head, *parts, *notes]) + "\n", limit)
 
 
-def fits(folds: Sequence[Fold], budget: int) -> bool:
+def _can_fit_all(folds: Sequence[Fold], budget: int) -> bool:
     """Return whether all folds fit in `budget` without truncation."""
     return (
         sum(len(fold.diff) for fold in folds) <= budget and sum(map(Fold.measure, folds)) <= budget

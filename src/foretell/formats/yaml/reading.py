@@ -79,10 +79,10 @@ def load_documents(
     cache = {} if cache is None else cache
     documents: list[Document] = []
     number = 0
-    for part in _split(_decode(text, source, limits)):
+    for part in _split_stream(_decode_text(text, source, limits)):
         parsed = cache.get(part.text)
         if parsed is None:
-            parsed = cache[part.text] = _parse(part, source, limits, number)
+            parsed = cache[part.text] = _parse_part(part, source, limits, number)
         document_text = part.text if len(parsed) == 1 else ""
         for value, line, repeated in parsed:
             number += 1
@@ -99,7 +99,7 @@ def load_documents(
     return documents
 
 
-def _decode(text: str | bytes, source: str, limits: Limits) -> str:
+def _decode_text(text: str | bytes, source: str, limits: Limits) -> str:
     if isinstance(text, bytes):
         encoding = next(
             (name for mark, name in _BYTE_ORDER_MARKS if text.startswith(mark)), "utf-8"
@@ -126,7 +126,7 @@ class _Part:
     line: int
 
 
-def _split(text: str) -> Iterator[_Part]:
+def _split_stream(text: str) -> Iterator[_Part]:
     """Split the stream at each line that begins with `---`, even inside quotes.
 
     A stream with a directive (`%YAML`) stays whole, because the directive belongs to the `---`
@@ -145,7 +145,7 @@ def _split(text: str) -> Iterator[_Part]:
         line += part.count("\n")
 
 
-def _parse(part: _Part, source: str, limits: Limits, preceding: int) -> list[ParsedDocument]:
+def _parse_part(part: _Part, source: str, limits: Limits, preceding: int) -> list[ParsedDocument]:
     documents: list[ParsedDocument] = []
     try:
         start = _JSON_START.match(part.text)

@@ -1,6 +1,7 @@
 """Check the configs of an inventory with the installed agents.
 
-These checks need no YAML, so a server can read that in a child process, which has no agents.
+These checks are separate from parsing, because a server parses the YAML in a child process that has
+no agents.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -24,8 +25,8 @@ TYPES_WITHOUT_PLAN = frozenset({"github-actions"})
 class ChecksConfig(Protocol):
     """An agent that can check its config before a plan.
 
-    Templates and references may stand for values. `partial`: another layer of the config may still
-    add missing keys.
+    Templates and references may stand for values. If `partial` is set, another layer of the config
+    may still add missing keys.
     """
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]: ...
@@ -33,7 +34,7 @@ class ChecksConfig(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ConfigProblem:
-    """A problem whose line isn't looked up yet."""
+    """A problem whose line number hasn't been looked up yet."""
 
     file: str
     path: Path
@@ -42,14 +43,17 @@ class ConfigProblem:
 
 @dataclass(frozen=True, slots=True)
 class AgentConfigs:
-    """The job agents, and the config and job agents of each deployment, after file and path."""
+    """The job agents, and each deployment's config and agents.
+
+    Each entry starts with its file and path.
+    """
 
     specs: Sequence[tuple[str, Path, AgentSpec]]
     deployments: Sequence[tuple[str, Path, JsonObject, Sequence[AgentSpec]]]
 
 
 def collect_configs(parts: Parts, inventory: Inventory, targets: Targets) -> AgentConfigs:
-    """Return what the agents check, in the order of the files."""
+    """Return the configs for the agents to check, in the order of the files."""
     specs = {spec.name: spec for spec in inventory.agents}
     return AgentConfigs(
         [(source.name, path, specs[part.name]) for source, path, part in parts.agents],
@@ -70,7 +74,7 @@ def check_configs(
 
 
 def add_lines(problems: Sequence[ConfigProblem], files: Mapping[str, str]) -> list[Problem]:
-    """Return the problems with their lines. `files` has the texts by name."""
+    """Return the problems with line numbers. `files` maps file names to their contents."""
     sources = {name: SourceFile(name, None, text) for name, text in files.items()}
     return [sources[item.file].make_problem(item.path, item.message) for item in problems]
 

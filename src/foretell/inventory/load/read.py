@@ -95,10 +95,10 @@ def parse_inventory(
 async def parse_untrusted_inventory(
     files: Mapping[str, str], agents: Agents, isolation: Isolation
 ) -> LoadedInventory:
-    """Return what `parse_inventory` does, except for `targets`.
+    """Parse an inventory like `parse_inventory`, but leave `targets` empty.
 
-    YAML, templates and selectors are read in `isolation`. Raises InvalidRequest, also if that
-    exceeds a limit.
+    YAML, templates and selectors are read in `isolation`. Raises InvalidRequest if the inventory is
+    invalid, or if reading it exceeds a limit.
     """
     with reject_expensive_input("reading the inventory"):
         loaded, configs = await isolation.run(_parse_without_agents, files)
@@ -122,7 +122,7 @@ def _parse_files(
         for name, text in files.items()
         if name.endswith(_EXTENSIONS)
     ]
-    parts, workspace = _validate(sources)
+    parts, workspace = _validate_schema(sources)
     rule_files = _RuleFiles(read_file or _read_from(files))
     _raise_if_any(find_problems(parts, rule_files.check))
     inventory = build_inventory(workspace, parts, rule_files.read)
@@ -149,7 +149,7 @@ def _raise_if_any(problems: Sequence[Problem]) -> None:
         raise InvalidRequest(f"the inventory has {count}", problems[:_MAX_PROBLEMS])
 
 
-def _validate(sources: Sequence[SourceFile]) -> tuple[Parts, str]:
+def _validate_schema(sources: Sequence[SourceFile]) -> tuple[Parts, str]:
     """Return the items of all files, and the slug of their workspace."""
     parts, problems = Parts(), []
     workspaces: dict[str, str] = {}
