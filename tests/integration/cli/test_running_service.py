@@ -42,7 +42,7 @@ async def test_a_service_sweeps_at_its_start_and_regularly() -> None:
     tasks = Tasks()
     backend: Any = SimpleNamespace(
         agents=SimpleNamespace(list_problems=dict),
-        queue=Queue,
+        make_queue=Queue,
         settings=SimpleNamespace(sweep_every=timedelta(milliseconds=1)),
         tasks=tasks,
     )
