@@ -41,6 +41,7 @@ APPLICATION = {
         (HELM, {"namespace": TAG}),
         (HELM, {"valuesFiles": [f"{TAG}.yaml"]}),
         (make_config_reader("manifests"), {"path": f"apps/{TAG}"}),
+        (make_config_reader("kustomize"), {"kustomization": {"components": [TAG]}}),
         (TERRAFORM, {"varFiles": [TAG]}),
         (TERRAFORM, {"repository": {"path": "{{ version.config.map | join }}"}}),
         (TERRAFORM, {"repository": {"path": "{{ 'a' if version.config.live else 'b' }}"}}),

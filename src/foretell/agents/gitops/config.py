@@ -52,6 +52,9 @@ def make_config_reader(agent: str) -> ConfigReader[FolderConfig]:
         agent,
         FolderConfig,
         version_keys=("revision", "images"),
-        addresses=("allowedSources", "namespace", "path", "repoAliases", "repoURL"),
+        addresses=(
+            *("allowedSources", "namespace", "path", "repoAliases", "repoURL"),
+            *("kustomization.components", "kustomization.namespace", "kustomization.resources"),
+        ),
         connection_keys=("repoURL", "revision", "allowedSources"),
     )
