@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.encoded_text import decode_text
+from foretell.formats.secrets.change_notes import note_changes
 from foretell.formats.secrets.marks import parse_path_rule, read_schema_marks, share_marks
 from foretell.formats.secrets.masking import Secrets, mask_credentials
 from foretell.formats.secrets.names import DEFAULT_NAMES
@@ -30,7 +31,7 @@ def mask_pair(secrets: Secrets, before, after, old=None, new=None):
     """Mask both sides of a change."""
     old, new = share_marks(before, after, old, new)
     was, now = secrets.mask_value(before, old), secrets.mask_value(after, new)
-    return was, secrets.note_changes(before, after, was, now)
+    return was, note_changes(secrets, before, after, was, now)
 
 
 def b64(text: str) -> str:

@@ -22,7 +22,8 @@ from foretell.formats.kubernetes.pairing import Pair
 from foretell.formats.kubernetes.path import is_equal
 from foretell.formats.kubernetes.sides import Sides
 from foretell.formats.line_endings import unify_line_endings
-from foretell.formats.secrets.names import is_secret_manifest
+from foretell.formats.secrets.change_notes import note_changes
+from foretell.formats.secrets.members import is_secret_manifest
 from foretell.formats.yaml import Writer
 
 SUPPRESSED_TAG = "suppressed"
@@ -112,7 +113,7 @@ class Differ:
         old_value, new_value = self._secrets.mask_value(before), self._secrets.mask_value(after)
         has_leak = new_value is not after and not is_secret_manifest(after)
         return _MaskedPair(
-            old_value, self._secrets.note_changes(before, after, old_value, new_value), has_leak
+            old_value, note_changes(self._secrets, before, after, old_value, new_value), has_leak
         )
 
     def _write(self, value: Value | None) -> str:

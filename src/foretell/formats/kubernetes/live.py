@@ -9,7 +9,7 @@ from typing import Any
 
 from foretell.formats.kubernetes.normalize import remove_empty_metadata
 from foretell.formats.kubernetes.secret_values import normalize_secret
-from foretell.formats.secrets.names import is_secret_manifest
+from foretell.formats.secrets.members import is_secret_manifest
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _SERVER_METADATA = (

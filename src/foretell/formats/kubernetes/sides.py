@@ -23,7 +23,7 @@ from foretell.formats.kubernetes.path import (
     replace_at,
 )
 from foretell.formats.secrets.masking import Secrets
-from foretell.formats.secrets.names import is_secret_manifest
+from foretell.formats.secrets.members import is_secret_manifest
 
 Objects = dict[Identity, dict[str, Any]]
 

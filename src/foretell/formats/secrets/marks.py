@@ -14,7 +14,9 @@ Mark = Any
 
 WILDCARD: Final = "*"
 PUBLIC: Final = "public"
-"""Marks a value that is never secret, such as a word of the program."""
+"""Marks a value that is never secret, such as the type of a resource."""
+REPEATED: Final = "repeated"
+"""Marks a tree that many resources share, such as `after_unknown`, so that it's masked once."""
 
 
 def merge_marks(first: Mark, second: Mark) -> Mark:
@@ -106,8 +108,9 @@ def remove_marked_keys(tree: Any, mark: Mark) -> Any:
     if mark is True:
         return False
     if isinstance(tree, dict):
-        return {
-            key: remove_marked_keys(item, get_member_mark(mark, key)) for key, item in tree.items()
+        marks = get_member_marks(mark, tree)
+        return tree | {
+            key: remove_marked_keys(tree[key], marks[key]) for key in marks if key in tree
         }
     return [
         remove_marked_keys(item, get_member_mark(mark, index)) for index, item in enumerate(tree)

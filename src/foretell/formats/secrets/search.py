@@ -24,9 +24,11 @@ _NEVER_ESCAPED: Final = re.compile(r"[A-Za-z0-9._~-]*+")
 _BASE64 = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=")
 _MAX_WINDOW: Final = 64
 """The search looks at this many characters of a secret first."""
+_FEW_NEEDLES: Final = 50
+"""Up to this number, searching for each string is faster than the single pass."""
 _COMPARISONS: Final = 100_000
 _COMPARISONS_PER_CHARACTER: Final = 10
-"""What a text may cost. Real plans need less than one comparison per character."""
+"""The budget for a text. Real plans need less than one comparison per character."""
 
 
 class KnownSecrets:
@@ -118,8 +120,7 @@ def _list_base64_forms(text: str) -> Iterator[str]:
 
 
 def _extend_to_run(text: str, span: Span) -> Span:
-    """Return the whole base64 text around an encoded secret, because its edges contain parts of
-    it."""
+    """Return the whole base64 text around an encoded secret, whose edges have bits of it."""
     start, end = span
     while start > 0 and text[start - 1] in _BASE64:
         start -= 1
@@ -139,7 +140,7 @@ class Finder:
         longest_first = sorted(set(needles), key=len, reverse=True)
         self._window = min((*map(len, longest_first), _MAX_WINDOW)) if longest_first else 0
         self._block = min(4 if len(longest_first) > 1000 else 3, self._window)
-        self._far = self._window - self._block + 1
+        self._max_shift = self._window - self._block + 1
         self._shifts: dict[str, int] = {}
         self._needles = frozenset(longest_first)
         self._lengths: dict[str, dict[int, None]] = {}
@@ -152,17 +153,19 @@ class Finder:
         for end in range(self._block, self._window + 1):
             block = needle[end - self._block : end]
             shift = self._window - end
-            self._shifts[block] = min(self._shifts.get(block, self._far), shift)
+            self._shifts[block] = min(self._shifts.get(block, self._max_shift), shift)
 
     def find(self, text: str) -> list[tuple[int, str]]:
         """Return (start, string) of every occurrence, including overlapping ones."""
-        window, block, far = self._window, self._block, self._far
+        if len(self._needles) <= _FEW_NEEDLES and not any(map(text.__contains__, self._needles)):
+            return []
+        window, block, max_shift = self._window, self._block, self._max_shift
         shift_of, lengths_of = self._shifts.get, self._lengths.get
         end, length = window, len(text)
         hits: list[tuple[int, str]] = []
         budget = _COMPARISONS + _COMPARISONS_PER_CHARACTER * length
         while end <= length and window:
-            shift = shift_of(text[end - block : end], far)
+            shift = shift_of(text[end - block : end], max_shift)
             if shift:
                 end += shift
                 continue

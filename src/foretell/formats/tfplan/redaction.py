@@ -6,8 +6,10 @@ from dataclasses import dataclass, field
 from functools import reduce
 from typing import Any, Final
 
+from foretell.formats.secrets.change_notes import note_changes
 from foretell.formats.secrets.marks import (
     PUBLIC,
+    REPEATED,
     Mark,
     cut_path_at_mark,
     get_member_mark,
@@ -31,6 +33,9 @@ _CHANGES: Final = ("resource_changes", "resource_drift", "deferred_changes", "ou
 _BOTH_SIDES: Final = {"before": True, "after": True}
 _PROGRAM_WORDS: Final = dict.fromkeys(("action_reason", "mode", "provider_name", "type"), PUBLIC)
 """Members of a change with words of Terraform, which are never secret."""
+_FLAG_TREES: Final = dict.fromkeys(
+    ("after_unknown", "before_sensitive", "after_sensitive"), REPEATED
+)
 _SCHEMAS: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
 _NAMING: Final = re.compile(NAMING_ATTRIBUTE)
 _KEEPS_SECRETS: Final = re.compile(
@@ -165,12 +170,14 @@ def _note_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
         }
     marked = merge_marks(get_member_mark(mark, "before"), get_member_mark(mark, "after"))
     paths = value.get("replace_paths") or ()
-    sides = (side.get(key) for side in (value, masked) for key in ("before", "after"))
+    sides = value.get("before"), value.get("after"), masked.get("before"), masked.get("after")
     return {
         **masked,
-        "after": secrets.note_changes(*sides),
-        "after_unknown": secrets.mask_value(remove_marked_keys(value.get("after_unknown"), marked)),
-        "replace_paths": secrets.mask_value([cut_path_at_mark(path, marked) for path in paths]),
+        "after": note_changes(secrets, *sides),
+        "after_unknown": secrets.mask_value(
+            remove_marked_keys(value.get("after_unknown"), marked), REPEATED
+        ),
+        "replace_paths": [secrets.mask_value(cut_path_at_mark(path, marked)) for path in paths],
     }
 
 
@@ -225,7 +232,7 @@ class _DocumentMarks:
         if old != new:
             old, new = share_marks(change.get("before"), change.get("after"), old, new)
         sides = {"before": merge_marks(old, own), "after": merge_marks(new, own), "actions": PUBLIC}
-        return {**_PROGRAM_WORDS, "change": sides}
+        return {**_PROGRAM_WORDS, "change": sides | _FLAG_TREES}
 
     def _mark_by_type(self, entry: Mapping[str, Any]) -> Mark:
         """Return the marks from schemas and path rules for this type of resource."""
@@ -262,7 +269,7 @@ class _DocumentMarks:
         marked = merge_marks(
             normalise_mark(resource.get("sensitive_values")), self._mark_by_type(resource)
         )
-        return {**_PROGRAM_WORDS, "values": marked}
+        return {**_PROGRAM_WORDS, "values": marked, "sensitive_values": REPEATED}
 
 
 def _mark_configured_module(module: Mapping[str, Any]) -> Mark:
