@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from foretell.formats.secrets.marks import Mark, get_member_mark, normalise_mark
 from foretell.formats.secrets.masking import MASK
-from foretell.formats.secrets.names import DEFAULT_NAMES
+from foretell.formats.secrets.names import Names
 from foretell.formats.secrets.values import is_harmless
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import (
@@ -49,7 +49,9 @@ class Masker:
         environment = {
             name: os.fsencode(value).decode(errors="replace") for name, value in environment.items()
         }
-        variables = (value for name, value in environment.items() if _is_secret(name, value))
+        variables = (
+            value for name, value in environment.items() if _is_secret(name, value, rules.names)
+        )
         self.rules = replace(rules, secrets=rules.secrets.union(variables))
         self._possible_secrets = self.rules.secrets | {
             value
@@ -88,7 +90,7 @@ class Masker:
         rules = replace(self.rules, secrets=values, patterns=self.rules.patterns + patterns)
         secrets = collect_secrets(*self._plans, rules=rules)
         masked = _SOURCE_EXCERPT.sub("", secrets.mask_text(output))
-        return read_diagnostics(masked).replace(MASK, SENSITIVE)
+        return read_diagnostics(masked, names=rules.names).replace(MASK, SENSITIVE)
 
 
 def find_marked_strings(value: Any, mark: Mark) -> Iterator[str]:
@@ -121,9 +123,9 @@ def _find_sensitive_values(plan: Plan) -> Iterator[str]:
         yield from find_marked_strings(resource.get("values"), mark)
 
 
-def _is_secret(name: str, value: str) -> bool:
+def _is_secret(name: str, value: str, names: Names) -> bool:
     is_unusual_input = name.startswith("TF_VAR_") and not is_harmless(value)
-    return is_unusual_input or DEFAULT_NAMES.is_secret(name, is_variable=True)
+    return is_unusual_input or names.is_secret(name, is_variable=True)
 
 
 def _count_bytes(text: str) -> int:

@@ -18,7 +18,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidReque
 from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Done, Leftovers, Outcome, join_notes
 from foretell.formats.secrets.masking import Secrets as KnownSecrets
-from foretell.formats.secrets.names import DEFAULT_NAMES
+from foretell.formats.secrets.names import DEFAULT_NAMES, Names
 from foretell.formats.secrets.values import is_harmless
 from foretell.formats.tfplan.fingerprint import make_fingerprint
 from foretell.formats.tfplan.hash import choose_plan_key
@@ -54,7 +54,10 @@ class SelectedVariables:
 
 
 def select_variables(
-    names: Sequence[str], secrets: Secrets, allowed: Sequence[str] | None
+    names: Sequence[str],
+    secrets: Secrets,
+    allowed: Sequence[str] | None,
+    secret_names: Names = DEFAULT_NAMES,
 ) -> SelectedVariables:
     """Return the environment variables for the program. If `allowed` is None, all are allowed.
 
@@ -67,13 +70,15 @@ def select_variables(
             "FORETELL_TERRAFORM_ENV"
         )
     variables = {name: secrets.reveal({"env": name}).value for name in names}
-    hidden = frozenset(value for name, value in variables.items() if _is_secret(name, value))
+    hidden = frozenset(
+        value for name, value in variables.items() if _is_secret(name, value, secret_names)
+    )
     return SelectedVariables(variables, hidden)
 
 
-def _is_secret(name: str, value: str) -> bool:
+def _is_secret(name: str, value: str, secret_names: Names) -> bool:
     """Return whether a variable is secret: `AWS_REGION=eu-west-1` isn't."""
-    return DEFAULT_NAMES.is_secret(name, is_variable=True) or not is_harmless(value)
+    return secret_names.is_secret(name, is_variable=True) or not is_harmless(value)
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +164,9 @@ class TerraformAgent(Agent):
         with mask_errors(revealed.secrets):
             config = CONFIG.read(revealed.value)
         allowed = None if self._trusted else self._settings.terraform_env
-        env = select_variables(config.env, self._tools.secrets, allowed)
+        env = select_variables(
+            config.env, self._tools.secrets, allowed, choose_names(context.compare)
+        )
         key = choose_plan_key(config.plan_key, self._tools.key, context)
         secrets = revealed.secrets | env.secrets
         return _PreparedSide(config, key, env.variables, revealed.secrets, secrets)
@@ -184,9 +191,11 @@ class TerraformAgent(Agent):
         path = config.repository.path
         async with self._plans.create_folder(context.invocation_id, tree, path) as folder:
             var_files = [_check_var_file(folder, name) for name in config.var_files]
-            terraform = Commands(program, folder, config.timeout, prepared.variables, prepared.mask)
-            output = await self._run(terraform, config, var_files, destroy=not context.proposed)
             rules = Rules(choose_names(context.compare), prepared.secrets)
+            terraform = Commands(
+                program, folder, config.timeout, prepared.variables, prepared.mask, rules.names
+            )
+            output = await self._run(terraform, config, var_files, destroy=not context.proposed)
             result = await self._tools.isolation.run(_read_plan, output, prepared.key, rules)
             is_new = terraform.has_no_state()
         notes = [_NO_STATE_NOTE, *result.notes] if is_new else [*result.notes]

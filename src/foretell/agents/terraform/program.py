@@ -12,8 +12,9 @@ from typing import Any, Final
 
 from foretell.agents.terraform.running_plans import DATA_DIR, WorkingDirectory
 from foretell.domain.errors import AgentError, AgentRejected, InvalidRequest
+from foretell.formats.secrets.names import DEFAULT_NAMES, Names
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.redaction import collect_secrets
+from foretell.formats.tfplan.redaction import Rules, collect_secrets
 from foretell.kit.process import (
     Completed,
     Limits,
@@ -77,6 +78,7 @@ class Commands:
     timeout: timedelta
     environment: Mapping[str, str] = field(repr=False)
     mask: Callable[[str], str] = str
+    names: Names = DEFAULT_NAMES
     started: float = field(default_factory=lambda: asyncio.get_running_loop().time())
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
@@ -136,7 +138,7 @@ class Commands:
             return error
         document = await self._run("show", "-no-color", "-json", str(self.folder.plan_file))
         try:
-            mask = collect_secrets(parse(document.stdout)).mask_text
+            mask = collect_secrets(parse(document.stdout), rules=Rules(self.names)).mask_text
         except InvalidRequest:
             return error
         return replace(self, mask=lambda text: mask(self.mask(text)))._explain_failure(
@@ -184,7 +186,9 @@ class Commands:
             self.folder.root / "tree": "",
             self.folder.root: "",
         }
-        return make_error(f"{self.program.name} {step}", output, path_prefixes, self.mask)
+        return make_error(
+            f"{self.program.name} {step}", output, path_prefixes, self.mask, self.names
+        )
 
     async def _run(self, *arguments: str, env: Mapping[str, str] | None = None) -> Completed:
         argv = [str(self.program.path), *arguments]

@@ -24,6 +24,7 @@ from foretell.agents.terraform_cloud.run import Run, RunPlan, Stage
 from foretell.domain.digest import Key
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.domain.result import Action, Done, KindResult, Outcome, Phase, ResourceChange
+from foretell.formats.secrets.names import Names
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import Rules, collect_secrets
 from foretell.formats.tfplan.result import PLAN_KIND, PlanResult, make_plan_result
@@ -94,10 +95,9 @@ class PlanLog:
     errors: tuple[str, ...] = ()
     end: str = ""
 
-    @property
-    def reason(self) -> str:
-        """Why the plan failed, or ""."""
-        return read_diagnostics("; ".join(self.errors[:_MAX_DIAGNOSTICS]) or self.end)
+    def describe_failure(self, names: Names) -> str:
+        """Return why the plan failed, or ""."""
+        return read_diagnostics("; ".join(self.errors[:_MAX_DIAGNOSTICS]) or self.end, names=names)
 
 
 async def read_plan_log(urls: SignedUrls, url: str, *, secure: bool) -> PlanLog:
@@ -367,17 +367,18 @@ async def read_plan(
 
 async def _read_failure_reason(invocation: Invocation, plan: RunPlan | None) -> str:
     """Return why the plan failed. Mask sensitive values, which Terraform may quote."""
-    reason = invocation.secrets.mask((await _read_log(invocation, plan)).reason)
+    names = choose_names(invocation.context.compare)
+    reason = invocation.secrets.mask((await _read_log(invocation, plan)).describe_failure(names))
     if plan is None or not reason:
         return reason
     output = await read_plan_output(invocation, plan.id, wait=False)
     if output is None or not output.document:
         return reason
-    return await invocation.isolation.run(_mask_secrets, reason, output.document)
+    return await invocation.isolation.run(_mask_secrets, reason, output.document, names)
 
 
-def _mask_secrets(text: str, document: bytes) -> str:
-    return collect_secrets(parse(document)).mask_text(text)
+def _mask_secrets(text: str, document: bytes, names: Names) -> str:
+    return collect_secrets(parse(document), rules=Rules(names)).mask_text(text)
 
 
 async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan) -> PlanResult:

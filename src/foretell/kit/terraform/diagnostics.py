@@ -6,12 +6,13 @@ with their values.
 
 import re
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.formats.secrets.masking import MASK, mask_credentials
-from foretell.formats.secrets.names import DEFAULT_NAMES
+from foretell.formats.secrets.names import DEFAULT_NAMES, Names
 
 MAX_CHARS: Final = 1500
 NO_ALIASES: Final[Mapping[Path, str]] = {}
@@ -54,14 +55,18 @@ _ADVICE: Final[tuple[tuple[str, str], ...]] = (
 
 
 def make_error(
-    command: str, output: str, aliases: Mapping[Path, str], mask: Callable[[str], str] = str
+    command: str,
+    output: str,
+    aliases: Mapping[Path, str],
+    mask: Callable[[str], str] = str,
+    names: Names = DEFAULT_NAMES,
 ) -> AgentError:
     """Return the error for a failed command: AgentUnavailable if a retry may help.
 
     `command` is a name such as "terraform init". `aliases` maps local paths to shorter names.
     `mask` masks known secrets.
     """
-    text = read_diagnostics(output, aliases, mask)
+    text = read_diagnostics(output, aliases, mask, names)
     message = f"{command} failed: {text or 'no reason given'}"
     if _LOCKED in output:
         return AgentUnavailable(f"{message}\nanother run has locked the state; trying again")
@@ -72,7 +77,10 @@ def make_error(
 
 
 def read_diagnostics(
-    output: str, aliases: Mapping[Path, str] = NO_ALIASES, mask: Callable[[str], str] = str
+    output: str,
+    aliases: Mapping[Path, str] = NO_ALIASES,
+    mask: Callable[[str], str] = str,
+    names: Names = DEFAULT_NAMES,
 ) -> str:
     """Return the errors in `output`, without boxes, warnings, paths and secrets."""
     text = _PREAMBLE.sub("", _RULER.sub("", _BOX.sub("", output)))
@@ -80,15 +88,15 @@ def read_diagnostics(
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
     if first := _FIRST_ERROR.search(text):
         text = _WARNING.sub("", text[first.start() :])
-    text = mask_credentials(mask(_ASSIGNED.sub(_mask_secret, text)))
+    text = mask_credentials(mask(_ASSIGNED.sub(partial(_mask_secret, names), text)))
     text = _BLANKS.sub("\n", text).strip().removeprefix("Error: ")
     return text if len(text) <= MAX_CHARS else text[:MAX_CHARS].rsplit("\n", 1)[0] + "\n…"
 
 
-def _mask_secret(match: re.Match[str]) -> str:
+def _mask_secret(names: Names, match: re.Match[str]) -> str:
     """Mask `password = "…"` in a quoted line, or `var.password is "…"` below it.
 
     An unquoted value is only masked if it has a digit, so "the token is expired" stays readable.
     """
     name, separator, _ = match.groups()
-    return f"{name}{separator}{MASK}" if DEFAULT_NAMES.is_secret(name.split(".")[-1]) else match[0]
+    return f"{name}{separator}{MASK}" if names.is_secret(name.split(".")[-1]) else match[0]
