@@ -250,3 +250,66 @@ def test_masks_copies_of_data_that_string_data_overrides() -> None:
 {{apiVersion: v1, kind: ConfigMap, metadata: {{name: c}}, data: {{a: {TOKEN}}}}}
 """
     assert TOKEN not in compare("", manifests).proposed
+
+
+def show_copy(marked: Any, copy: str) -> list[str]:
+    """Return the output of both formats for a marked value and an unmarked one."""
+    objects = stream(secret(stringData={"a": marked}), config_map("c", run=f"start {copy} now"))
+    changes = created("x.a", {"a": marked}, "a"), created("x.b", {"run": f"start {copy} now"})
+    return [compare("", objects).proposed, terraform_text(*changes)]
+
+
+@pytest.mark.parametrize(
+    ("marked", "copy"),
+    [
+        *((value, value) for value in ("$UPERSECRET", "{{k9Xq}}", "my.secret.pass")),
+        *((value, value) for value in ("1234-5678-9012-3456", "a3f9c17be2d4.hooks.net")),
+        ('{"password": "$UPERSECRET"}', "$UPERSECRET"),
+        (TOKEN, TOKEN.encode().hex()),
+        ({TOKEN: None}, TOKEN),
+    ],
+)
+def test_masks_copies_of_a_secret_that_looks_harmless(marked: Any, copy: str) -> None:
+    for text in show_copy(marked, copy):
+        assert "start *** now" in text
+        assert copy not in text
+
+
+@pytest.mark.parametrize(
+    ("marked", "copy"),
+    [
+        *((value, value) for value in ("${cluster_name}", "123456789012", "db.svc", "t3.micro")),
+        (f"AccountName=st7f3a9c;AccountKey={TOKEN}", "st7f3a9c"),
+        (f"postgres://app:{TOKEN}@a3f9c17be2d4.db.xyz/app", "a3f9c17be2d4.db.xyz"),
+        ("title: '{{ .Labels.alert }}'\nretries: 3\n", "{{ .Labels.alert }}"),
+    ],
+)
+def test_shows_copies_of_harmless_parts_of_a_secret(marked: str, copy: str) -> None:
+    assert all(f"start {copy} now" in text for text in show_copy(marked, copy))
+
+
+def test_masks_a_token_that_became_a_key_of_a_secret() -> None:
+    assert TOKEN not in compare("", stream(secret(stringData={TOKEN: None}))).proposed
+
+
+def test_masks_a_password_in_base64_in_embedded_yaml() -> None:
+    encoded = b64encode(f"password: {TOKEN}".encode()).decode()
+    text = terraform_text(created("x.a", {"init": f"content: {encoded}\nmode: 1\n", "b": TOKEN}))
+    assert "content: ***" in text
+    assert TOKEN not in text
+
+
+def test_a_password_hides_no_name_that_contains_it() -> None:
+    changes = deleted("x.a", {"name": "orders-db-1"}), created("x.b", {"password": "orders-db"})
+    assert "orders-db-1" in terraform_text(*changes)
+
+
+def test_a_password_hides_no_field_from_rules() -> None:
+    field = "allowPrivilegeEscalation"
+    objects = stream(secret(stringData={"password": field}), config_map("c") | {field: True})
+    assert f"{field}: true" in compare("", objects).proposed
+
+
+def test_the_user_of_a_url_is_readable_elsewhere() -> None:
+    values = {"url": "https://deploy-bot@git.test/a", "run": "sudo -u deploy-bot"}
+    assert "sudo -u deploy-bot" in terraform_text(created("x.a", values))

@@ -27,11 +27,13 @@ from foretell.formats.secrets.values import (
     find_random_words,
     is_common,
     is_field_name,
+    is_host,
     is_identifier,
     is_name,
     is_object_name,
     is_readable_name,
     is_reference,
+    may_be_password,
 )
 
 MASK: Final = "***"
@@ -44,6 +46,9 @@ HIDDEN_NOTE: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
 _PLAIN: Final = (int, bool, type(None))
 _ORDINARY: Final = (Inside.NOTHING, Inside.USER_NAMED)
 _ATTRIBUTE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_ACCOUNT_MEMBER = re.compile(r"(?i)(?:account|bucket|project|tenant|subscription)_?(?:name|id)")
+"""Members of a secret document that aren't secret, even if they look random."""
+_ENCODED_DOCUMENT = re.compile(r"(?<![\w+/])[A-Za-z0-9+/]{16,}+={0,2}")
 _NAME_GAP = re.compile(r"([-_./])")
 _MAX_NAME_PARTS: Final = 8
 _GAP = re.compile(r"[\s:]")
@@ -72,7 +77,9 @@ class Secrets:
         self.names = names
         self._patterns = [_compile_pattern(pattern) for pattern in patterns]
         self._known = {
-            value for value in map(str.strip, values) if not is_common(value, has_secret_name=True)
+            value
+            for value in map(str.strip, values)
+            if may_be_password(value) or not is_common(value, has_secret_name=True)
         }
         self._object_names: set[str] = set()
         # Keys and texts repeat often, so each is read once.
@@ -135,9 +142,18 @@ class Secrets:
             elif item not in self._spans_by_text and len(item) >= MIN_SECRET_LENGTH:
                 self._collect_from_text(item)
         if inside is Inside.MARKED:
-            for key in holder:  # a key of a marked map may be a secret too
-                if not (_ATTRIBUTE.fullmatch(key) or self._is_public(key, "")):
-                    self._add_secret(key)
+            self._collect_keys(holder)
+        elif inside is Inside.DATA:  # in `stringData: {TOKEN}`, the token is a key without a value
+            self._collect_keys(
+                key for key in holder if holder[key] is None and find_random_words(key)
+            )
+
+    def _collect_keys(self, keys: Iterable[str]) -> None:
+        """Remember the keys of a marked map, except for attributes and names."""
+        for key in keys:
+            is_attribute = _ATTRIBUTE.fullmatch(key) and not find_random_words(key)
+            if not (is_attribute or self._is_public(key, "", Inside.MARKED)):
+                self._add_secret(key)
 
     def _find_secret_members(self, holder: dict[str, Any], inside: Inside) -> dict[str, Inside]:
         if inside is Inside.NOTHING:
@@ -153,18 +169,21 @@ class Secrets:
             return
         self._collected.add((text, inside, name))
         self._collect_from_text(text)
-        if inside not in (Inside.NOTHING, Inside.COPY) and not self._is_known_object_name(text):
-            self._collect_secret(text, inside, name)
-
-    def _collect_secret(self, text: str, inside: Inside, name: str) -> None:
-        """Remember a secret text, and the secret members if it's a document."""
+        if inside in (Inside.NOTHING, Inside.COPY) or self._is_known_object_name(text):
+            return
         if (encoded := decode_text(text)) is not None:
             if is_common(encoded.text):
                 self._add_secret(text)
             text = encoded.text
-        text = text.strip()
+        self._collect_secret(text.strip(), inside, name)
+
+    def _collect_secret(self, text: str, inside: Inside, name: str) -> None:
+        """Remember a secret text, and the secret members if it's a document."""
         has_secret_name = self.names.is_secret(name) or (inside is Inside.NAMED and name == "value")
         is_named = has_secret_name or inside is Inside.NAMED
+        is_marked = inside is Inside.MARKED or (inside is Inside.SECRET and has_secret_name)
+        if is_marked and may_be_password(text):
+            self._remember(text)
         if is_common(text, has_secret_name=has_secret_name):
             return
         if (members := parse_members(text)) is not None:
@@ -172,7 +191,7 @@ class Secrets:
             # A URL or a line of a document may be harmless, so only their members count.
             if is_named or _is_one_value(text):
                 self._add_secret(text)
-        elif is_named or not self._is_public(text, name):
+        elif is_named or not self._is_public(text, name, inside):
             self._add_secret(text, has_secret_name=has_secret_name)
             for word in _find_tokens_in_line(text):
                 self._add_secret(word)
@@ -180,9 +199,13 @@ class Secrets:
     def _is_known_object_name(self, text: str) -> bool:
         return text in self._object_names and is_name(text)
 
-    def _is_public(self, text: str, name: str) -> bool:
+    def _is_public(self, text: str, name: str, inside: Inside) -> bool:
         """Return whether a secret value is a name, which stays readable elsewhere."""
         if is_identifier(text):
+            return True
+        if inside is Inside.SECRET and (
+            _ACCOUNT_MEMBER.fullmatch(name) or (is_descriptive(name) and is_host(text))
+        ):
             return True
         if is_descriptive(name) and (text in self._object_names or is_readable_name(text)):
             return True
@@ -198,26 +221,37 @@ class Secrets:
             if login := _LOGIN.fullmatch(encoded.text):
                 self._add_secret(login[1])
             return
+        for decoded in _find_encoded_documents(text):
+            self._collect_from_text(decoded)
         for start, end in self._find_by_name_or_format(text):
             secret = text[start:end].strip("\"'")
-            if (encoded := decode_text(secret)) is not None:
-                secret = encoded.text
-            self._add_secret(secret, has_secret_name=True)
-            for word in _find_tokens_in_line(secret):
-                self._add_secret(word)
-            if secret.count("\n") <= 1:  # the password after `user:`, `Bearer ` or `|`
-                self._add_secret(_GAP.split(secret)[-1])
+            is_url_user = text.endswith("://", 0, start) and secret.islower()
+            if not (is_url_user and is_readable_name(secret)):
+                self._add_credential(secret)
+
+    def _add_credential(self, secret: str) -> None:
+        """Remember a secret part of a text, and the token or password within it."""
+        if (encoded := decode_text(secret)) is not None:
+            secret = encoded.text
+        self._add_secret(secret, has_secret_name=True)
+        for word in _find_tokens_in_line(secret):
+            self._add_secret(word)
+        if secret.count("\n") <= 1:  # the password after `user:`, `Bearer ` or `|`
+            self._add_secret(_GAP.split(secret)[-1])
 
     def _add_secret(self, secret: str, *, has_secret_name: bool = False) -> None:
         """Mask a value everywhere, unless it's common or the name of an object."""
         if secret in self._known or self._is_known_object_name(secret):
             return
         if not is_common(secret, has_secret_name=has_secret_name):
-            self._known |= {secret, unquote(secret)}
-            self.__dict__.pop("_known_secrets", None)
-            self._masked.clear()
-            self._masked_keys.clear()
-            self._masked_trees.clear()
+            self._remember(secret)
+
+    def _remember(self, secret: str) -> None:
+        self._known |= {secret, unquote(secret)}
+        self.__dict__.pop("_known_secrets", None)
+        self._masked.clear()
+        self._masked_keys.clear()
+        self._masked_trees.clear()
 
     # Mask
 
@@ -262,7 +296,7 @@ class Secrets:
         """Return a document with all secrets masked. It's the same object if it has none."""
         if value is None or mark is PUBLIC:
             return value
-        if mark is True:
+        if mark is True or inside is Inside.MARKED:
             return HIDDEN
         if type(value) is str:
             return self._mask_string(value, inside)
@@ -329,7 +363,7 @@ class Secrets:
 
     def _is_secret_number(self, value: Any, inside: Inside) -> bool:
         """Return whether a number or boolean is secret."""
-        if inside is Inside.SECRET:
+        if inside in (Inside.SECRET, Inside.DATA):
             return True
         if inside is not Inside.NAMED and not self._patterns:
             return False
@@ -366,8 +400,15 @@ class Secrets:
                 return HIDDEN if is_hidden else encoded.encode(plain)
         if (unpacked := unpack_text(text)) and self.find_spans(unpacked):
             return HIDDEN
-        masked = _mask_spans(text, self.find_spans(text))
+        if not (spans := self.find_spans(text)) or self._is_named_after_secret(text):
+            return text
+        masked = _mask_spans(text, spans)
         return HIDDEN if masked == MASK else masked
+
+    def _is_named_after_secret(self, text: str) -> bool:
+        """Return whether an object's name only contains a secret: `orders-db-1` and `orders-db`."""
+        is_configured = text in self._known or self._matches_pattern(text)
+        return text.islower() and self._is_known_object_name(text) and not is_configured
 
 
 def mask_credentials(text: str) -> str:
@@ -389,6 +430,13 @@ def _list_name_parts(name: str) -> Iterator[str]:
     pieces = _NAME_GAP.split(name, _MAX_NAME_PARTS)
     for start in range(0, len(pieces), 2):
         yield from ("".join(pieces[start : end + 1]) for end in range(start, len(pieces), 2))
+
+
+def _find_encoded_documents(text: str) -> Iterator[str]:
+    """Yield the decoded base64 parts of a text that are long enough for a name and a value."""
+    for part in _ENCODED_DOCUMENT.findall(text):
+        if encoded := decode_text(part):
+            yield encoded.text
 
 
 def _find_tokens_in_line(secret: str) -> list[str]:

@@ -54,6 +54,7 @@ class Inside(Enum):
     MARKED = "a value that is marked as sensitive, with its keys"
     SECRET = "the content of a secret: its keys are readable"
     MANIFEST = "a Kubernetes Secret: its names and type are readable"
+    DATA = "the data of a Kubernetes Secret: its keys are readable, and its values are marked"
     METADATA = "the metadata of a Kubernetes Secret"
     COPY = "a text that repeats the whole object"
     USER_NAMED = "objects whose names say nothing about their members"
@@ -97,15 +98,16 @@ def find_secret_members(
     holder: Mapping[str, Any], inside: Inside, names: Names
 ) -> dict[str, Inside]:
     """Return the members that are secret, or part of something secret."""
-    if inside in (Inside.SECRET, Inside.MARKED):
-        return dict.fromkeys(holder, inside)
+    if inside in (Inside.SECRET, Inside.MARKED, Inside.DATA):
+        return dict.fromkeys(holder, Inside.MARKED if inside is Inside.DATA else inside)
     if inside is Inside.METADATA:
         misplaced = [key for key in ("labels", "annotations") if isinstance(holder.get(key), list)]
         return dict.fromkeys([*holder.keys() - _READABLE_METADATA, *misplaced], Inside.SECRET)
     kind = _get_kind(holder)
     if inside is Inside.MANIFEST or (kind and is_secret_manifest(holder)):
         content = dict.fromkeys(holder.keys() - _READABLE_FIELDS, Inside.SECRET)
-        return {**content, "metadata": Inside.METADATA}
+        data = dict.fromkeys(("data", "stringData"), Inside.DATA)
+        return {**content, **data, "metadata": Inside.METADATA}
     if kind == "secretlist":
         return {"items": Inside.MANIFEST}
     if inside is Inside.USER_NAMED:

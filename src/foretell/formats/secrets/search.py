@@ -36,6 +36,7 @@ class KnownSecrets:
 
     def __init__(self, secrets: Collection[str]) -> None:
         plain = {form for secret in secrets for form in _list_plain_forms(secret)}
+        plain |= {form for secret in secrets for form in _list_hex_forms(secret)}
         self._encoded = {form for secret in secrets for form in _list_base64_forms(secret)} - plain
         self._finder = Finder(plain | self._encoded)
 
@@ -107,6 +108,11 @@ def _list_url_forms(text: str) -> Iterator[str]:
                 for character in reserved.findall(characters)
             }
             yield text.translate(escapes).replace(" ", "+")
+
+
+def _list_hex_forms(text: str) -> tuple[str, str]:
+    digits = text.strip().encode().hex()
+    return digits, digits.upper()
 
 
 def _list_base64_forms(text: str) -> Iterator[str]:

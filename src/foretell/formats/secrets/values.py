@@ -35,6 +35,8 @@ _REFERENCE = re.compile(REFERENCE)
 
 _NUMBERS = re.compile(r"[\d\s.,:*/+TZ-]+")
 """Numbers, dates, addresses and schedules."""
+_LONG_NUMBER = re.compile(r"\d{13,}|\d{4,}+(?:[ -]\d{4,}+){3,}")
+"""Longer than a timestamp or an AWS account id, so it doesn't occur by chance."""
 _PLAIN_WORD = re.compile(r"[A-Z]+|[A-Z]?[a-z]+(?:[A-Z][a-z]{2,})*")
 _UNPRONOUNCEABLE = re.compile(r"[^aeiouyAEIOUY]{5}")
 
@@ -48,24 +50,36 @@ _CONSONANTS = re.compile(r"[b-df-hj-np-tv-xz]{7}", re.IGNORECASE)
 _LONG_WORD = re.compile(r"[A-Za-z\d]{11,}")
 _SYLLABLE = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d+")
 _HOST: Final = r"(?:\*\.)?(?:[a-z\d][a-z\d-]{0,62}\.)+[a-z]{2,24}(?::\d{1,5})?"
+_KNOWN_HOST = re.compile(
+    r"(?:\*\.)?([a-z\d-]{1,63}+)\.(?:[a-z\d-]{1,63}+\.)*+(?:[a-z]{2}|com|net|org|edu|gov|info|dev"
+    r"|app|cloud|tech|aws|goog|internal|local|lan|corp|svc|consul|test|example)(?::\d{1,5})?"
+)
+"""A host with a common top-level domain. `my.secret.pass` is more likely a password."""
 _IDENTIFIER = re.compile(
     r"arn:\S+|projects/\S+|/subscriptions/\S+"
     r"|(?:i|ami|vpc|subnet|sg|rtb|acl|igw|nat|eni|eipalloc|vpce|pcx|tgw|vol|snap|lt|fs)"
     r"-(?:[0-9a-f]{8}|[0-9a-f]{17})"
+    r"|(?:db\.|cache\.)?[a-z]{1,3}\d[a-z-]{0,6}\.(?:nano|micro|small|medium|\d{0,2}x?large)"
     r"|(?:ot|ws|run|cv|prj|tok)-[A-Za-z\d]{16}"  # of HCP Terraform
     r"|[a-z]{2,12}-(?:north|south|east|west|central){1,2}-?\d[a-f]?|v\d+(?:\.\d+)+"
-    rf"|{_HOST}(?:/[a-z\d._/-]+:[\w.-]{{1,128}})?"  # hosts and images
+    rf"|{_HOST}/[a-z\d._/-]+:[\w.-]{{1,128}}"  # images
     r"|[a-z\d/-]+:v?\d+(?:\.\d+)+[a-z\d.-]{0,20}"
     r"|[a-z\d._:/-]+@sha256:[0-9a-f]{64}"
     r"|-----BEGIN (?:CERTIFICATE|PUBLIC KEY)-----.*",
     re.DOTALL,
 )
-"""Names with a known format: ids and regions of clouds, versions, hosts and images."""
+"""Names with a known format: ids, regions and instance types of clouds, versions and images."""
 
 
 def is_reference(text: str) -> bool:
     """Return whether the text is a setting, a reference or empty, and so never a secret."""
     return not text or _REFERENCE.fullmatch(text) is not None
+
+
+def may_be_password(text: str) -> bool:
+    """Return whether the text looks like a variable, but could be a password: `$NAME`, `{{x}}`."""
+    is_variable = text.startswith(("$", "{{")) and not text.startswith(("${", "$("))
+    return is_variable and len(text) >= MIN_SECRET_LENGTH and is_reference(text)
 
 
 def is_common(text: str, *, has_secret_name: bool = False) -> bool:
@@ -74,7 +88,7 @@ def is_common(text: str, *, has_secret_name: bool = False) -> bool:
         return is_reference(text)
     return (
         len(text) < MIN_SECRET_LENGTH
-        or _NUMBERS.fullmatch(text) is not None
+        or (_NUMBERS.fullmatch(text) is not None and _LONG_NUMBER.fullmatch(text) is None)
         or is_reference(text)
         or all(map(_is_plain_word, text.split(",")))
     )
@@ -100,7 +114,7 @@ def find_random_words(text: str) -> list[str]:
 
 def is_harmless(text: str) -> bool:
     """Return whether a value without a secret name certainly isn't secret."""
-    return is_common(text) or is_name(text) or is_identifier(text)
+    return is_common(text) or is_name(text) or is_identifier(text) or is_host(text)
 
 
 def is_name(text: str) -> bool:
@@ -127,4 +141,14 @@ def is_object_name(text: str) -> bool:
 
 def is_identifier(text: str) -> bool:
     """Return whether the text is a name with a known format, or a list of such names."""
-    return all(map(_IDENTIFIER.fullmatch, text.split(",")))
+    return all(_IDENTIFIER.fullmatch(part) or _is_known_host(part) for part in text.split(","))
+
+
+def _is_known_host(text: str) -> bool:
+    host = _KNOWN_HOST.fullmatch(text)
+    return host is not None and not find_random_words(host[1])
+
+
+def is_host(text: str) -> bool:
+    """Return whether the text is a valid host name, perhaps with a port."""
+    return re.fullmatch(_HOST, text) is not None
