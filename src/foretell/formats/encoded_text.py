@@ -14,6 +14,9 @@ from foretell.formats.exact_json import parse_embedded
 _BASE64 = re.compile(r"[A-Za-z0-9+/\n]{6,}+={0,2}\n*")
 _ENCODED_WORD = re.compile(r"[A-Za-z0-9]{8,}+")
 _BASE64_RUN = re.compile(r"[A-Za-z0-9+/_-]{8,}+={0,2}")
+_BASE64_BLOCK = re.compile(
+    r"(?<![\w+/])[A-Za-z0-9+/]{16,}+(?:\n *+[A-Za-z0-9+/]++(?==*+$))*={0,2}", re.MULTILINE
+)
 _DATA_URL = re.compile(r"(data:[^,;\s]*(?:;[^,;\s]+)*?(;base64)?,)(.*)", re.DOTALL)
 _BINARY = re.compile(r"[\0-\x08\x0e-\x1f\x7f-\x9f]")
 _GZIP: Final = "H4sI"
@@ -75,6 +78,19 @@ def find_encoded_texts(text: str) -> Iterator[tuple[tuple[int, int], str]]:
     for span, run in runs.items():
         if decoded := unpack_text(run)[: len(run) * _MAX_EXPANSION] or _decode_run(run):
             yield span, decoded
+
+
+def find_base64_blocks(text: str, *, unpack: bool) -> Iterator[tuple[tuple[int, int], str]]:
+    """Yield (span, decoded text) for each file in base64 within a text, as in a cloud-init config.
+
+    It may be wrapped and indented. With `unpack`, it may be gzipped.
+    """
+    for block in _BASE64_BLOCK.finditer(text):
+        joined = "".join(block[0].split())
+        if encoded := decode_text(joined):
+            yield block.span(), encoded.text
+        elif unpack and (unpacked := unpack_text(joined)):
+            yield block.span(), unpacked[: len(joined) * _MAX_EXPANSION]
 
 
 def _decode_run(run: str) -> str:

@@ -267,6 +267,10 @@ def show_copy(marked: Any, copy: str) -> list[str]:
         ('{"password": "$UPERSECRET"}', "$UPERSECRET"),
         (TOKEN, TOKEN.encode().hex()),
         ({TOKEN: None}, TOKEN),
+        (f"${{{TOKEN}}}", f"${{{TOKEN}}}"),
+        (4111111111111111, "4111111111111111"),
+        (f"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n{TOKEN}", TOKEN),
+        (TOKEN, b64encode(gzip.compress(TOKEN.encode() * 3, mtime=0)).decode()),
     ],
 )
 def test_masks_copies_of_a_secret_that_looks_harmless(marked: Any, copy: str) -> None:
@@ -279,6 +283,7 @@ def test_masks_copies_of_a_secret_that_looks_harmless(marked: Any, copy: str) ->
     ("marked", "copy"),
     [
         *((value, value) for value in ("${cluster_name}", "123456789012", "db.svc", "t3.micro")),
+        *((value, value) for value in ("1024Mi", "config.yaml", "application/json")),
         (f"AccountName=st7f3a9c;AccountKey={TOKEN}", "st7f3a9c"),
         (f"postgres://app:{TOKEN}@a3f9c17be2d4.db.xyz/app", "a3f9c17be2d4.db.xyz"),
         ("title: '{{ .Labels.alert }}'\nretries: 3\n", "{{ .Labels.alert }}"),
@@ -292,10 +297,13 @@ def test_masks_a_token_that_became_a_key_of_a_secret() -> None:
     assert TOKEN not in compare("", stream(secret(stringData={TOKEN: None}))).proposed
 
 
-def test_masks_a_password_in_base64_in_embedded_yaml() -> None:
+@pytest.mark.parametrize("line_break", ["", "\n  "])
+def test_masks_a_password_in_base64_in_embedded_yaml(line_break: str) -> None:
     encoded = b64encode(f"password: {TOKEN}".encode()).decode()
+    encoded = encoded[:24] + line_break + encoded[24:]
     text = terraform_text(created("x.a", {"init": f"content: {encoded}\nmode: 1\n", "b": TOKEN}))
-    assert "content: ***" in text
+    assert "content: ***\n" in text
+    assert "mode: 1" in text
     assert TOKEN not in text
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from urllib.parse import unquote
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.encoded_text import decode_text, unpack_text
+from foretell.formats.encoded_text import decode_text, find_base64_blocks, unpack_text
 from foretell.formats.exact_json import dumps, format_number, parse_embedded
 from foretell.formats.secrets.credentials import find_credentials
 from foretell.formats.secrets.marks import PUBLIC, REPEATED, Mark, get_member_mark, get_member_marks
@@ -43,12 +43,11 @@ HIDDEN: Final = "(sensitive value)"
 HIDDEN_NOTE: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
 """Matches each text that stands for a whole value."""
 
-_PLAIN: Final = (int, bool, type(None))
 _ORDINARY: Final = (Inside.NOTHING, Inside.USER_NAMED)
 _ATTRIBUTE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _ACCOUNT_MEMBER = re.compile(r"(?i)(?:account|bucket|project|tenant|subscription)_?(?:name|id)")
 """Members of a secret document that aren't secret, even if they look random."""
-_ENCODED_DOCUMENT = re.compile(r"(?<![\w+/])[A-Za-z0-9+/]{16,}+={0,2}")
+_PORT = re.compile(r":\d{1,5}\Z")
 _NAME_GAP = re.compile(r"([-_./])")
 _MAX_NAME_PARTS: Final = 8
 _GAP = re.compile(r"[\s:]")
@@ -131,15 +130,15 @@ class Secrets:
                 )
         elif type(value) is str and len(value) >= MIN_SECRET_LENGTH:
             self._collect_text(value, inside, name)
+        elif type(value) is int and inside not in _ORDINARY:
+            self._add_secret(str(value))
 
     def _collect_members(self, holder: dict[str, Any], mark: Mark, inside: Inside) -> None:
         secret, marks = self._find_secret_members(holder, inside), get_member_marks(mark, holder)
         for key, item in holder.items():
-            if type(item) in _PLAIN:
-                continue
-            if key in marks or key in secret or type(item) is not str:
+            if key in marks or key in secret or type(item) in (dict, list):
                 self._collect(item, marks.get(key), secret.get(key, Inside.NOTHING), key)
-            elif item not in self._spans_by_text and len(item) >= MIN_SECRET_LENGTH:
+            elif type(item) is str and item not in self._spans_by_text:
                 self._collect_from_text(item)
         if inside is Inside.MARKED:
             self._collect_keys(holder)
@@ -207,7 +206,9 @@ class Secrets:
             _ACCOUNT_MEMBER.fullmatch(name) or (is_descriptive(name) and is_host(text))
         ):
             return True
-        if is_descriptive(name) and (text in self._object_names or is_readable_name(text)):
+        if is_descriptive(name) and (
+            text in self._object_names or is_readable_name(_PORT.sub("", text))
+        ):
             return True
         return is_object_name(text) and text in self._name_parts
 
@@ -221,7 +222,7 @@ class Secrets:
             if login := _LOGIN.fullmatch(encoded.text):
                 self._add_secret(login[1])
             return
-        for decoded in _find_encoded_documents(text):
+        for _, decoded in find_base64_blocks(text, unpack=False) if _GAP.search(text) else ():
             self._collect_from_text(decoded)
         for start, end in self._find_by_name_or_format(text):
             secret = text[start:end].strip("\"'")
@@ -276,6 +277,9 @@ class Secrets:
     def find_spans(self, text: str) -> list[Span]:
         """Return where secrets are, in order and without overlaps."""
         spans = [*self._find_by_name_or_format(text), *self._find_known(text)]
+        for span, decoded in find_base64_blocks(text, unpack=True) if _GAP.search(text) else ():
+            if self._find_by_name_or_format(decoded) or any(self._find_known(decoded)):
+                spans.append(span)
         return spans and merge_spans(spans)
 
     def _find_known(self, text: str) -> Iterator[Span]:
@@ -365,6 +369,8 @@ class Secrets:
         """Return whether a number or boolean is secret."""
         if inside in (Inside.SECRET, Inside.DATA):
             return True
+        if type(value) is int and str(value) in self._known:
+            return True
         if inside is not Inside.NAMED and not self._patterns:
             return False
         text = format_number(value)
@@ -430,13 +436,6 @@ def _list_name_parts(name: str) -> Iterator[str]:
     pieces = _NAME_GAP.split(name, _MAX_NAME_PARTS)
     for start in range(0, len(pieces), 2):
         yield from ("".join(pieces[start : end + 1]) for end in range(start, len(pieces), 2))
-
-
-def _find_encoded_documents(text: str) -> Iterator[str]:
-    """Yield the decoded base64 parts of a text that are long enough for a name and a value."""
-    for part in _ENCODED_DOCUMENT.findall(text):
-        if encoded := decode_text(part):
-            yield encoded.text
 
 
 def _find_tokens_in_line(secret: str) -> list[str]:

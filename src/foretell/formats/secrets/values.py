@@ -52,11 +52,11 @@ _SYLLABLE = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d+")
 _HOST: Final = r"(?:\*\.)?(?:[a-z\d][a-z\d-]{0,62}\.)+[a-z]{2,24}(?::\d{1,5})?"
 _KNOWN_HOST = re.compile(
     r"(?:\*\.)?([a-z\d-]{1,63}+)\.(?:[a-z\d-]{1,63}+\.)*+(?:[a-z]{2}|com|net|org|edu|gov|info|dev"
-    r"|app|cloud|tech|aws|goog|internal|local|lan|corp|svc|consul|test|example)(?::\d{1,5})?"
+    r"|app|cloud|tech|aws|goog|internal|local|lan|corp|svc|default|consul|test|example)(?::\d{1,5})?"
 )
 """A host with a common top-level domain. `my.secret.pass` is more likely a password."""
 _IDENTIFIER = re.compile(
-    r"arn:\S+|projects/\S+|/subscriptions/\S+"
+    r"arn:aws[\w-]*+:\S+|projects/[a-z\d.:-]++(?:/\S+)?|/subscriptions/\S+"
     r"|(?:i|ami|vpc|subnet|sg|rtb|acl|igw|nat|eni|eipalloc|vpce|pcx|tgw|vol|snap|lt|fs)"
     r"-(?:[0-9a-f]{8}|[0-9a-f]{17})"
     r"|(?:db\.|cache\.)?[a-z]{1,3}\d[a-z-]{0,6}\.(?:nano|micro|small|medium|\d{0,2}x?large)"
@@ -65,10 +65,10 @@ _IDENTIFIER = re.compile(
     rf"|{_HOST}/[a-z\d._/-]+:[\w.-]{{1,128}}"  # images
     r"|[a-z\d/-]+:v?\d+(?:\.\d+)+[a-z\d.-]{0,20}"
     r"|[a-z\d._:/-]+@sha256:[0-9a-f]{64}"
-    r"|-----BEGIN (?:CERTIFICATE|PUBLIC KEY)-----.*",
-    re.DOTALL,
+    r"|\d++(?:[KMGT]i|m)|(?:application|text)/[a-z+-]++|[a-z_-]++\.(?:ya?ml|json|toml|conf|pem|crt)"
+    r"|(?:-----BEGIN (?:CERTIFICATE|PUBLIC KEY)-----[^-]*+-----END [A-Z ]++-----\s*+)+"
 )
-"""Names with a known format: ids, regions and instance types of clouds, versions and images."""
+"""Public values with a known format, such as ids and regions of clouds, images and certificates."""
 
 
 def is_reference(text: str) -> bool:
@@ -77,9 +77,11 @@ def is_reference(text: str) -> bool:
 
 
 def may_be_password(text: str) -> bool:
-    """Return whether the text looks like a variable, but could be a password: `$NAME`, `{{x}}`."""
+    """Return whether a reference could also be a password: `$NAME`, `{{x}}`, or a random one."""
+    if len(text) < MIN_SECRET_LENGTH or not is_reference(text) or is_identifier(text):
+        return False
     is_variable = text.startswith(("$", "{{")) and not text.startswith(("${", "$("))
-    return is_variable and len(text) >= MIN_SECRET_LENGTH and is_reference(text)
+    return is_variable or ("://" not in text and bool(find_random_words(text)))
 
 
 def is_common(text: str, *, has_secret_name: bool = False) -> bool:
