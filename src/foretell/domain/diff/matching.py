@@ -72,17 +72,18 @@ def _find_exact(old: Sequence[int], new: Sequence[int], max_cells: int) -> list[
     old_counts, new_counts = Counter(old), Counter(new)
     old_shared = [i for i, line in enumerate(old) if line in new_counts]
     new_shared = [j for j, line in enumerate(new) if line in old_counts]
+    old_lines, new_lines = [old[i] for i in old_shared], [new[j] for j in new_shared]
+    if old_lines == new_lines:  # the most common case: no line moves, and the changed ones are new
+        return [(i, j, 1) for i, j in zip(old_shared, new_shared, strict=True)]
     cells = len(old_shared) * len(new_shared)
     pairs = sum(count * new_counts[line] for line, count in old_counts.items())
     if min(cells, pairs * _CELLS_PER_PAIR) > max_cells:
         return None
-    if not pairs:
-        return []
     if pairs * _CELLS_PER_PAIR < cells:
         return [(i, j, 1) for i, j in _find_longest_increasing(_find_equal_pairs(old, new))]
     from rapidfuzz.distance import Indel  # slow to import
 
-    opcodes = Indel.opcodes([old[i] for i in old_shared], [new[j] for j in new_shared])
+    opcodes = Indel.opcodes(old_lines, new_lines)
     return [
         (old_shared[opcode.src_start + k], new_shared[opcode.dest_start + k], 1)
         for opcode in opcodes

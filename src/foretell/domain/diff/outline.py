@@ -60,7 +60,10 @@ def find_parents(lines: Sequence[str], indexes: Iterable[int]) -> Iterator[str]:
     segments: list[_Segment] = []
     position = 0
     for index in indexes:
-        for number in range(position, index):
+        # A top-level line starts a new path, so the lines before it don't matter.
+        previous = reversed(range(position, index))
+        start = next((number for number in previous if lines[number][:1].isalnum()), position)
+        for number in range(start, index):
             _advance_path(segments, lines, number)
         position = index
         path = _format_path(
