@@ -23,7 +23,7 @@ from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.report import make_summary
-from foretell.formats.tfplan.verdict import judge
+from foretell.formats.tfplan.verdict import classify_plan
 
 RESOURCES = 10_000
 GROWTH = (1_000, 5_000)
@@ -151,7 +151,7 @@ def _measure_wall_and_cpu(call: Callable[[], object]) -> tuple[float, float]:
 
 def _run_foretell(text: bytes) -> None:
     plan = parse(text)
-    make_summary(redact(plan, for_rules=False), judge(plan))
+    make_summary(redact(plan, for_rules=False), classify_plan(plan))
     hash_plan(plan, b"k" * 32)
 
 
@@ -163,7 +163,7 @@ def _measure(path: Path) -> dict[str, float]:
     )
     peak = _read_peak_bytes()
     plan = parse(text)
-    redacted, verdict = redact(plan), judge(plan)
+    redacted, verdict = redact(plan), classify_plan(plan)
     return {
         "seconds": seconds,
         "cpu_seconds": cpu_seconds,

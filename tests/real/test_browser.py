@@ -16,7 +16,7 @@ from foretell.formats.comparison import make_target_report
 from foretell.formats.kubernetes import compare
 from foretell.formats.terraformplan import StoredPlan, parse_plan
 from foretell.formats.tfplan.redaction import redact
-from foretell.formats.tfplan.verdict import judge
+from foretell.formats.tfplan.verdict import classify_plan
 from foretell.web.approvals import Approvals
 from foretell.web.files import write_comparison_file, write_plan_file, write_terraform_file
 from tests import admission_cases
@@ -95,7 +95,7 @@ def write_html_files(folder: Path, report: PlanReport) -> list[str]:
     files = {
         folder / "plan.html": write_plan_file([report]),
         folder / "diff.html": write_comparison_file(comparison, "before", "after"),
-        folder / "tfplan.html": write_terraform_file(redact(terraform), judge(terraform)),
+        folder / "tfplan.html": write_terraform_file(redact(terraform), classify_plan(terraform)),
     }
     for file, content in files.items():
         file.write_text(content)

@@ -14,7 +14,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.tfplan.compare import compare
 from foretell.formats.tfplan.hash import hash_plan
 from foretell.formats.tfplan.plan import Plan
-from foretell.formats.tfplan.verdict import Word, judge
+from foretell.formats.tfplan.verdict import Word, classify_plan
 
 KEY = b"k" * 32
 SECRET = "S3cr3t-Value-42"
@@ -132,19 +132,19 @@ def test_a_real_plan_has_the_right_verdict_and_shows_no_secret(
 
 def test_a_targeted_plan_is_incomplete_for_every_program(planned) -> None:
     configuration = thing() + thing("b") + output("terraform_data.b.id")
-    part = judge(planned(configuration, "part", "-target=terraform_data.a")[1])
+    part = classify_plan(planned(configuration, "part", "-target=terraform_data.a")[1])
     assert (part.incomplete_because, part.counts.create) == (("targeted",), 1)
     planned(configuration, "all", apply=True)
-    part = judge(planned(configuration, "part", "-target=terraform_data.a")[1])
+    part = classify_plan(planned(configuration, "part", "-target=terraform_data.a")[1])
     assert (part.word, part.has_changes) == (Word.INCOMPLETE, None)
 
 
 @pytest.mark.parametrize("option", ["-refresh=true", "-refresh-only", "-refresh=false", "-destroy"])
 def test_a_complete_plan_is_not_incomplete(planned, option: str) -> None:
     configuration = thing() + output("terraform_data.a.id") + output("null").replace('"o"', '"n"')
-    assert judge(planned(configuration, "none", option)[1]).incomplete_because == ()
+    assert classify_plan(planned(configuration, "none", option)[1]).incomplete_because == ()
     planned(configuration, "all", apply=True)
-    assert judge(planned(configuration, "some", option)[1]).incomplete_because == ()
+    assert classify_plan(planned(configuration, "some", option)[1]).incomplete_because == ()
 
 
 CONFIGURATION = f'resource "terraform_data" "a" {{\n  input = sensitive("{SECRET}")\n}}\n'
@@ -170,7 +170,7 @@ def test_no_changes_agrees_with_the_program(planned) -> None:
     planned(CONFIGURATION, "first", apply=True)
     code, second = planned(CONFIGURATION, "second")
     assert code == 0
-    assert judge(second).word is Word.NO_CHANGES
+    assert classify_plan(second).word is Word.NO_CHANGES
 
 
 def test_an_invalid_plan_file_has_the_error_of_the_program(tmp_path: Path, program: str) -> None:

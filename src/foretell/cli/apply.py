@@ -33,7 +33,7 @@ from foretell.formats.secrets.names import Names
 from foretell.formats.tfplan.fingerprint import Fingerprint, compare_fingerprints, make_fingerprint
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import Rules, redact
-from foretell.formats.tfplan.verdict import judge
+from foretell.formats.tfplan.verdict import classify_plan
 from foretell.kit.scratch import get_scratch_folder
 from foretell.kit.terraform.fingerprints import load_fingerprint, save_fingerprint
 from foretell.kit.terraform.program import find_program
@@ -164,7 +164,9 @@ def _explain_refusal(expected: str, plan: Plan, key: bytes, rules: Rules, cache_
     """Print the new plan, how it differs from the approved one, and its hash."""
     current = make_fingerprint(plan, key, rules)
     save_fingerprint(cache_dir, current)
-    typer.echo("\n" + format_plan(redact(plan, rules, for_rules=False), judge(plan), Output.TEXT))
+    typer.echo(
+        "\n" + format_plan(redact(plan, rules, for_rules=False), classify_plan(plan), Output.TEXT)
+    )
     typer.echo("Nothing was applied, because this plan differs from the approved one:")
     for line in _list_differences(load_fingerprint(cache_dir, expected), current):
         typer.echo(f"  {escape_invisible(line)}")

@@ -28,7 +28,7 @@ from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import Rules, redact
 from foretell.formats.tfplan.report import make_summary, write_markdown
 from foretell.formats.tfplan.values import Line
-from foretell.formats.tfplan.verdict import PlanVerdict, Word, judge
+from foretell.formats.tfplan.verdict import PlanVerdict, Word, classify_plan
 from foretell.kit.output import tail
 from foretell.kit.process import Completed, Limits, run
 from foretell.kit.terraform.fingerprints import save_fingerprint
@@ -231,7 +231,7 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     """
     rules = read_rules(mask_env, mask, hide, schemas)
     source_plan = read_plan(plan, program)
-    verdict = judge(source_plan)
+    verdict = classify_plan(source_plan)
     _write(format_plan(redact(source_plan, rules, for_rules=False), verdict, output))
     raise CommandExit(_choose_exit_code(verdict, detailed=detailed_exitcode))
 

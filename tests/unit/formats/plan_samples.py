@@ -12,7 +12,7 @@ from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import collect_secrets, redact
 from foretell.formats.tfplan.report import make_summary
 from foretell.formats.tfplan.result import PlanResult, make_plan_result
-from foretell.formats.tfplan.verdict import judge
+from foretell.formats.tfplan.verdict import classify_plan
 
 SECRET = "Canary-77-of-the-mine"
 KEY = b"k" * 32
@@ -74,7 +74,7 @@ def everything_shown(plan_to_show: Plan) -> str:
     comparison.
     """
     redacted, secrets = redact(plan_to_show), collect_secrets(plan_to_show)
-    verdict = judge(redacted)
+    verdict = classify_plan(redacted)
     result = make_plan_result(plan_to_show, key=Key(KEY, "id"))
     other = parse(dumps({**plan_to_show.document, "resource_changes": [], "output_changes": {}}))
     return "\n".join(

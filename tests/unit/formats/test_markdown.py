@@ -31,7 +31,7 @@ from foretell.formats.markdown import (
 from foretell.formats.markdown.truncation import fence_truncated_diff
 from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import redact
-from foretell.formats.tfplan.verdict import judge
+from foretell.formats.tfplan.verdict import classify_plan
 from foretell.web.files import write_plan_file
 from tests.random_reports import HOSTILE, RandomValues
 from tests.unit.formats.plan_samples import change, plan
@@ -358,7 +358,7 @@ def test_content_of_a_diff_never_gets_into_the_first_column(content: str) -> Non
     lines, _ = format_diff_lines(diff)
     assert [line.text for line in lines if line.text[0] in "+-"] == ["-a: 1", "+a: 2"]
     terraform = plan(change("x.a", "update", {"t": before}, {"t": after}))
-    assert first_column(format_plan_text(redact(terraform), judge(terraform))) == [
+    assert first_column(format_plan_text(redact(terraform), classify_plan(terraform))) == [
         '!   resource "x" "a" {',
         "!       t = <<-EOT",
         "-           a: 1",

@@ -12,7 +12,7 @@ import pytest
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import Rules, collect_secrets, redact
-from foretell.formats.tfplan.verdict import judge
+from foretell.formats.tfplan.verdict import classify_plan
 from tests.unit.formats.plan_samples import (
     REAL_PLANS,
     SECRET,
@@ -463,7 +463,7 @@ def test_keeps_terraforms_words_that_also_occur_in_a_secret() -> None:
         )
     )
     redacted = redact(parsed)
-    assert judge(redacted) == judge(parsed)
+    assert classify_plan(redacted) == classify_plan(parsed)
     assert [(c.address, c.actions, c.replace_paths, c.reason) for c in redacted.changes] == [
         (c.address, c.actions, c.replace_paths, c.reason) for c in parsed.changes
     ]

@@ -12,7 +12,7 @@ from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.report import write_markdown
 from foretell.formats.tfplan.result import make_plan_result
-from foretell.formats.tfplan.verdict import judge
+from foretell.formats.tfplan.verdict import classify_plan
 from tests.unit.formats.plan_samples import KEY, REAL_PLANS, SECRET, change, document, plan
 
 
@@ -27,8 +27,8 @@ def test_parses_text_bytes_and_dicts_alike() -> None:
     plans = parse(text), parse(text.encode()), parse(source)
     assert plans[0] == plans[1] == plans[2]
     assert len({hash_plan(plan, KEY) for plan in plans}) == 1
-    assert judge(plans[2]).word == "changes"
-    assert "a.b" in write_markdown(redact(plans[2]), judge(plans[2]))
+    assert classify_plan(plans[2]).word == "changes"
+    assert "a.b" in write_markdown(redact(plans[2]), classify_plan(plans[2]))
 
 
 @pytest.mark.parametrize(

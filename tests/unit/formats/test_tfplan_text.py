@@ -16,14 +16,14 @@ from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import Rules, redact
 from foretell.formats.tfplan.report import make_summary, write_markdown
 from foretell.formats.tfplan.result import make_plan_result
-from foretell.formats.tfplan.verdict import judge
+from foretell.formats.tfplan.verdict import classify_plan
 from foretell.web.files import write_terraform_file
 from tests.apply_diff import apply_diff
 from tests.unit.formats.plan_samples import KEY, SECRET, change, document, output, plan, real
 
 
 def render(given: Plan) -> str:
-    return format_plan_text(redact(given), judge(given))
+    return format_plan_text(redact(given), classify_plan(given))
 
 
 def updated(before, after, **more) -> str:
@@ -33,7 +33,7 @@ def updated(before, after, **more) -> str:
 def test_shows_only_redacted_plans() -> None:
     given = plan(change("x.a", "create", None, {"v": SECRET}))
     with pytest.raises(InvalidRequest, match="redacted"):
-        format_plan_text(given, judge(given))
+        format_plan_text(given, classify_plan(given))
 
 
 def test_sorts_destructive_changes_first() -> None:
@@ -329,7 +329,7 @@ def test_compares_json_text_as_json() -> None:
     same = plan(change("x.p", "update", {"j": '{"a":1,"b":2}'}, {"j": '{ "b":2, "a":1 }'}))
     assert "formatting only" in render(same)
     assert make_plan_result(same).result.resources[0].tags == ("formatting only",)
-    assert judge(same).counts.update == 1
+    assert classify_plan(same).counts.update == 1
 
 
 def test_compares_json_text_in_a_list() -> None:
@@ -569,7 +569,7 @@ def test_markdown_is_coloured_and_html_links_to_changes() -> None:
         change("x.b", "delete", {"v": 1}, previous_address="x.old"),
         change("x.c", "no-op", {}, {}, previous_address="x.d", importing={"id": "i"}),
     )
-    redacted, verdict = redact(given), judge(given)
+    redacted, verdict = redact(given), classify_plan(given)
     rows = write_markdown(redacted, verdict).split("\n")
     assert "| `x.b` | delete, move | +0 -4 | moved from x.old |" in rows
     assert '| `x.c` | import, move | +1 -1 | moved from x.d, imported from "i" |' in rows
@@ -587,7 +587,7 @@ def test_markdown_fits_into_a_comment(limit: int) -> None:
     names = [f'x.r["{"long" * 100}{n:03}"]' for n in range(200)]
     ticks = "`" * (limit // 10)
     given = plan(*(change(name, "create", None, {"t": f"{ticks}\né"}) for name in names))
-    text = write_markdown(redact(given), judge(given), limit=limit)
+    text = write_markdown(redact(given), classify_plan(given), limit=limit)
     assert len(text) <= limit
     assert "200 to add" in text
     assert " more | | | |" in text
@@ -708,7 +708,7 @@ def test_the_summary_counts_a_replacement_once_and_names_every_change() -> None:
         change("x.b", "delete", {"v": 1}, deposed="dead01"),
         outputs={"o": output("update", 1, 2)},
     )
-    found = make_summary(redact(given), judge(given))
+    found = make_summary(redact(given), classify_plan(given))
     assert json.loads(json.dumps(found)) == found
     assert found["verdict"] == "destructive"
     assert found["counts"]["replace"] == 1
@@ -741,7 +741,7 @@ def test_equal_updates_share_a_block_and_a_row_after_the_different_one() -> None
             for n in range(6)
         )
     )
-    text = write_markdown(redact(given), judge(given))
+    text = write_markdown(redact(given), classify_plan(given))
     assert text.count("30 -> 60") == 1
     assert text.index("30 -> 5") < text.index("the same change on 5 resources")
     assert "| `x.q0` (and 4 more) | update | +5 -5 | changes ttl |" in text
@@ -769,7 +769,7 @@ def test_the_exception_among_many_updates_comes_first(noise: str, is_folded: boo
     before = json.loads(noise % "old") | {"timeout": 30}
     afters = [json.loads(noise % n) | {"timeout": 5 if n == 7 else 30} for n in range(9)]
     given = plan(*(change(f"x.q{n}", "update", before, after) for n, after in enumerate(afters)))
-    text = write_markdown(redact(given), judge(given))
+    text = write_markdown(redact(given), classify_plan(given))
     assert text.index("x.q7") < text.index("timeout") < text.index("x.q0")
     assert ("(x.q7 also changes timeout)" in text) is is_folded
     assert make_plan_result(given).result.resources[0].name == "x.q7"
@@ -787,7 +787,7 @@ def test_replacements_are_listed_above_the_table() -> None:
     replaced = change("x.a", "delete+create", {"zone": 1}, {"zone": 2}, replace_paths=[["zone"]])
     given = plan(replaced, change("x.b", "delete", {"v": 1}))
     for write in (write_markdown, write_terraform_file):
-        text = write(redact(given), judge(given))
+        text = write(redact(given), classify_plan(given))
         assert text.index("forced by zone") < text.index("Object")
 
 

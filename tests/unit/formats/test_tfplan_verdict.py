@@ -5,7 +5,7 @@ from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.report import make_summary
 from foretell.formats.tfplan.result import make_plan_result
-from foretell.formats.tfplan.verdict import RunOutcome, Word, count, judge
+from foretell.formats.tfplan.verdict import RunOutcome, Word, classify_plan, count
 from tests.unit.formats.plan_samples import change, output, plan, real
 
 SAME = ({"v": 1}, {"v": 1})
@@ -50,15 +50,15 @@ def test_counts_moves_and_imports_in_addition() -> None:
 def test_data_sources_are_never_destroyed() -> None:
     parsed = plan(change("data.a.b", "delete", {"v": 1}, mode="data"), applyable=False)
     assert counted(change("data.a.b", "delete", mode="data")) == {}
-    assert not judge(parsed).destructive
-    assert judge(parsed).word is Word.NO_CHANGES
+    assert not classify_plan(parsed).destructive
+    assert classify_plan(parsed).word is Word.NO_CHANGES
 
 
 def test_a_removed_data_source_is_no_change() -> None:
     parsed = plan(change("data.a.b", "delete", {"v": 1}, mode="data"), applyable=True)
-    assert (judge(parsed).word, judge(parsed).notes) == (Word.NO_CHANGES, ())
+    assert (classify_plan(parsed).word, classify_plan(parsed).notes) == (Word.NO_CHANGES, ())
     assert make_plan_result(parsed).result.resources == ()
-    assert make_summary(redact(parsed), judge(parsed))["changes"] == []
+    assert make_summary(redact(parsed), classify_plan(parsed))["changes"] == []
     assert "data.a.b" not in str(make_plan_result(parsed).result.diff)
 
 
@@ -81,35 +81,37 @@ def test_verdict_is_the_first_that_applies() -> None:
     deleting = change("a.b", "delete", {"v": 1})
     strange = change("a.c", "zap")
     assert (
-        judge(plan(deleting, strange, errored=True), RunOutcome(cancelled=True)).word
+        classify_plan(plan(deleting, strange, errored=True), RunOutcome(cancelled=True)).word
         is Word.ERRORED
     )
-    assert judge(plan(deleting), RunOutcome(exit_code=1)).word is Word.ERRORED
+    assert classify_plan(plan(deleting), RunOutcome(exit_code=1)).word is Word.ERRORED
     assert (
-        judge(plan(deleting, strange, complete=False), RunOutcome(cancelled=True)).word
+        classify_plan(plan(deleting, strange, complete=False), RunOutcome(cancelled=True)).word
         is Word.CANCELLED
     )
-    assert judge(plan(deleting, strange, complete=False)).word is Word.INCOMPLETE
-    assert judge(plan(deleting, strange)).word is Word.NEEDS_ATTENTION
-    assert judge(plan(deleting)).word is Word.DESTRUCTIVE
-    assert judge(plan(change("a.b", "update", {"v": 1}, {"v": 2}))).word is Word.CHANGES
+    assert classify_plan(plan(deleting, strange, complete=False)).word is Word.INCOMPLETE
+    assert classify_plan(plan(deleting, strange)).word is Word.NEEDS_ATTENTION
+    assert classify_plan(plan(deleting)).word is Word.DESTRUCTIVE
+    assert classify_plan(plan(change("a.b", "update", {"v": 1}, {"v": 2}))).word is Word.CHANGES
 
 
 def test_destructive_is_independent_of_the_verdict() -> None:
     for more in ({"errored": True}, {"complete": False}, {}):
-        assert judge(plan(change("a.b", "create+delete"), **more)).destructive
-    assert judge(plan(change("a.b", "delete", deposed="k1"))).destructive
-    assert not judge(plan(change("a.b", "forget"), change("a.c", "create+forget"))).destructive
+        assert classify_plan(plan(change("a.b", "create+delete"), **more)).destructive
+    assert classify_plan(plan(change("a.b", "delete", deposed="k1"))).destructive
+    assert not classify_plan(
+        plan(change("a.b", "forget"), change("a.c", "create+forget"))
+    ).destructive
 
 
 def test_an_incomplete_plan_has_reasons() -> None:
     deferred = [{"reason": "unknown", "resource_change": change("a.b", "create")}]
-    assert judge(plan(complete=False)).incomplete_because == ("targeted",)
-    assert judge(plan(deferred_changes=deferred, complete=False)).incomplete_because == (
+    assert classify_plan(plan(complete=False)).incomplete_because == ("targeted",)
+    assert classify_plan(plan(deferred_changes=deferred, complete=False)).incomplete_because == (
         "deferred",
     )
-    assert judge(plan(), RunOutcome(truncated=True)).incomplete_because == ("truncated",)
-    assert judge(plan(complete=False, errored=True)).incomplete_because == ()
+    assert classify_plan(plan(), RunOutcome(truncated=True)).incomplete_because == ("truncated",)
+    assert classify_plan(plan(complete=False, errored=True)).incomplete_because == ()
 
 
 def silent(*changes, state=("a.b",), outputs=("o",), listed=("o",)) -> Plan:
@@ -133,15 +135,15 @@ def silent(*changes, state=("a.b",), outputs=("o",), listed=("o",)) -> Plan:
 def test_recognises_targeted_plans_by_missing_resources() -> None:
     still, deleted = change("a.b", "no-op", *SAME), change("a.b", "delete", {"v": 1})
     for whole in (silent(still), silent(), silent(deleted), silent(state=(), listed=())):
-        assert judge(whole).incomplete_because == ()
+        assert classify_plan(whole).incomplete_because == ()
     for part in (
         silent(still, state=("a.b", "a.c")),
         silent(still, listed=()),
         silent(deleted, listed=()),
         silent(listed=()),
     ):
-        assert judge(part).incomplete_because == ("targeted",)
-        assert judge(part).has_changes is not False
+        assert classify_plan(part).incomplete_because == ("targeted",)
+        assert classify_plan(part).has_changes is not False
 
 
 def test_a_plan_of_terraform_0_12_is_complete() -> None:
@@ -153,7 +155,7 @@ def test_a_plan_of_terraform_0_12_is_complete() -> None:
         terraform_version="0.12.31",
         prior_state=state,
     )
-    assert judge(old).word is Word.NO_CHANGES
+    assert classify_plan(old).word is Word.NO_CHANGES
 
 
 @pytest.mark.parametrize(
@@ -166,21 +168,21 @@ def test_a_plan_of_terraform_0_12_is_complete() -> None:
     ],
 )
 def test_outputs_moves_and_forgotten_objects_are_changes(entry) -> None:
-    verdict = judge(plan(entry))
+    verdict = classify_plan(plan(entry))
     assert verdict.word is Word.CHANGES
     assert verdict.has_changes is True
 
 
 def test_no_changes_needs_proof() -> None:
     still = change("a.b", "no-op", *SAME)
-    assert judge(plan(still)).word is Word.NO_CHANGES
-    assert judge(plan(still, applyable=False)).has_changes is False
+    assert classify_plan(plan(still)).word is Word.NO_CHANGES
+    assert classify_plan(plan(still, applyable=False)).has_changes is False
     reading = change("data.a.b", "read", mode="data")
-    assert judge(plan(reading, applyable=True)).word is Word.NO_CHANGES
+    assert classify_plan(plan(reading, applyable=True)).word is Word.NO_CHANGES
     for unproven in (
-        judge(plan(still, applyable=True)),
-        judge(plan(still), RunOutcome(exit_code=2)),
-        judge(parse('{"format_version": "1.2"}')),
+        classify_plan(plan(still, applyable=True)),
+        classify_plan(plan(still), RunOutcome(exit_code=2)),
+        classify_plan(parse('{"format_version": "1.2"}')),
     ):
         assert unproven.word is Word.NEEDS_ATTENTION
         assert unproven.has_changes is None
@@ -195,20 +197,20 @@ def test_no_changes_needs_proof() -> None:
     ],
 )
 def test_an_unproven_plan_has_a_note(parsed: Plan, why: str) -> None:
-    (note,) = judge(parsed).notes
+    (note,) = classify_plan(parsed).notes
     assert why in note
 
 
 def test_drift_is_not_a_change() -> None:
-    verdict = judge(plan(resource_drift=[change("a.b", "update", {"v": 1}, {"v": 2})]))
+    verdict = classify_plan(plan(resource_drift=[change("a.b", "update", {"v": 1}, {"v": 2})]))
     assert verdict.word is Word.DRIFT_ONLY
     assert verdict.drift_count == 1
     assert verdict.has_changes is False
 
 
 def test_an_incomplete_plan_without_changes_is_unknown() -> None:
-    assert judge(plan(complete=False)).has_changes is None
-    assert judge(plan(change("a.b", "create"), complete=False)).has_changes is True
+    assert classify_plan(plan(complete=False)).has_changes is None
+    assert classify_plan(plan(change("a.b", "create"), complete=False)).has_changes is True
 
 
 @pytest.mark.parametrize(
@@ -231,6 +233,6 @@ def test_an_incomplete_plan_without_changes_is_unknown() -> None:
     ],
 )
 def test_real_plans_have_the_right_verdict(name: str, word: Word, counts: dict[str, int]) -> None:
-    verdict = judge(real(name))
+    verdict = classify_plan(real(name))
     assert verdict.word is word
     assert {key: n for key, n in verdict.counts.as_json().items() if n} == counts

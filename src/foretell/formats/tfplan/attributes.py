@@ -214,11 +214,11 @@ def format_body(attributes: list[Attribute], *, fold: bool) -> Iterator[Line]:
         else:
             hidden += 1
     if folded:
-        yield make_comment_line(summarise_unknowns(folded))
+        yield make_comment_line(summarize_unknowns(folded))
     yield from count_hidden(hidden, "unchanged attribute")
 
 
-def summarise_unknowns(names: list[str]) -> str:
+def summarize_unknowns(names: list[str]) -> str:
     """Return for example `40 known after apply: a, b, c, d, e and 35 more`."""
     listed = ", ".join(format_key(name) for name in names[:_MAX_LISTED])
     others = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""

@@ -52,9 +52,9 @@ def compare(first: Plan, second: Plan, rules: Rules = DEFAULT_RULES) -> tuple[Di
     ]
     if not differences:
         return ()
-    hide = collect_secrets(first, second, rules=rules).mask_text
+    mask = collect_secrets(first, second, rules=rules).mask_text
     return tuple(
-        Difference(hide(item.address), item.description, tuple(map(hide, item.paths)))
+        Difference(mask(item.address), item.description, tuple(map(mask, item.paths)))
         for item in sorted(differences, key=_make_address_key)
     )
 

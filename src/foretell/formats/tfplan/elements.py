@@ -1,4 +1,4 @@
-"""Tell the elements of a list apart, and find those that change their place."""
+"""Identify the elements of a list, and find those that move."""
 
 from bisect import bisect_left
 from collections import Counter

@@ -52,10 +52,10 @@ def _join_member(name: str, value: Any) -> list[str]:
 def find_changed_leaves(change: Change) -> Iterator[tuple[Path, str]]:
     """Yield (path, canonical leaf) of everything that differs between the sides of a change."""
     marks = change.before_sensitive, change.after_sensitive
-    yield from _walk((), change.before, change.after, change.after_unknown, marks)
+    yield from _find_leaves((), change.before, change.after, change.after_unknown, marks)
 
 
-def _walk(
+def _find_leaves(
     path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
 ) -> Iterator[tuple[Path, str]]:
     if unknown is True:
@@ -67,7 +67,7 @@ def _walk(
         yield from _compare_values(path, before, after, unknown, sensitive)
         return
     for step in steps:
-        yield from _walk(
+        yield from _find_leaves(
             (*path, step),
             _get_member(before, step),
             _get_member(after, step),
@@ -96,13 +96,13 @@ def _compare_values(
     if (
         unknown is not None
         or presence_differs
-        or _differ(before, after)
+        or _are_different(before, after)
         or normalise_mark(sensitive[0]) != normalise_mark(sensitive[1])
     ):
         yield path, _make_leaf(path, before, after, unknown, sensitive)
 
 
-def _differ(before: Any, after: Any) -> bool:
+def _are_different(before: Any, after: Any) -> bool:
     """Compare as text: `1` and `1.0` are different values here."""
     if isinstance(before, str) and isinstance(after, str):
         return before != after
@@ -178,7 +178,7 @@ def choose_plan_key(configured: str | None, installation: bytes, context: Dispat
     """Return the key for a target's plan hashes, and its id.
 
     `configured` is the text of `planKey`. Other programs with the same key get the same hashes.
-    Without it, each target has its own key, so equal changes of two targets can't be recognised.
+    Without it, each target has its own key, so equal changes of two targets can't be recognized.
     Raises InvalidRequest if it has under 32 bytes.
     """
     if configured is not None:

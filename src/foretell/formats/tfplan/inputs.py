@@ -33,7 +33,7 @@ def hash_inputs(inputs: Inputs) -> str:
     """Return the inputs hash. Raises InvalidRequest for unknown roles and fractional values."""
     if inputs.role not in _ROLES:
         raise InvalidRequest(f"unknown role {inputs.role!r}: expected {', '.join(_ROLES)}")
-    _refuse_fractions(inputs.values, "inputs")
+    _reject_fractions(inputs.values, "inputs")
     if inputs.values.get("autoscaling", {}).get("enabled"):
         inputs = inputs.with_values(replicas=0)
     document = {
@@ -64,9 +64,9 @@ def _hash(document: Any) -> str:
     return "h2:" + hashlib.sha256(dump_canonical(document, escape_html=False).encode()).hexdigest()
 
 
-def _refuse_fractions(value: Any, path: str) -> None:
+def _reject_fractions(value: Any, path: str) -> None:
     if isinstance(value, float | Decimal):
         raise InvalidRequest(f"{path}: expected an integer. Pass other numbers as strings")
     if isinstance(value, dict | list):
         for key, member in value.items() if isinstance(value, dict) else enumerate(value):
-            _refuse_fractions(member, f"{path}.{key}")
+            _reject_fractions(member, f"{path}.{key}")

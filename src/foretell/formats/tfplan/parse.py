@@ -15,7 +15,7 @@ from foretell.formats.tfplan.plan import (
     read_entry_address,
 )
 
-_BEGINNING: Final = re.compile(
+_PLAN_START: Final = re.compile(
     r'^(?:\x1b\[[\d;]*m)*(\{\s*"(?:plan_)?format_version")', re.MULTILINE
 )
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)(?:\D.*)?\Z")
@@ -34,7 +34,7 @@ _OTHER_DOCUMENTS: Final = {
     "encrypted_data": "an encrypted file",
 }
 """Other JSON documents of Terraform, by a member that identifies them. "" is a plan."""
-_PREAMBLE: Final = 100_000
+_MAX_PREAMBLE_LENGTH: Final = 100_000
 """The JSON has to start within this many characters."""
 BINARY_PLAN: Final = b"PK\x03\x04"
 """A binary plan file is a ZIP archive."""
@@ -44,8 +44,8 @@ def parse(text: str | bytes | dict[str, Any]) -> Plan:
     """Parse a plan of format 0.1 to 1.x, or the redacted form of HCP Terraform.
 
     A dict is accepted too, but `json.loads` turns 1.10 into 1.1, which has another hash. Raises
-    InvalidRequest for anything else, with a hint what it is. Unknown minor versions are read,
-    unknown major ones refused.
+    InvalidRequest for anything else, and says what it is. Unknown minor versions are read,
+    unknown major ones are rejected.
     """
     if isinstance(text, dict):
         text = dumps(text)
@@ -54,7 +54,7 @@ def parse(text: str | bytes | dict[str, Any]) -> Plan:
     try:
         document = loads(_extract_json(text), source="the plan")
     except InvalidRequest as error:
-        if len(_BEGINNING.findall(_decode_bytes(text))) > 1:
+        if len(_PLAN_START.findall(_decode_bytes(text))) > 1:
             raise InvalidRequest(f"the input has several plans: {_ONE_AT_A_TIME}") from None
         raise InvalidRequest(f"{error}; {_USAGE}") from None
     if not isinstance(document, dict):
@@ -64,18 +64,18 @@ def parse(text: str | bytes | dict[str, Any]) -> Plan:
 
 def _extract_json(text: str | bytes) -> str | bytes:
     """Return the JSON without surrounding output, such as warnings and logs of CI wrappers."""
-    match = _BEGINNING.search(_decode_bytes(text[:_PREAMBLE]))
+    match = _PLAN_START.search(_decode_bytes(text[:_MAX_PREAMBLE_LENGTH]))
     if match is None:
         return text
     start = match.start(1)
     return (
-        _cut(text, start, "\n::", "}")
+        _slice_json(text, start, "\n::", "}")
         if isinstance(text, str)
-        else _cut(text, start, b"\n::", b"}")
+        else _slice_json(text, start, b"\n::", b"}")
     )
 
 
-def _cut(text: AnyStr, start: int, stop: AnyStr, close: AnyStr) -> AnyStr:
+def _slice_json(text: AnyStr, start: int, stop: AnyStr, close: AnyStr) -> AnyStr:
     """Return the text up to the last `close` before `stop`. Plans are large, so copy only once."""
     end = text.find(stop, start)
     last = text.rfind(close, start, len(text) if end < 0 else end)
@@ -125,28 +125,30 @@ def _check_version(document: dict[str, Any], partial_form: bool) -> str:
 
 
 def _read_changes(document: dict[str, Any], key: str) -> tuple[Change, ...]:
-    return tuple(_read_change(entry, where) for entry, where in _read_objects(document, key, key))
-
-
-def _read_change(entry: dict[str, Any], where: str) -> Change:
-    change = _read_object(entry, "change", where)
-    return Change(
-        address=_read_address(entry, where),
-        mode=_read_text(entry, "mode", "managed", where),
-        type=_read_text(entry, "type", "", where),
-        name=_read_text(entry, "name", "", where),
-        deposed=_read_text(entry, "deposed", "", where),
-        previous_address=_read_text(entry, "previous_address", "", where),
-        reason=_read_text(entry, "action_reason", "", where),
-        replace_paths=_read_paths(change.get("replace_paths")),
-        importing=change.get("importing"),
-        **_read_sides(change, f"{where}.change"),
+    return tuple(
+        _read_change(entry, field_path) for entry, field_path in _read_objects(document, key, key)
     )
 
 
-def _read_sides(change: dict[str, Any], where: str) -> dict[str, Any]:
+def _read_change(entry: dict[str, Any], field_path: str) -> Change:
+    change = _read_object(entry, "change", field_path)
+    return Change(
+        address=_read_address(entry, field_path),
+        mode=_read_text(entry, "mode", "managed", field_path),
+        type=_read_text(entry, "type", "", field_path),
+        name=_read_text(entry, "name", "", field_path),
+        deposed=_read_text(entry, "deposed", "", field_path),
+        previous_address=_read_text(entry, "previous_address", "", field_path),
+        reason=_read_text(entry, "action_reason", "", field_path),
+        replace_paths=_read_paths(change.get("replace_paths")),
+        importing=change.get("importing"),
+        **_read_sides(change, f"{field_path}.change"),
+    )
+
+
+def _read_sides(change: dict[str, Any], field_path: str) -> dict[str, Any]:
     return {
-        "actions": _read_actions(change, where),
+        "actions": _read_actions(change, field_path),
         "before": change.get("before"),
         "after": change.get("after"),
         "after_unknown": change.get("after_unknown"),
@@ -155,11 +157,11 @@ def _read_sides(change: dict[str, Any], where: str) -> dict[str, Any]:
     }
 
 
-def _read_actions(change: dict[str, Any], where: str) -> tuple[str, ...]:
+def _read_actions(change: dict[str, Any], field_path: str) -> tuple[str, ...]:
     actions = change.get("actions")
     if not isinstance(actions, list) or not all(isinstance(action, str) for action in actions):
         raise InvalidRequest(
-            f"{where}.actions must be a list of words, not {_describe_type(actions)}"
+            f"{field_path}.actions must be a list of words, not {_describe_type(actions)}"
         )
     return tuple(actions)
 
@@ -188,81 +190,88 @@ def _read_outputs(document: dict[str, Any]) -> tuple[Change, ...]:
 def _read_deferred(document: dict[str, Any]) -> tuple[Deferred, ...]:
     return tuple(
         Deferred(
-            _read_text(entry, "reason", "unknown", where),
-            _read_change(_read_object(entry, "resource_change", where), f"{where}.resource_change"),
+            _read_text(entry, "reason", "unknown", field_path),
+            _read_change(
+                _read_object(entry, "resource_change", field_path), f"{field_path}.resource_change"
+            ),
         )
-        for entry, where in _read_objects(document, "deferred_changes", "deferred_changes")
+        for entry, field_path in _read_objects(document, "deferred_changes", "deferred_changes")
     )
 
 
 def _read_invocations(document: dict[str, Any], key: str) -> tuple[ActionInvocation, ...]:
     return tuple(
-        _read_invocation(entry, where) for entry, where in _read_objects(document, key, key)
+        _read_invocation(entry, field_path)
+        for entry, field_path in _read_objects(document, key, key)
     )
 
 
-def _read_invocation(entry: dict[str, Any], where: str) -> ActionInvocation:
+def _read_invocation(entry: dict[str, Any], field_path: str) -> ActionInvocation:
     """Read an invocation. Deferred ones wrap the same shape in `action_invocation`."""
     inner = entry.get("action_invocation")
     invocation = inner if isinstance(inner, dict) else entry
     return ActionInvocation(
-        _read_text(invocation, "address", "", where),
-        _read_text(invocation, "type", "", where),
+        _read_text(invocation, "address", "", field_path),
+        _read_text(invocation, "type", "", field_path),
         effect=entry,
     )
 
 
 def _read_failing_checks(document: dict[str, Any]) -> Iterator[Check]:
-    for entry, where in _read_objects(document, "checks", "checks"):
+    for entry, field_path in _read_objects(document, "checks", "checks"):
         if str(entry.get("status")) in _FAILING:
             address = entry.get("address")
             name = address.get("to_display") if isinstance(address, dict) else None
-            yield Check(str(name or "?"), str(entry["status"]), tuple(_read_messages(entry, where)))
+            yield Check(
+                str(name or "?"), str(entry["status"]), tuple(_read_messages(entry, field_path))
+            )
 
 
-def _read_messages(check: dict[str, Any], where: str) -> Iterator[str]:
-    for instance, place in _read_objects(check, "instances", f"{where}.instances"):
-        for problem, _ in _read_objects(instance, "problems", f"{place}.problems"):
+def _read_messages(check: dict[str, Any], field_path: str) -> Iterator[str]:
+    for instance, inner_path in _read_objects(check, "instances", f"{field_path}.instances"):
+        for problem, _ in _read_objects(instance, "problems", f"{inner_path}.problems"):
             if isinstance(message := problem.get("message"), str):
                 yield message
 
 
 def _read_objects(
-    holder: dict[str, Any], key: str, where: str
+    holder: dict[str, Any], key: str, field_path: str
 ) -> Iterator[tuple[dict[str, Any], str]]:
     entries = holder.get(key)
     if entries is None:
         return
     if not isinstance(entries, list):
-        raise InvalidRequest(f"{where} must be a list, not {_describe_type(entries)}")
+        raise InvalidRequest(f"{field_path} must be a list, not {_describe_type(entries)}")
     for index, entry in enumerate(entries):
-        place = f"{where}[{index}]"
+        inner_path = f"{field_path}[{index}]"
         if not isinstance(entry, dict):
-            raise InvalidRequest(f"{place} must be an object, not {_describe_type(entry)}")
-        yield entry, place
+            raise InvalidRequest(f"{inner_path} must be an object, not {_describe_type(entry)}")
+        yield entry, inner_path
 
 
-def _read_object(holder: dict[str, Any], key: str, where: str) -> dict[str, Any]:
+def _read_object(holder: dict[str, Any], key: str, field_path: str) -> dict[str, Any]:
     value = holder.get(key)
     if not isinstance(value, dict):
-        name = key if where != "output_changes" else "[…]"  # an output's name may be a value
-        raise InvalidRequest(f"{where}.{name} must be an object, not {_describe_type(value)}")
+        name = key if field_path != "output_changes" else "[…]"  # an output's name may be a value
+        raise InvalidRequest(f"{field_path}.{name} must be an object, not {_describe_type(value)}")
     return value
 
 
-def _read_address(entry: dict[str, Any], where: str) -> str:
-    if not _read_text(entry, "address", "", where) and not _read_text(entry, "name", "", where):
-        raise InvalidRequest(f"{where}.address is missing")
+def _read_address(entry: dict[str, Any], field_path: str) -> str:
+    if not _read_text(entry, "address", "", field_path) and not _read_text(
+        entry, "name", "", field_path
+    ):
+        raise InvalidRequest(f"{field_path}.address is missing")
     return read_entry_address(entry)
 
 
-def _read_text(holder: dict[str, Any], key: str, default: str, where: str = "") -> str:
+def _read_text(holder: dict[str, Any], key: str, default: str, field_path: str = "") -> str:
     value = holder.get(key)
     if value is None:
         return default
     if not isinstance(value, str):
-        place = f"{where}.{key}" if where else key
-        raise InvalidRequest(f"{place} must be a string, not {_describe_type(value)}")
+        inner_path = f"{field_path}.{key}" if field_path else key
+        raise InvalidRequest(f"{inner_path} must be a string, not {_describe_type(value)}")
     return value
 
 

@@ -20,7 +20,7 @@ from foretell.formats.tfplan.attributes import (
     is_update_without_difference,
     list_attributes,
     list_changed_paths,
-    summarise_unknowns,
+    summarize_unknowns,
 )
 from foretell.formats.tfplan.plan import FORGET_AND_CREATE, Change, Plan
 from foretell.formats.tfplan.value_changes import FORMATTING, make_comment_line
@@ -32,7 +32,7 @@ from foretell.formats.tfplan.values import (
     format_key,
     format_lines,
     format_scalar,
-    pluralise,
+    pluralize,
 )
 from foretell.formats.tfplan.verdict import PlanVerdict, Word
 
@@ -178,7 +178,12 @@ def _identify_update(change: Change) -> Hashable:
 
 
 def _have_equal_values(changes: Sequence[Change]) -> bool:
-    return len({tuple(line for line in _list_changed_lines(c) if line.sign) for c in changes}) == 1
+    return (
+        len(
+            {tuple(line for line in _list_changed_lines(change) if line.sign) for change in changes}
+        )
+        == 1
+    )
 
 
 def _list_changed_lines(change: Change) -> tuple[Line, ...]:
@@ -435,7 +440,7 @@ def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
     drifted = [change for change in plan.drift if change.acts]
     if verdict.word is not Word.DRIFT_ONLY:
         yield _list_items(
-            "Changed outside of this plan:", [escape_text(c.address) for c in drifted]
+            "Changed outside of this plan:", [escape_text(change.address) for change in drifted]
         )
         return
     for change in sorted(drifted, key=rank_severity):
@@ -456,11 +461,11 @@ def _list_items(title: str, items: list[str]) -> Iterator[Line]:
 
 
 def format_counts(verdict: PlanVerdict) -> str:
-    """Return Terraform's "Plan: …" line, with further counts if they aren't 0."""
+    """Return Terraform's "Plan: …" line, with additional counts if they aren't 0."""
     counts = verdict.counts
     first = f"{counts.add} to add, {counts.update} to change, {counts.destroy} to destroy"
     if counts.replace:
-        first += f" (with {pluralise(counts.replace, 'replacement')})"
+        first += f" (with {pluralize(counts.replace, 'replacement')})"
     other_counts = {
         "to import": counts.import_,
         "to move": counts.move,
@@ -470,8 +475,8 @@ def format_counts(verdict: PlanVerdict) -> str:
         "unknown": counts.unknown,
     }
     parts = [first, *(f"{number} {label}" for label, number in other_counts.items() if number)]
-    parts += [f"{pluralise(counts.outputs, 'output')} to change"] if counts.outputs else []
-    parts += [f"{pluralise(counts.actions, 'action')} to invoke"] if counts.actions else []
+    parts += [f"{pluralize(counts.outputs, 'output')} to change"] if counts.outputs else []
+    parts += [f"{pluralize(counts.actions, 'action')} to invoke"] if counts.actions else []
     return f"Plan: {', '.join(parts)}."
 
 
@@ -609,7 +614,7 @@ def _format_after(change: Change, items: list[Attribute], *, fold: bool) -> Iter
         if item.name not in folded and not (_is_missing(item.after) and not item.notes):
             yield from _format_member(item, item.after, item.notes)
     if folded:
-        yield f"{_INDENT}# {summarise_unknowns(folded)}"
+        yield f"{_INDENT}# {summarize_unknowns(folded)}"
     if is_update_without_difference(change, items):
         yield f"{_INDENT}# {NO_DIFFERENCE}"
     yield "}"

@@ -25,25 +25,25 @@ from foretell.formats.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, Name
 from foretell.formats.tfplan.parse import parse_document
 from foretell.formats.tfplan.plan import Plan
 
-_NEVER: Final = frozenset({"provider_schemas"})
+_OMITTED_SECTIONS: Final = frozenset({"provider_schemas"})
 """Schemas have hundreds of kilobytes and no values."""
-_ONLY_RULES: Final = frozenset({"planned_values", "prior_state", "configuration"})
+_POLICY_SECTIONS: Final = frozenset({"planned_values", "prior_state", "configuration"})
 """Only rules read these sections. They are the largest part of most plans."""
 _CHANGES: Final = ("resource_changes", "resource_drift", "deferred_changes", "output_changes")
 _BOTH_SIDES: Final = {"before": True, "after": True}
-_PROGRAM_WORDS: Final = dict.fromkeys(("action_reason", "mode", "provider_name", "type"), PUBLIC)
-"""Members of a change with words of Terraform, which are never secret."""
+_PUBLIC_FIELDS: Final = dict.fromkeys(("action_reason", "mode", "provider_name", "type"), PUBLIC)
+"""Fields of a change whose values Terraform defines. They are never secret."""
 _FLAG_TREES: Final = dict.fromkeys(
     ("after_unknown", "before_sensitive", "after_sensitive"), REPEATED
 )
 _SCHEMAS: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
 _NAMING: Final = re.compile(NAMING_ATTRIBUTE)
-_KEEPS_SECRETS: Final = re.compile(
+_SECRET_RESOURCE_TYPE: Final = re.compile(
     r"(?:^|_)(?:password|credentials?|secret(?:_v\d+|_version)?|ssm_parameter|sensitive_file|token"
     r"|(?:api|access)_key)\Z"
 )
 """Types of resources that store a secret. Plans of format 0.1 have no marks at all."""
-_CONTENTS: Final = dict.fromkeys(
+_SECRET_ATTRIBUTES: Final = dict.fromkeys(
     (
         *("binary_data", "bcrypt_hash", "content", "data", "data_json", "plaintext_value"),
         *("result", "value", "value_wo", "key", "key_string"),
@@ -88,9 +88,9 @@ def split_secrets(
     if plan.redacted:
         return plan, frozenset()
     mark = _DocumentMarks(plan.document, rules).mark_document()
-    secrets = _collect([(plan.document, mark)], rules)
-    left_out = _NEVER if for_rules else _NEVER | _ONLY_RULES
-    document = {name: part for name, part in plan.document.items() if name not in left_out}
+    secrets = _collect_from_documents([(plan.document, mark)], rules)
+    omitted = _OMITTED_SECTIONS if for_rules else _OMITTED_SECTIONS | _POLICY_SECTIONS
+    document = {name: part for name, part in plan.document.items() if name not in omitted}
     masked = secrets.mask_value(document, mark)
     changes: dict[str, Any] = {
         name: _note_changes(secrets, document[name], masked[name], mark[name])
@@ -103,13 +103,15 @@ def split_secrets(
 def collect_secrets(*plans: Plan, rules: Rules = DEFAULT_RULES) -> Secrets:
     """Return the secrets of the plans, to mask them in messages and logs too."""
     documents = [plan.document for plan in plans]
-    return _collect(
+    return _collect_from_documents(
         [(document, _DocumentMarks(document, rules).mark_document()) for document in documents],
         rules,
     )
 
 
-def _collect(documents: Sequence[tuple[dict[str, Any], dict[str, Mark]]], rules: Rules) -> Secrets:
+def _collect_from_documents(
+    documents: Sequence[tuple[dict[str, Any], dict[str, Mark]]], rules: Rules
+) -> Secrets:
     secrets = Secrets(rules.names, rules.secrets, rules.patterns)
     for document, mark in documents:
         secrets.add_object_names(_find_object_names(document, mark))
@@ -138,8 +140,12 @@ def _remove_changed_values(document: Mapping[str, Any]) -> dict[str, Any]:
         resource.get("values") == changed.get(str(resource.get("address")))
         for resource in list_resources(get_member(document, "planned_values", "root_module"))
     )
-    left_out = {"resource_changes", *_NEVER, *(["planned_values"] if is_repetition else ())}
-    return {name: part for name, part in document.items() if name not in left_out}
+    omitted = {
+        "resource_changes",
+        *_OMITTED_SECTIONS,
+        *(["planned_values"] if is_repetition else ()),
+    }
+    return {name: part for name, part in document.items() if name not in omitted}
 
 
 def _find_object_names(document: Mapping[str, Any], mark: Mark) -> Iterator[Any]:
@@ -227,12 +233,16 @@ class _DocumentMarks:
         }
 
     def _mark_entry(self, entry: Mapping[str, Any]) -> Mark:
-        change, own = entry["change"], self._mark_by_type(entry)
+        change, type_mark = entry["change"], self._mark_by_type(entry)
         old, new = (normalise_mark(change.get(f"{side}_sensitive")) for side in ("before", "after"))
         if old != new:
             old, new = share_marks(change.get("before"), change.get("after"), old, new)
-        sides = {"before": merge_marks(old, own), "after": merge_marks(new, own), "actions": PUBLIC}
-        return {**_PROGRAM_WORDS, "change": sides | _FLAG_TREES}
+        sides = {
+            "before": merge_marks(old, type_mark),
+            "after": merge_marks(new, type_mark),
+            "actions": PUBLIC,
+        }
+        return {**_PUBLIC_FIELDS, "change": sides | _FLAG_TREES}
 
     def _mark_by_type(self, entry: Mapping[str, Any]) -> Mark:
         """Return the marks from schemas and path rules for this type of resource."""
@@ -244,7 +254,7 @@ class _DocumentMarks:
     def _find_marks(self, provider: str, mode: str, kind: str) -> Iterator[Mark]:
         schemas = get_member(self._schemas, "provider_schemas", provider, _SCHEMAS.get(mode, ""))
         yield read_schema_marks(get_member(schemas, kind, "block"))
-        yield _CONTENTS if _KEEPS_SECRETS.search(kind) else None
+        yield _SECRET_ATTRIBUTES if _SECRET_RESOURCE_TYPE.search(kind) else None
         yield from (mark for name, mark in self._paths if name in (kind, "*"))
 
     def _mark_state(self, state: Any) -> Mark:
@@ -269,7 +279,7 @@ class _DocumentMarks:
         marked = merge_marks(
             normalise_mark(resource.get("sensitive_values")), self._mark_by_type(resource)
         )
-        return {**_PROGRAM_WORDS, "values": marked, "sensitive_values": REPEATED}
+        return {**_PUBLIC_FIELDS, "values": marked, "sensitive_values": REPEATED}
 
 
 def _mark_configured_module(module: Mapping[str, Any]) -> Mark:

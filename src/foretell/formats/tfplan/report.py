@@ -84,7 +84,7 @@ def write_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = LIMIT) -> s
         head += f"**Replaced**\n\n{replaced}\n"
     if rows := _list_rows(plan):
         budget = min(_TABLE_LIMIT, limit // 2)
-        head += write_change_table(map(_make_row, rows), len(rows), budget) + "\n\n"
+        head += write_change_table(map(_make_table_row, rows), len(rows), budget) + "\n\n"
     return (
         head
         + _write_text(format_plan_text(plan, verdict, Line.format_diff), limit - len(head))
@@ -109,7 +109,7 @@ def _write_text(text: str, limit: int) -> str:
     return fence_text(kept, "diff") + note
 
 
-def _make_row(changes: list[Change], anchor: str = "") -> NamedChange:
+def _make_table_row(changes: list[Change], anchor: str = "") -> NamedChange:
     """Return the row of resources that change in the same way."""
     first = changes[0]
     change = make_resource_change(first, list_tags(first), context=0)
@@ -128,7 +128,7 @@ def list_linked_rows(plan: Plan) -> Iterator[NamedChange]:
     number = 0
     for changes in _list_rows(plan):
         has_text = changes[0].mode != "output" and not is_move_only(changes[0])
-        yield _make_row(changes, f"change-{number}" if has_text else "")
+        yield _make_table_row(changes, f"change-{number}" if has_text else "")
         number += len(changes) if has_text else 0
 
 

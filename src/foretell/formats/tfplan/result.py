@@ -24,7 +24,13 @@ from foretell.formats.tfplan.plan_text import (
 )
 from foretell.formats.tfplan.redaction import DEFAULT_RULES, Rules, split_secrets
 from foretell.formats.tfplan.values import escape_text
-from foretell.formats.tfplan.verdict import UNKNOWN_RUN, PlanVerdict, RunOutcome, Word, judge
+from foretell.formats.tfplan.verdict import (
+    UNKNOWN_RUN,
+    PlanVerdict,
+    RunOutcome,
+    Word,
+    classify_plan,
+)
 
 PLAN_KIND: Final = Kind("plan")
 _MAX_CHECKS: Final = 5
@@ -62,7 +68,7 @@ def make_plan_result(
     of the plan, `current` and `proposed` are the changed objects, and `policy` is the JSON for
     rules. Raises InvalidRequest for a key under 32 bytes.
     """
-    verdict = judge(plan, run)
+    verdict = classify_plan(plan, run)
     hashable = key is not None and not plan.partial_form and not plan.redacted
     redacted, secrets = split_secrets(plan, rules)
     resources = tuple(_make_resource_changes(redacted, context))

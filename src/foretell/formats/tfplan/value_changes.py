@@ -24,7 +24,7 @@ from foretell.formats.tfplan.values import (
     format_scalar,
     format_scalar_or_size,
     is_multiline,
-    pluralise,
+    pluralize,
 )
 
 Path = tuple[Any, ...]
@@ -75,7 +75,7 @@ def make_comment_line(text: str) -> Line:
 
 def count_hidden(number: int, noun: str) -> Iterator[Line]:
     if number:
-        yield make_comment_line(f"({pluralise(number, noun)} hidden)")
+        yield make_comment_line(f"({pluralize(number, noun)} hidden)")
 
 
 def format_unchanged(name: str, value: Any) -> Line:
@@ -171,22 +171,22 @@ def _shorten_texts(before: str, after: str) -> tuple[str, str]:
     head = _measure_common_prefix(before, after, shorter)
     tail = _measure_common_prefix(before[::-1], after[::-1], shorter - head)
     first, last = max(head - _CONTEXT_CHARS, 0), max(tail - _CONTEXT_CHARS, 0)
-    return _cut(before, first, last), _cut(after, first, last)
+    return _trim_text(before, first, last), _trim_text(after, first, last)
 
 
 def _measure_common_prefix(first: str, second: str, limit: int) -> int:
     return next((i for i in range(limit) if first[i] != second[i]), limit)
 
 
-def _cut(text: str, first: int, last: int) -> str:
+def _trim_text(text: str, first: int, last: int) -> str:
     return ("…" if first else "") + text[first : len(text) - last] + ("…" if last else "")
 
 
 def _nest_lines(prefix: str, opening: str, inner: list[Line], closing: str) -> list[Line]:
     if not inner:
         return []
-    deeper = (line.indent() for line in inner)
-    return [Line(f"{prefix}{opening}", "~"), *deeper, Line(closing, "")]
+    indented = (line.indent() for line in inner)
+    return [Line(f"{prefix}{opening}", "~"), *indented, Line(closing, "")]
 
 
 def _compare_members(
@@ -223,11 +223,11 @@ def _compare_member(
     forced: tuple[Path, ...],
     element: Element | None = None,
 ) -> list[Line]:
-    below = tuple(path[1:] for path in forced if path[:1] == (step,))
-    changes = compare_values(prefix, before, after, below, element)
+    inner_forced = tuple(path[1:] for path in forced if path[:1] == (step,))
+    changes = compare_values(prefix, before, after, inner_forced, element)
     if changes:
         changes = changes if prefix else [*append_to_last_line(changes, ",")]
-        notes = {FORCES: () in below, FORMATTING: _is_text_reformatted(before, after)}
+        notes = {FORCES: () in inner_forced, FORMATTING: _is_text_reformatted(before, after)}
         changes[0] = add_notes(changes[0], (note for note, applies in notes.items() if applies))
     return changes
 
@@ -240,7 +240,7 @@ def _compare_elements(before: list[Any], after: list[Any], forced: tuple[Path, .
     """Compare the elements of a list.
 
     Unchanged elements are counted where they are. Those next to an added or removed element are
-    shown, so that its place is clear.
+    shown, so that its position is clear.
     """
     pairs = align(before, after)
     siblings = Siblings(after)

@@ -12,7 +12,7 @@ from foretell.formats.secrets.masking import HIDDEN_NOTE
 ABSENT: Final = object()
 """A missing member, as opposed to null."""
 _DIFF_SIGNS: Final = {"~": "!"}
-"""GitHub and GitLab colour lines with `!` as changed."""
+"""GitHub and GitLab color lines with `!` as changed."""
 
 
 _MIN_ENCODED_LENGTH: Final = 14
@@ -44,7 +44,7 @@ class Line(NamedTuple):
         return f"{'    ' * self.depth}{self.sign:>3} {self.text}"
 
     def format_diff(self) -> str:
-        """Format with the sign in the first column, which GitHub colours."""
+        """Format with the sign in the first column, which GitHub colors."""
         if not self.sign:
             return f"    {'    ' * self.depth}{self.text}" if self.sign == "" else self.text
         return f"{_DIFF_SIGNS.get(self.sign, self.sign):<4}{'    ' * self.depth}{self.text}"
@@ -147,16 +147,16 @@ def format_scalar_or_size(value: Any) -> str:
     """Format a value on one line, or its size if it needs several."""
     match value:
         case dict() if value:
-            return f"{{ {pluralise(len(value), 'member')} }}"
+            return f"{{ {pluralize(len(value), 'member')} }}"
         case list() if value:
-            return f"[ {pluralise(len(value), 'element')} ]"
+            return f"[ {pluralize(len(value), 'element')} ]"
         case str() if value is not UNKNOWN and (inner := parse_embedded(value)) is not None:
             return f"jsonencode({format_scalar_or_size(inner)})"
         case str() if is_multiline(value):
-            return f"({pluralise(len(value.splitlines()), 'line')})"
+            return f"({pluralize(len(value.splitlines()), 'line')})"
         case _:
             return "null" if value is ABSENT else format_scalar(value)
 
 
-def pluralise(number: int, noun: str) -> str:
+def pluralize(number: int, noun: str) -> str:
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"

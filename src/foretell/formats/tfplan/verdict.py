@@ -1,4 +1,4 @@
-"""Count what a plan changes, and sum it up in one word.
+"""Count what a plan changes, and classify it.
 
 "No changes" needs proof. A plan that only seems to change nothing is "needs-attention".
 """
@@ -16,9 +16,9 @@ from foretell.formats.tfplan.redaction import get_member, list_members, list_res
 _BUCKET: Final = {("create",): "create", ("update",): "update", ("delete",): "delete"}
 
 
-_FIRST_WITH_WHOLE_ADDRESSES: Final = (0, 13)
+_FIRST_VERSION_WITH_FULL_ADDRESSES: Final = (0, 13)
 """Older versions write the state's resources without module and index."""
-_FIRST_WITH_ALL_OUTPUTS: Final = (1, 6)
+_FIRST_VERSION_WITH_ALL_OUTPUTS: Final = (1, 6)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,12 +75,12 @@ def count(plan: Plan) -> Counts:
 
 
 def _list_buckets(change: Change) -> list[str]:
-    beside = [
+    extra_buckets = [
         *(["move"] if change.is_moved else []),
         *(["import_"] if change.is_imported else []),
         *(["forget"] if "forget" in change.actions else []),
     ]
-    return [*_choose_bucket(change), *beside]
+    return [*_choose_bucket(change), *extra_buckets]
 
 
 def _choose_bucket(change: Change) -> list[str]:
@@ -89,7 +89,7 @@ def _choose_bucket(change: Change) -> list[str]:
     if change.actions == ("read",) or change.is_ephemeral:
         return ["read"]
     if change.mode == "data":
-        return []  # it has no object that could be made, changed or destroyed
+        return []  # it has no object that could be created, changed or destroyed
     if change.is_replace:
         return ["replace"]
     if change.actions in FORGET_AND_CREATE:
@@ -100,8 +100,8 @@ def _choose_bucket(change: Change) -> list[str]:
 def is_partial(plan: Plan) -> bool:
     """Return whether the plan lacks resources or outputs, as after `-target` or `-exclude`.
 
-    Terraform says so since 1.8, OpenTofu never does. A whole plan lists every resource of the prior
-    state and every output, changed or not.
+    Terraform reports it since 1.8, OpenTofu never does. A full plan lists every resource of the
+    prior state and every output, changed or not.
     """
     if plan.complete is not None:
         return not plan.complete
@@ -116,7 +116,7 @@ def _read_version(plan: Plan) -> tuple[int, int]:
 
 def _lacks_resources(plan: Plan) -> bool:
     """Return whether a resource of the state is missing. Refresh-only plans list no changes."""
-    if _read_version(plan) < _FIRST_WITH_WHOLE_ADDRESSES:
+    if _read_version(plan) < _FIRST_VERSION_WITH_FULL_ADDRESSES:
         return False
     listed = {change.address for change in plan.changes}
     resources = list_resources(get_member(plan.document, "prior_state", "values", "root_module"))
@@ -127,7 +127,7 @@ def _lacks_resources(plan: Plan) -> bool:
 
 
 def _lacks_outputs(plan: Plan) -> bool:
-    if _read_version(plan) < _FIRST_WITH_ALL_OUTPUTS:
+    if _read_version(plan) < _FIRST_VERSION_WITH_ALL_OUTPUTS:
         return False
     listed = {output.name for output in plan.outputs}
     return any(name not in listed for name, _ in list_members(_list_expected_outputs(plan)))
@@ -189,7 +189,7 @@ class PlanVerdict:
         return False if self.word in (Word.NO_CHANGES, Word.DRIFT_ONLY) else None
 
 
-def judge(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
+def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
     """Return the verdict of a plan. `run` adds what the JSON doesn't say."""
     counts = count(plan)
     reasons = _explain_incomplete(plan, run)
@@ -220,20 +220,20 @@ def _choose_word(
         return Word.DESTRUCTIVE
     if counts.changes:
         return Word.CHANGES
-    if not _proves_nothing_to_do(plan, run, drift):
+    if not _proves_no_changes(plan, run, drift):
         return Word.NEEDS_ATTENTION
     return Word.DRIFT_ONLY if drift else Word.NO_CHANGES
 
 
-def _proves_nothing_to_do(plan: Plan, run: RunOutcome, drift: int) -> bool:
+def _proves_no_changes(plan: Plan, run: RunOutcome, drift: int) -> bool:
     """Return whether the plan lists everything and nothing changes."""
     if plan.applyable is True or run.exit_code == 2:
-        return _explains_an_apply(plan, drift)
+        return _has_state_only_changes(plan, drift)
     is_reported = plan.applyable is False or run.exit_code == 0
     return is_reported or (_lists_changes(plan) and not plan.partial_form)
 
 
-def _explains_an_apply(plan: Plan, drift: int) -> bool:
+def _has_state_only_changes(plan: Plan, drift: int) -> bool:
     """Return whether the plan lists something that isn't a change, but needs an apply.
 
     That is drift, or a data source that is read or dropped. Without any, something changes that we
