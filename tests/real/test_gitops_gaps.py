@@ -14,7 +14,13 @@ from tests.real.gitops import (
     list_changes,
     manifest,
 )
-from tests.real.test_flux_and_argo_files import OWN, OWN_CHART, ROOT, SECRET, application
+from tests.real.test_flux_and_argo_files import (
+    OWN,
+    OWN_CHART,
+    ROOT,
+    SECRET,
+    application,
+)
 
 KUSTOMIZATION = "overlays/production/kustomization.yaml"
 REMOTE = "https://git.example.test/base"
@@ -167,4 +173,14 @@ async def test_each_change_and_gap_belongs_to_one_application(planner: Planner) 
             files, edits, application=name, applications=["web", "db", "x", "missing"]
         )
         assert (list_changes(done), done.results[0].has_changes) == expected
+        assert "Application/default/x" not in done.message
         assert CANARY not in repr(done)
+
+
+async def test_a_secret_of_an_application_is_masked_in_the_root(planner: Planner) -> None:
+    root = flux_root()
+    root += manifest("ConfigMap", "notes", data={"a": CANARY})
+    edits = {ROOT: root, "apps/a.yaml": manifest("ConfigMap", "db", data={"password": CANARY})}
+    done = await planner.manifests({ROOT: ""}, edits, applications=["apps"])
+    assert list_changes(done) == ["add ConfigMap/default/notes"]
+    assert CANARY not in repr(done)

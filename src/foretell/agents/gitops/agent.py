@@ -183,6 +183,10 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         config = sides[-1].config
         scope = select_scope([side.tree for side in sides], config.applications, config.application)
         gaps = [gap for gap in _list_gaps(sides) if gap.owner in scope.titles]
+        if scope.is_application:
+            # The row names the application. Without the owner, reports merge equal notes.
+            unrendered = {gap for side in sides for gap in side.tree.gaps if not gap.is_error}
+            gaps = [replace(gap, owner="") if gap in unrendered else gap for gap in gaps]
         mask = Secrets(choose_names(context.compare), placeholders).mask_text
         results, warnings = [], list(proposed.notes if proposed else ())
         for cluster in sorted({"", *(key[0] for key in scope.keys)}):
@@ -274,13 +278,13 @@ def _select_comparable(
     secrets = join_texts(
         item
         for item in side.tree.objects
-        if item in incomparable or (item.kind == "Secret" and not is_compared(item))
+        if not is_compared(item) and (item.kind == "Secret" or scope.shares_secrets(item.title))
     )
     return Manifests(
         text,
         None if again == text else again,
         name=side.name,
-        values=[values for owner, values in side.tree.values if owner in scope.titles],
+        values=[values for owner, values in side.tree.values if scope.shares_secrets(owner)],
         related=secrets,
     )
 

@@ -16,6 +16,14 @@ class Scope:
 
     keys: Collection[tuple[str, ...]]
     titles: Collection[str]
+    is_application: bool
+
+    def shares_secrets(self, title: str) -> bool:
+        """Return whether secrets of the object `title` must be masked in this target.
+
+        An application gets values from its owners. The other target has the owners of all.
+        """
+        return title in self.titles or not self.is_application
 
 
 def select_scope(trees: Sequence[Tree], applications: Collection[str], name: str) -> Scope:
@@ -35,7 +43,7 @@ def select_scope(trees: Sequence[Tree], applications: Collection[str], name: str
     if selected and not keys:
         # Any of the missing parts may define the application.
         titles = {gap.owner for tree in trees for gap in tree.gaps}
-    return Scope(keys, {"", *titles})
+    return Scope(keys, {"", *titles}, bool(selected))
 
 
 def list_leaf_applications(tree: Tree) -> list[str]:
