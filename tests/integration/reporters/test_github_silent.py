@@ -65,7 +65,7 @@ async def test_a_push_that_reverts_the_change_updates_the_comment(
     await world.report_completed(silent(world), target("eu"))
     plan = push(world)
     await world.report(plan)
-    assert "Computing" in world.bodies[0]
+    assert "Finding the targets" in world.bodies[0]
     await world.report_completed(plan, target("eu", UNCHANGED))
     (body,) = world.bodies
     assert "0 of 1 target affected" in body
