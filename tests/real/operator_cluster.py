@@ -5,7 +5,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -26,9 +25,12 @@ from foretell.kit.kubernetes.client import API_VERSIONS, Object
 from foretell.kit.kubernetes.config import Context, load_context
 from tests.real.argo_children import Children, free_ports, listens
 from tests.real.argo_kubernetes import Find, Kubernetes, start_kubernetes
+from tests.real.operator_pod import run_container
 from tests.real.programs.build import find
 
 ROOT = Path(__file__).parents[2]
+EXAMPLES = ROOT / "examples/operator"
+RUNNER_IMAGE = "foretell:1"
 BIN = Path(sys.executable).parent
 MERGE = {"Content-Type": "application/merge-patch+json"}
 
@@ -70,6 +72,18 @@ class Namespace:
         paths = {name: self.path("Secret", f"captf-run-{name}") for name in names}
         return [jobs[name] for name in names if self.api.http.get(paths[name]).is_success]
 
+    def write_pod_files(self, pod: Object, module: str, root: Path) -> None:
+        """Write the volumes of a pod, and the source code of its module, below `root`."""
+        (root / "captf/module").mkdir(parents=True)
+        (root / "captf/module/main.tf").write_text(module)
+        secrets = {volume["name"]: volume.get("secret") for volume in pod["volumes"]}
+        for mount in pod["containers"][0]["volumeMounts"]:
+            folder, source = root / mount["mountPath"][1:], secrets[mount["name"]]
+            folder.mkdir()
+            secret = source and self.get("Secret", source["secretName"])
+            for name, content in decode_data(secret).items():
+                (folder / name).write_bytes(content)
+
     def create_pod(self, job: Object, phase: str, state: Object | None) -> None:
         """Create the pod of a Job, with the status that a kubelet would write."""
         template, name = job["spec"]["template"], job["metadata"]["name"]
@@ -95,10 +109,11 @@ class Namespace:
 class Cluster:
     """An API server with the operator's CRDs and roles. Its administrator is alice."""
 
-    def __init__(self, api: Kubernetes, children: Children, folder: Path, kubectl: Path) -> None:
+    def __init__(self, api: Kubernetes, children: Children, folder: Path, find: Find) -> None:
         self.api, self.children, self.folder = api, children, folder
         self.port, self.metrics_port = free_ports(2)
-        self.path = os.pathsep.join([str(BIN), str(kubectl.parent), os.defpath])
+        self.path = os.pathsep.join([str(BIN), str(find("kubectl").parent), os.defpath])
+        self.tofu = find("tofu")
         self.kubeconfig = self._write_kubeconfig("alice", api.http.headers["Authorization"][7:])
         crds = yaml.safe_dump_all(map(_define_cluster_api_kind, ("Cluster", "MachinePool")))
         self.shell(
@@ -133,10 +148,15 @@ class Cluster:
         return self._write_kubeconfig(account, response["status"]["token"])
 
     def create_namespace(self) -> Namespace:
+        """Create a namespace in which Jobs can run."""
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         body = {"metadata": {"generateName": "test-", "labels": labels}}
-        created = self.api.answer("POST", "/api/v1/namespaces", json=body)
-        return Namespace(self.api, created["metadata"]["name"])
+        name = self.api.answer("POST", "/api/v1/namespaces", json=body)["metadata"]["name"]
+        account, binding = yaml.safe_load_all((EXAMPLES / "access.yaml").read_text())
+        self.api.answer("POST", f"/api/v1/namespaces/{name}/serviceaccounts", json=account)
+        path = f"/apis/{binding['apiVersion']}/namespaces/{name}/rolebindings"
+        self.api.answer("POST", path, json=binding)
+        return Namespace(self.api, name)
 
     def start_operator(self) -> None:
         """Install the webhook, and run `foretell operator` with its ServiceAccount."""
@@ -144,48 +164,33 @@ class Cluster:
         self.shell(f"foretell operator manifests --webhook-url {url} | kubectl apply -f -")
         ports = [f"--port={self.port}", f"--metrics-port={self.metrics_port}"]
         environment = {"KUBECONFIG": str(self.manager_kubeconfig), "HOME": str(self.folder)}
-        self.children.start("operator", [str(BIN / "foretell"), "operator", *ports], environment)
+        command = [str(BIN / "foretell"), "operator", f"--runner-image={RUNNER_IMAGE}", *ports]
+        self.children.start("operator", command, environment)
         self.children.until("operator", lambda: listens(self.metrics_port))
 
-    def run_jobs(self, namespace: Namespace, runtime: Path) -> int:
-        """Run the command of each waiting Job, and return their number."""
+    def run_jobs(self, namespace: Namespace) -> int:
+        """Run each waiting Job with the example module that its image names. Return their count."""
         _adopt_pools(namespace)
         jobs = namespace.list_startable_jobs()
         for job in jobs:
-            with tempfile.TemporaryDirectory(dir=self.folder) as folder:
-                pod = job["spec"]["template"]["spec"]
-                code = self._run_container(namespace, pod, Path(folder), runtime)
-                namespace.end_pod(job, code, Path(folder, "result").read_text())
-            namespace.end_job(job, SystemClock().now(), "BackoffLimitExceeded" if code else "")
+            image = job["spec"]["template"]["spec"]["containers"][0]["image"]
+            module = EXAMPLES / image.partition("@")[0].rpartition("/")[2] / "main.tf"
+            error = self.run_pod(namespace, job, module.read_text(), self.tofu)["error"]
+            namespace.end_job(job, SystemClock().now(), "BackoffLimitExceeded" if error else "")
         return len(jobs)
 
-    def _run_container(self, namespace: Namespace, pod: Object, root: Path, runtime: Path) -> int:
-        """Run a container as a process. Only its paths and its way to the API server change."""
-        [container], captf = pod["containers"], root / "captf"
-        module = container["image"].partition("@")[0].rpartition("/")[2]
-        shutil.copytree(ROOT / "examples/operator" / module, captf / "module")
-        secrets = {volume["name"]: volume.get("secret") for volume in pod["volumes"]}
-        for mount in container["volumeMounts"]:
-            folder, source = root / mount["mountPath"][1:], secrets[mount["name"]]
-            folder.mkdir()
-            secret = source and namespace.get("Secret", source["secretName"])
-            for name, content in decode_data(secret).items():
-                (folder / name).write_bytes(content)
-        access = f"config_path={self.log_in(namespace.name, pod['serviceAccountName'])}"
-        arguments = [
-            text.replace("=/captf/", f"={captf}/").replace("in_cluster_config=true", access)
-            for text in container["args"]
-        ]
-        arguments += [f"--{name}={captf / name}" for name in ("module", "config", "providers")]
-        arguments += [f"--workdir={captf}/work", f"--bin={runtime}", f"--result={root}/result"]
-        environment = {variable["name"]: variable["value"] for variable in container["env"]}
-        with (self.folder / "jobs.log").open("ab") as log:
-            return subprocess.call(
-                [*container["command"], *arguments],
-                env=environment | {"PATH": self.path},
-                stdout=log,
-                stderr=log,
-            )
+    def run_pod(self, namespace: Namespace, job: Object, module: str, runtime: Path) -> Object:
+        """Run a Job's command, write its pod's status, and return the runner's result."""
+        pod = job["spec"]["template"]["spec"]
+        kubeconfig = self.log_in(namespace.name, pod["serviceAccountName"])
+        with tempfile.TemporaryDirectory(dir=self.folder) as folder:
+            root = Path(folder)
+            namespace.write_pod_files(pod, module, root)
+            (root / "captf/runtime").symlink_to(runtime)
+            code = run_container(pod["containers"][0], root, kubeconfig, self.folder / "jobs.log")
+            message = (root / "result").read_text()
+        namespace.end_pod(job, code, message)
+        return json.loads(message)
 
     def _write_kubeconfig(self, name: str, token: str) -> Path:
         authority = str(self.folder / "certificates/apiserver.crt")
@@ -234,19 +239,18 @@ def start_cluster(find_program: Find = find) -> Iterator[Cluster]:
         try:
             api = start_kubernetes(find_program, children, Path(folder))
             with closing(api.http):
-                yield Cluster(api, children, Path(folder), find_program("kubectl"))
+                yield Cluster(api, children, Path(folder), find_program)
         finally:
             children.stop()
 
 
 def main() -> None:
-    runtime = find("tofu")
     with suppress(KeyboardInterrupt), start_cluster() as cluster:
         cluster.start_operator()
         print("Ready. Press Ctrl-C to stop. In another terminal, run:\n")
         print(f"export KUBECONFIG={cluster.kubeconfig} PATH={cluster.path}:$PATH", flush=True)
         while True:
-            cluster.run_jobs(Namespace(cluster.api, "default"), runtime)
+            cluster.run_jobs(Namespace(cluster.api, "default"))
             time.sleep(0.5)
 
 

@@ -1,10 +1,11 @@
-"""Reconcile one target step by step on a real API server, with scripted Job results."""
+"""Reconcile one target step by step on a real API server, with Jobs that run OpenTofu."""
 
 import gzip
 import json
 import re
 from datetime import timedelta
-from typing import Any
+from pathlib import Path
+from typing import Any, ClassVar
 
 from foretell.approval.names import CLUSTER, POOL, Target
 from foretell.approval.plan import format_approve_command
@@ -12,7 +13,6 @@ from foretell.controller.manager import Manager
 from foretell.controller.scope import (
     CLUSTER_LABEL,
     decode_data,
-    encode_data,
     find_condition,
     get_field,
     make_owner_reference,
@@ -20,8 +20,9 @@ from foretell.controller.scope import (
 from foretell.kit.clock import SystemClock
 from foretell.kit.kubernetes.client import Client, Object
 from foretell.testing.clock import ManualClock
-from tests.real.operator_cluster import Namespace
+from tests.real.operator_cluster import RUNNER_IMAGE, Cluster
 
+MODULES = Path(__file__).with_name("operator_modules")
 LABELS = {"labels": {CLUSTER_LABEL: "demo"}}
 SPEC = {"source": {"image": "module:1"}, "variables": {"size": 1}}
 DELETES = {"hash": "p2:a", "create": 0, "update": 1, "delete": 1, "resources": ["a.b (delete)"]}
@@ -65,11 +66,19 @@ class MortalClient(Client):
 
 
 class Scenario:
-    """Every action ends with a reconcile. Afterwards, `job` is the running Job, or {}."""
+    """Every action ends with a reconcile. Afterwards, `job` is the running Job, or {}.
 
-    def __init__(self, namespace: Namespace, client: MortalClient, kind: str = CLUSTER) -> None:
-        self.namespace, self.client = namespace, client
-        self.target = Target(kind, namespace.name, "demo")
+    The module reads `cloud`. Change it to cause drift, or a plan that differs from the last one.
+    """
+
+    _first_states: ClassVar[dict[str, Object]] = {}
+
+    def __init__(self, cluster: Cluster, client: MortalClient, kind: str = CLUSTER) -> None:
+        self.cluster, self.namespace, self.client = cluster, cluster.create_namespace(), client
+        self.target = Target(kind, self.namespace.name, "demo")
+        self.runtime = cluster.tofu
+        self.cloud: Object = {"size": None, "disks": 1, "exports": {}, "outage": ""}
+        self.result: Object = {}
         self.state = f"tfstate-default-{self.target.state_suffix}"
         self.clock = ManualClock(SystemClock().now().replace(microsecond=0))
         self.job: Object = {}
@@ -90,14 +99,19 @@ class Scenario:
         await self.reconcile()
 
     async def provision(self, **spec: Any) -> None:
+        """Create the target and its state. To save time, only one test runs the first apply."""
         await self.create(**spec)
-        self.namespace.create("Secret", self.state, data=encode_data({"tfstate": encode_state({})}))
-        await self.finish()
+        if data := self._first_states.get(self.target.kind):
+            self.namespace.create("Secret", self.state, data=data)
+            await self.fake_result()
+        else:
+            await self.finish()
+            self._first_states[self.target.kind] = self.namespace.get("Secret", self.state)["data"]
 
     async def reconcile(self) -> None:
         """Reconcile with a new manager, which remembers nothing."""
         self.client.writes = []
-        self.delay = await Manager(self.client, self.clock).reconcile(self.target)
+        self.delay = await Manager(self.client, self.clock, RUNNER_IMAGE).reconcile(self.target)
         [self.job] = self.namespace.list_startable_jobs() or [{}]
 
     async def assert_settled(self) -> None:
@@ -147,21 +161,31 @@ class Scenario:
         await self.reconcile()
         return name
 
-    async def finish(self, error: str = "", step: str | None = None, **fields: Any) -> str:
+    async def finish(self, error: str = "") -> str:
+        """Run the Job, check the kind of its error, and return its name."""
+        self.result = self.cluster.run_pod(self.namespace, self.job, self.module, self.runtime)
+        assert (get_field(self.result, "error", "kind") or "") == error, self.result
+        return await self.end("BackoffLimitExceeded" if error else "")
+
+    async def fake_result(self, error: str = "", step: str | None = None, **fields: Any) -> str:
+        """End the Job with a given result, without running it. Return its name."""
         self.namespace.end_pod(self.job, int(bool(error)), format_result(error, step, **fields))
         return await self.end("BackoffLimitExceeded" if error else "")
 
     async def block(self) -> str:
-        assert "guard-deletes" in self.flags
-        return await self.finish("blocked", plan=DELETES)
+        return await self.finish("blocked")
 
-    async def fail(self, step: str = "apply") -> str:
-        return await self.finish("step", step)
+    async def fail(self, outage: str = "apply") -> str:
+        """Run the Job during an outage at `init`, `plan`, `apply` or `apply-end`."""
+        self.cloud["outage"] = outage
+        name = await self.finish("step")
+        self.cloud["outage"] = ""
+        assert self.result["error"]["step"] == outage.removesuffix("-end"), self.result
+        return name
 
     async def report_drift(self, detected: bool = True) -> None:
-        assert self.flags["op"] == "drift"
-        counts = {"create": 0, "update": int(detected), "replace": 0, "delete": 0}
-        await self.finish(drift={"detected": detected, "resources": [], **counts})
+        await self.finish()
+        assert self.result["drift"]["detected"] == detected
 
     async def move(self) -> None:
         """Do what `clusterctl move` does: copy owned objects with new UIDs and without status."""
@@ -185,6 +209,18 @@ class Scenario:
                 content = {key: item[key] for key in ("spec", "data") if key in item}
                 namespace.create(owned, name, metadata, **content)
         await self.pause(False)
+
+    @property
+    def module(self) -> str:
+        parts = [(MODULES / f"{name}.tf").read_text() for name in ("common", self.target.kind)]
+        if self.cloud["outage"] == "init":
+            parts.append('module "missing" { source = "./missing" }')
+        return "\n".join([*parts, f"locals {{ cloud = {json.dumps(self.cloud)} }}"])
+
+    @property
+    def plan_hash(self) -> str:
+        """The hash in the result of the last Job."""
+        return self.result["plan"]["hash"]
 
     @property
     def document(self) -> Object:

@@ -1,9 +1,28 @@
 """The container image works without root permissions, and with a read-only root."""
 
+import os
+import shutil
 import subprocess
+import sys
+from pathlib import Path
 
+import grimp
+
+from foretell.kit.kubernetes.config import load_context
 from tests.real.image import Image
+from tests.real.operator_cluster import RUNNER_IMAGE, Cluster
+from tests.real.operator_scenario import Scenario
 from tests.real.programs.build import PROGRAMS
+
+_ENTER_POD = """
+mkdir proc dev
+touch dev/null
+install --mode=666 /dev/null dev/termination-log
+chmod 777 tmp captf/work
+mount --bind /dev/null dev/null
+mount --types proc proc proc
+exec chroot "$@"
+"""
 
 
 def run(image: Image, *argv: str, **env: str) -> str:
@@ -44,3 +63,54 @@ def test_python_compiles_no_module_at_startup(image: Image) -> None:
 def test_it_stays_small(image: Image) -> None:
     usage = subprocess.check_output(["du", "--summarize", "--bytes", image.root], text=True)
     assert int(usage.split()[0]) < 450_000_000
+
+
+def test_the_runner_has_every_library_that_it_may_import(image: Image) -> None:
+    graph = grimp.build_graph("foretell", include_external_packages=True, cache_dir=None)
+    imported = {name.split(".")[0] for name in graph.find_upstream_modules("foretell.cli.runner")}
+    bundled = {path.stem for path in (image.root / "opt/runner/python/packages").iterdir()}
+    assert imported - sys.stdlib_module_names <= bundled
+
+
+def mount_service_account(cluster: Cluster, namespace: str, root: Path) -> dict[str, str]:
+    """Write the credentials that a kubelet gives to a pod, and return its variables."""
+    context = load_context("", {"KUBECONFIG": str(cluster.log_in(namespace, "captf-runner"))})
+    folder = root / "var/run/secrets/kubernetes.io/serviceaccount"
+    folder.mkdir(parents=True)
+    (folder / "token").write_text(context.settings["token"])
+    shutil.copy(context.settings["certificate-authority"], folder / "ca.crt")
+    host, port = context.server.removeprefix("https://").split(":")
+    return {"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
+
+
+def run_unchanged_pod(scenario: Scenario, image: Image, root: Path) -> str:
+    """Run both containers of the Job in chroots, and return the termination message."""
+    pod = scenario.job["spec"]["template"]["spec"]
+    [init], [container] = pod["initContainers"], pod["containers"]
+    user = "--userspec={runAsUser}:{fsGroup}".format_map(pod["securityContext"])
+    scenario.namespace.write_pod_files(pod, scenario.module, root)
+    shutil.copy(scenario.runtime, root / "captf/runtime")
+    environment = mount_service_account(scenario.cluster, scenario.namespace.name, root)
+    environment |= {variable["name"]: variable["value"] for variable in container["env"]}
+    subprocess.run(["chmod", "-R", "a+rX", root], check=True)
+
+    assert init["image"] == RUNNER_IMAGE
+    volume = init["volumeMounts"][0]["mountPath"][1:]
+    subprocess.run(["install", "-d", "--mode=777", image.root / volume], check=True)
+    subprocess.run(["chroot", user, image.root, *init["command"]], check=True)
+    shutil.copytree(image.root / volume, root / volume, symlinks=True, dirs_exist_ok=True)
+    shutil.rmtree(image.root / "captf")  # other tests share the image
+
+    enter = ["unshare", "--mount", "sh", "-ec", _ENTER_POD, "sh", user, "."]
+    argv = [*enter, *container["command"], *container["args"]]
+    subprocess.run(argv, cwd=root, env=environment | {"PATH": os.environ["PATH"]}, check=True)
+    return (root / "dev/termination-log").read_text()
+
+
+async def test_a_job_needs_only_a_module_and_opentofu(image, cluster, manager_client, tmp_path):
+    scenario = Scenario(cluster, manager_client)
+    scenario.cloud["exports"] = {"zone": "a"}
+    await scenario.create()
+    scenario.namespace.end_pod(scenario.job, 0, run_unchanged_pod(scenario, image, tmp_path))
+    await scenario.end()
+    assert scenario.document["status"]["exports"] == {"zone": "a"}

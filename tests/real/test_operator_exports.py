@@ -7,6 +7,7 @@ import pytest
 
 from foretell.approval.names import CLUSTER, POOL
 from foretell.controller.manager import Manager
+from tests.real.operator_cluster import RUNNER_IMAGE
 from tests.real.operator_scenario import Scenario
 
 GUARDED = "apply guard-deletes"
@@ -16,7 +17,7 @@ BLOCKED = "False/DestructivePlanBlocked"
 
 @pytest.fixture
 async def pool(cluster, manager_client) -> AsyncIterator[Scenario]:
-    scenario = Scenario(cluster.create_namespace(), manager_client, POOL)
+    scenario = Scenario(cluster, manager_client, POOL)
     await scenario.provision()
     yield scenario
     await scenario.assert_settled()
@@ -33,7 +34,7 @@ async def held(pool) -> Scenario:
 async def partial(held) -> Scenario:
     """A pool whose approved apply has failed halfway."""
     await held.approve()
-    await held.fail()
+    await held.fail("apply-end")
     return held
 
 
@@ -47,10 +48,11 @@ async def test_the_first_apply_is_unguarded_and_a_harmless_change_needs_no_appro
     assert "guard-deletes" not in str(first)
     assert "plan-key" not in str(first)
     assert pool.record["applied_exports"] == {"network": "old"}
-    await pool.export("new")
+    exports = {"network": "old", "zone": "a"}
+    await pool.patch(CLUSTER, status={"exports": exports})
     assert pool.action == GUARDED
     await pool.finish()
-    assert (pool.list_phases(), pool.record["applied_exports"]) == ([], {"network": "new"})
+    assert (pool.list_phases(), pool.record["applied_exports"]) == ([], exports)
 
 
 async def test_a_pool_keeps_the_old_exports_until_the_approval(pool):
@@ -210,18 +212,20 @@ async def test_a_partly_applied_change_is_never_held(partial):
 
 
 @pytest.mark.parametrize("is_destructive", [False, True])
-async def test_the_revert_of_a_partly_applied_change_is_guarded(partial, is_destructive):
-    await partial.export("old")
-    await partial.wait(1)
-    assert (partial.action, partial.network) == (GUARDED, "old")
+async def test_the_revert_of_a_partly_applied_change_is_guarded(held, is_destructive):
+    await held.approve()
+    await held.fail("apply-end" if is_destructive else "apply")
+    await held.export("old")
+    await held.wait(1)
+    assert (held.action, held.network) == (GUARDED, "old")
     if is_destructive:
-        await partial.block()
-        assert "not for a change" in partial.message
-        await partial.approve()
-        assert (partial.action, partial.list_phases()) == (ALLOWED, ["Approved", "Superseded"])
-    await partial.finish()
-    await partial.rotate()
-    assert (partial.action, partial.pending) == ("apply", "")
+        await held.block()
+        assert "not for a change" in held.message
+        await held.approve()
+        assert (held.action, held.list_phases()) == (ALLOWED, ["Approved", "Superseded"])
+    await held.finish()
+    await held.rotate()
+    assert (held.action, held.pending) == ("apply", "")
 
 
 async def test_a_failure_before_the_apply_step_is_not_partial(held):
@@ -253,8 +257,7 @@ async def test_a_job_without_a_result_is_partial_if_it_may_have_run(pool, phase,
 
 
 async def test_exports_that_do_not_fit_the_record_cannot_be_held(pool):
-    large = "a" * 60_000
-    await pool.export(large)
+    await pool.patch(CLUSTER, status={"exports": {"padding": "a" * 60_000}})
     await pool.rotate("b" * 670_000)
     await pool.finish()
     await pool.finish()
@@ -264,12 +267,12 @@ async def test_exports_that_do_not_fit_the_record_cannot_be_held(pool):
     await pool.rotate()
     assert pool.action == ""
     assert "their hash is recorded" in pool.message
-    await pool.export(large)
+    await pool.export("old")
     assert pool.action == "apply"
 
 
 async def test_exports_are_recorded_only_from_the_inputs_of_the_job(pool):
-    await pool.export("new")
+    await pool.patch(CLUSTER, status={"exports": {"zone": "a"}})
     await rewrite_record(pool, inputs=pool.record["inputs"] | {"image": "other"})
     await pool.finish()
     assert pool.record["applied_exports"] is None
@@ -282,9 +285,11 @@ async def test_a_deleted_pool_offers_nothing_to_approve(held):
 
 
 async def test_a_pool_waits_while_its_cluster_applies(pool):
-    await Manager(pool.client, pool.clock).reconcile(pool.target._replace(kind=CLUSTER))
+    await Manager(pool.client, pool.clock, RUNNER_IMAGE).reconcile(
+        pool.target._replace(kind=CLUSTER)
+    )
     await pool.rotate()
     assert pool.job_name.startswith("captf-c-")
     assert pool.condition() == "Unknown/WaitingForLease"
-    await pool.finish()
+    await pool.fake_result()
     assert pool.job_name.startswith("captf-mp-")

@@ -63,18 +63,13 @@ async def test_a_workspace_sees_its_own_waiting_plans_in_order(cluster, manager_
 async def test_the_agent_gets_the_same_hash_and_its_page_links_to_the_plan(
     cluster, manager_client, fleet, real_program, tmp_path
 ):
-    namespace, tofu = cluster.create_namespace(), real_program("tofu")
-    cluster.shell(
-        f"kubectl -n {namespace.name} create serviceaccount captf-runner && "
-        f"kubectl -n {namespace.name} create rolebinding runner --clusterrole captf-runner-role "
-        f"--serviceaccount {namespace.name}:captf-runner"
-    )
-    pool = Scenario(namespace, manager_client, POOL)
+    pool = Scenario(cluster, manager_client, POOL)
+    namespace, tofu = pool.namespace, real_program("tofu")
     await pool.create(source={"image": "pool"}, variables={})
-    cluster.run_jobs(namespace, tofu)
+    cluster.run_jobs(namespace)
     await pool.export("new")
     files = decode_data(namespace.get("Secret", f"captf-run-{pool.job_name}"))
-    cluster.run_jobs(namespace, tofu)
+    cluster.run_jobs(namespace)
     await pool.reconcile()
 
     key = decode_data(namespace.get("Secret", "captf-plankey-mp-demo"))["key"].decode()

@@ -32,30 +32,32 @@ AWAITING = "Unknown/PlanAwaitingApproval"
 
 @pytest.fixture
 async def new(cluster, manager_client) -> AsyncIterator[Scenario]:
-    scenario = Scenario(cluster.create_namespace(), manager_client)
+    scenario = Scenario(cluster, manager_client)
     yield scenario
     await scenario.assert_settled()
 
 
 @pytest.fixture
 async def manual(new) -> Scenario:
-    """A changed cluster whose plan Job runs."""
+    """A cluster whose plan Job is about to find an update and a deletion."""
     await new.provision(applyPolicy="Manual")
+    new.cloud["disks"] = 0
     await new.resize(2)
     return new
 
 
 @pytest.fixture
 async def automatic(new) -> Scenario:
-    """A changed cluster whose guarded apply runs."""
+    """A cluster whose guarded apply is about to find an update and a deletion."""
     await new.provision(jobs={"failedJobsHistoryLimit": 2})
+    new.cloud["disks"] = 0
     await new.resize(2)
     return new
 
 
 def count_leases(scenario: Scenario) -> int:
     leases = scenario.namespace.select("Lease").values()
-    return sum(lease["spec"]["holderIdentity"] == scenario.job_name for lease in leases)
+    return sum(lease["spec"].get("holderIdentity") == scenario.job_name for lease in leases)
 
 
 def count_transitions() -> Counter[str]:
@@ -91,13 +93,13 @@ async def test_the_first_apply_needs_no_approval(new):
 async def test_a_change_is_planned_and_waits(manual):
     assert (manual.action, count_leases(manual)) == ("plan", 1)
     assert manual.record["inputs"]["variables"] == {"size": 1}
-    job = await manual.finish(plan=DELETES)
+    job = await manual.finish()
     await manual.delete("Pod", job)
     plan, annotations = manual.plan(), manual.annotations(job)
-    assert manual.pending == manual.target.name_plan(job, "p2:a")
+    assert manual.pending == manual.target.name_plan(job, manual.plan_hash)
     assert plan["spec"] == {
         "targetRef": {"kind": CLUSTER, "name": "demo"},
-        "planHash": "p2:a",
+        "planHash": manual.plan_hash,
         "inputsHash": annotations["inputs-hash"],
         "reason": "Manual",
         "summary": {
@@ -105,7 +107,10 @@ async def test_a_change_is_planned_and_waits(manual):
             "update": 1,
             "replace": 0,
             "delete": 1,
-            "resources": ["a.b (delete)"],
+            "resources": [
+                "module.role.terraform_data.disk[0] (delete)",
+                "module.role.terraform_data.server (update)",
+            ],
         },
     }
     assert plan["metadata"]["labels"] == LABELS["labels"] | {
@@ -113,7 +118,7 @@ async def test_a_change_is_planned_and_waits(manual):
         "captf.io/plan-phase": "Pending",
         "captf.io/plan-reason": "Manual",
     }
-    assert (annotations["plan-hash"], annotations["bookkept"]) == ("p2:a", "true")
+    assert (annotations["plan-hash"], annotations["bookkept"]) == (manual.plan_hash, "true")
     assert (manual.action, manual.condition(), manual.condition("Ready")) == (
         "",
         AWAITING,
@@ -129,19 +134,23 @@ async def test_a_change_is_planned_and_waits(manual):
 
 async def test_a_plan_that_changed_needs_a_new_approval(manual):
     before, volumes = count_transitions(), manual.job["spec"]["template"]["spec"]["volumes"]
-    await manual.finish(plan=DELETES)
+    await manual.finish()
     first = await manual.approve()
     assert (manual.action, manual.flags["expect-plan"], count_leases(manual)) == (
         EXPECTING,
-        "p2:a",
+        manual.plan_hash,
         2,
     )
-    assert manual.annotations().items() >= {"plan": first, "approved-plan": "p2:a"}.items()
+    assert (
+        manual.annotations().items() >= {"plan": first, "approved-plan": manual.plan_hash}.items()
+    )
     assert volumes[-1]["secret"]["secretName"] == "captf-plankey-c-demo"
     assert volumes[-1] in manual.job["spec"]["template"]["spec"]["volumes"]
     assert "alice" in manual.events("PlanApproved")[0]
 
-    job = await manual.finish("plan-changed", plan=UPDATES)
+    manual.cloud["disks"] = 1
+    job = await manual.finish("plan-changed")
+    assert manual.plan()["metadata"]["labels"]["captf.io/destructive"] == "false"
     assert (manual.phase(first), manual.condition()) == ("Failed/Approved", "Unknown/PlanChanged")
     assert manual.message.startswith(f"Job {job}: its plan differs from TerraformPlan {first}")
     assert manual.message.endswith(manual.command)
@@ -149,7 +158,7 @@ async def test_a_plan_that_changed_needs_a_new_approval(manual):
     assert manual.annotations(job)["plan-changed"] == "true"
 
     second = await manual.approve("bob")
-    assert manual.flags["expect-plan"] == "p2:b"
+    assert manual.flags["expect-plan"] == manual.plan_hash
     await manual.finish()
     assert (manual.phase(second), manual.pending) == ("Applied/Approved", "")
     assert manual.condition() == "True/ApplySucceeded"
@@ -159,20 +168,23 @@ async def test_a_plan_that_changed_needs_a_new_approval(manual):
 
 
 async def test_an_empty_plan_is_applied_only_while_it_stays_empty(manual):
-    await manual.finish(plan=UPDATES | {"hash": EMPTY_HASH, "update": 0})
+    manual.cloud.update(size=1, disks=1)
+    await manual.finish()
     assert (manual.flags["expect-plan"], manual.list_phases()) == (EMPTY_HASH, [])
     assert "no approval" in manual.events("PlanReady")[0]
-    await manual.finish("plan-changed", plan=UPDATES)
+    manual.cloud["size"] = 2
+    await manual.finish("plan-changed")
     assert (manual.action, manual.list_phases()) == ("", ["Pending"])
 
 
 async def test_a_plan_that_became_empty_is_applied_once_and_without_backoff(manual):
-    await manual.finish(plan=UPDATES)
+    await manual.finish()
     await manual.approve()
-    await manual.finish("plan-changed", plan=UPDATES | {"hash": EMPTY_HASH, "update": 0})
+    manual.cloud.update(size=1, disks=1)
+    await manual.finish("plan-changed")
     assert (manual.flags["expect-plan"], manual.list_phases()) == (EMPTY_HASH, ["Failed"])
     assert manual.record["history"]["failures"] == {}
-    await manual.fail()
+    await manual.fail("plan")
     assert manual.action == "plan"
 
 
@@ -181,14 +193,14 @@ async def test_the_longest_target_name_gives_valid_names_and_labels(new):
     new.target = new.target._replace(name=name)
     new.namespace.create(CLUSTER, name, LABELS, spec=SPEC)
     await new.reconcile()
-    job = await new.block()
+    job = await new.fake_result("blocked", plan=DELETES)
     assert list(new.namespace.select("TerraformPlan")) == [new.target.name_plan(job, "p2:a")]
     assert len(new.events("DestructivePlanBlocked")) == 1
 
 
 @pytest.mark.parametrize("error", ["step", ""], ids=["failed", "unreadable"])
 async def test_a_plan_job_without_a_plan_backs_off(manual, error):
-    job = await manual.finish(error)
+    job = await (manual.fail("plan") if error else manual.fake_result())
     assert (manual.action, manual.delay, manual.condition()) == ("", MINUTE, "False/ApplyFailed")
     assert job in manual.message
     assert (len(manual.events("JobFailed")), manual.list_phases()) == (1, [])
@@ -211,8 +223,15 @@ async def test_another_pod_cannot_make_a_plan_look_harmless(manual):
     assert manual.plan()["spec"]["summary"]["delete"] == 1
 
 
+async def test_a_change_of_only_an_output_waits(manual):
+    manual.cloud.update(size=1, disks=1, exports={"zone": "a"})
+    await manual.finish()
+    counts = {"create": 0, "update": 0, "replace": 0, "delete": 0, "outputChanges": 1}
+    assert (manual.plan()["spec"]["summary"], manual.condition()) == (counts, AWAITING)
+
+
 async def test_a_large_summary_fits_the_crd(manual):
-    await manual.finish(
+    await manual.fake_result(
         plan=UPDATES | {"outputChanges": 2, "resources": ["a" * 599 + "é" * 100] + ["b"] * 52}
     )
     counts = {"create": 0, "update": 1, "replace": 0, "delete": 0, "outputChanges": 2}
@@ -222,10 +241,11 @@ async def test_a_large_summary_fits_the_crd(manual):
 
 
 async def test_a_result_is_read_again_if_its_plan_cannot_be_created(manual):
-    job, name = manual.job_name, manual.target.name_plan(manual.job_name, "p2:a")
+    result = manual.cluster.run_pod(manual.namespace, manual.job, manual.module, manual.runtime)
+    job, name = manual.job_name, manual.target.name_plan(manual.job_name, result["plan"]["hash"])
     add_plan(manual, name, "Pending", uid="earlier")
     with pytest.raises(Conflict):
-        await manual.finish(plan=DELETES)
+        await manual.end()
     assert "bookkept" not in manual.annotations(job)
     assert "status" not in manual.plan(name)
     await manual.delete("TerraformPlan", name)
@@ -234,7 +254,7 @@ async def test_a_result_is_read_again_if_its_plan_cannot_be_created(manual):
 
 async def test_a_new_plan_supersedes_the_live_one_and_a_late_approval_is_ignored(manual):
     add_plan(manual, "older", "Pending")
-    await manual.finish(plan=UPDATES)
+    await manual.finish()
     assert manual.phase("older") == "Superseded/NotApproved"
     await manual.approve(name="older")
     assert (manual.phase("older"), manual.action) == ("Superseded/ApprovalIgnored", "")
@@ -254,7 +274,7 @@ async def test_a_new_plan_supersedes_the_live_one_and_a_late_approval_is_ignored
     ],
 )
 async def test_a_moot_plan_is_superseded(manual, edit, cause, action):
-    await manual.finish(plan=UPDATES)
+    await manual.finish()
     await manual.edit(**edit)
     assert (manual.list_phases(), manual.pending, manual.action) == (["Superseded"], "", action)
     assert cause in manual.events("PlanSuperseded")[0]
@@ -263,7 +283,7 @@ async def test_a_moot_plan_is_superseded(manual, edit, cause, action):
 
 @pytest.mark.parametrize("paused", [True, False], ids=["paused", "running"])
 async def test_a_plan_is_kept_while_paused_or_running(manual, paused):
-    await manual.finish(plan=UPDATES)
+    await manual.finish()
     await manual.pause(paused)
     await manual.approve()
     await manual.edit(applyPolicy="Automatic")
@@ -271,7 +291,7 @@ async def test_a_plan_is_kept_while_paused_or_running(manual, paused):
 
 
 async def test_old_finished_plans_are_pruned_unless_paused(manual):
-    await manual.finish(plan=UPDATES)
+    await manual.finish()
     names = [f"finished-{number:02}" for number in range(13)]
     for name in names:
         add_plan(manual, name, "Applied")
@@ -283,11 +303,12 @@ async def test_old_finished_plans_are_pruned_unless_paused(manual):
 
 async def test_drift_checks_continue_while_a_remediation_waits(new):
     await new.provision(applyPolicy="Manual", drift={"action": "Remediate"})
+    new.cloud["size"] = 2
     await new.wait(30)
     assert "@sha256:" in new.flags["image"]
     await new.report_drift()
     assert (new.action, new.events("DriftRemediationStarted")) == ("plan", [])
-    await new.finish(plan=UPDATES)
+    await new.finish()
     await new.wait(30)
     assert (new.action, new.condition()) == ("drift", AWAITING)
     await new.approve()
@@ -305,6 +326,7 @@ async def test_drift_checks_continue_while_a_remediation_waits(new):
 
 async def test_a_blocked_remediation_waits(new):
     await new.provision()
+    new.cloud["disks"] = 0
     await new.wait(30)
     await new.report_drift()
     assert (new.action, new.condition("DriftDetected")) == ("", "True/DriftReported")
@@ -328,7 +350,7 @@ async def test_a_destructive_change_waits_for_approval(automatic):
     spec = automatic.plan()["spec"]
     assert (spec["reason"], spec["inputsHash"]) == ("Destructive", inputs_hash)
     assert (automatic.action, automatic.condition()) == ("", BLOCKED)
-    assert automatic.message.startswith(f"Job {job}: it stopped")
+    assert automatic.message.startswith(f"Job {job}: the plan deletes or replaces 1 resource")
     assert automatic.message.endswith(automatic.command)
     assert {"destructive-plan-blocked", "bookkept", "plan-hash"} <= set(automatic.annotations(job))
     reasons = ("DestructivePlanBlocked", "JobFailed", "PlanReady")
@@ -349,7 +371,7 @@ async def test_a_destructive_plan_does_not_cover_an_edit(automatic, edit, action
 
 
 async def test_a_block_without_a_plan_is_retried_after_ten_minutes(automatic):
-    await automatic.finish("blocked")
+    await automatic.fake_result("blocked")
     await automatic.wait(4)
     assert (automatic.action, automatic.delay, automatic.condition()) == ("", 6 * MINUTE, BLOCKED)
     assert automatic.message.endswith("no plan to approve, and runs again after 10 minutes")
@@ -359,7 +381,7 @@ async def test_a_block_without_a_plan_is_retried_after_ten_minutes(automatic):
 
 async def test_an_approval_survives_a_failure_but_not_a_changed_plan(automatic):
     await automatic.block()
-    plan = await automatic.approve()
+    plan, plan_hash = await automatic.approve(), automatic.plan_hash
     await automatic.fail()
     assert (automatic.list_phases(), automatic.action, automatic.delay) == (
         ["Approved"],
@@ -367,14 +389,17 @@ async def test_an_approval_survives_a_failure_but_not_a_changed_plan(automatic):
         MINUTE,
     )
     await automatic.wait(1)
-    assert (automatic.flags["expect-plan"], automatic.annotations()["plan"]) == ("p2:a", plan)
-    await automatic.finish("plan-changed", plan=UPDATES)
+    assert (automatic.flags["expect-plan"], automatic.annotations()["plan"]) == (plan_hash, plan)
+    automatic.cloud["size"] = 3
+    await automatic.finish("plan-changed")
     assert (automatic.list_phases(), automatic.action) == (["Failed"], GUARDED)
     assert "plans again" in automatic.events("PlanChanged")[0]
 
 
 async def test_a_failed_apply_is_remembered_after_its_job_is_pruned(automatic):
+    automatic.cloud["disks"] = 1
     failed = await automatic.fail()
+    automatic.cloud["disks"] = 0
     await automatic.resize(3)
     await automatic.wait(1)
     await automatic.block()
@@ -402,7 +427,7 @@ async def test_only_the_state_lock_of_a_job_is_removed(automatic, host, lock_id)
     automatic.namespace.create(
         "Lease", f"lock-{automatic.state}", metadata, spec={"holderIdentity": "1234"}
     )
-    await automatic.finish("interrupted")
+    await automatic.fake_result("interrupted")
     assert automatic.flags.get("force-unlock") == lock_id
 
 
@@ -417,7 +442,10 @@ async def test_a_moved_plan_still_blocks_and_a_moved_approval_is_applied(automat
     await automatic.pause()
     await automatic.approve()
     await automatic.move()
-    assert (automatic.flags["expect-plan"], automatic.events("PlanApproved")) == ("p2:a", [])
+    assert (automatic.flags["expect-plan"], automatic.events("PlanApproved")) == (
+        automatic.plan_hash,
+        [],
+    )
 
 
 async def test_nothing_starts_while_the_owning_cluster_cannot_be_read(new):
@@ -441,10 +469,10 @@ async def test_a_target_that_is_deleted_for_a_move_is_not_destroyed(new):
 
 
 async def test_deletion_destroys_with_the_applied_inputs(manual):
-    await manual.finish(plan=UPDATES)
+    await manual.fake_result(plan=UPDATES)
     await manual.delete(CLUSTER)
     assert (manual.action, manual.variables["size"]) == ("destroy", 1)
-    await manual.fail("destroy")
+    await manual.fake_result("step", "destroy")
     await manual.wait(1)
     await manual.finish()
     assert not manual.namespace.select(CLUSTER)
@@ -461,7 +489,7 @@ async def test_deletion_destroys_with_the_applied_inputs(manual):
 )
 async def test_a_destroy_ignores_inputs_that_were_never_applied(automatic, error, step, size):
     automatic.namespace.delete(CLUSTER, "demo")
-    await automatic.finish(error, step)
+    await automatic.fake_result(error, step)
     assert (automatic.action, automatic.variables["size"]) == ("destroy", size)
 
 
@@ -535,7 +563,7 @@ async def test_deleting_the_namespace_keeps_the_state(new, cluster):
 
 
 async def test_deleting_the_state_does_not_bypass_the_approval(manual):
-    await manual.finish(plan=UPDATES)
+    await manual.fake_result(plan=UPDATES)
     await manual.delete("Secret", manual.state)
     await manual.patch("Secret", manual.state, metadata={"finalizers": None})
     assert (manual.action, manual.condition("Ready")) == ("", "False/StateLost")
@@ -564,17 +592,17 @@ async def test_exports_are_read_from_all_chunks_and_cleared_if_too_large(automat
     namespace.create(
         "Secret", f"{automatic.state}-part-1", data=encode_data({"tfstate": state[20:]})
     )
-    await automatic.finish()
+    await automatic.fake_result()
     assert automatic.document["status"]["exports"] == {"zones": ["a"], "vpn": None}
     await automatic.resize(3)
     namespace.delete("Secret", f"{automatic.state}-part-1")
-    await automatic.finish()
+    await automatic.fake_result()
     assert f"{automatic.state}-part-1" in namespace.select("Secret")  # the state still needs it
     await automatic.resize(4)
     namespace.patch(
         "Secret", automatic.state, data=encode_data({"tfstate": encode_state({"a": "a" * 66_000})})
     )
-    await automatic.finish()
+    await automatic.fake_result()
     assert "exports" not in automatic.document["status"]
     assert automatic.events("ExportsUnavailable")
     assert f"{automatic.state}-part-1" not in namespace.select("Secret")
@@ -585,7 +613,7 @@ async def test_fields_of_other_controllers_are_kept(manual):
     foreign = conditions[0] | {"type": "Foreign"}
     await manual.patch(CLUSTER, status={"conditions": [foreign, *conditions]})
     await manual.patch(CLUSTER, metadata={"annotations": {"other": "kept"}})
-    await manual.finish(plan=UPDATES)
+    await manual.fake_result(plan=UPDATES)
     assert foreign in manual.document["status"]["conditions"]
     assert manual.document["metadata"]["annotations"] == {"other": "kept"}
 
@@ -611,16 +639,18 @@ class CrashingScenario(Scenario):
 
 
 async def test_killed_between_any_two_writes_it_reaches_the_same_end(cluster, manager_client):
-    scenario = CrashingScenario(cluster.create_namespace(), manager_client)
+    scenario = CrashingScenario(cluster, manager_client)
     await scenario.provision(drift={"intervalSeconds": 0})
+    scenario.cloud["disks"] = 0
     await scenario.resize(2)
     await scenario.block()
     await scenario.edit(applyPolicy="Manual")
-    await scenario.finish(plan=DELETES)
+    await scenario.finish()
     await scenario.approve()
-    await scenario.finish("plan-changed", plan=UPDATES)
+    scenario.cloud["disks"] = 1
+    await scenario.finish("plan-changed")
     await scenario.approve()
-    assert scenario.flags["expect-plan"] == "p2:b"
+    assert scenario.flags["expect-plan"] == scenario.plan_hash
     await scenario.finish()
     assert (scenario.action, scenario.condition()) == ("", "True/ApplySucceeded")
     await scenario.delete(CLUSTER)

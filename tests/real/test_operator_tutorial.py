@@ -4,7 +4,6 @@ import json
 import os
 import re
 import time
-from pathlib import Path
 
 import httpx
 
@@ -21,31 +20,31 @@ def normalize(output: str) -> list[str]:
     return VARYING.sub("…", output).split()
 
 
-def run_step(cluster: Cluster, runtime: Path, command: str, expected: str) -> str:
+def run_step(cluster: Cluster, command: str, expected: str) -> str:
     """Run a command. For `kubectl get`, run Jobs and repeat it until the output is as expected."""
     namespace = Namespace(cluster.api, "default")
     if "\nkubectl wait" in command:
-        cluster.children.until("operator", lambda: cluster.run_jobs(namespace, runtime) > 0)
+        cluster.children.until("operator", lambda: cluster.run_jobs(namespace) > 0)
     if "\nkubectl get" not in command:
         return cluster.shell(command, check=False)
     output, idle_since = "", time.monotonic()
     while time.monotonic() - idle_since < (8 if IS_WRITING else PATIENCE_SECONDS):
         time.sleep(0.3)
-        if cluster.run_jobs(namespace, runtime):
+        if cluster.run_jobs(namespace):
             idle_since = time.monotonic()
         elif normalize(output := cluster.shell(command)) == normalize(expected):
             break
     return output
 
 
-def check_destroy_with_a_terminating_state(cluster: Cluster, runtime: Path) -> None:
+def check_destroy_with_a_terminating_state(cluster: Cluster) -> None:
     """Check that OpenTofu can still use a state that only the finalizer keeps."""
     namespace = Namespace(cluster.api, "default")
     assert (
         cluster.shell("kubectl delete secrets -l tfstate=true --wait=false").count("deleted") == 2
     )
     namespace.delete("TerraformMachinePool", "workers")
-    cluster.children.until("operator", lambda: cluster.run_jobs(namespace, runtime) > 0)
+    cluster.children.until("operator", lambda: cluster.run_jobs(namespace) > 0)
     cluster.children.until("operator", lambda: not namespace.select("TerraformMachinePool"))
     [pod] = [pod for name, pod in namespace.select("Pod").items() if "-destroy-" in name]
     result = json.loads(pod["status"]["containerStatuses"][0]["state"]["terminated"]["message"])
@@ -53,12 +52,12 @@ def check_destroy_with_a_terminating_state(cluster: Cluster, runtime: Path) -> N
     assert sum(name.startswith("tfstate-") for name in namespace.select("Secret")) == 1
 
 
-def test_the_tutorial_shows_what_happens(operated_cluster, real_program):
-    cluster, runtime, text = operated_cluster, real_program("tofu"), TUTORIAL.read_text()
+def test_the_tutorial_shows_what_happens(operated_cluster):
+    cluster, text = operated_cluster, TUTORIAL.read_text()
     functions = "\n".join(command for command, _ in STEP.findall(text) if "() {" in command)
 
     def check(step: re.Match[str]) -> str:
-        output = run_step(cluster, runtime, f"{functions}\n{step[1]}", step[2])
+        output = run_step(cluster, f"{functions}\n{step[1]}", step[2])
         print(f"$ {step[1]}\n{output}")
         log = cluster.children.read_log_tail("operator")
         assert IS_WRITING or normalize(output) == normalize(step[2]), log
@@ -76,4 +75,4 @@ def test_the_tutorial_shows_what_happens(operated_cluster, real_program):
     for canary in ("example-canary", "ZXhhbXBsZS1jYW5h"):
         assert canary not in session + metrics + objects + logs
 
-    check_destroy_with_a_terminating_state(cluster, runtime)
+    check_destroy_with_a_terminating_state(cluster)

@@ -19,8 +19,12 @@ Namespace = Annotated[str, typer.Option("--namespace", "-n", help="The operator'
 
 
 @app.callback(invoke_without_command=True)
-def operator(
+def operator(  # noqa: PLR0913 - a command's options are its parameters
     invocation: typer.Context,
+    *,
+    runner_image: Annotated[
+        str, typer.Option(help="Foretell's image. Jobs copy the runner from it. Required.")
+    ] = "",
     namespace: Namespace = _NAMESPACE,
     context: Annotated[str, typer.Option(help="The kubeconfig context to use.")] = "",
     host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",
@@ -33,16 +37,17 @@ def operator(
 
     It uses your kubeconfig, or the ServiceAccount of its pod. Apply its manifests first.
 
-    Example:  foretell operator --host 0.0.0.0
+    Example:  foretell operator --runner-image registry.example.com/foretell --host 0.0.0.0
     """
     if invocation.invoked_subcommand:
         return
-    from foretell.wiring.operator import run_operator
+    if not runner_image:
+        raise InvalidRequest("--runner-image is missing: pass Foretell's image, which Jobs need")
+    from foretell.wiring.operator import OperatorOptions, run_operator
 
     async def run() -> None:
-        await run_operator(
-            load_context(context), namespace, host, port, metrics_port, stop_on_signal()
-        )
+        options = OperatorOptions(namespace, runner_image, host, port, metrics_port)
+        await run_operator(load_context(context), options, stop_on_signal())
 
     start_log(read_settings())
     asyncio.run(run())

@@ -15,6 +15,7 @@ GRACE_SECONDS: Final = 600
 _STOP_SECONDS: Final = 570  # leaves time to write the result
 _USER: Final = 65532
 _MOUNTS: Final = {
+    "runner": "/captf/bin",
     "work": "/captf/work",
     "tmp": "/tmp",
     "config": "/captf/config",
@@ -23,6 +24,12 @@ _MOUNTS: Final = {
 }
 _RESERVED_PREFIXES: Final = ("TF_", "KUBE_", "KUBERNETES_")
 _RESOURCES: Final = {"requests": {"cpu": "250m", "memory": "2Gi"}, "limits": {"memory": "2Gi"}}
+_RESTRICTIONS: Final = {
+    "allowPrivilegeEscalation": False,
+    "readOnlyRootFilesystem": True,
+    "capabilities": {"drop": ["ALL"]},
+}
+_RUNNER_FILES: Final = ("/opt/runner/runner", "/opt/runner/python")  # see tools/bundle_runner.sh
 
 
 def name_run_secret(job_name: str) -> str:
@@ -60,21 +67,17 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock: 
     container = {
         "name": CONTAINER,
         "image": image,
-        "command": ["foretell", "runner"],
+        "command": [f"{_MOUNTS['runner']}/runner", "run"],
         "args": _list_flags(scope, job, image, stale_lock),
         "env": _list_variables(scope),
         "envFrom": [{"secretRef": {"name": identity}}] if identity else [],
         "volumeMounts": [
-            {"name": name, "mountPath": _MOUNTS[name], "readOnly": "secret" in source}
-            for name, source in volumes.items()
+            {"name": name, "mountPath": _MOUNTS[name], "readOnly": name not in ("work", "tmp")}
+            for name in volumes
         ],
         "resources": scope.get_setting("jobs.resources", _RESOURCES),
         "terminationMessagePolicy": "File",
-        "securityContext": {
-            "allowPrivilegeEscalation": False,
-            "readOnlyRootFilesystem": True,
-            "capabilities": {"drop": ["ALL"]},
-        },
+        "securityContext": _RESTRICTIONS,
     }
     pod = {
         "restartPolicy": "Never",
@@ -86,6 +89,7 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock: 
             "fsGroup": _USER,
             "seccompProfile": {"type": "RuntimeDefault"},
         },
+        "initContainers": [_build_init_container(scope)],
         "containers": [container],
         "volumes": [{"name": name, **source} for name, source in volumes.items()],
     }
@@ -99,6 +103,19 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock: 
             "activeDeadlineSeconds": get_deadline_seconds(scope),
             "template": {"metadata": pod_metadata, "spec": pod},
         },
+    }
+
+
+def _build_init_container(scope: Scope) -> Object:
+    """Return the container that copies the runner from Foretell's image into the pod."""
+    return {
+        "name": "runner",
+        "image": scope.runner_image,
+        # Python uses its cached bytecode only if the sources keep their timestamps.
+        "command": ["cp", "-RL", "--preserve=timestamps", *_RUNNER_FILES, _MOUNTS["runner"]],
+        "volumeMounts": [{"name": "runner", "mountPath": _MOUNTS["runner"]}],
+        "resources": scope.get_setting("jobs.resources", _RESOURCES),
+        "securityContext": _RESTRICTIONS,
     }
 
 
@@ -174,7 +191,7 @@ def _list_volumes(scope: Scope, job: Job) -> dict[str, Object]:
         "creds": scope.get_setting("identityRef.name"),
         "plan-key": needs_plan_key(scope, job) and scope.target.name_secret("plankey"),
     }
-    volumes: dict[str, Object] = {"work": {"emptyDir": {}}, "tmp": {"emptyDir": {}}}
+    volumes: dict[str, Object] = {name: {"emptyDir": {}} for name in ("runner", "work", "tmp")}
     return volumes | {
         name: {"secret": {"secretName": secret, "defaultMode": 0o440}}
         for name, secret in secrets.items()

@@ -31,8 +31,8 @@ _log = structlog.get_logger()
 class Manager:
     """Reconciles targets concurrently, with at most one reconcile per target."""
 
-    def __init__(self, client: Client, clock: Clock) -> None:
-        self._client, self._clock = client, clock
+    def __init__(self, client: Client, clock: Clock, runner_image: str) -> None:
+        self._client, self._clock, self._runner_image = client, clock, runner_image
         self._queue: asyncio.Queue[Target] = asyncio.Queue()
         self._due: set[Target] = set()
         self._running: set[Target] = set()
@@ -59,9 +59,9 @@ class Manager:
             self._subscribers[kind, target.namespace, name].add(target)
 
         if document := await self._client.get(*target):
-            return await reconcile(
-                Scope(self._client, target, document, self._clock.now(), subscribe)
-            )
+            now = self._clock.now()
+            scope = Scope(self._client, target, document, now, subscribe, self._runner_image)
+            return await reconcile(scope)
         return None
 
     async def _watch(self, kind: str) -> None:

@@ -34,6 +34,7 @@ class Scope:
     now: datetime
     subscribe: Callable[[str, str], None]
     """Takes a kind and a name. The target is reconciled when that object changes."""
+    runner_image: str
 
     @property
     def cluster_name(self) -> str:

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from dataclasses import dataclass
 
 import structlog
 
@@ -17,29 +18,35 @@ from foretell.kit.kubernetes.config import Context
 _log = structlog.get_logger()
 
 
-async def run_operator(
-    context: Context,
-    namespace: str,
-    host: str,
-    port: int,
-    metrics_port: int,
-    stopping: asyncio.Event,
-) -> None:
+@dataclass(frozen=True, slots=True)
+class OperatorOptions:
+    """The flags of `foretell operator`."""
+
+    namespace: str
+    runner_image: str
+    host: str
+    port: int
+    metrics_port: int
+
+
+async def run_operator(context: Context, options: OperatorOptions, stopping: asyncio.Event) -> None:
     """Serve the webhook until `stopping` is set. Reconcile while this replica is the leader."""
     clock, identity = SystemClock(), f"{socket.gethostname()}_{RandomIds().new()}"
     async with connect(context) as client:
         user = await client.fetch_username()
-        election = Election(client, clock, namespace, identity)
-        certificate = Certificate(client, clock, namespace)
+        election = Election(client, clock, options.namespace, identity)
+        certificate = Certificate(client, clock, options.namespace)
         await certificate.refresh()
         async with (
-            serve_app(make_webhook(user), host, port, certificate.tls) as webhook,
-            serve_app(make_monitoring(), host, metrics_port) as monitoring,
+            serve_app(make_webhook(user), options.host, options.port, certificate.tls) as webhook,
+            serve_app(make_monitoring(), options.host, options.metrics_port) as monitoring,
             asyncio.TaskGroup() as group,
         ):
             _log.info("operator.started", user=user, webhook=webhook, monitoring=monitoring)
             renewing = group.create_task(certificate.run())
-            leading = group.create_task(election.run(lambda: Manager(client, clock).run()))
+            leading = group.create_task(
+                election.run(lambda: Manager(client, clock, options.runner_image).run())
+            )
             await stopping.wait()
             renewing.cancel()
             leading.cancel()

@@ -1,0 +1,13 @@
+resource "terraform_data" "server" {
+  input      = coalesce(local.cloud.size, var.size)
+  depends_on = [terraform_data.account]
+}
+
+resource "terraform_data" "disk" {
+  count      = local.cloud.disks
+  depends_on = [terraform_data.account]
+}
+
+output "exports" {
+  value = local.cloud.exports
+}

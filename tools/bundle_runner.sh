@@ -1,0 +1,22 @@
+#!/bin/sh
+# Create /opt/runner/python in the container image: a Python that needs no file outside its folder,
+# not even a C library. A Job's init container copies it to /captf/bin, and resolves the links.
+set -eu
+packages="annotated_doc annotated_types foretell msgspec pydantic pydantic_core rapidfuzz re2
+  shellingham typer typing_extensions.py typing_inspection yaml"
+libraries=/captf/bin/python/lib
+
+get_path() { /opt/foretell/bin/python -c "import sysconfig; print(sysconfig.get_path('$1'))"; }
+
+mkdir -p /opt/runner/python/lib /opt/runner/python/packages
+cd /opt/runner/python
+cp /usr/bin/python3 python
+ln -s "$(get_path stdlib)" stdlib
+for name in $packages; do ln -s "$(get_path purelib)/$name" packages; done
+# With this file, Python ignores PYTHONPATH and the packages of the module's image.
+printf '%s\n' stdlib stdlib/lib-dynload packages > python._pth
+
+find -L . -name '*.so' -exec ldd python {} + | awk '$3 ~ /^\// { print $3 }' | sort -u | xargs ln -s -t lib
+ln -s "$(patchelf --print-interpreter python)" lib/ld.so
+# Unlike RUNPATH, RPATH also applies to the libraries that extension modules load.
+patchelf --set-interpreter $libraries/ld.so --force-rpath --set-rpath $libraries python
