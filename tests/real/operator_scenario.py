@@ -102,7 +102,7 @@ class Scenario:
         """Create the target and its state. To save time, only one test runs the first apply."""
         await self.create(**spec)
         if data := self._first_states.get(self.target.kind):
-            self.namespace.create("Secret", self.state, data=data)
+            self.namespace.patch("Secret", self.state, data=data)
             await self.fake_result()
         else:
             await self.finish()

@@ -544,8 +544,12 @@ async def test_foreground_deletion_keeps_the_state_until_the_destroy_succeeds(ma
     assert manual.namespace.select(CLUSTER) == manual.namespace.select("Secret") == {}
 
 
-async def test_deleting_the_namespace_keeps_the_state(new, cluster):
-    await new.provision()
+@pytest.mark.parametrize("runtime", ["tofu", "terraform"])
+async def test_deleting_the_namespace_keeps_the_first_state(new, cluster, real_program, runtime):
+    await new.create()
+    # The Job has written the state, but the operator hasn't seen the Job end.
+    result = cluster.run_pod(new.namespace, new.job, new.module, real_program(runtime))
+    assert result["changes"]["add"] == 3
     cluster.api.answer("DELETE", f"/api/v1/namespaces/{new.namespace.name}")
     path, probe = new.namespace.path("ConfigMap"), {"metadata": {"generateName": "probe"}}
     cluster.children.until(
@@ -560,6 +564,14 @@ async def test_deleting_the_namespace_keeps_the_state(new, cluster):
         {},
         [new.state],
     )
+
+
+async def test_a_target_whose_first_apply_never_ran_needs_no_destroy(new):
+    await new.create()
+    await new.end("DeadlineExceeded")
+    await new.delete(CLUSTER)
+    assert not new.namespace.select(CLUSTER)
+    assert new.state not in new.namespace.select("Secret")
 
 
 async def test_deleting_the_state_does_not_bypass_the_approval(manual):

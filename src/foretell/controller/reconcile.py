@@ -176,6 +176,8 @@ class _Reconcile:
             if await self.scope.is_paused():
                 return situation
             await self._announce(job, situation, decision)
+            if situation.state_hash is None:
+                await storage.ensure_state_secret(self.scope)
             await self._start(job, inputs)
         except (Forbidden, InvalidRequest) as error:
             self.obstacle = Condition(False, "JobNotCreated", error.message)

@@ -134,8 +134,24 @@ async def ensure_plan_key(scope: Scope) -> None:
 
 
 async def read_state(scope: Scope) -> Object | None:
-    """Return the first Secret of the state, or None."""
-    return await _read_secret(scope, _name_state(scope))
+    """Return the first Secret of the state, or None if Terraform hasn't written one."""
+    secret = await _read_secret(scope, _name_state(scope))
+    return secret if get_field(secret, "data", "tfstate") else None
+
+
+async def ensure_state_secret(scope: Scope) -> None:
+    """Create an empty Secret for the state, so that the finalizer protects the first apply too."""
+    # Terraform finds the Secret by the labels that its `kubernetes` backend would have set.
+    labels = scope.owner_labels | {
+        "tfstate": "true",
+        "tfstateSecretSuffix": scope.target.state_suffix,
+        "tfstateWorkspace": "default",
+        "app.kubernetes.io/managed-by": "terraform",
+    }
+    metadata = scope.make_metadata(_name_state(scope), labels)
+    metadata |= {"annotations": {"encoding": "gzip"}, "finalizers": [FINALIZER]}
+    with suppress(Conflict):
+        await scope.client.create("Secret", {"metadata": metadata})
 
 
 def get_inputs_hash(state: Object) -> str:
