@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from foretell.approval.decision import MINUTE
 from foretell.approval.names import CLUSTER, POOL
 from foretell.controller.manager import Manager
 from tests.real.operator_cluster import RUNNER_IMAGE
@@ -75,6 +76,12 @@ async def test_a_pool_keeps_the_old_exports_until_the_approval(pool):
     await pool.wait(30)
     assert (pool.action, pool.network) == ("drift", "old")
     await pool.report_drift(False)
+    await pool.edit(membershipRefreshIntervalSeconds=120)
+    assert (pool.action, pool.delay) == ("", 2 * MINUTE)
+    await pool.wait(2)
+    assert (pool.action, pool.network, pool.condition()) == ("refresh", "old", BLOCKED)
+    await pool.finish()
+    assert (pool.action, pool.delay) == ("", 2 * MINUTE)
 
     await pool.approve()
     assert (pool.action, pool.network) == (ALLOWED, "new")
@@ -293,3 +300,22 @@ async def test_a_pool_waits_while_its_cluster_applies(pool):
     assert pool.condition() == "Unknown/WaitingForLease"
     await pool.fake_result()
     assert pool.job_name.startswith("captf-mp-")
+
+
+async def test_a_pool_inherits_the_defaults_of_its_cluster(pool):
+    def get_identity() -> str:
+        [container] = pool.job["spec"]["template"]["spec"]["containers"]
+        return container["envFrom"][0]["secretRef"]["name"]
+
+    defaults = {"jobs": {"activeDeadlineSeconds": 900, "lockTimeoutSeconds": 20}}
+    await pool.patch(CLUSTER, spec={"identityRef": {"name": "cluster"}, "defaults": defaults})
+    await pool.edit(jobs={"lockTimeoutSeconds": 0}, variables={"size": 2})
+    assert (pool.job["spec"]["activeDeadlineSeconds"], pool.flags["lock-timeout"]) == (900, "0s")
+    assert get_identity() == "cluster"
+    await pool.patch(CLUSTER, spec={"defaults": {"identityRef": {"name": "pools"}}})
+    await pool.fake_result("interrupted")
+    assert get_identity() == "pools"
+    await pool.fake_result()
+    await pool.delete(CLUSTER)
+    await pool.delete(POOL)
+    assert (pool.action, get_identity()) == ("destroy", "pools")

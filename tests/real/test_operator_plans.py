@@ -620,6 +620,23 @@ async def test_exports_are_read_from_all_chunks_and_cleared_if_too_large(automat
     assert f"{automatic.state}-part-1" not in namespace.select("Secret")
 
 
+async def test_the_status_names_the_failed_resources(new):
+    await new.create()
+    command = 'provisioner "local-exec" { command = "exit 1" }'
+    module = f'{new.module}\nresource "terraform_data" "broken" {{\n{command}\n}}'
+    new.cluster.run_pod(new.namespace, new.job, module, new.runtime)
+    await new.end("BackoffLimitExceeded")
+    error = new.document["status"]["lastRun"]["error"]
+    assert error["resources"] == ["module.role.terraform_data.broken"]
+
+
+@pytest.mark.parametrize("endpoint", [None, {"port": 443}])
+async def test_an_endpoint_cannot_be_removed_or_changed(new, endpoint):
+    await new.create(controlPlaneEndpoint={"host": "example.com", "port": 6443})
+    with pytest.raises(AssertionError, match="is immutable"):
+        await new.edit(controlPlaneEndpoint=endpoint)
+
+
 async def test_fields_of_other_controllers_are_kept(manual):
     conditions = manual.document["status"]["conditions"]
     foreign = conditions[0] | {"type": "Foreign"}

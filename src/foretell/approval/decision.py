@@ -35,6 +35,8 @@ class Situation:
     remediates: bool = False
     drift_interval: timedelta = timedelta(0)
     """0 turns drift checks off."""
+    refresh_interval: timedelta = timedelta(0)
+    """0 turns refreshes off."""
     failed_limit: int = 3
 
     @property
@@ -83,14 +85,14 @@ def decide(situation: Situation) -> Decision:
         return replace(decision, is_conclusive=False)
     reason = find_apply_reason(situation)
     if not reason:
-        return _schedule_drift_check(situation, Decision("UpToDate", wait_for=MAX_WAIT))
+        return _schedule_checks(situation, Decision("UpToDate", wait_for=MAX_WAIT))
     if situation.is_manual and situation.state_hash is not None:
         decision = _gate_manual(situation, reason)
     else:
         decision = _gate_automatic(situation, reason)
     # A drift check with changed inputs would report the waiting change as drift.
     if decision.operation is None and situation.current_hash == situation.state_hash:
-        return _schedule_drift_check(situation, decision)
+        return _schedule_checks(situation, decision)
     return _back_off(situation, decision)
 
 
@@ -182,13 +184,23 @@ def _apply_if_approved(plan: Plan, reason: str, wait_reason: str) -> Decision:
     return replace(apply, expect_plan=plan.plan_hash)
 
 
-def _schedule_drift_check(situation: Situation, waiting: Decision) -> Decision:
-    if not situation.drift_interval:
-        return waiting
-    checked_at = situation.history.drift_checked_at
-    if checked_at and (due_at := checked_at + situation.drift_interval) > situation.now:
-        return replace(waiting, wait_for=min(waiting.wait_for, due_at - situation.now))
-    return _back_off(situation, Decision("DriftCheckDue", Operation.DRIFT, plan=waiting.plan))
+def _schedule_checks(situation: Situation, waiting: Decision) -> Decision:
+    """Return a drift check or refresh that is due. Otherwise, wait at most until the next one."""
+    history, decisions = situation.history, []
+    for reason, operation, interval, last_at in (
+        ("DriftCheckDue", Operation.DRIFT, situation.drift_interval, history.drift_checked_at),
+        ("RefreshDue", Operation.REFRESH, situation.refresh_interval, history.refreshed_at),
+    ):
+        if not interval:
+            continue
+        if last_at and (remaining := last_at + interval - situation.now) > timedelta(0):
+            decision = replace(waiting, wait_for=min(waiting.wait_for, remaining))
+        else:
+            decision = _back_off(situation, Decision(reason, operation, plan=waiting.plan))
+        if decision.operation:
+            return decision
+        decisions.append(decision)
+    return min(decisions, key=lambda decision: decision.wait_for, default=waiting)
 
 
 def _back_off(situation: Situation, decision: Decision) -> Decision:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from enum import StrEnum
+from typing import Any
 
 from foretell.approval.plan import EMPTY_HASH, Summary
 
@@ -15,6 +16,7 @@ class Operation(StrEnum):
     PLAN = "plan"
     APPLY = "apply"
     DRIFT = "drift"
+    REFRESH = "refresh"
     DESTROY = "destroy"
     RESTORE = "restore"
 
@@ -60,8 +62,8 @@ class Run:
     finished_at: datetime
     plan_hash: str = ""
     summary: Summary = field(default_factory=dict)
-    error: Mapping[str, str] = field(default_factory=dict)
-    """`kind`, `step` and `summary`, each if it's known."""
+    error: Mapping[str, Any] = field(default_factory=dict)
+    """`status.lastRun.error`. Its keys `kind`, `step`, `summary` and `resources` are optional."""
     image_digest: str = ""
     has_drift: bool = False
     may_have_applied: bool = True
@@ -101,6 +103,8 @@ class History:
     partial: Job | None = None
     """A pool's guarded apply that may have applied a part of its changes."""
 
+    refreshed_at: datetime | None = None
+    """When the newest successful apply, drift check or refresh ended."""
     drift_checked_at: datetime | None = None
     has_drift: bool = False
     remediation_failures: int = 0
@@ -117,6 +121,8 @@ def record_run(history: History, run: Run) -> History:
         return history
     operation = run.job.operation
     history = replace(history, active=None, last_run=run, failures=_count_failures(history, run))
+    if operation in (Operation.DRIFT, Operation.REFRESH) and run.outcome is Outcome.SUCCEEDED:
+        history = replace(history, refreshed_at=run.finished_at)
     if operation is Operation.DRIFT and run.outcome is Outcome.SUCCEEDED:
         history = replace(history, drift_checked_at=run.finished_at, remediation_failures=0)
         return replace(history, has_drift=run.has_drift)
@@ -149,6 +155,7 @@ def _record_apply(history: History, run: Run) -> History:
             failures=history.failures,
             applied=job,
             stopped=stopped,
+            refreshed_at=run.finished_at,
             drift_checked_at=history.drift_checked_at or run.finished_at,
         )
     has_vanished = run.outcome is Outcome.VANISHED

@@ -23,7 +23,7 @@ async def build_inputs(scope: Scope) -> Inputs:
     is_cluster = scope.target.kind == CLUSTER
     values = _describe_target(scope)
     if not is_cluster:
-        values |= {EXPORTS: await _read_exports(scope), **await _read_machine_pool(scope)}
+        values |= {EXPORTS: _get_exports(scope), **await _read_machine_pool(scope)}
     elif endpoint := scope.get_setting("controlPlaneEndpoint"):
         values["control_plane_endpoint"] = endpoint
     variables, sensitive = await _read_variables(scope)
@@ -88,13 +88,12 @@ async def _read_variables(scope: Scope) -> tuple[dict[str, Any], tuple[str, ...]
     return variables | scope.get_setting("variables", {}), tuple(sorted(sensitive))
 
 
-async def _read_exports(scope: Scope) -> Any:
-    selector = f"{CLUSTER_LABEL}={scope.cluster_name}"
-    match await scope.client.select(CLUSTER, scope.target.namespace, labels=selector):
-        case [{"status": {"exports": exports}}]:
-            return exports
-        case _:
-            raise InvalidRequest(f"waiting for exactly one {CLUSTER} with {selector} and exports")
+def _get_exports(scope: Scope) -> Any:
+    exports = get_field(scope.terraform_cluster, "status", "exports")
+    if exports is None:
+        label = f"{CLUSTER_LABEL}={scope.cluster_name}"
+        raise InvalidRequest(f"waiting for exactly one {CLUSTER} with {label} and exports")
+    return exports
 
 
 async def _read_machine_pool(scope: Scope) -> dict[str, Any]:

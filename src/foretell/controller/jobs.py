@@ -160,12 +160,14 @@ def _add_result(run: Run, result: RunResult) -> Run:
     if plan := result.plan:
         run = replace(run, plan_hash=plan.hash, summary=summarize(msgspec.to_builtins(plan)))
     if error := result.error:
-        tail = truncate(error.tail, MAX_TAIL_BYTES)
-        details = {"kind": error.kind.value, "step": error.step, "summary": tail}
-        outcome = _OUTCOMES.get(error.kind, Outcome.FAILED)
-        return replace(
-            run, outcome=outcome, error={key: text for key, text in details.items() if text}
-        )
+        fields = {
+            "kind": error.kind.value,
+            "step": error.step,
+            "summary": truncate(error.tail, MAX_TAIL_BYTES),
+            "resources": list(error.resources),
+        }
+        details = {name: value for name, value in fields.items() if value}
+        return replace(run, outcome=_OUTCOMES.get(error.kind, Outcome.FAILED), error=details)
     reports = {Operation.PLAN: run.plan_hash, Operation.DRIFT: result.drift}
     if not reports.get(run.job.operation, True):
         raise InvalidRequest(f"the runner's result has no {run.job.operation}")

@@ -15,6 +15,7 @@ from foretell.approval.exports import Exports
 from foretell.approval.history import Job, Operation, Outcome, Run, record_start
 from foretell.approval.lifecycle import find_supersede_reason, make_job
 from foretell.approval.messages import Event, describe_run
+from foretell.approval.names import POOL
 from foretell.approval.plan import Condition
 from foretell.controller import job_spec, metrics, storage
 from foretell.controller.inputs import EXPORTS, build_inputs, render_root_module
@@ -42,6 +43,10 @@ _log = structlog.get_logger()
 async def reconcile(scope: Scope) -> timedelta:
     """Reconcile a target, and return when to do it again if nothing changes."""
     store = await storage.RecordStore.load(scope)
+    if scope.target.kind == POOL:
+        await scope.load_terraform_cluster()
+        if scope.terraform_cluster is None:  # it may be deleted before its pools are destroyed
+            scope.defaults = {"identityRef": {"name": store.record.identity}}
     return await _Reconcile(scope, store, await Jobs.load(scope), await Plans.load(scope)).run()
 
 
@@ -119,6 +124,7 @@ class _Reconcile:
         # After a crash, there can be a Job that the record doesn't have.
         active = history.active or self.jobs.unfinished
         attempt = max(history.attempt, self.jobs.last_attempt)
+        refresh_seconds = scope.get_setting("membershipRefreshIntervalSeconds", 0)
         return Situation(
             now=scope.now,
             inputs_hash="",
@@ -131,6 +137,7 @@ class _Reconcile:
             retains=scope.get_setting("deletionPolicy") == "Retain",
             remediates=scope.get_setting("drift.action") == "Remediate",
             drift_interval=timedelta(seconds=scope.get_setting("drift.intervalSeconds", 1800)),
+            refresh_interval=timedelta(seconds=refresh_seconds),
             failed_limit=scope.get_setting("jobs.failedJobsHistoryLimit", 3),
         )
 
@@ -215,7 +222,10 @@ class _Reconcile:
         if job_spec.needs_plan_key(scope, job):
             await storage.ensure_plan_key(scope)
         if job.operation is Operation.APPLY:
-            record = replace(record, inputs=inputs, previous_inputs=record.inputs)
+            identity = scope.get_setting("identityRef.name", "")
+            record = replace(
+                record, inputs=inputs, previous_inputs=record.inputs, identity=identity
+            )
         elif job.operation is not Operation.PLAN:
             image = record.image_digests.get(image, image)
         last_run = record.history.last_run

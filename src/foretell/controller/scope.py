@@ -2,14 +2,14 @@
 
 import base64
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final
 
 import structlog
 
 from foretell.approval.messages import Event
-from foretell.approval.names import Target, short_hash
+from foretell.approval.names import CLUSTER, Target, short_hash
 from foretell.approval.plan import Condition, truncate
 from foretell.domain.errors import Conflict, Forbidden
 from foretell.kit.kubernetes.client import Client, Object
@@ -35,6 +35,10 @@ class Scope:
     subscribe: Callable[[str, str], None]
     """Takes a kind and a name. The target is reconciled when that object changes."""
     runner_image: str
+    terraform_cluster: Object | None = None
+    """The TerraformCluster of a pool."""
+    defaults: Object = field(default_factory=dict)
+    """The values for fields that the target's spec omits."""
 
     @property
     def cluster_name(self) -> str:
@@ -53,9 +57,20 @@ class Scope:
         }
 
     def get_setting(self, path: str, default: Any = None) -> Any:
-        """Return a field of the target's spec, such as `drift.action`."""
-        value = get_field(self.document["spec"], *path.split("."))
-        return default if value is None else value
+        """Return a field such as `drift.action` from the target's spec, or from `defaults`."""
+        for spec in (self.document["spec"], self.defaults):
+            if (value := get_field(spec, *path.split("."))) is not None:
+                return value
+        return default
+
+    async def load_terraform_cluster(self) -> None:
+        """Set `terraform_cluster` and `defaults`, if the pool's Cluster has exactly one."""
+        self.subscribe("Cluster", self.cluster_name)
+        selector = f"{CLUSTER_LABEL}={self.cluster_name}"
+        clusters = await self.client.select(CLUSTER, self.target.namespace, labels=selector)
+        if len(clusters) == 1:
+            self.terraform_cluster, spec = clusters[0], clusters[0]["spec"]
+            self.defaults = {"identityRef": spec.get("identityRef")} | spec.get("defaults", {})
 
     def make_metadata(self, name: str, labels: Mapping[str, str] | None = None) -> Object:
         """Return the metadata of an object that the target owns."""

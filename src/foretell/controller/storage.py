@@ -52,6 +52,8 @@ class Record:
     applied_exports: dict[str, Any] | None = field(default=None, repr=False)
     image_digests: dict[str, str] = field(default_factory=dict)
     """The image of the newest successful apply, and what the kubelet resolved it to."""
+    identity: str = ""
+    """The name of the Secret with the credentials of the newest apply."""
 
     def add_run(self, run: Run) -> Self:
         """Return the record with the result of the active Job."""
