@@ -272,8 +272,12 @@ class Scenario:
     def condition(self, name: str = "ApplyJobSucceeded") -> str:
         return "{status}/{reason}".format_map(find_condition(self.document, name))
 
-    def annotations(self, job: str = "") -> dict[str, str]:
-        annotations = self.namespace.get("Job", job or self.job_name)["metadata"]["annotations"]
+    @property
+    def record_annotations(self) -> dict[str, str]:
+        return self.annotations(self.target.name_secret("inputs"), "Secret")
+
+    def annotations(self, name: str = "", kind: str = "Job") -> dict[str, str]:
+        annotations = self.namespace.get(kind, name or self.job_name)["metadata"]["annotations"]
         return {key.removeprefix("captf.io/"): value for key, value in annotations.items()}
 
     def plan(self, name: str = "") -> Object:

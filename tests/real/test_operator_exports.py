@@ -8,6 +8,7 @@ import pytest
 from foretell.approval.decision import MINUTE
 from foretell.approval.names import CLUSTER, POOL
 from foretell.controller.manager import Manager
+from foretell.formats.tfplan.inputs import hash_exports
 from tests.real.operator_cluster import RUNNER_IMAGE
 from tests.real.operator_scenario import Scenario
 
@@ -44,11 +45,22 @@ async def rewrite_record(pool: Scenario, **changes) -> None:
     await pool.patch("Secret", pool.target.name_secret("inputs"), stringData=data)
 
 
-async def test_the_first_apply_is_unguarded_and_a_harmless_change_needs_no_approval(pool):
+async def test_the_first_apply_is_unguarded_and_a_harmless_change_needs_no_approval(
+    cluster, manager_client
+):
+    pool = Scenario(cluster, manager_client, POOL)
+    await pool.create()
+    await pool.finish()
     [first] = pool.namespace.select("Job").values()
     assert "guard-deletes" not in str(first)
     assert "plan-key" not in str(first)
     assert pool.record["applied_exports"] == {"network": "old"}
+    assert pool.record_annotations == {
+        "applied": "true",
+        "image": "module:1",
+        "image-digest": f"module:1@sha256:{'0' * 64}",
+        "applied-cluster-outputs-hash": hash_exports({"network": "old"}),
+    }
     exports = {"network": "old", "zone": "a"}
     await pool.patch(CLUSTER, status={"exports": exports})
     assert pool.action == GUARDED
@@ -60,7 +72,13 @@ async def test_a_pool_keeps_the_old_exports_until_the_approval(pool):
     await pool.export("new")
     approval_hash = pool.annotations()["approval-hash"]
     assert pool.flags["inputs-hash"] == approval_hash != pool.annotations()["inputs-hash"]
-    await pool.block()
+    job = await pool.block()
+    assert json.loads(pool.record_annotations["pending-cluster-outputs"]) == {
+        "exportsHash": hash_exports({"network": "new"}),
+        "approvalHash": approval_hash,
+        "job": job,
+        "summary": pool.result["error"]["tail"],
+    }
     spec = pool.plan()["spec"]
     assert (spec["reason"], spec["inputsHash"]) == ("ExportsChange", approval_hash)
     assert pool.condition() == pool.condition("Ready") == BLOCKED
@@ -89,6 +107,7 @@ async def test_a_pool_keeps_the_old_exports_until_the_approval(pool):
     await pool.finish()
     assert (pool.list_phases(), pool.pending, pool.action) == (["Applied"], "", "")
     assert pool.record["applied_exports"] == {"network": "new"}
+    assert "pending-cluster-outputs" not in pool.record_annotations
 
 
 async def test_an_edit_while_held_is_guarded_again_and_then_applied_held(held):
@@ -109,6 +128,7 @@ async def test_a_withdrawn_change_leaves_nothing_pending(held):
     await held.block()
     await held.export("old")
     assert (held.list_phases(), held.action) == (["Superseded", "Superseded"], "")
+    assert "pending-cluster-outputs" not in held.record_annotations
     message, events = held.message, held.namespace.select("Event")
     assert message.endswith("no longer due")
     await held.patch(CLUSTER, status={"exports": None})
@@ -162,6 +182,8 @@ async def test_a_deleted_job_may_have_applied_a_part(held, network, action):
     await held.delete("Pod", job)
     assert (held.action, held.network) == (action, network)
     assert held.annotations()["after-interrupted-apply"] == job
+    assert held.record_annotations["interrupted-apply"] == job
+    assert json.loads(held.record_annotations["partial-cluster-outputs"])["job"] == job
 
 
 async def test_a_deleted_held_job_is_not_partial(held):
@@ -228,6 +250,7 @@ async def test_the_revert_of_a_partly_applied_change_is_guarded(held, is_destruc
     if is_destructive:
         await held.block()
         assert "not for a change" in held.message
+        assert "pending-cluster-outputs" not in held.record_annotations
         await held.approve()
         assert (held.action, held.list_phases()) == (ALLOWED, ["Approved", "Superseded"])
     await held.finish()
@@ -314,7 +337,7 @@ async def test_a_pool_inherits_the_defaults_of_its_cluster(pool):
     assert get_identity() == "cluster"
     await pool.patch(CLUSTER, spec={"defaults": {"identityRef": {"name": "pools"}}})
     await pool.fake_result("interrupted")
-    assert get_identity() == "pools"
+    assert get_identity() == pool.record_annotations["identity"] == "pools"
     await pool.fake_result()
     await pool.delete(CLUSTER)
     await pool.delete(POOL)

@@ -89,6 +89,7 @@ class _Reconcile:
         if not job:
             await self._update_metadata(situation, blocks_move=bool(situation.history.active))
         situation = replace(situation, plan=self.plans.live)
+        await self.store.annotate(self.plans.live)
         await write_target_status(scope, situation, self.jobs, self.obstacle)
         return _RETRY_START_AFTER if job and not situation.history.active else decision.wait_for
 

@@ -15,7 +15,8 @@ from typing import Any, Final, Self
 
 import msgspec
 
-from foretell.approval.history import History, Outcome, Run, record_run
+from foretell.approval.history import History, Job, Outcome, Run, record_run
+from foretell.approval.plan import Plan
 from foretell.controller.inputs import EXPORTS
 from foretell.controller.scope import (
     FINALIZER,
@@ -77,6 +78,37 @@ class Record:
         inputs = self.previous_inputs or self.inputs
         return replace(self, history=history, inputs=inputs, previous_inputs=None)
 
+    def make_annotations(self, live_plan: Plan | None) -> dict[str, str | None]:
+        """Return the annotations that summarize the record for other tools. None removes one."""
+        applied, partial, vanished = (
+            self.history.applied,
+            self.history.partial,
+            self.history.vanished,
+        )
+        image = self.inputs.image if self.inputs else ""
+        values = {
+            "applied": "true" if applied else "",
+            "image": image,
+            "image-digest": self.image_digests.get(image, ""),
+            "identity": self.identity,
+            "applied-cluster-outputs-hash": applied.exports_hash if applied else "",
+            "pending-cluster-outputs": self._format_pending_exports() if live_plan else "",
+            "partial-cluster-outputs": _format_exports_change(partial) if partial else "",
+            "interrupted-apply": vanished.name if vanished else "",
+        }
+        return {f"captf.io/{name}": value or None for name, value in values.items()}
+
+    def _format_pending_exports(self) -> str:
+        run, applied = self.history.stopped, self.history.applied
+        if run is None or run.job.exports_hash == (applied.exports_hash if applied else ""):
+            return ""
+        summary = run.error.get("summary", "")
+        return _format_exports_change(run.job, approvalHash=run.job.approval_hash, summary=summary)
+
+
+def _format_exports_change(job: Job, **details: str) -> str:
+    return json.dumps({"exportsHash": job.exports_hash, "job": job.name, **details})
+
 
 class RecordStore:
     """The Secret `captf-inputs-…` of a target."""
@@ -112,6 +144,15 @@ class RecordStore:
             body["metadata"]["finalizers"] = [FINALIZER]
             self._secret = await scope.client.create("Secret", body)
         self.record = record
+
+    async def annotate(self, live_plan: Plan | None) -> None:
+        """Update the Secret's annotations. The operator never reads them."""
+        current = get_field(self._secret, "metadata", "annotations") or {}
+        annotations = self.record.make_annotations(live_plan)
+        if self._secret and any(current.get(key) != value for key, value in annotations.items()):
+            self._secret = await _update_metadata(
+                self._scope, self._secret, annotations=annotations
+            )
 
     async def adopt(self, *, is_protected: bool) -> None:
         """Make the target the owner of the Secret, and add or remove the finalizer."""
