@@ -94,6 +94,8 @@ async def test_a_change_is_planned_and_waits(manual):
     assert (manual.action, count_leases(manual)) == ("plan", 1)
     assert manual.record["inputs"]["variables"] == {"size": 1}
     job = await manual.finish()
+    *_, status, _, bookkept = manual.client.writes
+    assert ("terraformclusters/demo/status" in status, "/jobs/" in bookkept) == (True, True)
     await manual.delete("Pod", job)
     plan, annotations = manual.plan(), manual.annotations(job)
     assert manual.pending == manual.target.name_plan(job, manual.plan_hash)
@@ -244,10 +246,12 @@ async def test_a_result_is_read_again_if_its_plan_cannot_be_created(manual):
     result = manual.cluster.run_pod(manual.namespace, manual.job, manual.module, manual.runtime)
     job, name = manual.job_name, manual.target.name_plan(manual.job_name, result["plan"]["hash"])
     add_plan(manual, name, "Pending", uid="earlier")
+    add_plan(manual, "older", "Pending")
     with pytest.raises(Conflict):
         await manual.end()
     assert "bookkept" not in manual.annotations(job)
     assert "status" not in manual.plan(name)
+    assert manual.list_phases() == ["Pending", "Pending"]
     await manual.delete("TerraformPlan", name)
     assert (manual.pending, len(manual.events("PlanReady"))) == (name, 1)
 

@@ -40,6 +40,7 @@ def sync_plans(
         if all(plan.name != name for plan in plans):
             inputs_hash = run.job.approval_hash or run.job.inputs_hash
             synced.insert(0, Plan(name, reason, run.plan_hash, inputs_hash, run.summary))
+        synced.sort(key=lambda plan: plan.name != name)  # creation times have only whole seconds
     live = find_live_plan(synced)
     return [plan if plan is live else supersede(plan) for plan in synced]
 

@@ -45,8 +45,10 @@ class Plans:
         plans = sync_plans(self._scope.target, self._newest_first, run, is_manual=is_manual)
         live = find_live_plan(plans)
         cause = f"the current plan is {live.name}" if live else "no plan is waiting"
-        for plan in reversed(plans):  # the new one comes last, so two are never live at once
-            await self._save(plan, cause)
+        # An applied or failed plan is saved before the new one, and a superseded plan after it.
+        with structlog.contextvars.bound_contextvars(job=run.job.name if run else ""):
+            for plan in sorted(reversed(plans), key=lambda plan: plan.phase is Phase.SUPERSEDED):
+                await self._save(plan, cause)
 
     async def supersede_live(self, cause: str) -> None:
         """Supersede the live plan, if there is one."""

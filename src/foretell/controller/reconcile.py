@@ -91,6 +91,7 @@ class _Reconcile:
         situation = replace(situation, plan=self.plans.live)
         await self.store.annotate(self.plans.live)
         await write_target_status(scope, situation, self.jobs, self.obstacle)
+        await self._mark_last_job()
         return _RETRY_START_AFTER if job and not situation.history.active else decision.wait_for
 
     async def _record_results(self) -> None:
@@ -98,13 +99,15 @@ class _Reconcile:
         run = await self.jobs.read_run(active) if active else None
         await self.plans.sync(run, is_manual=self.is_manual)
         if run:
+            await self._mark_last_job()  # a crash may have left the previous Job unmarked
             await self._commit_run(run)
-        record = self.store.record
-        if record.history.last_run:
-            await self.jobs.mark_bookkept(record.history.last_run)
         if (job := self.jobs.unfinished) and await self.jobs.is_stuck(job):
-            await self.store.save(record.cancel_job(self.jobs.last_attempt))
+            await self.store.save(self.store.record.cancel_job(self.jobs.last_attempt))
             await self.jobs.delete(job.name)
+
+    async def _mark_last_job(self) -> None:
+        if run := self.store.record.history.last_run:
+            await self.jobs.mark_bookkept(run)
 
     async def _commit_run(self, run: Run) -> None:
         scope, job, record = self.scope, run.job, self.store.record.add_run(run)
@@ -242,6 +245,7 @@ class _Reconcile:
         _log.info("job.created", job=job.name, plan=job.plan)
 
     async def _finalize(self, situation: Situation) -> None:
+        await self._mark_last_job()
         if situation.retains:
             await storage.release_state(self.scope)
         else:
