@@ -6,6 +6,7 @@ from html import unescape
 
 import pytest
 
+from foretell.api.approvals import Approvals
 from foretell.approval.names import POOL
 from foretell.approval.plan import format_approve_command
 from foretell.controller.scope import decode_data
@@ -13,7 +14,6 @@ from foretell.kit.kubernetes.client import connect
 from foretell.kit.kubernetes.config import Context
 from foretell.settings import make_settings
 from foretell.testing.agents import agent_tools
-from foretell.web.approvals import Approvals
 from tests.admission_cases import plan
 from tests.fleet import Fleet, open_fleet
 from tests.real.operator_cluster import ROOT
@@ -60,7 +60,7 @@ async def test_a_workspace_sees_its_own_waiting_plans_in_order(cluster, manager_
         assert "Cannot read the plans" in (await browser.get("/approvals/shop")).text
 
 
-async def test_the_agent_gets_the_same_hash_and_its_page_links_to_the_plan(
+async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the_plan(
     cluster, manager_client, fleet, real_program, tmp_path
 ):
     pool = Scenario(cluster, manager_client, POOL)
@@ -95,5 +95,24 @@ async def test_the_agent_gets_the_same_hash_and_its_page_links_to_the_plan(
     browser, path = await fleet.sign_in(), await fleet.plan()
     links = re.findall('href="/approvals/shop#(.*?)"', (await browser.get(path)).text)
     assert links == [f"{namespace.name}.{pool.pending}"]
+    api = fleet.site.client("viewer")
+    address = f"/v1/workspaces/shop/deployments/storefront/plan/{path.rpartition('/')[2]}"
+    response = await api.get(address)
+    assert response.json()["terraformPlans"] == [
+        {
+            "namespace": namespace.name,
+            "name": pool.pending,
+            "phase": "Pending",
+            "planHash": only(outcome).content_hash,
+            "url": f"/approvals/shop#{links[0]}",
+        }
+    ]
+
     await pool.export("old")
     assert "/approvals/" not in (await browser.get(path)).text
+    response = await api.get(address, headers={"If-None-Match": response.headers["ETag"]})
+    assert response.json()["terraformPlans"] == []
+    fleet.site.app.state.approvals = Approvals(manager_client, {"shop": ["not/readable"]})
+    assert (await api.get(address + "?diff=none")).json()["terraformPlans"] is None
+    fleet.site.app.state.approvals = Approvals(manager_client, {"rival": [namespace.name]})
+    assert "terraformPlans" not in (await api.get(address)).json()

@@ -12,6 +12,7 @@ from fastapi.openapi.utils import get_openapi
 from pydantic import BaseModel
 
 from foretell.api import requests, webhook
+from foretell.api.approvals import Approvals
 from foretell.api.items import MODELS
 from foretell.api.middleware import RequestMiddleware
 from foretell.api.responses import add_error_handlers, list_response_schemas
@@ -38,7 +39,9 @@ _BODIES: tuple[type[BaseModel], ...] = (
 """The routes read these bodies themselves, so FastAPI doesn't know them."""
 
 
-def create_app(services: Services, oidc: Oidc | None = None) -> FastAPI:
+def create_app(
+    services: Services, oidc: Oidc | None = None, approvals: Approvals | None = None
+) -> FastAPI:
     """Return the API. Without `oidc`, only Foretell's own tokens are valid.
 
     Raises InvalidRequest for an empty webhook secret, which anybody could sign with.
@@ -47,6 +50,7 @@ def create_app(services: Services, oidc: Oidc | None = None) -> FastAPI:
         raise InvalidRequest("the webhook secret is empty; set a secret, or remove the setting")
     app = describe_app()
     app.state.services = services
+    app.state.approvals = approvals or Approvals()
     app.state.authentication = Authentication(services.store, services.clock, oidc)
     app.add_middleware(RequestMiddleware, new_id=services.ids.new)
     return app

@@ -252,12 +252,23 @@ class EditDocument(Document, kw_only=True):
     targets: tuple[Id, ...]
 
 
+class TerraformPlanDocument(Document, kw_only=True):
+    """A live TerraformPlan. `planHash` is the `contentHash` of a result, and `url` its page."""
+
+    namespace: str
+    name: str
+    phase: str
+    plan_hash: str
+    url: str
+
+
 class PlanDocument(Document, kw_only=True):
     """A plan. `summary` is null and `targets` is empty until the targets are known.
 
     `lastPush` is set in completed plans, if an earlier push of the pull request was planned.
     `edits` groups the targets of a completed plan: the common edit first, then the others by
     danger. `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`.
+    `terraformPlans` wait in Kubernetes with the hash of a result. If it's null, that is unknown.
     """
 
     id: Id
@@ -278,6 +289,7 @@ class PlanDocument(Document, kw_only=True):
     images: tuple[str, ...] = ()
     edits: tuple[EditDocument, ...] = ()
     targets: tuple[TargetDocument, ...]
+    terraform_plans: tuple[TerraformPlanDocument, ...] | None | msgspec.UnsetType = msgspec.UNSET
 
 
 class EndDocument(Document, kw_only=True):
@@ -609,6 +621,12 @@ def read_report(body: Mapping[str, Any]) -> PlanReport:
         resource_selector=document.resource_selector,
         push=PushChanges(push.sha, push.new, push.gone, push.altered, push.same) if push else None,
     )
+
+
+def add_terraform_plans(body: bytes, plans: list[TerraformPlanDocument] | None) -> bytes:
+    """Return an encoded plan with `terraformPlans`. Its other fields aren't decoded."""
+    fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
+    return encode({**fields, "terraformPlans": plans})
 
 
 def read_summary(body: Mapping[str, Any]) -> Summary:

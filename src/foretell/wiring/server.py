@@ -103,11 +103,11 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
 async def serve_api(backend: Backend) -> AsyncIterator[str]:
     """Serve the API and the pages, and yield the address. Waits for running requests at the end."""
     from foretell.api.app import create_app  # slow to import, and `worker` doesn't need it
+    from foretell.api.approvals import open_approvals
     from foretell.api.server import serve_app
     from foretell.api.services import Services
     from foretell.auth.oidc import Oidc
     from foretell.web.app import add_pages
-    from foretell.web.approvals import open_approvals
 
     secret = backend.settings.github_webhook_secret
     store = await open_store(backend.dsn, size=API_CONNECTIONS)
@@ -125,10 +125,11 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
         public_url=backend.settings.public_url,
         github_host=find_github_host(backend.settings),
     )
-    app = create_app(services, Oidc(backend.settings.oidc_grants, backend.clock))
+    oidc = Oidc(backend.settings.oidc_grants, backend.clock)
     try:
         async with open_approvals(backend.settings.approval_namespaces) as approvals:
-            add_pages(app, approvals)
+            app = create_app(services, oidc, approvals)
+            add_pages(app)
             async with serve_app(app, backend.settings.host, backend.settings.port) as address:
                 yield address
     finally:

@@ -9,6 +9,7 @@ import structlog
 from fastapi import APIRouter, Header, Path, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
+from foretell.api.approvals import link_terraform_plans
 from foretell.api.events import END, stream_plan_events
 from foretell.api.requests import (
     NestedPlanBody,
@@ -137,6 +138,7 @@ async def create_plan(
         _log.warning("request.without_targets", plan=created.id, error=error.message)
         plan, document = created, _make_document(access, deployment, created)
     if plan.status is not PlanStatus.COMPUTING:
+        document = await link_terraform_plans(request, access.workspace.slug, document)
         return _add_page_link(services, access, plan, make_etag_response(request, document))
     workspace, slug = (
         quote(ref, safe="") for ref in (request.path_params["workspaceId"], deployment_ref)
@@ -225,6 +227,7 @@ async def get_plan(
     services = get_services(request)
     plan = find_plan(services, access, deployment_ref, ref)
     document = await read_plan_document(services, plan, diff)
+    document = await link_terraform_plans(request, access.workspace.slug, document)
     return _add_page_link(services, access, plan, make_etag_response(request, document))
 
 

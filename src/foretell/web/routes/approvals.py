@@ -4,16 +4,10 @@ from http import HTTPStatus
 
 from fastapi import Request, Response
 
-from foretell.web.approvals import Approvals
+from foretell.api.approvals import get_approvals
 from foretell.web.routes.base import authorize, make_router, show_page
 
 router = make_router()
-
-
-def get_approvals(request: Request) -> Approvals:
-    """Return the server's access to Kubernetes."""
-    approvals: Approvals = request.app.state.approvals
-    return approvals
 
 
 @router.get("/approvals/{workspace}")

@@ -6,12 +6,12 @@ from typing import NamedTuple
 
 from fastapi import Request, Response
 
+from foretell.api.approvals import get_approvals
 from foretell.api.services import find_deployment, get_services, require_uuid
 from foretell.domain.summary import Summary
 from foretell.ports import Tx
 from foretell.ports.pages import DeploymentPlan
 from foretell.web.headline import Clause, Tone, write_headline
-from foretell.web.routes.approvals import get_approvals
 from foretell.web.routes.base import authenticate, authorize, make_router, show_page
 
 router = make_router()

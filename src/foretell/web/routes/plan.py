@@ -6,6 +6,7 @@ from dataclasses import replace
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
 
+from foretell.api.approvals import get_approvals
 from foretell.api.requests import OverrideBody, validate
 from foretell.api.responses import add_etag
 from foretell.api.routes.overrides import read_person
@@ -23,7 +24,6 @@ from foretell.web.edit_view import EditView
 from foretell.web.headline import Tone
 from foretell.web.plan_view import PlanView, Query, TargetRow
 from foretell.web.render import render
-from foretell.web.routes.approvals import get_approvals
 from foretell.web.routes.base import authorize, make_router, read_form, redirect
 
 router = make_router("/w/{workspace}/{deployment}/plans/{plan}")

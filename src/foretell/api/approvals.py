@@ -1,15 +1,20 @@
 """Read the TerraformPlans that each workspace may see."""
 
 import asyncio
+import json
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
 import structlog
+from fastapi import Request
 
+from foretell.api.responses import TaggedDocument, add_etag
+from foretell.api.services import get_services
 from foretell.domain.errors import ForetellError, NotFound
 from foretell.domain.summary import PlanReport
+from foretell.formats.document import TerraformPlanDocument, add_terraform_plans, read_report
 from foretell.formats.terraformplan import StoredPlan, sort_for_review
 from foretell.kit.kubernetes.client import Client, connect
 from foretell.kit.kubernetes.config import load_context
@@ -52,6 +57,36 @@ class Approvals:
         """Return the unfinished plans with the same hash as a result, or None after an error."""
         plans, hashes = await self.list_live(report.workspace), _list_plan_hashes(report)
         return plans and [stored for stored in plans if stored.plan.plan_hash in hashes]
+
+
+def get_approvals(request: Request) -> Approvals:
+    """Return the server's access to Kubernetes."""
+    approvals: Approvals = request.app.state.approvals
+    return approvals
+
+
+async def link_terraform_plans(
+    request: Request, workspace: str, document: TaggedDocument
+) -> TaggedDocument:
+    """Add `terraformPlans` to a plan with Terraform results. They change after it's stored."""
+    approvals = get_approvals(request)
+    if workspace not in approvals.namespaces or b'"contentHash":"p2:' not in document.body:
+        return document
+    plans = await approvals.find_matching(read_report(json.loads(document.body)))
+    page = f"{get_services(request).public_url}/approvals/{workspace}"
+    links = None if plans is None else [_make_link(page, stored) for stored in plans]
+    return add_etag(add_terraform_plans(document.body, links))
+
+
+def _make_link(page: str, stored: StoredPlan) -> TerraformPlanDocument:
+    plan, namespace = stored.plan, stored.target.namespace
+    return TerraformPlanDocument(
+        namespace=namespace,
+        name=plan.name,
+        phase=plan.phase,
+        plan_hash=plan.plan_hash,
+        url=f"{page}#{namespace}.{plan.name}",
+    )
 
 
 def _list_plan_hashes(report: PlanReport) -> set[str]:
