@@ -24,7 +24,7 @@ from tests.real.debian_root import build_debian_root
 from tests.real.gitops import CANARY, Planner
 from tests.real.image import Image, build_image
 from tests.real.operator_cluster import Cluster, start_cluster
-from tests.real.operator_scenario import MortalClient
+from tests.real.operator_scenario import KillableClient
 from tests.real.programs.build import Missing, find, version_of
 
 _USED = "real program"
@@ -229,11 +229,11 @@ def operated_cluster() -> Iterator[Cluster]:
 
 
 @pytest.fixture
-async def manager_client(cluster: Cluster) -> AsyncIterator[MortalClient]:
+async def manager_client(cluster: Cluster) -> AsyncIterator[KillableClient]:
     """Connect to `cluster` with the permissions of the operator."""
     context = cluster.manager
     async with Http(context.server, Options(tls=context.make_tls())) as http:
-        yield MortalClient(http, context)
+        yield KillableClient(http, context)
 
 
 @pytest.fixture

@@ -44,13 +44,13 @@ class Killed(BaseException):
     """The operator's process ends."""
 
 
-class MortalClient(Client):
-    """Records its writes. If `gaps` is set, it's killed once between any two different writes."""
+class KillableClient(Client):
+    """Records its writes. With `kill_points`, raises Killed once between each pair of writes."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.writes: list[str] = []
-        self.gaps: set[tuple[str, str]] | None = None
+        self.kill_points: set[tuple[str, str]] | None = None
 
     async def request(self, method, path, body=None, media="json", **query):
         if method != "GET":
@@ -58,8 +58,12 @@ class MortalClient(Client):
             write = re.sub(
                 r"-a\d+-\w+", "", f"{method} {path} {get_field(body, 'metadata', 'name')}"
             )
-            if self.gaps is not None and self.writes and (self.writes[-1], write) not in self.gaps:
-                self.gaps.add((self.writes[-1], write))
+            if (
+                self.kill_points is not None
+                and self.writes
+                and (self.writes[-1], write) not in self.kill_points
+            ):
+                self.kill_points.add((self.writes[-1], write))
                 raise Killed
             self.writes.append(write)
         return await super().request(method, path, body, media, **query)
@@ -73,7 +77,7 @@ class Scenario:
 
     _first_states: ClassVar[dict[str, Object]] = {}
 
-    def __init__(self, cluster: Cluster, client: MortalClient, kind: str = CLUSTER) -> None:
+    def __init__(self, cluster: Cluster, client: KillableClient, kind: str = CLUSTER) -> None:
         self.cluster, self.namespace, self.client = cluster, cluster.create_namespace(), client
         self.target = Target(kind, self.namespace.name, "demo")
         self.runtime = cluster.tofu
@@ -183,7 +187,7 @@ class Scenario:
         assert self.result["error"]["step"] == outage.removesuffix("-end"), self.result
         return name
 
-    async def report_drift(self, detected: bool = True) -> None:
+    async def run_drift_check(self, detected: bool = True) -> None:
         await self.finish()
         assert self.result["drift"]["detected"] == detected
 
@@ -262,7 +266,7 @@ class Scenario:
 
     @property
     def record(self) -> Object:
-        secret = self.namespace.get("Secret", self.target.name_secret("inputs"))
+        secret = self.namespace.get("Secret", self.target.make_secret_name("inputs"))
         return json.loads(decode_data(secret)["record.json"])
 
     @property
@@ -274,7 +278,7 @@ class Scenario:
 
     @property
     def record_annotations(self) -> dict[str, str]:
-        return self.annotations(self.target.name_secret("inputs"), "Secret")
+        return self.annotations(self.target.make_secret_name("inputs"), "Secret")
 
     def annotations(self, name: str = "", kind: str = "Job") -> dict[str, str]:
         annotations = self.namespace.get(kind, name or self.job_name)["metadata"]["annotations"]

@@ -42,7 +42,7 @@ async def partial(held) -> Scenario:
 
 async def rewrite_record(pool: Scenario, **changes) -> None:
     data = {"record.json": json.dumps(pool.record | changes)}
-    await pool.patch("Secret", pool.target.name_secret("inputs"), stringData=data)
+    await pool.patch("Secret", pool.target.make_secret_name("inputs"), stringData=data)
 
 
 async def test_the_first_apply_is_unguarded_and_a_harmless_change_needs_no_approval(
@@ -93,7 +93,7 @@ async def test_a_pool_keeps_the_old_exports_until_the_approval(pool):
     await pool.finish()
     await pool.wait(30)
     assert (pool.action, pool.network) == ("drift", "old")
-    await pool.report_drift(False)
+    await pool.run_drift_check(False)
     await pool.edit(membershipRefreshIntervalSeconds=120)
     assert (pool.action, pool.delay) == ("", 2 * MINUTE)
     await pool.wait(2)
@@ -130,7 +130,7 @@ async def test_a_withdrawn_change_leaves_nothing_pending(held):
     assert (held.list_phases(), held.action) == (["Superseded", "Superseded"], "")
     assert "pending-cluster-outputs" not in held.record_annotations
     message, events = held.message, held.namespace.select("Event")
-    assert message.endswith("no longer due")
+    assert message.endswith("no longer needed")
     await held.patch(CLUSTER, status={"exports": None})
     assert (held.condition(), held.message) == ("True/ApplySucceeded", message)
     assert held.namespace.select("Event") == events
@@ -171,7 +171,7 @@ async def test_a_revert_shows_and_retries_the_failure_before_the_block(pool):
 
 
 @pytest.mark.parametrize(("network", "action"), [("new", ALLOWED), ("old", GUARDED)])
-async def test_a_deleted_job_may_have_applied_a_part(held, network, action):
+async def test_a_deleted_job_counts_as_a_partial_apply(held, network, action):
     await held.approve()
     job = held.job_name
     held.namespace.create_pod(held.job, "Running", {"running": {}})
@@ -195,7 +195,7 @@ async def test_a_deleted_held_job_is_not_partial(held):
     assert held.message.endswith(held.command)
 
 
-async def test_a_job_that_never_got_its_secret_is_replaced_without_a_trace(pool):
+async def test_a_job_that_never_got_its_secret_is_replaced_and_not_recorded(pool):
     await pool.export("new")
     await pool.delete("Secret", f"captf-run-{pool.job_name}")
     await pool.wait(5)
@@ -209,7 +209,7 @@ async def test_an_apply_stays_due_after_its_job_is_deleted(pool):
     await pool.delete("Job", pool.job_name)
     await pool.wait(2)
     assert pool.action == "apply"
-    assert "the apply is due" in pool.message
+    assert "must run again" in pool.message
     await pool.finish()
     assert (pool.action, pool.condition()) == ("", "True/ApplySucceeded")
 
@@ -296,7 +296,7 @@ async def test_exports_that_do_not_fit_the_record_cannot_be_held(pool):
     await pool.block()
     await pool.rotate()
     assert pool.action == ""
-    assert "their hash is recorded" in pool.message
+    assert "only a hash" in pool.message
     await pool.export("old")
     assert pool.action == "apply"
 

@@ -98,7 +98,7 @@ async def test_a_change_is_planned_and_waits(manual):
     assert ("terraformclusters/demo/status" in status, "/jobs/" in bookkept) == (True, True)
     await manual.delete("Pod", job)
     plan, annotations = manual.plan(), manual.annotations(job)
-    assert manual.pending == manual.target.name_plan(job, manual.plan_hash)
+    assert manual.pending == manual.target.make_plan_name(job, manual.plan_hash)
     assert plan["spec"] == {
         "targetRef": {"kind": CLUSTER, "name": "demo"},
         "planHash": manual.plan_hash,
@@ -196,7 +196,7 @@ async def test_the_longest_target_name_gives_valid_names_and_labels(new):
     new.namespace.create(CLUSTER, name, LABELS, spec=SPEC)
     await new.reconcile()
     job = await new.fake_result("blocked", plan=DELETES)
-    assert list(new.namespace.select("TerraformPlan")) == [new.target.name_plan(job, "p2:a")]
+    assert list(new.namespace.select("TerraformPlan")) == [new.target.make_plan_name(job, "p2:a")]
     assert len(new.events("DestructivePlanBlocked")) == 1
 
 
@@ -244,7 +244,10 @@ async def test_a_large_summary_fits_the_crd(manual):
 
 async def test_a_result_is_read_again_if_its_plan_cannot_be_created(manual):
     result = manual.cluster.run_pod(manual.namespace, manual.job, manual.module, manual.runtime)
-    job, name = manual.job_name, manual.target.name_plan(manual.job_name, result["plan"]["hash"])
+    job, name = (
+        manual.job_name,
+        manual.target.make_plan_name(manual.job_name, result["plan"]["hash"]),
+    )
     add_plan(manual, name, "Pending", uid="earlier")
     add_plan(manual, "older", "Pending")
     with pytest.raises(Conflict):
@@ -277,7 +280,7 @@ async def test_a_new_plan_supersedes_the_live_one_and_a_late_approval_is_ignored
         ({"applyPolicy": "Automatic"}, "no longer Manual", GUARDED),
     ],
 )
-async def test_a_moot_plan_is_superseded(manual, edit, cause, action):
+async def test_an_outdated_plan_is_superseded(manual, edit, cause, action):
     await manual.finish()
     await manual.edit(**edit)
     assert (manual.list_phases(), manual.pending, manual.action) == (["Superseded"], "", action)
@@ -310,7 +313,7 @@ async def test_drift_checks_continue_while_a_remediation_waits(new):
     new.cloud["size"] = 2
     await new.wait(30)
     assert "@sha256:" in new.flags["image"]
-    await new.report_drift()
+    await new.run_drift_check()
     assert (new.action, new.events("DriftRemediationStarted")) == ("plan", [])
     await new.finish()
     await new.wait(30)
@@ -321,7 +324,7 @@ async def test_drift_checks_continue_while_a_remediation_waits(new):
         ["Approved"],
         1,
     )
-    await new.report_drift()
+    await new.run_drift_check()
     assert (new.action, new.condition("DriftDetected")) == (EXPECTING, "True/DriftRemediating")
     await new.finish()
     assert new.condition("DriftDetected") == "False/NoDrift"
@@ -332,7 +335,7 @@ async def test_a_blocked_remediation_waits(new):
     await new.provision()
     new.cloud["disks"] = 0
     await new.wait(30)
-    await new.report_drift()
+    await new.run_drift_check()
     assert (new.action, new.condition("DriftDetected")) == ("", "True/DriftReported")
     await new.edit(drift={"action": "Remediate"})
     job = await new.block()
@@ -503,7 +506,7 @@ async def test_the_state_outlives_a_target_whose_finalizer_was_removed(new):
     await new.delete(CLUSTER)
     delete_dependents(new)
     new.namespace.create(CLUSTER, "demo", LABELS, spec=SPEC)
-    for name in (new.target.name_secret("inputs"), new.state):
+    for name in (new.target.make_secret_name("inputs"), new.state):
         with pytest.raises(InvalidRequest, match=f"{name} belongs to an earlier TerraformCluster"):
             await new.reconcile()
         new.namespace.patch("Secret", name, metadata={"ownerReferences": None})
@@ -583,7 +586,7 @@ async def test_deleting_the_state_does_not_bypass_the_approval(manual):
     await manual.delete("Secret", manual.state)
     await manual.patch("Secret", manual.state, metadata={"finalizers": None})
     assert (manual.action, manual.condition("Ready")) == ("", "False/StateLost")
-    await manual.delete("Secret", manual.target.name_secret("inputs"))
+    await manual.delete("Secret", manual.target.make_secret_name("inputs"))
     assert manual.action == GUARDED
 
 
@@ -657,7 +660,7 @@ class CrashingScenario(Scenario):
     kills = 0
 
     async def reconcile(self) -> None:
-        self.client.gaps = set()
+        self.client.kill_points = set()
         for _ in range(100):
             try:
                 await super().reconcile()
@@ -671,7 +674,7 @@ class CrashingScenario(Scenario):
         pytest.fail("the operator never stops writing")
 
 
-async def test_killed_between_any_two_writes_it_reaches_the_same_end(cluster, manager_client):
+async def test_a_kill_between_any_two_writes_does_not_change_the_result(cluster, manager_client):
     scenario = CrashingScenario(cluster, manager_client)
     await scenario.provision(drift={"intervalSeconds": 0})
     scenario.cloud["disks"] = 0

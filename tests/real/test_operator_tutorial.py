@@ -13,7 +13,7 @@ TUTORIAL = ROOT / "docs/howto/kubernetes-approvals.md"
 STEP = re.compile(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)")
 VARYING = re.compile(r"(?m)[0-9a-f]{10,}|(\d+[ms])+$")
 IS_WRITING = bool(os.environ.get("FORETELL_WRITE_GOLDEN"))
-PATIENCE_SECONDS = 300
+TIMEOUT_SECONDS = 300
 
 
 def normalize(output: str) -> list[str]:
@@ -28,7 +28,7 @@ def run_step(cluster: Cluster, command: str, expected: str) -> str:
     if "\nkubectl get" not in command:
         return cluster.shell(command, check=False)
     output, idle_since = "", time.monotonic()
-    while time.monotonic() - idle_since < (8 if IS_WRITING else PATIENCE_SECONDS):
+    while time.monotonic() - idle_since < (8 if IS_WRITING else TIMEOUT_SECONDS):
         time.sleep(0.3)
         if cluster.run_jobs(namespace):
             idle_since = time.monotonic()

@@ -30,9 +30,9 @@ class Situation:
     is_manual: bool = False
     is_paused: bool = False
     is_deleting: bool = False
-    retains: bool = False
-    restores: bool = False
-    remediates: bool = False
+    should_retain: bool = False
+    should_restore: bool = False
+    should_remediate: bool = False
     drift_interval: timedelta = timedelta(0)
     """0 turns drift checks off."""
     refresh_interval: timedelta = timedelta(0)
@@ -61,6 +61,7 @@ class Situation:
 
     @property
     def is_state_lost(self) -> bool:
+        """Whether the state is missing although an apply has succeeded."""
         return self.state_hash is None and self.history.applied is not None
 
 
@@ -76,7 +77,7 @@ class Decision:
     allow_deletes_hash: str = ""
     removes_finalizer: bool = False
     is_conclusive: bool = True
-    """False if the decision says nothing about whether the live plan is still needed."""
+    """Whether the inputs were compared. If not, no plan may be superseded or pruned."""
 
 
 def decide(situation: Situation) -> Decision:
@@ -105,7 +106,7 @@ def find_apply_reason(situation: Situation) -> str:
         "StateWithoutInputsHash": not situation.state_hash,
         "InputsChanged": situation.current_hash != situation.state_hash,
         "LastApplyFailed": history.needs_retry,
-        REMEDIATION: situation.remediates and history.has_drift and may_retry,
+        REMEDIATION: situation.should_remediate and history.has_drift and may_retry,
     }
     return next((reason for reason, applies in reasons.items() if applies), "")
 
@@ -118,18 +119,17 @@ def compute_retry_delay(failures: int, failed_limit: int) -> timedelta:
 
 
 def _decide_before_inputs(situation: Situation) -> Decision | None:
+    """Return the decision for a busy, paused, deleted or broken target, or None."""
     deleting, destroy = situation.is_deleting, Decision("Deleting", Operation.DESTROY)
     run = situation.history.last_run
-    is_destroyed = run and (run.job.operation, run.outcome) == (
-        Operation.DESTROY,
-        Outcome.SUCCEEDED,
-    )
+    has_succeeded = run and run.outcome is Outcome.SUCCEEDED
+    is_destroyed = run and has_succeeded and run.job.operation is Operation.DESTROY
     rules = (
         (situation.history.active, Decision("JobActive")),
         (situation.is_paused, Decision("Paused", wait_for=MAX_WAIT)),
-        (deleting and situation.retains, Decision("Retained", removes_finalizer=True)),
+        (deleting and situation.should_retain, Decision("Retained", removes_finalizer=True)),
         (deleting and is_destroyed, Decision("Destroyed", removes_finalizer=True)),
-        (situation.restores, Decision("RestoreRequested", Operation.RESTORE)),
+        (situation.should_restore, Decision("RestoreRequested", Operation.RESTORE)),
         # Without this, deleting the state would create everything again, without approval.
         (situation.is_state_lost, Decision("StateLost")),
         (deleting and situation.state_hash is None, Decision("NoState", removes_finalizer=True)),
@@ -204,6 +204,7 @@ def _schedule_checks(situation: Situation, waiting: Decision) -> Decision:
 
 
 def _back_off(situation: Situation, decision: Decision) -> Decision:
+    """Return a wait if the decision's operation failed recently, else the decision."""
     if decision.operation and (failures := situation.history.failures.get(decision.operation)):
         retry_at = failures.last_at + compute_retry_delay(failures.count, situation.failed_limit)
         if retry_at > situation.now:

@@ -23,6 +23,8 @@ class Exports:
 
 
 class Guard(Enum):
+    """Which exports a pool's next apply uses, and whether it checks for deletions."""
+
     SETTLED = auto()
     """The exports are the applied ones, or this is the first apply. Nothing is guarded."""
     GUARDED = auto()

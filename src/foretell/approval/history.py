@@ -13,6 +13,8 @@ from foretell.approval.plan import EMPTY_HASH, Summary
 
 
 class Operation(StrEnum):
+    """The `--op` of a Job."""
+
     PLAN = "plan"
     APPLY = "apply"
     DRIFT = "drift"
@@ -35,7 +37,7 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """What a Job was started for. `attempt` counts all Jobs of the target."""
+    """The operation, inputs and approval of a Job. `attempt` counts all Jobs of the target."""
 
     name: str
     operation: Operation
@@ -84,6 +86,8 @@ class Failures:
 
 @dataclass(frozen=True, slots=True)
 class History:
+    """The results of a target's Jobs that later decisions depend on."""
+
     attempt: int = 0
     active: Job | None = None
     last_run: Run | None = None
@@ -100,6 +104,7 @@ class History:
     needs_retry: bool = False
     """Whether an apply is due even if the inputs are reverted."""
     vanished: Job | None = None
+    """An apply that was deleted while it ran. The next successful apply clears it."""
     partial: Job | None = None
     """A pool's guarded apply that may have applied a part of its changes."""
 

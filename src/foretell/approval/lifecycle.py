@@ -36,7 +36,7 @@ def sync_plans(
     """
     synced = [replace(plan, phase_label=_find_phase(plan, run)) for plan in plans]
     if run and (reason := _find_reason(run, plans, is_manual)):
-        name = target.name_plan(run.job.name, run.plan_hash)
+        name = target.make_plan_name(run.job.name, run.plan_hash)
         if all(plan.name != name for plan in plans):
             inputs_hash = run.job.approval_hash or run.job.inputs_hash
             synced.insert(0, Plan(name, reason, run.plan_hash, inputs_hash, run.summary))
@@ -81,7 +81,7 @@ def find_supersede_reason(situation: Situation, decision: Decision) -> str:
         return f"applyPolicy is {'Manual now' if situation.is_manual else 'no longer Manual'}"
     if plan.inputs_hash != situation.current_hash:
         return "the inputs changed"
-    return "no apply of its inputs is due any more"
+    return "its changes are no longer needed"
 
 
 def select_pruned(plans: Sequence[Plan]) -> list[Plan]:
@@ -95,7 +95,7 @@ def make_job(target: Target, situation: Situation, decision: Decision) -> Job | 
         return None
     history, inputs_hash = situation.history, situation.current_hash
     attempt, is_held = history.attempt + 1, situation.guard is Guard.HELD
-    name = target.name_job(decision.operation, attempt, inputs_hash)
+    name = target.make_job_name(decision.operation, attempt, inputs_hash)
     job = Job(name, decision.operation, attempt, inputs_hash, is_held=is_held)
     if decision.operation is not Operation.APPLY:
         return job

@@ -42,23 +42,27 @@ def describe_transition(plan: Plan, cause: str) -> Event | None:
 def describe_run(target: Target, run: Run, live: Plan | None) -> Event:
     """Return the event for a finished Job. `live` is the live plan after its result was read."""
     job = f"Job {run.job.name}"
-    request = _request_approval(target, live) if live and _is_plan_of_run(target, run, live) else ""
+    request = (
+        _format_approval_request(target, live)
+        if live and _is_plan_of_run(target, run, live)
+        else ""
+    )
     match run.outcome:
         case Outcome.BLOCKED:
             return Event(_BLOCKED, f"{job} was blocked. {request or _NOTHING_TO_APPROVE}", True)
         case Outcome.PLAN_CHANGED:
             is_empty = run.plan_hash == EMPTY_HASH
             fallback = "The new plan changes nothing" if is_empty else "The next apply plans again"
-            return Event("PlanChanged", f"{_describe_end(run)}. {request or fallback}", True)
+            return Event("PlanChanged", f"{_describe_failure(run)}. {request or fallback}", True)
         case Outcome.SUCCEEDED if run.job.operation is Operation.PLAN:
             request = request or "No changes, so no approval is needed"
             return Event("PlanReady", f"{job} planned inputs {run.job.inputs_hash}. {request}")
         case Outcome.SUCCEEDED:
             return Event("JobSucceeded", f"{job} succeeded")
         case Outcome.FAILED:
-            return Event("JobFailed", _describe_end(run), True)
+            return Event("JobFailed", _describe_failure(run), True)
         case _:
-            return Event("JobInterrupted", _describe_end(run), True)
+            return Event("JobInterrupted", _describe_failure(run), True)
 
 
 def describe_apply(target: Target, situation: Situation, job_names: Container[str]) -> Condition:
@@ -78,9 +82,9 @@ def describe_apply(target: Target, situation: Situation, job_names: Container[st
     if not find_apply_reason(situation):
         return _describe_last_apply(history, is_due=False)
     if stopped and is_blocked_without_plan(situation):
-        return Condition(False, _BLOCKED, f"{_describe_end(stopped)}. {_NOTHING_TO_APPROVE}")
+        return Condition(False, _BLOCKED, f"{_describe_failure(stopped)}. {_NOTHING_TO_APPROVE}")
     if last_run and (last_run.job.operation, last_run.outcome) == (Operation.PLAN, Outcome.FAILED):
-        return Condition(False, "ApplyFailed", _describe_end(last_run))
+        return Condition(False, "ApplyFailed", _describe_failure(last_run))
     return _describe_last_apply(history, is_due=True)
 
 
@@ -92,36 +96,36 @@ def describe_drift(situation: Situation) -> Condition:
             return Condition(None, "DriftCheckFailed", "See the event JobFailed")
         is_checked = history.drift_checked_at and situation.drift_interval
         return Condition(False, "NoDrift") if is_checked else Condition(None, "DriftNotChecked")
-    if not situation.remediates:
+    if not situation.should_remediate:
         return Condition(True, "DriftReported", "To correct it, set spec.drift.action to Remediate")
     if history.active and history.active.is_remediation:
         return Condition(True, "DriftRemediating", f"Job {history.active.name} is running")
-    note = _describe_end(run) if run and run.job.is_remediation else ""
+    note = _describe_failure(run) if run and run.job.is_remediation else ""
     return Condition(True, "DriftPending", note)
 
 
 def _is_plan_of_run(target: Target, run: Run, plan: Plan) -> bool:
-    return plan.name == target.name_plan(run.job.name, run.plan_hash)
+    return plan.name == target.make_plan_name(run.job.name, run.plan_hash)
 
 
-def _request_approval(target: Target, plan: Plan, detail: str = "") -> str:
+def _format_approval_request(target: Target, plan: Plan, detail: str = "") -> str:
     command = format_approve_command(target.namespace, plan.name)
     return f"TerraformPlan {plan.name}: {describe_counts(plan.summary)}{detail}. Approve: {command}"
 
 
-def _describe_end(run: Run) -> str:
+def _describe_failure(run: Run) -> str:
     approved = f"TerraformPlan {run.job.plan}" if run.job.plan else "the empty plan"
     summary = {
         Outcome.PLAN_CHANGED: f"its plan differs from {approved}, so nothing was applied",
-        Outcome.VANISHED: f"it was deleted before it finished, so the {run.job.operation} is due",
+        Outcome.VANISHED: f"it was deleted before it finished, and must run again",
     }.get(run.outcome)
     return f"Job {run.job.name}: {summary or run.error.get('summary', run.outcome)}"
 
 
 def _describe_wait(target: Target, plan: Plan, run: Run | None) -> Condition:
-    request = _request_approval(target, plan, f", for inputs {plan.inputs_hash}")
+    request = _format_approval_request(target, plan, f", for inputs {plan.inputs_hash}")
     if run:
-        return Condition(None, "PlanChanged", f"{_describe_end(run)}. {request}")
+        return Condition(None, "PlanChanged", f"{_describe_failure(run)}. {request}")
     return Condition(None, "PlanAwaitingApproval", request)
 
 
@@ -130,8 +134,8 @@ def _describe_block(target: Target, situation: Situation, plan: Plan, run: Run |
         advice = "No apply runs, because the object is being deleted"
     else:
         detail = f". {_explain_guard(situation)}" if situation.exports else ""
-        advice = _request_approval(target, plan, detail)
-    return Condition(False, _BLOCKED, f"{_describe_end(run)}. {advice}" if run else advice)
+        advice = _format_approval_request(target, plan, detail)
+    return Condition(False, _BLOCKED, f"{_describe_failure(run)}. {advice}" if run else advice)
 
 
 def _explain_guard(situation: Situation) -> str:
@@ -140,8 +144,8 @@ def _explain_guard(situation: Situation) -> str:
         return "Until it's approved, the pool is held at the previous exports"
     unfinished = history.partial or history.vanished
     if unfinished is None:
-        return "The pool can't fall back to the previous exports: at most their hash is recorded"
-    cause = f"Job {unfinished.name} may have applied a part of its changes"
+        return "The pool can't fall back to the previous exports: their values aren't recorded, only a hash"
+    cause = f"Job {unfinished.name} may have applied some of its changes"
     if exports and history.applied and exports.hash == history.applied.exports_hash:
         return f"The approval is not for a change of the exports: {cause}"
     return f"The pool can't fall back to the previous exports: {cause}"
@@ -149,10 +153,10 @@ def _explain_guard(situation: Situation) -> str:
 
 def _describe_last_apply(history: History, *, is_due: bool) -> Condition:
     if history.failed:
-        return Condition(False, "ApplyFailed", _describe_end(history.failed))
+        return Condition(False, "ApplyFailed", _describe_failure(history.failed))
     if is_due or history.applied is None:
         return Condition(None, "ApplyPending")
     message = f"Job {history.applied.name} succeeded"
     if history.stopped:
-        message += f". The change that stopped Job {history.stopped.job.name} is no longer due"
+        message += f". The change that stopped Job {history.stopped.job.name} is no longer needed"
     return Condition(True, "ApplySucceeded", message)

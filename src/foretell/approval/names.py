@@ -35,16 +35,16 @@ class Target(NamedTuple):
         digits = short_hash(f"{self.namespace}/{self.kind}/{self.name}")
         return f"{digits}-{_SHORT_KINDS[self.kind]}"
 
-    def name_secret(self, purpose: str) -> str:
+    def make_secret_name(self, purpose: str) -> str:
         """Return the name of the Secret for `inputs` or `plankey`."""
         return self._fit_name(f"captf-{purpose}-{_SHORT_KINDS[self.kind]}-{{}}", _MAX_NAME)
 
-    def name_plan(self, job: str, plan_hash: str) -> str:
+    def make_plan_name(self, job: str, plan_hash: str) -> str:
         """Return the name of the TerraformPlan that a Job made."""
         suffix = "-" + short_hash(f"{job}\n{plan_hash}", 10)
         return self.name[: _MAX_NAME - len(suffix)].rstrip(".") + suffix
 
-    def name_job(self, operation: str, attempt: int, inputs_hash: str) -> str:
+    def make_job_name(self, operation: str, attempt: int, inputs_hash: str) -> str:
         """Return the name of a Job."""
         digits = short_hash(f"{inputs_hash}\0{operation}\0{attempt}\0", 6)
         pattern = f"captf-{_SHORT_KINDS[self.kind]}-{{}}-{operation}-a{attempt}-{digits}"

@@ -64,7 +64,7 @@ class Certificate:
                 "`foretell operator manifests`"
             )
         address = configuration["webhooks"][0]["clientConfig"]
-        data = await self._renew(_name_host(address))
+        data = await self._renew(_parse_webhook_host(address))
         bundle = base64.b64encode(data["ca.crt"]).decode()
         if address.get("caBundle") != bundle:
             address["caBundle"] = bundle
@@ -79,7 +79,7 @@ class Certificate:
             hosts = current.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
             if host in hosts and now < current.not_valid_after_utc - _RENEW_BEFORE:
                 return data
-        certificate, key = _issue(host, now)
+        certificate, key = _issue_certificate(host, now)
         data = {"tls.crt": certificate, "tls.key": key, "ca.crt": certificate + previous}
         body = {"metadata": {"name": NAME, "namespace": self._namespace}, "data": encode_data(data)}
         await (self._client.patch(secret, body) if secret else self._client.create("Secret", body))
@@ -87,7 +87,7 @@ class Certificate:
         return data
 
 
-def _name_host(address: Object) -> x509.GeneralName:
+def _parse_webhook_host(address: Object) -> x509.GeneralName:
     if service := address.get("service"):
         return x509.DNSName(f"{service['name']}.{service['namespace']}.svc")
     host = urlsplit(address["url"]).hostname or ""
@@ -97,7 +97,7 @@ def _name_host(address: Object) -> x509.GeneralName:
         return x509.DNSName(host)
 
 
-def _issue(host: x509.GeneralName, now: datetime) -> tuple[bytes, bytes]:
+def _issue_certificate(host: x509.GeneralName, now: datetime) -> tuple[bytes, bytes]:
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name.from_rfc4514_string(f"CN={NAME}-{now:%Y%m%d%H%M%S}")
     certificate = (

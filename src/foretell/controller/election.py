@@ -51,7 +51,7 @@ class Election:
             return False
 
     async def _lead_if_elected(self, lead: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Raises TimeoutError when the leadership is lost."""
+        """Run `lead` if the lease is free. Raises TimeoutError when the lease is lost."""
         loop = asyncio.get_running_loop()
         async with asyncio.timeout(self.renew_seconds) as deadline, asyncio.TaskGroup() as group:
             if not await self.try_acquire():

@@ -25,9 +25,9 @@ def make_webhook(manager: str) -> FastAPI:
             if len(body) > _MAX_REVIEW_BYTES:
                 raise HTTPException(413)
         try:
-            write = json.loads(body)["request"]
-            refusal = _find_refusal(write, manager)
-            response = {"uid": write["uid"], "allowed": refusal is None, "status": refusal}
+            admission = json.loads(body)["request"]
+            denial = _find_denial(admission, manager)
+            response = {"uid": admission["uid"], "allowed": denial is None, "status": denial}
         except (ValueError, KeyError, TypeError, AttributeError):
             raise HTTPException(400, "expected an AdmissionReview of a TerraformPlan") from None
         return {
@@ -39,14 +39,14 @@ def make_webhook(manager: str) -> FastAPI:
     return app
 
 
-def _find_refusal(write: Object, manager: str) -> Object | None:
-    """Return the Status that refuses a write, or None to allow it."""
-    if not (user := get_field(write, "userInfo", "username")):
+def _find_denial(admission: Object, manager: str) -> Object | None:
+    """Return the Status that denies an AdmissionRequest, or None to allow it."""
+    if not (user := get_field(admission, "userInfo", "username")):
         return {"code": 500, "reason": "InternalError", "message": "the request has no user"}
     causes = [
         {"field": field, "reason": f"FieldValue{kind}", "message": f"{kind}: {message}"}
         for field, message, kind in check_write(
-            write.get("oldObject"), write["object"], user, manager
+            admission.get("oldObject"), admission["object"], user, manager
         )
     ]
     if not causes:
@@ -55,7 +55,7 @@ def _find_refusal(write: Object, manager: str) -> Object | None:
         "code": 422,
         "reason": "Invalid",
         "message": "; ".join(f"{cause['field']}: {cause['message']}" for cause in causes),
-        "details": {"kind": "TerraformPlan", "name": write.get("name"), "causes": causes},
+        "details": {"kind": "TerraformPlan", "name": admission.get("name"), "causes": causes},
     }
 
 

@@ -32,7 +32,7 @@ _RESTRICTIONS: Final = {
 _RUNNER_FILES: Final = ("/opt/runner/runner", "/opt/runner/python")  # see tools/bundle_runner.sh
 
 
-def name_run_secret(job_name: str) -> str:
+def make_run_secret_name(job_name: str) -> str:
     """Return the name of the Secret with a Job's root module and inputs."""
     return f"captf-run-{job_name}"
 
@@ -59,7 +59,7 @@ def format_annotations(values: dict[str, str | bool]) -> dict[str, str]:
 
 
 def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock: str) -> Object:
-    """Return the Job. Kubernetes never retries it: the operator does."""
+    """Return the Job. Its `backoffLimit` is 0, because the operator schedules retries."""
     labels = scope.owner_labels | {OPERATION_LABEL: job.operation, ATTEMPT_LABEL: str(job.attempt)}
     metadata = scope.make_metadata(job.name, labels)
     volumes = _list_volumes(scope, job)
@@ -187,9 +187,9 @@ def _list_variables(scope: Scope) -> list[Object]:
 
 def _list_volumes(scope: Scope, job: Job) -> dict[str, Object]:
     secrets = {
-        "config": name_run_secret(job.name),
+        "config": make_run_secret_name(job.name),
         "creds": scope.get_setting("identityRef.name"),
-        "plan-key": needs_plan_key(scope, job) and scope.target.name_secret("plankey"),
+        "plan-key": needs_plan_key(scope, job) and scope.target.make_secret_name("plankey"),
     }
     volumes: dict[str, Object] = {name: {"emptyDir": {}} for name in ("runner", "work", "tmp")}
     return volumes | {

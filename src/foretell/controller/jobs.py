@@ -14,7 +14,7 @@ from foretell.controller.job_spec import (
     CONTAINER,
     OPERATION_LABEL,
     format_annotations,
-    name_run_secret,
+    make_run_secret_name,
 )
 from foretell.controller.scope import Scope, find_condition, get_field
 from foretell.domain.errors import InvalidRequest
@@ -34,7 +34,7 @@ class Jobs:
 
     def __init__(self, scope: Scope, documents: list[Object]) -> None:
         self._scope = scope
-        documents = sorted(documents, key=lambda document: _identify(document).attempt)
+        documents = sorted(documents, key=lambda document: _parse_job(document).attempt)
         self.documents = {document["metadata"]["name"]: document for document in documents}
 
     @classmethod
@@ -46,22 +46,26 @@ class Jobs:
 
     @property
     def unfinished(self) -> Job | None:
-        return next((_identify(job) for job in self.documents.values() if not find_end(job)), None)
+        """The oldest Job that is neither Complete nor Failed."""
+        return next(
+            (_parse_job(job) for job in self.documents.values() if not find_final_condition(job)),
+            None,
+        )
 
     @property
     def last_attempt(self) -> int:
-        return max((_identify(job).attempt for job in self.documents.values()), default=0)
+        return max((_parse_job(job).attempt for job in self.documents.values()), default=0)
 
     async def read_run(self, job: Job) -> Run | None:
         """Return the result of a Job, or None while it runs."""
         document = self.documents.get(job.name)
-        end = find_end(document) if document else None
+        end = find_final_condition(document) if document else None
         if document and not end:
             return None
         pods = await self._list_pods(job)
         if end:
             return _parse_run(job, end, pods[0] if pods else None)
-        # The pod of a deleted Job has some minutes to stop Terraform and save the state.
+        # The pod of a deleted Job has a grace period to stop Terraform and save the state.
         is_stopping = any(pod["status"]["phase"] == "Running" for pod in pods)
         return None if is_stopping else Run(job, Outcome.VANISHED, self._scope.now)
 
@@ -70,7 +74,7 @@ class Jobs:
         created_at = self.documents[job.name]["metadata"]["creationTimestamp"]
         return (
             self._scope.now - datetime.fromisoformat(created_at) > MINUTE
-            and await self._scope.get("Secret", name_run_secret(job.name)) is None
+            and await self._scope.get("Secret", make_run_secret_name(job.name)) is None
             and all(pod["status"]["phase"] == "Pending" for pod in await self._list_pods(job))
         )
 
@@ -79,7 +83,7 @@ class Jobs:
         scope, document = self._scope, self.documents.get(run.job.name)
         if document is None or get_field(document, "metadata", "annotations", "captf.io/bookkept"):
             return
-        if secret := await scope.get("Secret", name_run_secret(run.job.name)):
+        if secret := await scope.get("Secret", make_run_secret_name(run.job.name)):
             await scope.client.delete(secret)
         has_planned = run.job.operation is Operation.PLAN and _is_complete(document)
         annotations = format_annotations(
@@ -99,7 +103,10 @@ class Jobs:
 
     async def prune(self, failed_limit: int) -> None:
         """Delete old finished Jobs."""
-        ends = {name: get_field(find_end(job), "type") for name, job in self.documents.items()}
+        ends = {
+            name: get_field(find_final_condition(job), "type")
+            for name, job in self.documents.items()
+        }
         for end, limit in (("Complete", _KEPT_SUCCESSFUL_JOBS), ("Failed", max(failed_limit, 1))):
             for name in [name for name in ends if ends[name] == end][:-limit]:
                 await self.delete(name)
@@ -113,7 +120,7 @@ class Jobs:
         return sorted(pods, key=lambda pod: pod["metadata"]["creationTimestamp"])
 
 
-def find_end(job: Object) -> Object | None:
+def find_final_condition(job: Object) -> Object | None:
     """Return the condition Complete or Failed of a finished Job."""
     conditions = (find_condition(job, name) for name in ("Complete", "Failed"))
     return next((condition for condition in conditions if condition.get("status") == "True"), None)
@@ -123,7 +130,7 @@ def _is_complete(job: Object) -> bool:
     return find_condition(job, "Complete").get("status") == "True"
 
 
-def _identify(document: Object) -> Job:
+def _parse_job(document: Object) -> Job:
     name, labels = document["metadata"]["name"], document["metadata"]["labels"]
     return Job(name, Operation(labels[OPERATION_LABEL]), int(labels[ATTEMPT_LABEL]), "")
 

@@ -6,16 +6,16 @@ from foretell.approval.decision import MINUTE
 from foretell.approval.history import Job, Operation
 from foretell.approval.names import CLUSTER, short_hash
 from foretell.controller.job_spec import GRACE_SECONDS, get_deadline_seconds
-from foretell.controller.jobs import find_end
+from foretell.controller.jobs import find_final_condition
 from foretell.controller.scope import Scope, get_field
 from foretell.kit.kubernetes.client import Object
 
 
 async def acquire_leases(scope: Scope, job: Job) -> str:
-    """Take the leases for a Job and return "", or return the name of a Job that holds one.
+    """Acquire a Job's leases. Return "" on success, or the name of the Job that holds one.
 
     Every Job takes its target's run lease. A Job that changes a cluster also takes the cluster's
-    lease, and Jobs that change its pools wait for that one.
+    lease, and Jobs that change its pools wait until that lease is free.
     """
     names = [f"captf-run-{scope.target.state_suffix}"]
     if job.operation in (Operation.APPLY, Operation.DESTROY):
@@ -41,10 +41,12 @@ async def acquire_leases(scope: Scope, job: Job) -> str:
 
 
 async def _find_holder(scope: Scope, lease: Object) -> str:
+    """Return the name of the Job that holds a lease, or "" if the lease is free."""
     if not (holder := get_field(lease, "spec", "holderIdentity")):
         return ""
     age = scope.now - datetime.fromisoformat(lease["spec"]["acquireTime"])
     job = await scope.get("Job", holder)
-    is_running = not find_end(job) if job else age <= MINUTE  # else it may be about to be created
+    # A lease is acquired before its Job is created.
+    is_running = not find_final_condition(job) if job else age <= MINUTE
     is_expired = age.total_seconds() > lease["spec"]["leaseDurationSeconds"]
     return str(holder) if is_running and not is_expired else ""

@@ -47,7 +47,7 @@ class Manager:
                 for kind in (*_TARGETS, *_OWNED, *_SOURCES):
                     group.create_task(self._watch(kind))
                 for _ in range(_WORKERS):
-                    group.create_task(self._work())
+                    group.create_task(self._run_worker())
         finally:
             for timer in self._timers.values():
                 timer.cancel()
@@ -98,7 +98,7 @@ class Manager:
             self._queue.put_nowait(target)
         self._due.add(target)
 
-    async def _work(self) -> None:
+    async def _run_worker(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
             target = await self._queue.get()

@@ -20,6 +20,8 @@ _log = structlog.get_logger()
 
 
 class Plans:
+    """The TerraformPlans of a target, as they were last read or written."""
+
     def __init__(self, scope: Scope, plans: list[StoredPlan]) -> None:
         self._scope = scope
         oldest_first = sorted(plans, key=lambda stored: (stored.created_at, stored.plan.name))
@@ -63,9 +65,11 @@ class Plans:
 
     async def _save(self, plan: Plan, cause: str) -> None:
         stored = self._stored.get(plan.name)
-        document = await (self._relabel(stored, plan, cause) if stored else self._create(plan))
+        document = await (
+            self._update_phase_label(stored, plan, cause) if stored else self._create(plan)
+        )
         document = await self._scope.write_status(document, {"phase": plan.phase}, plan.conditions)
-        # An approval that arrived meanwhile is left to the next reconcile, which announces it.
+        # An approval that arrived meanwhile gets its event in the next reconcile.
         self._stored[plan.name] = replace(parse_plan(document), plan=plan)
 
     async def _create(self, plan: Plan) -> Object:
@@ -79,15 +83,19 @@ class Plans:
         }
         metadata = scope.make_metadata(plan.name, plan.labels)
         document = await scope.client.create(KIND, {"metadata": metadata, "spec": spec})
-        self._count(plan, "created", plan_hash=plan.plan_hash, inputs_hash=plan.inputs_hash)
+        self._record_transition(
+            plan, "created", plan_hash=plan.plan_hash, inputs_hash=plan.inputs_hash
+        )
         return document
 
-    async def _relabel(self, stored: StoredPlan, plan: Plan, cause: str) -> Object:
+    async def _update_phase_label(self, stored: StoredPlan, plan: Plan, cause: str) -> Object:
         document, has_changed = stored.document, stored.plan.phase_label != plan.phase
         previous_reason = find_condition(document, "Approved").get("reason")
-        is_late = plan.conditions["Approved"].reason == "ApprovalIgnored" != previous_reason
-        # The event comes first: after a crash, only the old label shows that it's still missing.
-        if (has_changed or is_late) and (event := describe_transition(plan, cause)):
+        is_late_approval = (
+            plan.conditions["Approved"].reason == "ApprovalIgnored" != previous_reason
+        )
+        # Emit the event before changing the label, so that a crash between them can't lose it.
+        if (has_changed or is_late_approval) and (event := describe_transition(plan, cause)):
             await self._scope.emit(event, plan.name, document)
         if not has_changed:
             return document
@@ -95,9 +103,11 @@ class Plans:
         document = await self._scope.client.patch(document, label)
         if plan.phase is not Phase.PENDING:
             details = {"cause": cause} if plan.phase is Phase.SUPERSEDED else {}
-            self._count(plan, plan.phase.lower(), approved_by=plan.approved_by, **details)
+            self._record_transition(
+                plan, plan.phase.lower(), approved_by=plan.approved_by, **details
+            )
         return document
 
-    def _count(self, plan: Plan, result: str, **details: str) -> None:
+    def _record_transition(self, plan: Plan, result: str, **details: str) -> None:
         metrics.PLANS.labels(self._scope.target.kind, result).inc()
         _log.info(f"plan.{result}", plan=plan.name, reason=str(plan.reason), **details)

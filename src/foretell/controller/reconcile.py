@@ -58,7 +58,7 @@ class _Reconcile:
     plans: Plans
     inputs: Inputs | None = None
     held_inputs: Inputs | None = None
-    obstacle: Condition | None = None
+    blocker: Condition | None = None
     """Why no Job can start."""
 
     @property
@@ -90,7 +90,7 @@ class _Reconcile:
             await self._update_metadata(situation, blocks_move=bool(situation.history.active))
         situation = replace(situation, plan=self.plans.live)
         await self.store.annotate(self.plans.live)
-        await write_target_status(scope, situation, self.jobs, self.obstacle)
+        await write_target_status(scope, situation, self.jobs, self.blocker)
         await self._mark_last_job()
         return _RETRY_START_AFTER if job and not situation.history.active else decision.wait_for
 
@@ -138,8 +138,8 @@ class _Reconcile:
             is_manual=self.is_manual,
             is_paused=await scope.is_paused(),
             is_deleting=scope.is_deleting,
-            retains=scope.get_setting("deletionPolicy") == "Retain",
-            remediates=scope.get_setting("drift.action") == "Remediate",
+            should_retain=scope.get_setting("deletionPolicy") == "Retain",
+            should_remediate=scope.get_setting("drift.action") == "Remediate",
             drift_interval=timedelta(seconds=scope.get_setting("drift.intervalSeconds", 1800)),
             refresh_interval=timedelta(seconds=refresh_seconds),
             failed_limit=scope.get_setting("jobs.failedJobsHistoryLimit", 3),
@@ -153,7 +153,7 @@ class _Reconcile:
             inputs = recorded or await build_inputs(self.scope)
             situation = replace(situation, inputs_hash=hash_inputs(inputs))
         except InvalidRequest as error:
-            self.obstacle = Condition(False, "InputsUnavailable", error.message)
+            self.blocker = Condition(False, "InputsUnavailable", error.message)
             return situation
         self.inputs = inputs
         if EXPORTS not in inputs.values:
@@ -170,28 +170,28 @@ class _Reconcile:
             return
         if state and not storage.is_adopted(self.scope, state):
             await storage.adopt_state(self.scope)
-        # To give up a lost state, users delete the record.
+        # If the state is lost, users must be able to delete the record and start over.
         await self.store.adopt(is_protected=not situation.is_state_lost)
 
     async def _try_start(self, job: Job, situation: Situation, decision: Decision) -> Situation:
-        """Start a Job, or set `obstacle`. Return the situation afterwards."""
+        """Start a Job, or set `blocker`. Return the situation afterwards."""
         inputs = self.held_inputs if job.is_held else self.inputs
         if inputs is None:
             return situation
         try:
-            self.obstacle = await self._prepare_start(job)
-            if self.obstacle:
+            self.blocker = await self._prepare_start(job)
+            if self.blocker:
                 return situation
             # `clusterctl move` pauses and then checks the annotation, so use the opposite order.
             await self._update_metadata(situation, blocks_move=True)
             if await self.scope.is_paused():
                 return situation
-            await self._announce(job, situation, decision)
+            await self._emit_start_event(job, situation, decision)
             if situation.state_hash is None:
                 await storage.ensure_state_secret(self.scope)
             await self._start(job, inputs)
         except (Forbidden, InvalidRequest) as error:
-            self.obstacle = Condition(False, "JobNotCreated", error.message)
+            self.blocker = Condition(False, "JobNotCreated", error.message)
         return replace(situation, history=self.store.record.history)
 
     async def _prepare_start(self, job: Job) -> Condition | None:
@@ -209,7 +209,7 @@ class _Reconcile:
             return Condition(None, "WaitingForLease", f"Waiting for Job {holder}")
         return None
 
-    async def _announce(self, job: Job, situation: Situation, decision: Decision) -> None:
+    async def _emit_start_event(self, job: Job, situation: Situation, decision: Decision) -> None:
         scope, history = self.scope, situation.history
         if job.is_remediation:
             event = Event("DriftRemediationStarted", f"Job {job.name} corrects the drift")
@@ -238,7 +238,7 @@ class _Reconcile:
         body = job_spec.build_job(scope, job, record.history, image, stale_lock)
         self.jobs.documents[job.name] = document = await scope.client.create("Job", body)
         await self.store.save(replace(record, history=record_start(record.history, job)))
-        metadata = scope.make_metadata(job_spec.name_run_secret(job.name))
+        metadata = scope.make_metadata(job_spec.make_run_secret_name(job.name))
         metadata["ownerReferences"] = [make_owner_reference(document)]
         data = encode_data(render_root_module(inputs))
         await scope.client.create("Secret", {"metadata": metadata, "data": data, "immutable": True})
@@ -246,7 +246,7 @@ class _Reconcile:
 
     async def _finalize(self, situation: Situation) -> None:
         await self._mark_last_job()
-        if situation.retains:
+        if situation.should_retain:
             await storage.release_state(self.scope)
         else:
             await storage.delete_state(self.scope)

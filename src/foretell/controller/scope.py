@@ -27,6 +27,8 @@ _log = structlog.get_logger()
 
 @dataclass(slots=True)
 class Scope:
+    """The target of a reconcile, with access to its namespace."""
+
     client: Client
     target: Target
     document: Object
@@ -92,14 +94,14 @@ class Scope:
         return await self.client.get(kind, self.target.namespace, name)
 
     async def is_paused(self) -> bool:
-        """Return whether the target or its Cluster is paused, or may be."""
+        """Return whether the target or its Cluster is paused. A missing owner counts as paused."""
         metadata = self.document["metadata"]
         if _PAUSING_ANNOTATIONS.intersection(metadata.get("annotations", ())):
             return True
         self.subscribe("Cluster", self.cluster_name)
         if self.cluster_name and (cluster := await self.get("Cluster", self.cluster_name)):
             return bool(get_field(cluster, "spec", "paused"))
-        # This may be a move or a restore. Before the state arrives, an apply needs no approval.
+        # During a move or restore, the state may arrive late. An apply would then skip approval.
         owners = {owner["kind"] for owner in metadata.get("ownerReferences", ())}
         return "Cluster" in owners and not self.is_deleting
 

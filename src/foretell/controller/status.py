@@ -17,9 +17,9 @@ _MAX_EXPORTS_BYTES: Final = 64 * 1024
 
 
 async def write_target_status(
-    scope: Scope, situation: Situation, jobs: Jobs, obstacle: Condition | None
+    scope: Scope, situation: Situation, jobs: Jobs, blocker: Condition | None
 ) -> None:
-    """Write the status. `obstacle` says why no Job can start."""
+    """Write the status. `blocker` says why no Job can start."""
     history, stored = situation.history, scope.document.get("status", {})
     fields: Object = {
         "initialization": {"provisioned": bool(situation.state_hash or history.applied)},
@@ -43,7 +43,7 @@ async def write_target_status(
             else await _load_exports(scope, has_new_run and not situation.is_deleting)
         )
     apply = describe_apply(scope.target, situation, jobs.documents)
-    conditions = _make_conditions(scope, situation, apply, obstacle, has_new_run)
+    conditions = _make_conditions(scope, situation, apply, blocker, has_new_run)
     scope.document = await scope.write_status(scope.document, fields, conditions)
 
 
@@ -61,20 +61,20 @@ def _make_conditions(
     scope: Scope,
     situation: Situation,
     apply: Condition,
-    obstacle: Condition | None,
+    blocker: Condition | None,
     has_new_run: bool,
 ) -> dict[str, Condition]:
     previous = find_condition(scope.document, _APPLY)
     if situation.inputs_hash:
-        apply = obstacle or apply
+        apply = blocker or apply
     elif previous and not (has_new_run or situation.is_deleting):
         # Without inputs, it's unknown whether an apply is due.
         status = {"True": True, "False": False}.get(previous["status"])
         apply = Condition(status, previous["reason"], previous["message"])
     paused = Condition(situation.is_paused, "Paused" if situation.is_paused else "NotPaused")
     ready = _describe_readiness(scope, situation, apply)
-    if obstacle and obstacle.status is False:
-        ready = obstacle
+    if blocker and blocker.status is False:
+        ready = blocker
     return {
         "Ready": ready,
         _APPLY: apply,
@@ -87,7 +87,7 @@ def _describe_readiness(scope: Scope, situation: Situation, apply: Condition) ->
     if situation.is_state_lost:
         message = (
             f"Secret tfstate-default-{scope.target.state_suffix} is missing: restore it. To create "
-            f"everything again instead, delete Secret {scope.target.name_secret('inputs')}"
+            f"everything again instead, delete Secret {scope.target.make_secret_name('inputs')}"
         )
         return Condition(False, "StateLost", message)
     if situation.is_deleting:

@@ -43,7 +43,7 @@ _GZIP_WINDOW_BITS: Final = 16 + zlib.MAX_WBITS
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """Everything that the operator remembers about a target. It's saved in one write."""
+    """A target's inputs and Job history. They're saved together in one write."""
 
     history: History = field(default_factory=History)
     inputs: Inputs | None = None
@@ -120,12 +120,12 @@ class RecordStore:
                 decode_data(secret).get(_RECORD_KEY, b"{}"), type=Record
             )
         except msgspec.DecodeError as error:
-            name = scope.target.name_secret("inputs")
+            name = scope.target.make_secret_name("inputs")
             raise InvalidRequest(f"cannot read Secret {name}: {error}. Restore it") from None
 
     @classmethod
     async def load(cls, scope: Scope) -> Self:
-        return cls(scope, await _read_secret(scope, scope.target.name_secret("inputs")))
+        return cls(scope, await _read_secret(scope, scope.target.make_secret_name("inputs")))
 
     async def save(self, record: Record) -> None:
         """Write the record. Raises Conflict if another process has written it meanwhile."""
@@ -135,7 +135,7 @@ class RecordStore:
         if len(msgspec.json.encode(record)) > _MAX_RECORD_BYTES:
             record = replace(record, applied_exports=None)
         body: Object = {
-            "metadata": scope.make_metadata(scope.target.name_secret("inputs")),
+            "metadata": scope.make_metadata(scope.target.make_secret_name("inputs")),
             "data": encode_data({_RECORD_KEY: msgspec.json.encode(record)}),
         }
         if self._secret:
@@ -166,7 +166,7 @@ class RecordStore:
 
 async def ensure_plan_key(scope: Scope) -> None:
     """Create the key of the target's plan hashes, unless it exists."""
-    name = scope.target.name_secret("plankey")
+    name = scope.target.make_secret_name("plankey")
     if await _read_secret(scope, name) is None:
         # As text, so that it also works as the `planKey` of an agent.
         data = encode_data({"key": secrets.token_hex(MIN_KEY_BYTES).encode()})
@@ -178,7 +178,7 @@ async def ensure_plan_key(scope: Scope) -> None:
 
 async def read_state(scope: Scope) -> Object | None:
     """Return the first Secret of the state, or None if Terraform hasn't written one."""
-    secret = await _read_secret(scope, _name_state(scope))
+    secret = await _read_secret(scope, _make_state_name(scope))
     return secret if get_field(secret, "data", "tfstate") else None
 
 
@@ -191,7 +191,7 @@ async def ensure_state_secret(scope: Scope) -> None:
         "tfstateWorkspace": "default",
         "app.kubernetes.io/managed-by": "terraform",
     }
-    metadata = scope.make_metadata(_name_state(scope), labels)
+    metadata = scope.make_metadata(_make_state_name(scope), labels)
     metadata |= {"annotations": {"encoding": "gzip"}, "finalizers": [FINALIZER]}
     with suppress(Conflict):
         await scope.client.create("Secret", {"metadata": metadata})
@@ -203,11 +203,12 @@ def get_inputs_hash(state: Object) -> str:
 
 
 def is_adopted(scope: Scope, state: Object) -> bool:
+    """Return whether the state has the target's owner reference and the finalizer."""
     return scope.owns(state) and FINALIZER in state["metadata"].get("finalizers", ())
 
 
 async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
-    """Own and protect the state, and set its inputs hash unless that is "".
+    """Add the owner reference and the finalizer to the state, and set `inputs_hash` if given.
 
     No Job may be running: Terraform fails to save a state that changes at the same time.
     """
@@ -220,7 +221,7 @@ async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
 
 
 async def release_state(scope: Scope) -> None:
-    """Let the state outlive the target. If it's terminating, it needs its finalizer for that."""
+    """Remove the state's owner and finalizer. A terminating Secret keeps its finalizer."""
     for chunk in await _list_chunks(scope):
         finalizers = make_finalizers(chunk, is_protected=is_terminating(chunk))
         await _update_metadata(scope, chunk, ownerReferences=None, finalizers=finalizers)
@@ -244,19 +245,19 @@ async def read_exports(scope: Scope) -> Any:
 
 async def find_stale_lock(scope: Scope) -> str:
     """Return the id of a state lock that a killed Job left, or "". No Job may be running."""
-    lock = await scope.get("Lease", f"lock-{_name_state(scope)}")
-    # Terraform records its user and host. A person's lock has another host, and stays.
+    lock = await scope.get("Lease", f"lock-{_make_state_name(scope)}")
+    # Terraform records its user and host. Keep locks from hosts that aren't a Job's pod.
     details = get_field(lock, "metadata", "annotations", "app.terraform.io/lock-info") or ""
     return (get_field(lock, "spec", "holderIdentity") or "") if "@captf-" in details else ""
 
 
-def _name_state(scope: Scope) -> str:
+def _make_state_name(scope: Scope) -> str:
     return f"tfstate-default-{scope.target.state_suffix}"
 
 
 async def _list_chunks(scope: Scope) -> list[Object]:
     """Return the Secrets of the state in order. Terraform splits a large one."""
-    name = _name_state(scope)
+    name = _make_state_name(scope)
     chunks: list[Object] = []
     while chunk := await scope.get("Secret", f"{name}-part-{len(chunks)}" if chunks else name):
         chunks.append(chunk)

@@ -44,7 +44,7 @@ class Pod:
 async def run_job(
     request: Request, pod: Pod, environment: Mapping[str, str], control: Control
 ) -> RunResult:
-    """Run the operation and return its result, also if it fails."""
+    """Run the operation and return its result, even if it fails."""
     try:
         run = _prepare(request, pod, environment, control)
     except RunFailed as failure:

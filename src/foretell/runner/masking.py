@@ -37,7 +37,7 @@ _MIN_SECRET_BYTES: Final = 4
 
 
 class Masker:
-    """The secrets that a run knows so far.
+    """Collects the secrets of a run, and masks them.
 
     Addresses and plans are masked by `rules`, as everywhere in Foretell. Error messages are masked
     more strictly, because a provider can print anything: short and common secrets count too, and

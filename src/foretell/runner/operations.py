@@ -98,7 +98,7 @@ class Run:
         self._result = make_result(request.operation)
 
     async def execute(self) -> RunResult:
-        """Run all steps and return the result, also if a step fails."""
+        """Run all steps and return the result, even if a step fails."""
         version = read_version((await self._terraform.call("version", "-json")).stdout)
         try:
             await self._initialize()

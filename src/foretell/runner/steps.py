@@ -37,7 +37,7 @@ class RunFailed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Control:
-    """How the caller follows and interrupts a run.
+    """The log and the stop signal of a run.
 
     When `stopping` is set, the runtime gets SIGTERM, and SIGKILL after `stop_timeout`.
     """
@@ -114,8 +114,8 @@ def _format_validation_errors(output: bytes) -> str:
         for diagnostic in json.loads(output)["diagnostics"]:
             if diagnostic["severity"] == "error":
                 lines.append(f"Error: {diagnostic['summary']}")
-                if place := diagnostic.get("range"):
-                    lines.append(f"  on {place['filename']} line {place['start']['line']}")
+                if location := diagnostic.get("range"):
+                    lines.append(f"  on {location['filename']} line {location['start']['line']}")
                 lines.append(diagnostic.get("detail", ""))
     except (ValueError, LookupError, TypeError):
         return ""

@@ -22,7 +22,9 @@ _SUMMARY_LINE: Final = re.compile(rb"(?m)^(?:Apply|Destroy) complete! Resources:
 def summarize_plan(plan: Plan, key: bytes, mask: Mask) -> PlanSummary:
     """Return the hash, the counts, and the first 50 changes by address."""
     counts = count(plan)
-    changes = sorted((change for change in plan.changes if change.acts), key=lambda c: c.address)
+    changes = sorted(
+        (change for change in plan.changes if change.acts), key=lambda change: change.address
+    )
     return PlanSummary(
         hash=hash_plan(plan, key),
         create=counts.create,
@@ -62,10 +64,10 @@ def describe_deletions(deletions: Sequence[Change], mask: Mask) -> str:
     for change in deletions:
         entries.append(f"{mask(change.address)} ({'replace' if change.is_replace else 'delete'})")
         omitted = len(deletions) - len(entries)
-        longer = f"{heading}: {', '.join(entries)}" + (f" and {omitted} more" if omitted else "")
-        if len(longer.encode()) > MAX_TAIL_BYTES:
+        candidate = f"{heading}: {', '.join(entries)}" + (f" and {omitted} more" if omitted else "")
+        if len(candidate.encode()) > MAX_TAIL_BYTES:
             break
-        description = longer
+        description = candidate
     return description
 
 

@@ -38,7 +38,7 @@ def blocked(minutes_ago: int) -> Run:
 # In all of these, a drift check is due.
 AUTOMATIC = Situation(NOW, "new", "old", drift_interval=30 * MINUTE)
 MANUAL = change(AUTOMATIC, is_manual=True)
-DRIFTED = change(AUTOMATIC, state_hash="new", remediates=True, has_drift=True)
+DRIFTED = change(AUTOMATIC, state_hash="new", should_remediate=True, has_drift=True)
 MANUAL_DRIFTED = change(DRIFTED, is_manual=True)
 DELETING = change(DRIFTED, inputs_hash="newer", is_deleting=True)
 POOL = change(AUTOMATIC, applied=JOB, exports=Exports("changed", "approval", "held"))
@@ -125,10 +125,13 @@ def test_decision(situation, decision):
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({"active": JOB, "retains": True}, Decision("JobActive")),
+        ({"active": JOB, "should_retain": True}, Decision("JobActive")),
         ({"is_paused": True}, Decision("Paused", wait_for=10 * MINUTE)),
-        ({"retains": True, "restores": True}, Decision("Retained", removes_finalizer=True)),
-        ({"restores": True}, Decision("RestoreRequested", Operation.RESTORE)),
+        (
+            {"should_retain": True, "should_restore": True},
+            Decision("Retained", removes_finalizer=True),
+        ),
+        ({"should_restore": True}, Decision("RestoreRequested", Operation.RESTORE)),
         ({"state_hash": None, "applied": JOB}, Decision("StateLost")),
         ({"state_hash": None}, Decision("NoState", removes_finalizer=True)),
         ({}, Decision("Deleting", Operation.DESTROY)),

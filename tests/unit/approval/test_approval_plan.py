@@ -45,16 +45,16 @@ def test_resources_are_truncated_and_counts_are_kept():
 
 def test_names_match_the_reference_vectors():
     target = Target(CLUSTER, "default", "demo")
-    assert target.name_plan("j1", "p2:x") == "demo-489ed3121b"
-    assert target.name_plan("j2", "p2:x") == "demo-a89f7fcc16"
-    assert target.name_job("apply", 3, "h1:abc") == "captf-c-demo-apply-a3-a77b01"
-    assert target.name_secret("plankey") == "captf-plankey-c-demo"
+    assert target.make_plan_name("j1", "p2:x") == "demo-489ed3121b"
+    assert target.make_plan_name("j2", "p2:x") == "demo-a89f7fcc16"
+    assert target.make_job_name("apply", 3, "h1:abc") == "captf-c-demo-apply-a3-a77b01"
+    assert target.make_secret_name("plankey") == "captf-plankey-c-demo"
 
 
 def test_long_names_stay_valid():
     target = Target(POOL, "default", "a" * 253)
-    assert len(target.name_plan("j", "p2:x")) == 253
-    assert len(target.name_job("destroy", 100_000, "h2:x")) <= 57
-    assert len(target.name_secret("inputs")) <= 253
+    assert len(target.make_plan_name("j", "p2:x")) == 253
+    assert len(target.make_job_name("destroy", 100_000, "h2:x")) <= 57
+    assert len(target.make_secret_name("inputs")) <= 253
     assert len(target.label) <= 63
-    assert ".-" not in Target(POOL, "default", "a" * 241 + ".b").name_plan("j", "p2:x")
+    assert ".-" not in Target(POOL, "default", "a" * 241 + ".b").make_plan_name("j", "p2:x")

@@ -60,13 +60,13 @@ class Client:
         """Return the objects that match a label selector and a field selector."""
         path = _make_path(kind, namespace)
         response = await self.request("GET", path, labelSelector=labels, fieldSelector=fields)
-        return [_make_header(kind) | item for item in response["items"]]
+        return [_make_type_meta(kind) | item for item in response["items"]]
 
     async def create(self, kind: str, body: Object) -> Object:
         """Create an object. Raises Conflict if it exists."""
         path = _make_path(kind, body.get("metadata", {}).get("namespace", ""))
         return await self.request(
-            "POST", path, _make_header(kind) | body, fieldManager=_FIELD_MANAGER
+            "POST", path, _make_type_meta(kind) | body, fieldManager=_FIELD_MANAGER
         )
 
     async def patch(self, stored: Object, changes: Object) -> Object:
@@ -74,14 +74,18 @@ class Client:
         version = {"resourceVersion": stored["metadata"]["resourceVersion"]}
         body = changes | {"metadata": changes.get("metadata", {}) | version}
         return await self.request(
-            "PATCH", _locate(stored), body, "merge-patch+json", fieldManager=_FIELD_MANAGER
+            "PATCH",
+            _make_object_path(stored),
+            body,
+            "merge-patch+json",
+            fieldManager=_FIELD_MANAGER,
         )
 
     async def apply_status(self, stored: Object, status: Object) -> Object:
         """Set the status with server-side apply, which keeps the fields of other controllers."""
         metadata = {key: stored["metadata"][key] for key in ("name", "uid")}
-        body = _make_header(stored["kind"]) | {"metadata": metadata, "status": status}
-        path = f"{_locate(stored)}/status"
+        body = _make_type_meta(stored["kind"]) | {"metadata": metadata, "status": status}
+        path = f"{_make_object_path(stored)}/status"
         return await self.request(
             "PATCH", path, body, "apply-patch+yaml", fieldManager=_FIELD_MANAGER, force="true"
         )
@@ -91,10 +95,10 @@ class Client:
         preconditions = {"uid": stored["metadata"]["uid"]}
         options = {"preconditions": preconditions, "propagationPolicy": "Background"}
         with suppress(NotFound):
-            await self.request("DELETE", _locate(stored), options)
+            await self.request("DELETE", _make_object_path(stored), options)
 
     async def fetch_username(self) -> str:
-        """Return the name that the API server knows this client by."""
+        """Return the client's username, as `kubectl auth whoami` does."""
         return str((await self.create("SelfSubjectReview", {}))["status"]["userInfo"]["username"])
 
     async def watch(self, kind: str, version: str, notify: Callable[[Object], None]) -> str:
@@ -106,7 +110,7 @@ class Client:
         query = f"watch=true&allowWatchBookmarks=true&timeoutSeconds={_WATCH_SECONDS}"
         async with self._http.stream_lines(
             f"{_make_path(kind, '')}?{query}&resourceVersion={version}",
-            headers=await self._authorize() | _WATCH_HEADERS,
+            headers=await self._make_auth_headers() | _WATCH_HEADERS,
             read_for=timedelta(seconds=_WATCH_SECONDS + 30),
         ) as (status, lines):
             if status != 200:
@@ -128,26 +132,26 @@ class Client:
     ) -> Object:
         """Send a request. Waits after status 429, and fetches a new token once after 401."""
         for attempt in range(_RETRIES.attempts):
-            headers = await self._authorize() | {"Content-Type": f"application/{media}"}
-            answer = await self._http.request(
+            headers = await self._make_auth_headers() | {"Content-Type": f"application/{media}"}
+            response = await self._http.request(
                 method, path, body=body, headers=headers, params=query
             )
-            if answer.status == 401 and attempt == 0:
+            if response.status == 401 and attempt == 0:
                 self._token = None
-            elif answer.status == 429:
+            elif response.status == 429:
                 await asyncio.sleep(
-                    _RETRIES.compute_delay(attempt, answer.headers.get("retry-after"))
+                    _RETRIES.compute_delay(attempt, response.headers.get("retry-after"))
                 )
             else:
                 break
-        if answer.status >= 300:
+        if response.status >= 300:
             error = _ERRORS.get(
-                answer.status, InvalidRequest if answer.status < 500 else Unavailable
+                response.status, InvalidRequest if response.status < 500 else Unavailable
             )
-            raise error(f"Kubernetes at {self._http.host}: {_read_message(answer)}")
-        return dict(answer.json())
+            raise error(f"Kubernetes at {self._http.host}: {_read_message(response)}")
+        return dict(response.json())
 
-    async def _authorize(self) -> dict[str, str]:
+    async def _make_auth_headers(self) -> dict[str, str]:
         if self._token is None:
             self._token = await self._context.fetch_token()
         return {"Authorization": f"Bearer {self._token}"} if self._token else {}
@@ -160,7 +164,7 @@ async def connect(context: Context) -> AsyncIterator[Client]:
         yield Client(http, context)
 
 
-def _make_header(kind: str) -> Object:
+def _make_type_meta(kind: str) -> Object:
     return {"apiVersion": API_VERSIONS[kind], "kind": kind}
 
 
@@ -175,13 +179,13 @@ def _make_path(kind: str, namespace: str, name: str = "") -> str:
     return path.rstrip("/")
 
 
-def _locate(stored: Object) -> str:
+def _make_object_path(stored: Object) -> str:
     metadata = stored["metadata"]
     return _make_path(stored["kind"], metadata.get("namespace", ""), metadata["name"])
 
 
-def _read_message(answer: Response) -> str:
+def _read_message(response: Response) -> str:
     try:
-        return str(answer.json()["message"])
+        return str(response.json()["message"])
     except (InvalidRequest, KeyError, TypeError):
-        return f"status {answer.status}: {answer.text(200)}"
+        return f"status {response.status}: {response.text(200)}"

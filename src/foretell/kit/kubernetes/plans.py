@@ -11,7 +11,7 @@ _KIND: Final = "TerraformPlan"
 
 
 async def list_plans(client: Client, namespace: str, *, finished: bool = False) -> list[StoredPlan]:
-    """Return the live plans in the order for a review. `finished` includes the others."""
+    """Return the live plans, Pending and destructive first. With `finished`, return all plans."""
     selector = "" if finished else f"{PHASE_LABEL} notin ({','.join(sorted(TERMINAL))})"
     try:
         documents = await client.select(_KIND, namespace, labels=selector)
@@ -36,7 +36,7 @@ async def approve_plan(client: Client, namespace: str, name: str) -> StoredPlan:
     if stored.plan.phase is not Phase.PENDING:
         raise Conflict(
             f"cannot approve {name}: it's already {stored.plan.phase}. "
-            "`foretell approvals list` shows the plans that wait"
+            "`foretell approvals list` shows the pending plans"
         )
     approval = {"spec": {"approved": True, "approvedBy": user}}
     return parse_plan(await client.patch(stored.document, approval))
