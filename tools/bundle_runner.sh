@@ -10,13 +10,16 @@ get_path() { /opt/foretell/bin/python -c "import sysconfig; print(sysconfig.get_
 
 mkdir -p /opt/runner/python/lib /opt/runner/python/packages
 cd /opt/runner/python
-cp /usr/bin/python3 python
+# Unlike the default RUNPATH, an RPATH also applies to the libraries that extension modules load.
+echo 'int main(int argc, char **argv) { return Py_BytesMain(argc, argv); }' \
+  | gcc -o python -include Python.h -x c - $(python3-config --embed --includes --ldflags) \
+    -Wl,--dynamic-linker=$libraries/ld.so,--disable-new-dtags,-rpath=$libraries
 ln -s "$(get_path stdlib)" stdlib
 for name in $packages; do ln -s "$(get_path purelib)/$name" packages; done
 # With this file, Python ignores PYTHONPATH and the packages of the module's image.
 printf '%s\n' stdlib stdlib/lib-dynload packages > python._pth
 
 find -L . -name '*.so' -exec ldd python {} + | awk '$3 ~ /^\// { print $3 }' | sort -u | xargs ln -s -t lib
-ln -s "$(patchelf --print-interpreter python)" lib/ld.so
-# Unlike RUNPATH, RPATH also applies to the libraries that extension modules load.
-patchelf --set-interpreter $libraries/ld.so --force-rpath --set-rpath $libraries python
+ln -s "$(ldd /bin/sh | awk '$1 ~ /^\// { print $1 }')" lib/ld.so
+# The final image has all of these libraries except this one.
+cp --remove-destination "$(readlink lib/libpython*)" lib

@@ -117,7 +117,7 @@ def _describe_failure(run: Run) -> str:
     approved = f"TerraformPlan {run.job.plan}" if run.job.plan else "the empty plan"
     summary = {
         Outcome.PLAN_CHANGED: f"its plan differs from {approved}, so nothing was applied",
-        Outcome.VANISHED: f"it was deleted before it finished, and must run again",
+        Outcome.VANISHED: "it was deleted before it finished, and must run again",
     }.get(run.outcome)
     return f"Job {run.job.name}: {summary or run.error.get('summary', run.outcome)}"
 
@@ -144,7 +144,7 @@ def _explain_guard(situation: Situation) -> str:
         return "Until it's approved, the pool is held at the previous exports"
     unfinished = history.partial or history.vanished
     if unfinished is None:
-        return "The pool can't fall back to the previous exports: their values aren't recorded, only a hash"
+        return "The pool can't fall back to the previous exports: only a hash is recorded"
     cause = f"Job {unfinished.name} may have applied some of its changes"
     if exports and history.applied and exports.hash == history.applied.exports_hash:
         return f"The approval is not for a change of the exports: {cause}"

@@ -289,7 +289,7 @@ class PlanDocument(Document, kw_only=True):
     images: tuple[str, ...] = ()
     edits: tuple[EditDocument, ...] = ()
     targets: tuple[TargetDocument, ...]
-    terraform_plans: tuple[TerraformPlanDocument, ...] | None | msgspec.UnsetType = msgspec.UNSET
+    terraform_plans: tuple[TerraformPlanDocument, ...] | msgspec.UnsetType | None = msgspec.UNSET
 
 
 class EndDocument(Document, kw_only=True):
