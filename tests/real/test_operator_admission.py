@@ -95,3 +95,7 @@ def test_the_deployment_is_valid_under_restricted_pod_security(cluster):
     manifests = render_manifests(cluster.create_namespace().name, image="foretell:1")
     command = "kubectl apply --server-side --force-conflicts --dry-run=server --warnings-as-errors"
     assert "deployment.apps/captf-manager" in cluster.shell(f"{command} -f -", manifests)
+
+
+def test_the_operator_does_not_start_without_a_runner_image(cluster):
+    assert "--runner-image is missing" in cluster.shell("foretell operator", check=False)

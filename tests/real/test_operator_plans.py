@@ -404,11 +404,12 @@ async def test_an_approval_survives_a_failure_but_not_a_changed_plan(automatic):
 
 
 async def test_a_failed_apply_is_remembered_after_its_job_is_pruned(automatic):
+    await automatic.edit(jobs={"failedJobsHistoryLimit": 1})
     automatic.cloud["disks"] = 1
     failed = await automatic.fail()
     automatic.cloud["disks"] = 0
     await automatic.resize(3)
-    await automatic.wait(1)
+    await automatic.wait(10)
     await automatic.block()
     await automatic.resize(1)
     await automatic.block()

@@ -1,4 +1,4 @@
-"""What replicas of the operator share: the leader's lease and the webhook's certificate."""
+"""Leader election and certificate rotation with several replicas of the operator."""
 
 import asyncio
 import base64

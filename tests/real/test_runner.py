@@ -172,7 +172,7 @@ def test_a_large_plan_keeps_its_hash_and_counts(pod: FakePod) -> None:
     assert plan.hash in pod.log
 
 
-def test_an_invalid_module_fails_with_the_place(pod: FakePod) -> None:
+def test_an_invalid_module_fails_with_its_file_and_line(pod: FakePod) -> None:
     pod.write_module(resource("a", "input = var.missing"))
     assert get_error_kind_and_step(pod.run("plan")) == ("step", "validate")
     assert "undeclared input variable\n  on ../../module/main.tf line 4" in pod.log

@@ -81,7 +81,7 @@ def find_supersede_reason(situation: Situation, decision: Decision) -> str:
         return f"applyPolicy is {'Manual now' if situation.is_manual else 'no longer Manual'}"
     if plan.inputs_hash != situation.current_hash:
         return "the inputs changed"
-    return "its changes are no longer needed"
+    return "no apply of its inputs is due anymore"
 
 
 def select_pruned(plans: Sequence[Plan]) -> list[Plan]:

@@ -7,7 +7,8 @@ import pytest
 from foretell.approval.decision import MINUTE, Decision, Situation, compute_retry_delay, decide
 from foretell.approval.exports import Exports
 from foretell.approval.history import Failures, History, Job, Operation, Outcome, Run, record_run
-from foretell.approval.lifecycle import find_supersede_reason
+from foretell.approval.lifecycle import find_supersede_reason, sync_plans
+from foretell.approval.names import CLUSTER, Target
 from foretell.approval.plan import EMPTY_HASH, Plan, Reason
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -43,6 +44,7 @@ MANUAL_DRIFTED = change(DRIFTED, is_manual=True)
 DELETING = change(DRIFTED, inputs_hash="newer", is_deleting=True)
 POOL = change(AUTOMATIC, applied=JOB, exports=Exports("changed", "approval", "held"))
 UNHELD = change(POOL, partial=JOB, stopped=blocked(0))
+REFRESHING = change(DRIFTED, plan=pending("Destructive"), refresh_interval=MINUTE)
 CHECKED_AT = NOW - 26 * MINUTE
 
 APPLIES = Decision("InputsChanged", APPLY)
@@ -52,6 +54,7 @@ ALLOWS = replace(APPLIES, plan="p", allow_deletes_hash="approval")
 AWAITS = Decision("PlanAwaitingApproval", wait_for=10 * MINUTE, plan="p")
 BLOCKS = replace(AWAITS, reason="DestructivePlanBlocked")
 CHECKS = Decision("DriftCheckDue", DRIFT, plan="p")
+REFRESHES = Decision("RefreshDue", Operation.REFRESH, plan="p")
 BACKS_OFF = Decision("Backoff", wait_for=timedelta(seconds=40))
 
 DECISIONS = {
@@ -111,6 +114,10 @@ DECISIONS = {
         change(UNHELD, inputs_hash="rotated", plan=approved("ExportsChange", "approval")),
         ALLOWS,
     ),
+    "drift check before refresh": (REFRESHING, CHECKS),
+    "refresh": (change(REFRESHING, drift_checked_at=NOW), REFRESHES),
+    "refresh after a failed check": (change(REFRESHING, failures={DRIFT: FAILURE}), REFRESHES),
+    "no refresh with changed inputs": (change(REFRESHING, state_hash="old"), BLOCKS),
     "change before drift": (change(DRIFTED, inputs_hash="newer"), APPLIES),
     "retry before drift": (change(DRIFTED, needs_retry=True), Decision("LastApplyFailed", APPLY)),
     "remediation gives up": (change(DRIFTED, remediation_failures=3), replace(CHECKS, plan="")),
@@ -163,7 +170,7 @@ def test_retry_delay(failures, limit, minutes):
         (change(POOL, exports=Exports("applied", "new")), pending("ExportsChange"), "withdrawn"),
     ],
 )
-def test_moot_plans(situation, plan, reason):
+def test_why_a_plan_is_superseded(situation, plan, reason):
     situation = change(situation, plan=plan)
     assert reason in find_supersede_reason(situation, decide(situation))
 
@@ -193,3 +200,11 @@ def test_only_failures_count_for_backoff_and_remediation(outcome):
     history = record_run(History(active=job), Run(job, outcome, NOW))
     assert len(history.failures) == history.remediation_failures == (outcome is Outcome.FAILED)
     assert history.needs_retry == (outcome is Outcome.VANISHED)
+
+
+def test_the_plan_of_the_last_job_supersedes_one_that_looks_newer():
+    target = Target(CLUSTER, "default", "demo")
+    run = Run(replace(JOB, operation=PLAN), Outcome.SUCCEEDED, NOW, "p2:x")
+    [created] = sync_plans(target, [], run, is_manual=True)
+    plans = sync_plans(target, [pending("Manual"), created], run, is_manual=True)
+    assert [plan for plan in plans if plan.is_live] == [created]

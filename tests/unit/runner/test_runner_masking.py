@@ -1,4 +1,4 @@
-"""The runtime's error messages lose all secrets, and keep the rest."""
+"""Only secrets are masked in the runtime's error messages."""
 
 import pytest
 
@@ -37,7 +37,7 @@ def test_sensitive_values_of_the_plan_and_of_data_sources() -> None:
     assert masker.mask_errors("pear plum lime kiwi 4711") == "(sensitive) " * 3 + "kiwi 4711"
 
 
-def test_an_address_loses_secrets_but_not_common_words() -> None:
+def test_secrets_in_an_address_are_masked_but_common_words_are_not() -> None:
     masker = Masker({}, Rules(secrets=frozenset({SECRET, "role"})))
     assert masker.mask_address(f'module.role.a.b["{SECRET}"]') == 'module.role.a.b["(sensitive)"]'
 
