@@ -1,16 +1,23 @@
+# `clusterctl move` copies your own Secrets only if they have this label.
 apiVersion: v1
 kind: Secret
-metadata: {name: cloud}
+metadata:
+  name: cloud
+  labels: {clusterctl.cluster.x-k8s.io/move: ""}
 stringData: {zone: example.com}
 ---
 apiVersion: v1
 kind: Secret
-metadata: {name: demo-variables}
+metadata:
+  name: demo-variables
+  labels: {clusterctl.cluster.x-k8s.io/move: ""}
 stringData: {admin_password: example-canary-password}
 ---
 apiVersion: v1
 kind: Secret
-metadata: {name: workers-bootstrap}
+metadata:
+  name: workers-bootstrap
+  labels: {clusterctl.cluster.x-k8s.io/move: ""}
 stringData: {value: example-canary-bootstrap}
 ---
 apiVersion: cluster.x-k8s.io/v1beta2

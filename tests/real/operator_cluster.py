@@ -170,7 +170,7 @@ class Cluster:
 
     def run_jobs(self, namespace: Namespace) -> int:
         """Run each waiting Job with the example module that its image names. Return their count."""
-        _adopt_pools(namespace)
+        _simulate_cluster_api(namespace)
         jobs = namespace.list_startable_jobs()
         for job in jobs:
             image = job["spec"]["template"]["spec"]["containers"][0]["image"]
@@ -208,11 +208,12 @@ class Cluster:
 
 def _define_cluster_api_kind(kind: str) -> Object:
     plural = f"{kind.lower()}s"
+    labels = {"clusterctl.cluster.x-k8s.io": ""}
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"{plural}.cluster.x-k8s.io"},
+        "metadata": {"name": f"{plural}.cluster.x-k8s.io", "labels": labels},
         "spec": {
             "group": "cluster.x-k8s.io",
             "scope": "Namespaced",
@@ -222,14 +223,26 @@ def _define_cluster_api_kind(kind: str) -> Object:
     }
 
 
-def _adopt_pools(namespace: Namespace) -> None:
-    """Make each MachinePool the owner of its infrastructure, as Cluster API does."""
-    for pool in namespace.select("MachinePool").values():
-        name = pool["spec"]["template"]["spec"]["infrastructureRef"]["name"]
-        patch = {"metadata": {"ownerReferences": [make_owner_reference(pool)]}}
-        namespace.api.http.patch(
-            namespace.path("TerraformMachinePool", name), json=patch, headers=MERGE
-        )
+def _simulate_cluster_api(namespace: Namespace) -> None:
+    """Set owner references and the status of each Cluster, as Cluster API's controllers do."""
+
+    def set_owner(kind: str, name: str, owner: Object) -> None:
+        patch = {"metadata": {"ownerReferences": [make_owner_reference(owner)]}}
+        namespace.api.http.patch(namespace.path(kind, name), json=patch, headers=MERGE)
+
+    clusters = namespace.select("Cluster")
+    status = {
+        "initialization": {"infrastructureProvisioned": True},
+        "conditions": [{"type": "ControlPlaneInitialized", "status": "True"}],
+    }
+    for name, cluster in clusters.items():
+        set_owner("TerraformCluster", name, cluster)
+        path = namespace.path("Cluster", name)
+        namespace.api.http.patch(path, json={"status": status}, headers=MERGE)
+    for name, pool in namespace.select("MachinePool").items():
+        set_owner("TerraformMachinePool", name, pool)
+        if owner := clusters.get(pool["spec"].get("clusterName")):
+            set_owner("MachinePool", name, owner)
 
 
 @contextmanager
@@ -244,13 +257,23 @@ def start_cluster(find_program: Find = find) -> Iterator[Cluster]:
             children.stop()
 
 
+def format_export(first: Cluster, second: Cluster, clusterctl: Path) -> str:
+    """Return the shell command that sets the tutorial's variables."""
+    return (
+        f"export KUBECONFIG={first.kubeconfig} NEW_KUBECONFIG={second.kubeconfig} "
+        f"PATH={clusterctl.parent}:{first.path}:$PATH CLUSTERCTL_DISABLE_VERSIONCHECK=true"
+    )
+
+
 def main() -> None:
-    with suppress(KeyboardInterrupt), start_cluster() as cluster:
-        cluster.start_operator()
+    with suppress(KeyboardInterrupt), start_cluster() as first, start_cluster() as second:
+        for cluster in (first, second):
+            cluster.start_operator()
         print("Ready. Press Ctrl-C to stop. In another terminal, run:\n")
-        print(f"export KUBECONFIG={cluster.kubeconfig} PATH={cluster.path}:$PATH", flush=True)
+        print(format_export(first, second, find("clusterctl")), flush=True)
         while True:
-            cluster.run_jobs(Namespace(cluster.api, "default"))
+            for cluster in (first, second):
+                cluster.run_jobs(Namespace(cluster.api, "default"))
             time.sleep(0.5)
 
 

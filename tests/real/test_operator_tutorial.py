@@ -1,17 +1,20 @@
-"""Run the tutorial with the operator's process, kubectl and OpenTofu, and compare its output."""
+"""Run the tutorial with the operator's process, kubectl, clusterctl and OpenTofu."""
 
 import json
 import os
 import re
 import time
+from collections.abc import Iterator
 
 import httpx
+import pytest
 
-from tests.real.operator_cluster import ROOT, Cluster, Namespace
+from tests.real.operator_cluster import ROOT, Cluster, Namespace, format_export, start_cluster
 
 TUTORIAL = ROOT / "docs/howto/kubernetes-approvals.md"
 STEP = re.compile(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)")
 VARYING = re.compile(r"(?m)[0-9a-f]{10,}|(\d+[ms])+$")
+SWITCH_CLUSTER = "export KUBECONFIG=$NEW_KUBECONFIG"
 IS_WRITING = bool(os.environ.get("FORETELL_WRITE_GOLDEN"))
 TIMEOUT_SECONDS = 300
 
@@ -28,13 +31,18 @@ def run_step(cluster: Cluster, command: str, expected: str) -> str:
     if "\nkubectl get" not in command:
         return cluster.shell(command, check=False)
     output, idle_since = "", time.monotonic()
-    while time.monotonic() - idle_since < (8 if IS_WRITING else TIMEOUT_SECONDS):
+    while time.monotonic() - idle_since < (20 if IS_WRITING else TIMEOUT_SECONDS):
         time.sleep(0.3)
         if cluster.run_jobs(namespace):
             idle_since = time.monotonic()
         elif normalize(output := cluster.shell(command)) == normalize(expected):
             break
     return output
+
+
+def read_objects_and_logs(cluster: Cluster) -> str:
+    logs = "".join((cluster.folder / f"{name}.log").read_text() for name in ("operator", "jobs"))
+    return cluster.shell("kubectl get cluster-api,jobs,pods,events,leases -o yaml") + logs
 
 
 def check_destroy_with_a_terminating_state(cluster: Cluster) -> None:
@@ -52,14 +60,24 @@ def check_destroy_with_a_terminating_state(cluster: Cluster) -> None:
     assert sum(name.startswith("tfstate-") for name in namespace.select("Secret")) == 1
 
 
-def test_the_tutorial_shows_what_happens(operated_cluster):
+@pytest.fixture
+def new_cluster(real_program) -> Iterator[Cluster]:
+    with start_cluster(real_program) as cluster:
+        cluster.start_operator()
+        yield cluster
+
+
+def test_the_tutorial_has_the_real_output(operated_cluster, new_cluster, real_program):
     cluster, text = operated_cluster, TUTORIAL.read_text()
-    functions = "\n".join(command for command, _ in STEP.findall(text) if "() {" in command)
+    definitions = [format_export(cluster, new_cluster, real_program("clusterctl"))]
 
     def check(step: re.Match[str]) -> str:
-        output = run_step(cluster, f"{functions}\n{step[1]}", step[2])
+        current = new_cluster if SWITCH_CLUSTER in definitions else cluster
+        output = run_step(current, "\n".join([*definitions, step[1]]), step[2])
+        if "() {" in step[1] or step[1] == SWITCH_CLUSTER:
+            definitions.append(step[1])
         print(f"$ {step[1]}\n{output}")
-        log = cluster.children.read_log_tail("operator")
+        log = current.children.read_log_tail("operator")
         assert IS_WRITING or normalize(output) == normalize(step[2]), log
         return f"$ {step[1]}\n" + re.sub(r"(?m) +$", "", output)
 
@@ -69,10 +87,13 @@ def test_the_tutorial_shows_what_happens(operated_cluster):
 
     metrics = httpx.get(f"http://127.0.0.1:{cluster.metrics_port}/metrics").text
     assert 'captf_plan_approvals_total{kind="TerraformCluster",result="applied"} 2.0' in metrics
-    objects = cluster.shell("kubectl get cluster-api,jobs,pods,events,leases -o yaml")
-    logs = "".join((cluster.folder / f"{name}.log").read_text() for name in ("operator", "jobs"))
-    assert "reconcile.crashed" not in logs
-    for canary in ("example-canary", "ZXhhbXBsZS1jYW5h"):
-        assert canary not in session + metrics + objects + logs
+    outputs = (
+        session + metrics + read_objects_and_logs(cluster) + read_objects_and_logs(new_cluster)
+    )
+    for forbidden in ("reconcile.crashed", "example-canary", "ZXhhbXBsZS1jYW5h"):
+        assert forbidden not in outputs
+    assert "-destroy-" not in outputs  # although the move has deleted the original targets
+    [job] = Namespace(new_cluster.api, "default").select("Job")
+    assert job.startswith("captf-mp-workers-apply-")
 
-    check_destroy_with_a_terminating_state(cluster)
+    check_destroy_with_a_terminating_state(new_cluster)

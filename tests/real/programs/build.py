@@ -165,6 +165,15 @@ PROGRAMS: Mapping[str, Program] = {
         ),
         ("version", "--client", "--short"),
     ),
+    "clusterctl": Program(
+        "1.14.2",
+        FromGo(
+            "clusterctl",
+            "sigs.k8s.io/cluster-api/cmd/clusterctl",
+            "-X sigs.k8s.io/cluster-api/version.gitVersion=v1.14.2",
+        ),
+        ("version", "--output=short"),
+    ),
     "opa": Program("1.22.3", FromGo("opa", "github.com/open-policy-agent/opa"), ("version",)),
     "tofu": Program(
         "1.12.6",
@@ -211,6 +220,7 @@ def version_of(name: str) -> str:
     """Return the line with the version that the program prints."""
     process = subprocess.run(
         [find(name), *PROGRAMS[name].version_arguments],
+        env=os.environ | {"CLUSTERCTL_DISABLE_VERSIONCHECK": "true"},
         capture_output=True,
         text=True,
         check=True,
