@@ -8,6 +8,7 @@ import pytest
 from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]
 from playwright.async_api import Page, async_playwright, expect
 
+from foretell.api.approvals import Approvals
 from foretell.auth.sessions import SESSION_VALID_FOR
 from foretell.domain.diff import diff_texts
 from foretell.domain.result import Action, Done, Kind, KindResult, ResourceChange
@@ -17,7 +18,6 @@ from foretell.formats.kubernetes import compare
 from foretell.formats.terraformplan import StoredPlan, parse_plan
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.verdict import classify_plan
-from foretell.web.approvals import Approvals
 from foretell.web.files import write_comparison_file, write_plan_file, write_terraform_file
 from tests import admission_cases
 from tests.fleet import CLUSTERS, PULL_REQUEST, Fleet, locate, make_results, open_fleet
