@@ -108,6 +108,15 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
         }
     ]
 
+    # The stored plan keeps the workspace's old slug.
+    admin, approvals = fleet.site.client("admin"), fleet.site.app.state.approvals
+    (await admin.put("/v1/workspaces/shop", json={"slug": "store"})).raise_for_status()
+    fleet.site.app.state.approvals = Approvals(manager_client, {"store": [namespace.name]})
+    [link] = (await api.get(address.replace("/shop/", "/store/"))).json()["terraformPlans"]
+    assert link["url"] == f"/approvals/store#{links[0]}"
+    (await admin.put("/v1/workspaces/store", json={"slug": "shop"})).raise_for_status()
+    fleet.site.app.state.approvals = approvals
+
     await pool.export("old")
     assert "/approvals/" not in (await browser.get(path)).text
     response = await api.get(address, headers={"If-None-Match": response.headers["ETag"]})
@@ -116,3 +125,14 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
     assert (await api.get(address + "?diff=none")).json()["terraformPlans"] is None
     fleet.site.app.state.approvals = Approvals(manager_client, {"rival": [namespace.name]})
     assert "terraformPlans" not in (await api.get(address)).json()
+
+
+async def test_a_workspace_cannot_gain_namespaces_by_changing_its_slug(fleet):
+    async def rename(token_name: str, slug: str) -> int:
+        client = fleet.site.client(token_name)
+        return (await client.put("/v1/workspaces/shop", json={"slug": slug})).status_code
+
+    fleet.site.app.state.approvals = Approvals(namespaces={"shop": ["shop"], "bank": ["vault"]})
+    assert await rename("admin", "bank") == 403
+    assert await rename("admin", "shop") == 200
+    assert await rename("root", "bank") == 200

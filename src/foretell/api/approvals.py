@@ -1,7 +1,7 @@
 """Read the TerraformPlans that each workspace may see."""
 
 import asyncio
-import json
+import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -14,13 +14,14 @@ from foretell.api.responses import TaggedDocument, add_etag
 from foretell.api.services import get_services
 from foretell.domain.errors import ForetellError, NotFound
 from foretell.domain.summary import PlanReport
-from foretell.formats.document import TerraformPlanDocument, add_terraform_plans, read_report
+from foretell.formats.document import TerraformPlanDocument, add_terraform_plans
 from foretell.formats.terraformplan import StoredPlan, sort_for_review
 from foretell.kit.kubernetes.client import Client, connect
 from foretell.kit.kubernetes.config import load_context
 from foretell.kit.kubernetes.plans import list_plans
 
 _TIMEOUT_SECONDS: Final = 5
+_PLAN_HASH_FIELD: Final = re.compile(rb'"contentHash":"(p2:[0-9a-f]{64})"')
 
 _log = structlog.get_logger()
 
@@ -49,13 +50,12 @@ class Approvals:
             return None
         return sort_for_review(plans)
 
-    def may_match(self, report: PlanReport) -> bool:
-        """Return whether the report has a plan hash that a TerraformPlan could match."""
-        return report.workspace in self.namespaces and bool(_list_plan_hashes(report))
+    async def find_matching(self, workspace: str, hashes: set[str]) -> list[StoredPlan] | None:
+        """Return the unfinished plans with one of the hashes, or None after an error.
 
-    async def find_matching(self, report: PlanReport) -> list[StoredPlan] | None:
-        """Return the unfinished plans with the same hash as a result, or None after an error."""
-        plans, hashes = await self.list_live(report.workspace), _list_plan_hashes(report)
+        Pass the workspace's current slug. The slug in a stored plan may be outdated.
+        """
+        plans = await self.list_live(workspace)
         return plans and [stored for stored in plans if stored.plan.plan_hash in hashes]
 
 
@@ -68,11 +68,15 @@ def get_approvals(request: Request) -> Approvals:
 async def link_terraform_plans(
     request: Request, workspace: str, document: TaggedDocument
 ) -> TaggedDocument:
-    """Add `terraformPlans` to a plan with Terraform results. They change after it's stored."""
+    """Add the current `terraformPlans` to a plan with Terraform results, and update its ETag."""
     approvals = get_approvals(request)
-    if workspace not in approvals.namespaces or b'"contentHash":"p2:' not in document.body:
+    if workspace not in approvals.namespaces:
         return document
-    plans = await approvals.find_matching(read_report(json.loads(document.body)))
+    # Clients poll, and decoding a large plan each time would block the event loop.
+    hashes = {digest.decode() for digest in _PLAN_HASH_FIELD.findall(document.body)}
+    if not hashes:
+        return document
+    plans = await approvals.find_matching(workspace, hashes)
     page = f"{get_services(request).public_url}/approvals/{workspace}"
     links = None if plans is None else [_make_link(page, stored) for stored in plans]
     return add_etag(add_terraform_plans(document.body, links))
@@ -89,7 +93,8 @@ def _make_link(page: str, stored: StoredPlan) -> TerraformPlanDocument:
     )
 
 
-def _list_plan_hashes(report: PlanReport) -> set[str]:
+def list_plan_hashes(report: PlanReport) -> set[str]:
+    """Return the hashes of a report's Terraform results."""
     hashes = (result.content_hash for target in report.targets for result in target.results)
     return {digest for digest in hashes if digest.startswith("p2:")}
 

@@ -268,7 +268,8 @@ class PlanDocument(Document, kw_only=True):
     `lastPush` is set in completed plans, if an earlier push of the pull request was planned.
     `edits` groups the targets of a completed plan: the common edit first, then the others by
     danger. `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`.
-    `terraformPlans` wait in Kubernetes with the hash of a result. If it's null, that is unknown.
+    `terraformPlans` lists the unfinished TerraformPlans whose hash matches a result. It's null if
+    the server can't read the cluster.
     """
 
     id: Id

@@ -4,6 +4,7 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 
+from foretell.api.approvals import get_approvals
 from foretell.api.items import MODELS, ItemAddress, make_item_document, save_inventory, save_item
 from foretell.api.requests import (
     CurrentBody,
@@ -28,7 +29,7 @@ from foretell.api.routes.plans import DeploymentRef
 from foretell.api.services import find_deployment, get_services
 from foretell.auth.dependencies import Admin, AnyAdmin, Planner, Viewer, WorkspaceRef
 from foretell.auth.tokens import Caller, check_workspace
-from foretell.domain.errors import Conflict, InvalidRequest, Problem
+from foretell.domain.errors import Conflict, Forbidden, InvalidRequest, Problem
 from foretell.domain.plan import EnvironmentId, ResourceId, WorkspaceId
 from foretell.domain.secret_reference import refuse_references
 from foretell.formats.document import encode
@@ -75,6 +76,8 @@ async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -
         async with get_services(request).store.begin() as tx:
             old = await _find_workspace(tx, ref, caller)
             workspace = _change_workspace(old, ref, body)
+            if old and old.slug != workspace.slug:
+                _check_new_slug(request, caller, workspace.slug)
             await tx.put_workspace(workspace)
     except Conflict as error:
         raise Conflict("another workspace has this slug") from error
@@ -86,6 +89,15 @@ async def _find_workspace(tx: Tx, ref: str, caller: Caller) -> Workspace | None:
     if workspace is None and caller.workspace_id is None:
         return None
     return check_workspace(caller, workspace, ref)
+
+
+def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
+    """Raise Forbidden if the slug would give a workspace's admin access to other TerraformPlans."""
+    if caller.workspace_id is not None and slug in get_approvals(request).namespaces:
+        raise Forbidden(
+            f"the slug {slug!r} is reserved by FORETELL_APPROVAL_NAMESPACES. Choose another one, "
+            "or ask an admin of the instance to rename the workspace"
+        )
 
 
 def _change_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> Workspace:

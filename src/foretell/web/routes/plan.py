@@ -6,7 +6,7 @@ from dataclasses import replace
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
 
-from foretell.api.approvals import get_approvals
+from foretell.api.approvals import get_approvals, list_plan_hashes
 from foretell.api.requests import OverrideBody, validate
 from foretell.api.responses import add_etag
 from foretell.api.routes.overrides import read_person
@@ -129,8 +129,10 @@ async def _show(request: Request, template: str) -> Response:
     if cached := services.documents.get(key):
         return HTMLResponse(cached.body)
     view, approvals = await load_view(request, plan), get_approvals(request)
-    has_approvals = template == "plan.html" and approvals.may_match(view.report)
-    waiting = await approvals.find_matching(view.report) if has_approvals else []
+    workspace = access.workspace.slug
+    hashes = list_plan_hashes(view.report) if workspace in approvals.namespaces else set()
+    has_approvals = template == "plan.html" and bool(hashes)
+    waiting = await approvals.find_matching(workspace, hashes) if has_approvals else []
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.targets
     empty_reason = await _explain_empty(services, plan) if is_empty else ""
 
