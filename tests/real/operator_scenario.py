@@ -7,6 +7,9 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, ClassVar
 
+import pytest
+
+from foretell.approval.decision import MINUTE
 from foretell.approval.names import CLUSTER, POOL, Target
 from foretell.approval.plan import format_approve_command
 from foretell.controller.manager import Manager
@@ -302,3 +305,23 @@ class Scenario:
         return [
             f"{event['type']}: {event['note']}" for event in events if event["reason"] == reason
         ]
+
+
+class CrashingScenario(Scenario):
+    """Restarts the operator after each write, until a reconcile has nothing left to write."""
+
+    kills = 0
+
+    async def reconcile(self) -> None:
+        self.client.kill_points = set()
+        for _ in range(100):
+            try:
+                await super().reconcile()
+            except Killed:
+                self.kills += 1
+                assert sum(phase in ("Pending", "Approved") for phase in self.list_phases()) <= 1
+                assert len(self.namespace.list_startable_jobs()) <= 1
+            if not self.client.writes:
+                return
+            self.clock.advance(5 * MINUTE)  # so that a half-created Job counts as stuck
+        pytest.fail("the operator never stops writing")

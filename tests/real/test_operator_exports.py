@@ -10,7 +10,7 @@ from foretell.approval.names import CLUSTER, POOL
 from foretell.controller.manager import Manager
 from foretell.formats.tfplan.inputs import hash_exports
 from tests.real.operator_cluster import RUNNER_IMAGE
-from tests.real.operator_scenario import Scenario
+from tests.real.operator_scenario import CrashingScenario, Scenario
 
 GUARDED = "apply guard-deletes"
 ALLOWED = "apply guard-deletes allow-deletes-hash"
@@ -342,3 +342,43 @@ async def test_a_pool_inherits_the_defaults_of_its_cluster(pool):
     await pool.delete(CLUSTER)
     await pool.delete(POOL)
     assert (pool.action, get_identity()) == ("destroy", "pools")
+
+
+async def test_a_pool_that_outlives_its_cluster_is_destroyed_with_its_last_defaults(pool):
+    region = {"name": "REGION", "value": "north"}
+    defaults = {"identityRef": {"name": "rotated"}, "jobs": {"env": [region]}}
+    await pool.patch(CLUSTER, spec={"defaults": defaults})
+    await pool.wait(30)
+    await pool.fake_result("step", "init")  # a drift check
+    await pool.delete(CLUSTER)
+    await pool.delete(POOL)
+    [container] = pool.job["spec"]["template"]["spec"]["containers"]
+    assert (pool.action, container["env"][-1]) == ("destroy", region)
+    assert container["envFrom"] == [{"secretRef": {"name": "rotated"}}]
+
+
+async def test_refresh_jobs_do_not_displace_the_apply_job_and_its_log(pool):
+    await pool.edit(membershipRefreshIntervalSeconds=15)
+    for _ in range(4):
+        await pool.wait(1)
+        await pool.fake_result()
+    operations = sorted(name.split("-")[3] for name in pool.namespace.select("Job"))
+    assert operations == ["apply", "refresh", "refresh", "refresh"]
+
+
+async def test_a_kill_between_any_two_writes_keeps_the_guard(cluster, manager_client):
+    pool = CrashingScenario(cluster, manager_client, POOL)
+    await pool.provision(drift={"intervalSeconds": 10**9}, deletionPolicy="Retain")
+    await pool.export("new")
+    assert pool.action == GUARDED
+    await pool.block()
+    await pool.rotate()
+    assert (pool.action, pool.network) == ("apply", "old")
+    await pool.approve()
+    await pool.fake_result()
+    assert (pool.action, pool.network) == (ALLOWED, "new")
+    await pool.finish()
+    assert (pool.list_phases(), pool.record["applied_exports"]) == (["Applied"], {"network": "new"})
+    await pool.delete(POOL)
+    assert not pool.namespace.select(POOL)
+    assert "ownerReferences" not in pool.namespace.get("Secret", pool.state)["metadata"]

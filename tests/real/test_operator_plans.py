@@ -18,6 +18,7 @@ from tests.real.operator_scenario import (
     LABELS,
     SPEC,
     UPDATES,
+    CrashingScenario,
     Killed,
     Scenario,
     encode_state,
@@ -230,6 +231,14 @@ async def test_a_change_of_only_an_output_waits(manual):
     await manual.finish()
     counts = {"create": 0, "update": 0, "replace": 0, "delete": 0, "outputChanges": 1}
     assert (manual.plan()["spec"]["summary"], manual.condition()) == (counts, AWAITING)
+
+
+async def test_a_drift_check_refreshes_the_exports_without_approval(new):
+    await new.provision(applyPolicy="Manual")
+    new.cloud["exports"] = {"zone": "a"}
+    await new.wait(30)
+    await new.run_drift_check(False)
+    assert (new.document["status"]["exports"], new.list_phases()) == ({"zone": "a"}, [])
 
 
 async def test_a_large_summary_fits_the_crd(manual):
@@ -628,6 +637,18 @@ async def test_exports_are_read_from_all_chunks_and_cleared_if_too_large(automat
     assert f"{automatic.state}-part-1" not in namespace.select("Secret")
 
 
+async def test_the_status_says_why_the_init_container_failed(new):
+    await new.create()
+    [init] = new.job["spec"]["template"]["spec"]["initContainers"]
+    assert init["terminationMessagePolicy"] == "FallbackToLogsOnError"
+    new.namespace.create_pod(new.job, "Pending", {"waiting": {"reason": "PodInitializing"}})
+    state = {"terminated": {"exitCode": 1, "message": "cp: No space left on device\n"}}
+    status = {"phase": "Failed", "initContainerStatuses": [{"name": "runner", "state": state}]}
+    new.namespace.patch("Pod", new.job_name, status=status)
+    await new.end("BackoffLimitExceeded")
+    assert new.message.endswith("(init container runner failed: cp: No space left on device)")
+
+
 async def test_the_status_names_the_failed_resources(new):
     await new.create()
     command = 'provisioner "local-exec" { command = "exit 1" }'
@@ -655,24 +676,18 @@ async def test_fields_of_other_controllers_are_kept(manual):
     assert manual.document["metadata"]["annotations"] == {"other": "kept"}
 
 
-class CrashingScenario(Scenario):
-    """Restarts the operator after each write, until a reconcile has nothing left to write."""
-
-    kills = 0
-
-    async def reconcile(self) -> None:
-        self.client.kill_points = set()
-        for _ in range(100):
-            try:
-                await super().reconcile()
-            except Killed:
-                self.kills += 1
-                assert sum(phase in ("Pending", "Approved") for phase in self.list_phases()) <= 1
-                assert len(self.namespace.list_startable_jobs()) <= 1
-            if not self.client.writes:
-                return
-            self.clock.advance(5 * MINUTE)  # so that a half-created Job counts as stuck
-        pytest.fail("the operator never stops writing")
+async def test_a_kill_that_leaves_two_live_plans_does_not_apply_the_older_one(manual):
+    namespace, older = manual.namespace, "sorts-last"  # it wins a tie of the creation times
+    add_plan(manual, older, "Pending")
+    namespace.end_pod(manual.job, 0, format_result(plan=DELETES))
+    manual.client.kill_points = set()
+    with pytest.raises(Killed):
+        await manual.end()
+    assert manual.list_phases() == ["Pending", "Pending"]
+    manual.client.kill_points = None
+    await manual.approve(name=older)
+    assert (manual.phase(older), manual.action) == ("Superseded/ApprovalIgnored", "")
+    assert manual.plan()["spec"]["planHash"] == DELETES["hash"]
 
 
 async def test_a_kill_between_any_two_writes_does_not_change_the_result(cluster, manager_client):

@@ -9,6 +9,7 @@ from foretell.controller.scope import LABEL_PREFIX, Scope
 from foretell.kit.kubernetes.client import Object
 
 CONTAINER: Final = "source"
+INIT_CONTAINER: Final = "runner"
 ATTEMPT_LABEL: Final = f"{LABEL_PREFIX}attempt"
 OPERATION_LABEL: Final = f"{LABEL_PREFIX}op"
 GRACE_SECONDS: Final = 600
@@ -109,12 +110,13 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock: 
 def _build_init_container(scope: Scope) -> Object:
     """Return the container that copies the runner from Foretell's image into the pod."""
     return {
-        "name": "runner",
+        "name": INIT_CONTAINER,
         "image": scope.runner_image,
         # Python uses its cached bytecode only if the sources keep their timestamps.
         "command": ["cp", "-RL", "--preserve=timestamps", *_RUNNER_FILES, _MOUNTS["runner"]],
         "volumeMounts": [{"name": "runner", "mountPath": _MOUNTS["runner"]}],
         "resources": scope.get_setting("jobs.resources", _RESOURCES),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
         "securityContext": _RESTRICTIONS,
     }
 

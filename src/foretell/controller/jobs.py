@@ -1,5 +1,6 @@
 """Read the Jobs of one target and their results, and clean up after them."""
 
+from collections import defaultdict
 from dataclasses import replace
 from datetime import datetime
 from typing import Final, Self
@@ -12,6 +13,7 @@ from foretell.approval.plan import summarize, truncate
 from foretell.controller.job_spec import (
     ATTEMPT_LABEL,
     CONTAINER,
+    INIT_CONTAINER,
     OPERATION_LABEL,
     format_annotations,
     make_run_secret_name,
@@ -102,13 +104,15 @@ class Jobs:
         await self._scope.client.delete(self.documents.pop(name))
 
     async def prune(self, failed_limit: int) -> None:
-        """Delete old finished Jobs."""
-        ends = {
-            name: get_field(find_final_condition(job), "type")
-            for name, job in self.documents.items()
-        }
-        for end, limit in (("Complete", _KEPT_SUCCESSFUL_JOBS), ("Failed", max(failed_limit, 1))):
-            for name in [name for name in ends if ends[name] == end][:-limit]:
+        """Delete old finished Jobs. Refresh Jobs are frequent, so they have their own limits."""
+        limits = {"Complete": _KEPT_SUCCESSFUL_JOBS, "Failed": max(failed_limit, 1)}
+        groups: defaultdict[tuple[str, bool], list[str]] = defaultdict(list)
+        for name, document in self.documents.items():
+            if end := find_final_condition(document):
+                is_refresh = _parse_job(document).operation is Operation.REFRESH
+                groups[end["type"], is_refresh].append(name)
+        for (end_type, _), names in groups.items():
+            for name in names[: -limits[end_type]]:
                 await self.delete(name)
 
     async def _list_pods(self, job: Job) -> list[Object]:
@@ -151,11 +155,23 @@ def _parse_run(job: Job, end: Object, pod: Object | None) -> Run:
     except InvalidRequest as error:
         if run.outcome is Outcome.FAILED or job.operation in (Operation.PLAN, Operation.DRIFT):
             cause = get_field(state, "terminated", "reason") or end.get("reason") or end["type"]
+            cause = _describe_init_failure(pod) or cause
             summary = truncate(f"{error.message} ({cause})", MAX_TAIL_BYTES)
             return replace(run, outcome=Outcome.FAILED, error={"summary": summary})
     if run.outcome is Outcome.INTERRUPTED and end.get("reason") == "DeadlineExceeded":
         return replace(run, outcome=Outcome.FAILED)
     return run
+
+
+def _describe_init_failure(pod: Object | None) -> str:
+    """Return why the runner wasn't copied, or ""."""
+    # Ignore init containers that a webhook has added: their messages may contain secrets.
+    for status in get_field(pod, "status", "initContainerStatuses") or ():
+        state = get_field(status, "state", "terminated") or {}
+        if status["name"] == INIT_CONTAINER and state.get("exitCode"):
+            detail = state.get("message", "").strip() or f"exit code {state['exitCode']}"
+            return f"init container {INIT_CONTAINER} failed: {detail}"
+    return ""
 
 
 def _add_result(run: Run, result: RunResult) -> Run:

@@ -43,7 +43,7 @@ class Plans:
         return [stored.plan for stored in reversed(self._stored.values())]
 
     async def sync(self, run: Run | None, *, is_manual: bool) -> None:
-        """Write the phases that follow from approvals and from `run`, and create its plan."""
+        """Update the phases after approvals and after `run`, and create the plan of `run`."""
         plans = sync_plans(self._scope.target, self._newest_first, run, is_manual=is_manual)
         live = find_live_plan(plans)
         cause = f"the current plan is {live.name}" if live else "no plan is waiting"

@@ -1,7 +1,7 @@
 """Reconcile one target: read everything, record results, decide, and start at most one Job.
 
-The process may be killed between any two writes. Saving the record commits a Job's result: every
-write before it can be repeated, and every write after it follows from the record.
+The process may be killed between any two writes. Saving the record commits a Job's result: the
+writes before it are idempotent, and the writes after it are derived from the record.
 """
 
 from dataclasses import dataclass, replace
@@ -46,7 +46,7 @@ async def reconcile(scope: Scope) -> timedelta:
     if scope.target.kind == POOL:
         await scope.load_terraform_cluster()
         if scope.terraform_cluster is None:  # it may be deleted before its pools are destroyed
-            scope.defaults = {"identityRef": {"name": store.record.identity}}
+            scope.defaults = store.record.defaults
     return await _Reconcile(scope, store, await Jobs.load(scope), await Plans.load(scope)).run()
 
 
@@ -222,7 +222,8 @@ class _Reconcile:
 
     async def _start(self, job: Job, inputs: Inputs) -> None:
         """Create a Job. Its pod needs the Secret, so it can't run before it's in the record."""
-        scope, record, image = self.scope, self.store.record, inputs.image
+        scope, image = self.scope, inputs.image
+        record = replace(self.store.record, defaults=scope.defaults)
         if job_spec.needs_plan_key(scope, job):
             await storage.ensure_plan_key(scope)
         if job.operation is Operation.APPLY:

@@ -55,6 +55,8 @@ class Record:
     """The image of the newest successful apply, and what the kubelet resolved it to."""
     identity: str = ""
     """The name of the Secret with the credentials of the newest apply."""
+    defaults: dict[str, Any] = field(default_factory=dict, repr=False)
+    """The settings that a pool's newest Job inherited from its cluster."""
 
     def add_run(self, run: Run) -> Self:
         """Return the record with the result of the active Job."""
@@ -73,7 +75,7 @@ class Record:
         return replace(record, applied_exports=inputs.values.get(EXPORTS), image_digests=digests)
 
     def cancel_job(self, attempt: int) -> Self:
-        """Return the record without the active Job, which never ran. `attempt` stays used."""
+        """Return the record without the active Job, which never ran. `attempt` isn't reused."""
         history = replace(self.history, active=None, attempt=attempt)
         inputs = self.previous_inputs or self.inputs
         return replace(self, history=history, inputs=inputs, previous_inputs=None)
