@@ -19,6 +19,7 @@ from foretell.api.server import serve_app
 from foretell.api.services import Services
 from foretell.auth.tokens import Grant, create_token
 from foretell.cli.log import start_log
+from foretell.cli.memory import restart_with_system_allocator
 from foretell.domain.context import DispatchContext
 from foretell.domain.diff import diff_texts
 from foretell.domain.inventory import AgentSpec, Deployment, Environment, Resource
@@ -269,4 +270,5 @@ async def _serve(kind: str, argument: str) -> None:
 
 
 if __name__ == "__main__":
+    restart_with_system_allocator()  # as `foretell serve` does
     asyncio.run(_serve(*sys.argv[1:3]))

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperGroup
 
+from foretell.cli.memory import restart_with_system_allocator
 from foretell.cli.options import CommandExit
 from foretell.domain.errors import ForetellError
 
@@ -108,6 +109,8 @@ def read_global_options(
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run the program and exit with its code."""
+    if arguments is None and sys.argv[1:2] in (["serve"], ["worker"]):
+        restart_with_system_allocator()
     # Files that we and our child processes create may contain secrets or private source code.
     os.umask(0o077)
     # Fewer garbage collections: imports create many objects and leave no garbage.

@@ -1,7 +1,6 @@
 """`foretell serve`, `worker` and `migrate`: run and update a server."""
 
 import asyncio
-import ctypes
 import gc
 from typing import TYPE_CHECKING, Annotated
 
@@ -15,6 +14,7 @@ from foretell.cli.demo.server import (
     write_next_steps,
 )
 from foretell.cli.log import start_log
+from foretell.cli.memory import release_memory
 from foretell.cli.signals import stop_on_signal
 from foretell.domain.errors import ForetellError, InvalidRequest
 from foretell.settings import Settings, read_settings
@@ -171,15 +171,3 @@ async def _replace_key(settings: Settings) -> None:
     key = read_installation_key(settings)
     async with open_database(settings) as (_, store), store.begin() as tx:
         await tx.replace_installation_key_id(make_installation_key_id(key))
-
-
-def release_memory() -> None:
-    """Return the memory of large plans to the system.
-
-    The traceback of an interrupted step keeps its plan in a reference cycle, and an idle process
-    never collects garbage. glibc also keeps freed memory between blocks that are still in use.
-    """
-    gc.collect()
-    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    if malloc_trim is not None:
-        malloc_trim(0)

@@ -5,6 +5,7 @@ transaction, two invocations that finish at the same time wouldn't see each othe
 would compute forever.
 """
 
+import asyncio
 from dataclasses import replace
 
 from foretell.domain.plan import Plan, PlanId, PlanStatus, make_supersede_key
@@ -31,17 +32,23 @@ async def settle(store: Store, clock: Clock, key: bytes, plan_id: PlanId) -> Non
         plan = await tx.get_plan(plan_id)
         if plan is None or plan.status is PlanStatus.COMPLETED or not plan.fanned_out_at:
             return
-        open_count = await tx.count_open_invocations(plan_id)
-        if not open_count:
-            await mask_saved_results(tx, plan_id, derive_plan_key(key, plan_id))
-            # Count again: this job or a parallel one may have reopened invocations for the rules.
-            open_count = await tx.count_open_invocations(plan_id)
-        if plan.status is not PlanStatus.COMPUTING:
-            return
-        if open_count:
+        if not await tx.has_open_invocations(plan_id):
+            await _finish_plan(tx, clock, key, plan_id)
+        elif plan.status is PlanStatus.COMPUTING:
             await tx.enqueue(make_progress_job(plan, clock.now()))
-        elif await _save_completed_plan(tx, plan.complete(clock.now())):
-            await tx.enqueue([Job(Step.REPORT, plan_id)])
+
+
+async def _finish_plan(tx: Tx, clock: Clock, key: bytes, plan_id: PlanId) -> None:
+    # Each of the last invocations enqueues this step, but only one job should load all results.
+    await tx.lock_results(plan_id)
+    await mask_saved_results(tx, plan_id, derive_plan_key(key, plan_id))
+    plan = await tx.get_plan(plan_id)
+    if plan is None or plan.status is not PlanStatus.COMPUTING:
+        return
+    if await tx.has_open_invocations(plan_id):
+        return  # masking has reopened invocations, to evaluate their rules again
+    if await _save_completed_plan(tx, plan.complete(clock.now())):
+        await tx.enqueue([Job(Step.REPORT, plan_id)])
 
 
 async def _save_completed_plan(tx: Tx, plan: Plan) -> bool:
@@ -50,7 +57,7 @@ async def _save_completed_plan(tx: Tx, plan: Plan) -> bool:
     assert report is not None, "the plan was read in this transaction"
     push = await _compare_push(tx, plan, report)
     final = replace(report, status=plan.status, completed_at=plan.completed_at, push=push)
-    return await tx.complete_plan(plan, encode_report(final), push)
+    return await tx.complete_plan(plan, await asyncio.to_thread(encode_report, final), push)
 
 
 async def _compare_push(tx: Tx, plan: Plan, report: PlanReport) -> PushChanges | None:

@@ -153,6 +153,12 @@ class PlanTx(Protocol):
     async def list_reusable_invocations(self, plan_id: PlanId) -> frozenset[InvocationId]:
         """Return the invocations that weren't passed to `forbid_reuse`."""
 
+    async def lock_results(self, plan_id: PlanId) -> None:
+        """Make other callers for this plan wait until this transaction ends."""
+
+    async def has_open_invocations(self, plan_id: PlanId) -> bool:
+        """Return whether an invocation is still computing, without counting all of them."""
+
     async def count_open_invocations(self, plan_id: PlanId) -> int:
         """Return how many invocations are not settled."""
 

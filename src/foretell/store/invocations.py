@@ -148,6 +148,12 @@ class Invocations(Session):
         rows = await self.fetch_rows("reusable_invocations", {"plan_id": plan_id})
         return frozenset(id for (id,) in rows)
 
+    async def lock_results(self, plan_id: PlanId) -> None:
+        await self.send("lock_key", {"key": f"results {plan_id}"})
+
+    async def has_open_invocations(self, plan_id: PlanId) -> bool:
+        return await self.has_row("first_open_invocation", {"plan_id": plan_id})
+
     async def count_open_invocations(self, plan_id: PlanId) -> int:
         return int(await self.fetch_value("open_invocations", {"plan_id": plan_id}))
 

@@ -2,12 +2,15 @@
 
 import asyncio
 import json
+from datetime import datetime
 
 import pytest
 
 from foretell.domain.plan import CommitRef, PlanReason, PlanRequest, PlanStatus
 from foretell.domain.result import Status
+from foretell.engine.settle import settle
 from foretell.formats.document import encode_report, read_report
+from foretell.kit.clock import SystemClock
 from foretell.ports import Step
 from foretell.testing.scripted import UNCHANGED, ScriptedAgent
 from tests.fakes import FakeAgents, RecordingReporter
@@ -49,6 +52,23 @@ async def test_simultaneous_answers_complete_the_plan_once(world: World, attempt
     assert [(job.step, job.id) for job in await world.queued()] == [(Step.REPORT, plan.id)]
     await asyncio.gather(*(world.tasks.settle(plan.id) for _ in range(3)))
     assert await world.plan(plan.id) == settled
+
+
+class CountingClock(SystemClock):
+    readings = 0
+
+    def now(self) -> datetime:
+        self.readings += 1
+        return super().now()
+
+
+async def test_simultaneous_jobs_load_the_results_once(world: World) -> None:
+    await world.write()
+    plan = await world.fanned_out()
+    await world.run(Step.INVOKE)
+    clock = CountingClock()
+    await asyncio.gather(*(settle(world.store, clock, b"key", plan.id) for _ in range(3)))
+    assert clock.readings == 1, "each job that builds the document reads the time of completion"
 
 
 async def test_the_saved_document_equals_the_report(world: World) -> None:

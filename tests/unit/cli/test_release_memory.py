@@ -3,7 +3,7 @@
 import gc
 import weakref
 
-from foretell.cli.service import release_memory
+from foretell.cli.memory import release_memory
 
 
 class InterruptedStep:

@@ -154,6 +154,11 @@ SELECT pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 FROM anchor
 
+-- name: first_open_invocation
+SELECT id FROM deployment_plan_target_result
+WHERE plan_id = %(plan_id)s AND status = 'computing'
+LIMIT 1
+
 -- name: open_invocations
 SELECT count(*) FROM deployment_plan_target_result
 WHERE plan_id = %(plan_id)s AND status = 'computing'

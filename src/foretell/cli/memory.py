@@ -1,0 +1,27 @@
+"""Let a server return the memory of large plans to the system."""
+
+import gc
+import os
+import sys
+
+
+def restart_with_system_allocator() -> None:
+    """Replace this process with one that uses malloc, on Linux, unless PYTHONMALLOC is set.
+
+    Python's own allocator returns memory only in whole arenas of 1 MiB. A few small objects that
+    outlive a large plan keep dozens of them in use. Python chooses its allocator at startup.
+    """
+    if sys.platform == "linux" and "PYTHONMALLOC" not in os.environ:
+        # One heap for all threads, because malloc_trim doesn't shrink the others.
+        environment = {"PYTHONMALLOC": "malloc", "MALLOC_ARENA_MAX": "1", **os.environ}
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], environment)
+
+
+def release_memory() -> None:
+    """Collect garbage, which an idle process never does, and return free pages to the system."""
+    import ctypes
+
+    gc.collect()
+    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    if malloc_trim is not None:
+        malloc_trim(0)

@@ -1,0 +1,14 @@
+"""A server runs with the allocator that can return its memory. `bench memory` shows the effect."""
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.program import Home
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems keep Python's allocator")
+def test_a_server_restarts_with_the_system_allocator(own_home: Home) -> None:
+    server = own_home.serve()
+    assert b"PYTHONMALLOC=malloc\0" in Path(f"/proc/{server.process.pid}/environ").read_bytes()
