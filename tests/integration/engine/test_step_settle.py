@@ -67,7 +67,7 @@ async def test_simultaneous_jobs_load_the_results_once(world: World) -> None:
     plan = await world.fanned_out()
     await world.run(Step.INVOKE)
     clock = CountingClock()
-    await asyncio.gather(*(settle(world.store, clock, b"key", plan.id) for _ in range(3)))
+    await asyncio.gather(*(settle(world.store, clock, bytes(32), plan.id) for _ in range(3)))
     assert clock.readings == 1, "each job that builds the document reads the time of completion"
 
 
