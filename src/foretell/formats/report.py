@@ -1,7 +1,7 @@
 """The tables, highlights and findings of a report, for all output formats.
 
 Terminal, HTML, comment, check and `foretell diff` are all written from these. A new column is a new
-entry of `TARGET_COLUMNS` or `CHANGE_COLUMNS`.
+entry of `TARGET_COLUMNS`, `EDIT_COLUMNS` or `CHANGE_COLUMNS`.
 """
 
 from collections import Counter

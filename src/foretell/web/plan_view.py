@@ -1,7 +1,7 @@
 """Build the view model of a plan: rows for edits, targets and objects, and their filters."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
@@ -33,7 +33,9 @@ from foretell.domain.versions import VersionSwap, find_version_swaps, fold_versi
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.report import (
     VIOLATIONS,
+    Cell,
     Finding,
+    NamedChange,
     Section,
     collect_findings,
     describe_action,
@@ -199,6 +201,12 @@ class ObjectRow(NamedTuple):
     change: ResourceChange
     counts: Counter[str]
     variants: list[Variant]
+
+    def merge_cells(self, make_cell: Callable[[NamedChange], Cell]) -> Cell:
+        """Return one cell with the distinct values of all variants."""
+        cells = [make_cell(NamedChange(change.title, change)) for _, change, _ in self.variants]
+        parts = dict.fromkeys(part for cell in cells for part in cell.parts)
+        return Cell(list(parts), cells[0].tone)
 
 
 class PlanView:

@@ -13,6 +13,7 @@ from foretell.domain.plan import make_page_path
 from foretell.domain.summary import annotate_denial
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.report import describe_action, format_count
+from foretell.web.columns import list_edit_columns, list_object_columns, list_target_columns
 from foretell.web.diff import render_diff
 
 
@@ -62,6 +63,9 @@ def _make_environment() -> Environment:
         is_file=False,
         line_limit=None,
         link_asset=_link_asset,
+        list_edit_columns=list_edit_columns,
+        list_object_columns=list_object_columns,
+        list_target_columns=list_target_columns,
         load_assets=load_assets,
         make_page_path=make_page_path,
         render_diff=render_diff,

@@ -1,6 +1,9 @@
 """HTML files, diffs and headlines."""
 
 import re
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
 
 import pytest
 from hypothesis import given, settings
@@ -10,9 +13,11 @@ from foretell.domain.diff import diff_texts
 from foretell.domain.plan import PlanStatus
 from foretell.domain.result import KEPT, RECREATE, Action, ResourceChange
 from foretell.domain.summary import Summary, summarize
+from foretell.formats import report
 from foretell.formats.comparison import make_target_report
 from foretell.formats.invisible import INVISIBLE
 from foretell.formats.kubernetes import Comparison
+from foretell.formats.report import Cell, Column, Part
 from foretell.web.diff import render_diff
 from foretell.web.files import write_plan_file
 from foretell.web.headline import write_headline
@@ -78,3 +83,25 @@ def test_the_headline_names_the_risk(action: Action, tags: tuple[str, ...], text
     changes = (ResourceChange("Ingress", "web", action, tags=tags),)
     targets = [make_target_report(Comparison("", "", changes)).target]
     assert write_headline(PlanStatus.COMPLETED, None, summarize(targets), targets)[0].text == text
+
+
+@pytest.mark.parametrize(
+    ("view", "columns", "read_name"),
+    [
+        ("targets", "TARGET_COLUMNS", lambda row: row.resources[0].name),
+        ("edits", "EDIT_COLUMNS", lambda edit: edit.targets[0].resources[0].name),
+        ("objects", "CHANGE_COLUMNS", lambda item: item.change.name),
+    ],
+)
+def test_a_new_report_column_appears_in_the_html_table(
+    monkeypatch: pytest.MonkeyPatch, view: str, columns: str, read_name: Callable[[Any], str]
+) -> None:
+    column: Column[Any] = Column("Owner", lambda row: Cell([Part(f"<team {read_name(row)}>")]))
+    monkeypatch.setattr(report, columns, (*getattr(report, columns), column))
+    changes = (ResourceChange("Ingress", "web", Action.ADD),)
+    target = make_target_report(Comparison("", "", changes)).target
+    page = write_plan_file([replace(RandomValues(0).report(), targets=(target,))])
+    (table,) = re.findall(rf'<table class="[^"]*{view}.*?</table>', page, re.DOTALL)
+    titles = re.findall(r"<th\b[^>]*>(.*?)</th>", table.partition("</thead>")[0])
+    cells = re.findall("<td[^>]*>(.*?)</td>", table, re.DOTALL)
+    assert dict(zip(titles, cells, strict=True))["Owner"] == "&lt;team web&gt;"
