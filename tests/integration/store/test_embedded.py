@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import pwd
 import signal
 import stat
 import subprocess
@@ -254,6 +255,21 @@ async def test_a_file_instead_of_a_data_folder_is_an_error(folder: Path) -> None
     (folder / "data").write_text("")
     with pytest.raises(Unavailable, match="File exists"):
         await EmbeddedPostgres(folder / "data").start()
+
+
+@pytest.mark.parametrize(("last_user", "expected_uid"), [("nobody", 2), ("mail", 1)])
+def test_root_runs_initdb_as_nobody_or_the_first_other_user(
+    monkeypatch: pytest.MonkeyPatch, last_user: str, expected_uid: int
+) -> None:
+    users = [
+        pwd.struct_passwd((name, "x", uid, uid, "", "/", "/bin/sh"))
+        for uid, name in enumerate(["root", "daemon", last_user])
+    ]
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr(pwd, "getpwall", lambda: users)
+    account = programs.choose_initdb_account()
+    assert account is not None
+    assert account.uid == expected_uid
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root has to run it as somebody else")

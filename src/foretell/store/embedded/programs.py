@@ -107,15 +107,13 @@ def choose_initdb_account() -> Account | None:
     if os.geteuid() != 0:
         _get_user_name(os.geteuid())
         return None
-    ordinary = (user for user in pwd.getpwall() if user.pw_uid != 0)
-    unprivileged = next((u for u in ordinary if u.pw_name == "nobody"), None) or next(
-        ordinary, None
-    )
-    if unprivileged is None:
+    users = [user for user in pwd.getpwall() if user.pw_uid != 0]
+    if not users:
         raise Unavailable(
             "The embedded database cannot be created as root: the password file has no other "
             f"user. Run as another user, or {USE_EXTERNAL_DATABASE}."
         )
+    unprivileged = next((user for user in users if user.pw_name == "nobody"), users[0])
     # The parent folders are accessible to the group of the server's own account.
     return Account(unprivileged.pw_uid, SERVER_ID)
 
