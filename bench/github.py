@@ -212,7 +212,7 @@ def _make_targets(number: int, share: float) -> list[TargetState]:
 
 def _make_plan(rows: World, clock: ManualClock, number: int) -> Plan:
     github = CommitRef("acme", "shop", f"{number:040x}", number + 1)
-    request = PlanRequest("v2", github=github, webhook=WebhookContext(neighbours=0))
+    request = PlanRequest("v2", github=github, webhook=WebhookContext(other_deployment_count=0))
     return rows.new_plan(at=clock.now(), request=request)
 
 

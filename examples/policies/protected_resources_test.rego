@@ -16,5 +16,5 @@ test_a_protected_object_can_be_added if {
 
 test_names_can_be_patterns if {
 	count(said) == 1 with input as seen("ConfigMap", "billing-rates", "modify")
-	count(said) == 0 with input as seen("ConfigMap", "colours", "modify")
+	count(said) == 0 with input as seen("ConfigMap", "colors", "modify")
 }

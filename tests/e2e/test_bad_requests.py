@@ -46,7 +46,7 @@ def site(site_home: Home) -> Server:
     [
         (PLAN, b"tag=v2", 422, ""),
         (PLAN, b'{"tag": 7}', 422, "tag"),
-        (PLAN, b'{"tag": "v2", "colour": "red"}', 422, "colour"),
+        (PLAN, b'{"tag": "v2", "color": "red"}', 422, "color"),
         (PLAN, b'{"tag": "' + b"x" * 10_000_000 + b'"}', 413, None),
         (PLAN, b'{"tag": "v", "environmentSelector": "a =="}', 422, "environmentSelector"),
         (PLAN, b'{"tag": "v", "environmentSelector": "1 + 1"}', 422, "environmentSelector"),
@@ -113,7 +113,7 @@ def test_a_newer_plan_supersedes_the_older_one_of_its_pull_request(site: Server)
         assert client.get(f"{PLAN}/{newer['id']}").json()["status"] == "computing"
 
 
-def test_a_plan_can_be_cancelled(site: Server) -> None:
+def test_a_plan_can_be_canceled(site: Server) -> None:
     plan = request_plan(site)
     with site.client() as client:
         stopped = client.delete(f"{PLAN}/{plan['id']}").json()

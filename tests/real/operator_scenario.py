@@ -73,7 +73,7 @@ class KillableClient(Client):
 
 
 class Scenario:
-    """Every action ends with a reconcile. Afterwards, `job` is the running Job, or {}.
+    """Every action ends with a reconcile. Afterward, `job` is the running Job, or {}.
 
     The module reads `cloud`. Change it to cause drift, or a plan that differs from the last one.
     """

@@ -28,7 +28,7 @@ MOST_GROWTH = 28
 SHORTEST_SECONDS = 30e-6
 """Anything below may be noise."""
 ATTEMPTS = 5
-FAVOURITES = ("a", "0", " ", "-", "\n", "/", "\\", "'", "A", ":")
+FAVORITES = ("a", "0", " ", "-", "\n", "/", "\\", "'", "A", ":")
 """Characters that texts are made of where a pattern allows several."""
 SOURCES = [path.read_text() for path in Path(foretell.__file__).parent.rglob("*.py")]
 
@@ -66,32 +66,32 @@ def is_anchored(name: str) -> bool:
     return bool(uses) and uses <= {"match", "fullmatch", "pattern"}
 
 
-def example(items: Sequence[tuple[Any, Any]], favourite: str) -> str:
+def example(items: Sequence[tuple[Any, Any]], favorite: str) -> str:
     """Return a text that the items of a parsed pattern match, mostly."""
-    return "".join(example_of(kind, value, favourite) for kind, value in items)
+    return "".join(example_of(kind, value, favorite) for kind, value in items)
 
 
-def example_of(kind: Any, value: Any, favourite: str) -> str:
+def example_of(kind: Any, value: Any, favorite: str) -> str:
     if kind is op.LITERAL:
         return chr(value)
     if kind in (op.ANY, op.NOT_LITERAL):
-        return favourite if favourite != "\n" else "a"
+        return favorite if favorite != "\n" else "a"
     if kind is op.IN:
-        return choose(value, favourite)
+        return choose(value, favorite)
     if kind in (op.MAX_REPEAT, op.MIN_REPEAT, op.POSSESSIVE_REPEAT):
-        return example(value[2], favourite) * max(min(value[0], 20), 1)
+        return example(value[2], favorite) * max(min(value[0], 20), 1)
     if kind is op.SUBPATTERN:
-        return example(value[-1], favourite)
+        return example(value[-1], favorite)
     if kind is op.ATOMIC_GROUP:
-        return example(value, favourite)
-    return example(value[1][0], favourite) if kind is op.BRANCH else ""
+        return example(value, favorite)
+    return example(value[1][0], favorite) if kind is op.BRANCH else ""
 
 
-def choose(members: Any, favourite: str) -> str:
-    """Return a character of a set, the favourite if possible."""
+def choose(members: Any, favorite: str) -> str:
+    """Return a character of a set, the favorite if possible."""
     _, _, state = None, None, _parser.State()
     allowed = re._compiler.compile(_parser.SubPattern(state, [(op.IN, members)]))  # type: ignore[attr-defined]
-    candidates = (favourite, *FAVOURITES, *map(chr, range(33, 127)))
+    candidates = (favorite, *FAVORITES, *map(chr, range(33, 127)))
     return next((character for character in candidates if allowed.match(character)), "")
 
 
@@ -116,10 +116,10 @@ def hostile_parts(pattern: re.Pattern[Any]) -> set[tuple[str, str]]:
     flags = pattern.flags & ~re.UNICODE
     parts = set()
     for items in sequences(_parser.parse(text, flags)):
-        for favourite in FAVOURITES:
+        for favorite in FAVORITES:
             for end in range(1, len(items) + 1):
-                beginning = example(items[: end - 1], favourite)
-                last = example(items[end - 1 : end], favourite)
+                beginning = example(items[: end - 1], favorite)
+                last = example(items[end - 1 : end], favorite)
                 parts |= {("", beginning + last), (beginning, last)}
     return {part for part in parts if part[1]}
 

@@ -290,7 +290,7 @@ def _color_line(line: Line) -> str:
 
 
 def _choose_exit_code(verdict: PlanVerdict, *, detailed: bool) -> int:
-    if verdict.word in (Word.ERRORED, Word.CANCELLED):
+    if verdict.word in (Word.ERRORED, Word.CANCELED):
         return FAILED
     return DIFFERENT if detailed and verdict.has_changes is not False else 0
 

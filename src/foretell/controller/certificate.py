@@ -38,7 +38,7 @@ class Certificate:
         self._published: dict[str, bytes] = {}
 
     async def run(self) -> None:
-        """Refresh every minute, until cancelled."""
+        """Refresh every minute, until canceled."""
         while True:
             await asyncio.sleep(_CHECK_SECONDS)
             try:

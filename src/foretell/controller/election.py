@@ -31,7 +31,7 @@ class Election:
         self._seen_version, self._seen_at = "", clock.now()
 
     async def run(self, lead: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Run `lead` whenever this candidate is the leader. Releases the lease when cancelled."""
+        """Run `lead` whenever this candidate is the leader. Releases the lease when canceled."""
         try:
             while True:
                 with suppress(TimeoutError):

@@ -41,7 +41,7 @@ class Manager:
         self._subscribers: defaultdict[tuple[str, str, str], set[Target]] = defaultdict(set)
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Run until canceled."""
         try:
             async with asyncio.TaskGroup() as group:
                 for kind in (*_TARGETS, *_OWNED, *_SOURCES):

@@ -174,7 +174,7 @@ class _Reconcile:
         await self.store.adopt(is_protected=not situation.is_state_lost)
 
     async def _try_start(self, job: Job, situation: Situation, decision: Decision) -> Situation:
-        """Start a Job, or set `blocker`. Return the situation afterwards."""
+        """Start a Job, or set `blocker`. Return the situation afterward."""
         inputs = self.held_inputs if job.is_held else self.inputs
         if inputs is None:
             return situation

@@ -39,7 +39,7 @@ class PlanReason(StrEnum):
     """Why a plan failed. An errored target doesn't fail the plan."""
 
     SUPERSEDED = "superseded"
-    CANCELLED = "cancelled"
+    CANCELED = "cancelled"
     DEADLINE = "deadline"
     INTERNAL = "internal"
 
@@ -58,7 +58,7 @@ class CommitRef:
 class WebhookContext:
     """Options for reporting a plan on GitHub. The server sets them; a request can't.
 
-    `neighbours` counts the other deployments that use the repository. It's None if the repository
+    `other_deployment_count` counts the other deployments that use the repository. It's None if the repository
     wasn't verified to belong to the workspace, and then nothing is reported.
 
     If `is_silent`, a new comment is only created for noteworthy results. That is the case if
@@ -66,7 +66,7 @@ class WebhookContext:
     of the deployment's files changed.
     """
 
-    neighbours: int | None = None
+    other_deployment_count: int | None = None
     is_silent: bool = False
     is_untouched: bool = False
 

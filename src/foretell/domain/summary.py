@@ -40,7 +40,7 @@ class Conclusion(StrEnum):
     SUCCESS = "success"
     NEUTRAL = "neutral"
     FAILURE = "failure"
-    CANCELLED = "cancelled"
+    CANCELED = "cancelled"
     SKIPPED = "skipped"
 
 
@@ -331,8 +331,8 @@ def choose_conclusion(
     neutral.
     """
     if status is PlanStatus.FAILED:
-        stopped = reason in (PlanReason.SUPERSEDED, PlanReason.CANCELLED)
-        return Conclusion.CANCELLED if stopped else Conclusion.FAILURE
+        stopped = reason in (PlanReason.SUPERSEDED, PlanReason.CANCELED)
+        return Conclusion.CANCELED if stopped else Conclusion.FAILURE
     if summary is None or _has_failures(summary):
         return Conclusion.FAILURE
     if summary.total and summary.unsupported == summary.total:

@@ -86,7 +86,7 @@ class PlanRunner:
     ) -> FinishedPlan:
         """Plan every target and return the finished plan. `workspace` is a slug.
 
-        If cancelled, gives the agents up to 15 seconds to clean up.
+        If canceled, gives the agents up to 15 seconds to clean up.
         """
         submission = Submission(make_workspace_id(workspace), basis.deployment.id, request)
         plan = make_plan(submission, PlanId(self.ids.new()), self.clock.now(), self.limits)
@@ -187,7 +187,7 @@ class _Run:
                 await asyncio.sleep(0)  # lets Ctrl-C stop a large plan
 
     async def _poll_agent(self, invocation: Invocation) -> tuple[Invocation, Done | Settled]:
-        """Ask the agent until it answers; abandon the invocation if cancelled."""
+        """Ask the agent until it answers; abandon the invocation if canceled."""
         runner = self._runner
         try:
             while True:

@@ -137,8 +137,9 @@ def _make_attempt_context(invocation: Invocation) -> DispatchContext:
 def _check_ended(invocation: Invocation, now: datetime) -> Settled | None:
     """Return an errored status if the plan was stopped or the deadline has passed, else None."""
     if invocation.plan_status is not PlanStatus.COMPUTING:
-        reason = invocation.plan_reason or PlanReason.CANCELLED
-        return Settled(Status.ERRORED, reason, f"the plan was {reason} before the agent answered")
+        reason = invocation.plan_reason or PlanReason.CANCELED
+        verb = "canceled" if reason == PlanReason.CANCELED else reason
+        return Settled(Status.ERRORED, reason, f"the plan was {verb} before the agent answered")
     if now >= invocation.compute_deadline(now):
         # This attempt is counted already, but the agent isn't asked.
         return _make_timeout(replace(invocation, attempts=invocation.attempts - 1))

@@ -173,6 +173,6 @@ async def cancel(store: Store, clock: Clock, plan_id: PlanId) -> Plan | None:
         plan = await tx.get_plan(plan_id, lock=True)
         if plan is None or plan.status is not PlanStatus.COMPUTING:
             return plan
-        stopped = plan.fail(PlanReason.CANCELLED, clock.now())
+        stopped = plan.fail(PlanReason.CANCELED, clock.now())
         await tx.stop_plan(stopped)
     return stopped

@@ -1,6 +1,6 @@
 """Read the configs of job agents: check them, render their templates, resolve secret references.
 
-Templates get placeholders for all secrets. Afterwards, only the keys that are needed to connect to
+Templates get placeholders for all secrets. Afterward, only the keys that are needed to connect to
 another system get the secrets themselves. So a secret is never rendered as a template, and the
 output of a template, which a request for a plan can influence, is never resolved as a reference.
 Values that the request itself sets are literal: they are neither rendered nor resolved.

@@ -28,7 +28,7 @@ class SharedRenders:
         self._sizes: dict[str, int] = {}
 
     async def once(self, key: str, make: Callable[[], Awaitable[T]]) -> T:
-        """Return the result for `key`. Cancelling one caller doesn't cancel the others."""
+        """Return the result for `key`. Canceling one caller doesn't cancel the others."""
         task = self._tasks.get(key)
         if task is None:
             task = asyncio.ensure_future(_call(make))

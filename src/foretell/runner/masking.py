@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from foretell.formats.secrets.marks import Mark, get_member_mark, normalise_mark
+from foretell.formats.secrets.marks import Mark, get_member_mark, normalize_mark
 from foretell.formats.secrets.masking import MASK
 from foretell.formats.secrets.names import Names
 from foretell.formats.secrets.values import is_harmless
@@ -114,12 +114,12 @@ def _find_strings(text: str) -> Iterator[str]:
 
 def _find_sensitive_values(plan: Plan) -> Iterator[str]:
     for change in plan.changes:
-        yield from find_marked_strings(change.before, normalise_mark(change.before_sensitive))
-        yield from find_marked_strings(change.after, normalise_mark(change.after_sensitive))
+        yield from find_marked_strings(change.before, normalize_mark(change.before_sensitive))
+        yield from find_marked_strings(change.after, normalize_mark(change.after_sensitive))
     for resource in list_resources(
         get_member(plan.document, "prior_state", "values", "root_module")
     ):
-        mark = normalise_mark(resource.get("sensitive_values"))
+        mark = normalize_mark(resource.get("sensitive_values"))
         yield from find_marked_strings(resource.get("values"), mark)
 
 

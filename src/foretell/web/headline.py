@@ -37,7 +37,7 @@ class Clause(NamedTuple):
 
 _FAILURES: dict[PlanReason | None, Clause] = {
     PlanReason.SUPERSEDED: Clause("A newer plan superseded this one", Tone.UNKNOWN),
-    PlanReason.CANCELLED: Clause("This plan was cancelled", Tone.UNKNOWN),
+    PlanReason.CANCELED: Clause("This plan was canceled", Tone.UNKNOWN),
     PlanReason.DEADLINE: Clause("This plan missed its deadline", Tone.ERRORED),
 }
 

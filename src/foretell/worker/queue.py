@@ -209,7 +209,7 @@ class _Session:
     async def close(self) -> None:
         """Interrupt and requeue the running jobs. Raises the error that ended the session.
 
-        Finishes even if it's cancelled: otherwise the jobs would wait until this worker counts as
+        Finishes even if it's canceled: otherwise the jobs would wait until this worker counts as
         dead.
         """
         self._is_closing = True
@@ -222,7 +222,7 @@ class _Session:
         self.running.result()
 
     async def _run_job(self, handler: Handler, job: PickedJob) -> None:
-        """Run one job in its own task, because the library deletes the job of a cancelled task."""
+        """Run one job in its own task, because the library deletes the job of a canceled task."""
         if self._is_closing:
             await self._link.requeue(self._worker, job.id, after=NO_DELAY, failures=0)
             return
@@ -262,11 +262,11 @@ async def _wait_for_first(*events: asyncio.Event, tasks: Set[asyncio.Task[None]]
 
 async def _wait_until_done(task: asyncio.Task[None]) -> None:
     """Wait until `task` is done. A cancellation is deferred until then."""
-    cancelled: asyncio.CancelledError | None = None
+    canceled: asyncio.CancelledError | None = None
     while not task.done():
         try:
             await asyncio.wait({task})
         except asyncio.CancelledError as error:
-            cancelled = error
-    if cancelled:
-        raise cancelled
+            canceled = error
+    if canceled:
+        raise canceled

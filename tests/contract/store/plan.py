@@ -73,7 +73,7 @@ class PlanTests(StoreTests):
             assert usage == PlanUsage(1, 2, 1, 2)
             other = await tx.count_plans(world.workspace.id, DeploymentId(new_id()), NOW - MINUTE)
             assert other == PlanUsage(0, 0, 1, 2)
-            await tx.stop_plan(old.fail(PlanReason.CANCELLED, NOW))
+            await tx.stop_plan(old.fail(PlanReason.CANCELED, NOW))
             usage = await tx.count_plans(world.workspace.id, world.deployment.id, NOW - MINUTE)
             assert usage == PlanUsage(1, 1, 1, 1)
 
@@ -118,7 +118,7 @@ class PlanTests(StoreTests):
 
     async def test_a_plan_is_stopped_once_with_a_reason(self, world: World) -> None:
         plan = await world.computing()
-        stopped = plan.fail(PlanReason.CANCELLED, NOW)
+        stopped = plan.fail(PlanReason.CANCELED, NOW)
         async with world.store.begin() as tx:
             await tx.stop_plan(stopped)
         assert await world.plan(plan.id) == stopped
@@ -172,7 +172,7 @@ class PlanTests(StoreTests):
             async with world.store.begin() as tx:
                 await tx.get_plan(plan.id, lock=True)
                 is_locked.set()
-                await tx.stop_plan(plan.fail(PlanReason.CANCELLED, NOW))
+                await tx.stop_plan(plan.fail(PlanReason.CANCELED, NOW))
                 order.append("first")
 
         async def second() -> None:
@@ -215,7 +215,7 @@ class PlanTests(StoreTests):
         plan, ids = await world.fanned_out()
         after = plan.expires_at + timedelta(seconds=1)
         async with world.store.begin() as tx:
-            await tx.stop_plan(plan.fail(PlanReason.CANCELLED, NOW))
+            await tx.stop_plan(plan.fail(PlanReason.CANCELED, NOW))
             assert await tx.delete_expired(after) == 0
         for id in ids:
             await world.answer(id, SMALL)

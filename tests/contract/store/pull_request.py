@@ -142,7 +142,7 @@ class PullRequestTests(StoreTests):
             await tx.insert_plan(older)
             for other_plan in others:
                 await tx.insert_plan(other_plan)
-            await tx.stop_plan(others[2].fail(PlanReason.CANCELLED, NOW))
+            await tx.stop_plan(others[2].fail(PlanReason.CANCELED, NOW))
             plans_of_any_case = await tx.list_plans_of_pull_request("ORG", "App", 7)
             ours = await tx.list_plans_of_pull_request("org", "app", 7, key_prefix="webhook:")
         assert [list(plans_of_any_case), list(ours)] == [[older, newer], [newer]]

@@ -58,7 +58,7 @@ class QueueTests(StoreTests):
         await world.answer(second, SMALL, settled=False)
         async with world.store.begin() as tx:
             await tx.enqueue([Job(Step.INVOKE, others[0], 60 * MINUTE)])
-            await tx.stop_plan(plan.fail(PlanReason.CANCELLED, NOW))
+            await tx.stop_plan(plan.fail(PlanReason.CANCELED, NOW))
         woken = [(Step.VALIDATE, second), *((Step.INVOKE, id) for id in others)]
         report_job = (Step.REPORT, plan.id)
         assert await queued() == dict.fromkeys([*woken, report_job], timedelta(0))

@@ -37,6 +37,6 @@ class WatchTests(StoreTests):
         async with asyncio.timeout(PATIENCE_SECONDS), world.store.watch(plan.id) as wakes:
             await anext(wakes)
             async with world.store.begin() as tx:
-                await tx.stop_plan(plan.fail(PlanReason.CANCELLED, NOW))
+                await tx.stop_plan(plan.fail(PlanReason.CANCELED, NOW))
             await anext(wakes)
-        assert (await world.plan(plan.id)).reason is PlanReason.CANCELLED
+        assert (await world.plan(plan.id)).reason is PlanReason.CANCELED

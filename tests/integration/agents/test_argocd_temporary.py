@@ -114,17 +114,17 @@ async def test_tracking_marks_are_no_change_but_other_labels_are(
 ) -> None:
     world.argocd.repo_server.tracking = tracking
 
-    def labelled(colour: str) -> Directory:
+    def labeled(color: str) -> Directory:
         rendered = config_map("web")
-        rendered["metadata"]["labels"] = {"colour": colour, "app.kubernetes.io/name": "web"}
+        rendered["metadata"]["labels"] = {"color": color, "app.kubernetes.io/name": "web"}
         return Directory([rendered])
 
-    template = await deployed(world, labelled("blue"), labelled("blue"))
+    template = await deployed(world, labeled("blue"), labeled("blue"))
     assert manifest(await world.plan(template)).has_changes is False
-    world.repository.commit("other", {"app": labelled("green")})
+    world.repository.commit("other", {"app": labeled("green")})
     changed = manifest(await world.plan(template, tag="other"))
     assert changed.diff is not None
-    assert "+    colour: green" in changed.diff
+    assert "+    color: green" in changed.diff
     assert (changed.additions, changed.deletions) == (1, 1)
 
 

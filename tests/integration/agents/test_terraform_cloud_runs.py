@@ -510,7 +510,7 @@ async def test_a_run_ended_by_somebody_else_never_means_no_changes(world: World,
     assert "was canceled in HCP Terraform" in error.message
 
 
-async def test_a_run_that_can_be_applied_is_cancelled(world: World) -> None:
+async def test_a_run_that_can_be_applied_is_canceled(world: World) -> None:
     world.script(**through("planning", "apply_queued"))
     assert "though it is plan-only. It was canceled" in (await refused(world)).message
     assert world.fake.runs[0].ended_as == "canceled"
@@ -817,7 +817,7 @@ async def test_without_a_fixed_organization_nothing_is_swept(
 
 
 @pytest.mark.parametrize("force", [False, True])
-async def test_a_stuck_run_is_force_cancelled_only_if_configured(world: World, force: bool) -> None:
+async def test_a_stuck_run_is_force_canceled_only_if_configured(world: World, force: bool) -> None:
     world.script(statuses=("planning",), ignores_cancel=True)
     context = world.make_context(forceCancel=force)
     await world.agent.abandon(replace(context, attempt=3), (await create_run(world, context)).state)

@@ -240,7 +240,7 @@ async def test_a_program_that_ignores_the_interrupt_is_killed(
     assert has_ended(int((faulty.beside / "child").read_text()))
 
 
-async def test_a_cancelled_plan_is_interrupted_and_leaves_no_files(faulty: Faulty) -> None:
+async def test_a_canceled_plan_is_interrupted_and_leaves_no_files(faulty: Faulty) -> None:
     faulty.break_it("endless")
     asking = asyncio.create_task(faulty.plan())
     process = await faulty.started()

@@ -159,13 +159,13 @@ async def test_the_client_raises_the_errors_of_the_server(site: Site) -> None:
         with pytest.raises(NotFound, match="deployment 'nope' not found"):
             await client.submit(DeploymentAddress("shop", "nope"), {"tag": "v2"}, key="a")
         with pytest.raises(InvalidRequest) as caught:
-            await client.submit(WEB, {"tag": "v2", "colour": "red"}, key="a")
+            await client.submit(WEB, {"tag": "v2", "color": "red"}, key="a")
         with pytest.raises(NotFound):
             async for _ in client.stream_events(
                 WEB, PlanId("00000000-0000-4000-8000-000000000000")
             ):
                 pass
-    assert [problem.field for problem in caught.value.problems] == ["colour"]
+    assert [problem.field for problem in caught.value.problems] == ["color"]
 
 
 async def test_a_result_has_both_texts(site: Site) -> None:

@@ -102,7 +102,7 @@ async def test_renaming_an_item_by_its_uuid_keeps_its_plans(quiet_site: Site) ->
     [
         ("environments/qa", {"resourceSelector": "resource.name =="}, "resourceSelector"),
         ("environments/qa", {"resourceSelector": "1"}, "resourceSelector"),
-        ("environments/qa", {"colour": "red"}, "colour"),
+        ("environments/qa", {"color": "red"}, "color"),
         ("resources/x", {"config": "text"}, "config"),
         ("job-agents/x", {}, "type"),
         ("deployments/x", {"name": "X", "variables": [{"key": 1}]}, "variables[0].key"),
@@ -177,7 +177,7 @@ async def test_an_inventory_for_another_workspace_is_rejected(quiet_site: Site) 
 @pytest.mark.parametrize(
     ("text", "where"),
     [
-        ("environments:\n  - name: a\n    colour: red\n", "body:3"),
+        ("environments:\n  - name: a\n    color: red\n", "body:3"),
         ("environments:\n  - name: a\n  - name: a\n", "body:3"),
         (
             "policies:\n  - name: a\n    rules: [{planValidationOpa: {name: r, file: r.rego}}]\n",

@@ -163,7 +163,7 @@ async def test_an_expired_plan_is_not_found(site: Site) -> None:
     assert page.json() == {"plans": [], "next": None}
 
 
-async def test_cancelling_a_plan_abandons_its_work(site: Site) -> None:
+async def test_canceling_a_plan_abandons_its_work(site: Site) -> None:
     site.agent.open.clear()
     plan = await site.submit(**NOW)
     async with asyncio.timeout(TIMEOUT):
@@ -213,7 +213,7 @@ async def test_a_saved_plan_is_never_answered_with_an_error(
 
 
 @pytest.mark.parametrize(("transactions", "status"), [(1, 503), (2, 200)])
-async def test_a_cancelled_plan_is_never_answered_with_an_error(
+async def test_a_canceled_plan_is_never_answered_with_an_error(
     quiet_site: Site, transactions: int, status: int
 ) -> None:
     plan = await quiet_site.submit(**NOW)

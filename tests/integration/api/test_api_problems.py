@@ -31,7 +31,7 @@ def problem(answer: Any, status: int) -> dict[str, Any]:
         ({"tag": ""}, ["tag"]),
         ({"tag": "a\x00b"}, ["tag"]),
         ({"tag": "v2", "config": []}, ["config"]),
-        ({"tag": "v2", "colour": "red", "metadata": "x"}, ["metadata", "colour"]),
+        ({"tag": "v2", "color": "red", "metadata": "x"}, ["metadata", "color"]),
         ({"tag": "v2", "github": {"owner": "o", "repo": "r"}}, ["github.sha"]),
         (
             {"tag": "v2", "github": {"owner": "a/b", "repo": "r", "sha": "zz", "prNumber": 0}},

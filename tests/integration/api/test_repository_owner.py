@@ -113,7 +113,7 @@ async def test_the_check_names_of_a_request_do_not_depend_on_earlier_plans(site:
     assert await request(site, OURS, "planner", github()) == 202
     async with site.store.begin() as tx:
         (plan,) = await tx.list_plans(site.workspaces["shop"].id, deployment(1, "", {}).id, "", 9)
-    assert plan.request.webhook.neighbours == 1
+    assert plan.request.webhook.other_deployment_count == 1
 
 
 async def test_a_deployment_writes_only_to_a_repository_that_it_names(site: Site) -> None:

@@ -408,7 +408,10 @@ async def test_a_plan_knows_how_many_deployments_the_repository_has(desk: Desk) 
     await desk.put(*(deployment(n, f"d{n}", url, metadata=elsewhere) for n in (2, 3)))
     await desk.process(desk.pull.event("opened"))
     (plan,) = await desk.plans()
-    assert (plan.request.webhook.neighbours, plan.request.webhook.is_silent) == (2, False)
+    assert (plan.request.webhook.other_deployment_count, plan.request.webhook.is_silent) == (
+        2,
+        False,
+    )
 
 
 async def test_with_several_deployments_only_requested_ones_comment_at_once(

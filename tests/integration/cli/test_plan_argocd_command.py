@@ -31,7 +31,7 @@ PERMISSIONS = Path(__file__).parents[3] / "docs/agents/argo-cd-rbac.csv"
 TOKEN = "canary-token-3d1c"
 
 
-def _coloured(inputs: RenderInputs) -> list[dict[str, Any]]:
+def _colored(inputs: RenderInputs) -> list[dict[str, Any]]:
     metadata = {"name": inputs.name}
     content = {"commit": inputs.revision}
     return [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": content}]
@@ -66,7 +66,7 @@ def argocd(clone: Path) -> FakeArgoCD:
     """Start a stand-in with two Applications of `web`, one on another branch, and a leftover."""
     argocd = FakeArgoCD({TOKEN: read_policies(PERMISSIONS.read_text())})
     repository = argocd.repository(URL)
-    content: dict[str, Any] = {"web": Chart(_coloured), "plain": Directory([])}
+    content: dict[str, Any] = {"web": Chart(_colored), "plain": Directory([])}
     for branch in ("main", "release"):
         repository.commit(branch, content)
     repository.release(git(clone, "rev-parse", "topic"), content)

@@ -26,7 +26,7 @@ OPTIONS = QueueOptions(
 )
 
 
-class Signalling:
+class Signaling:
     """A reporter that signals when all plans were reported."""
 
     def __init__(self, count: int = 1) -> None:
@@ -44,7 +44,7 @@ def scripted_agents() -> FakeAgents:
     return FakeAgents(ScriptedAgent(Pending({"run": 1}, timedelta(0)), CHANGED))
 
 
-async def work(world: World, reporter: Signalling, hook: Callable[[], None]) -> None:
+async def work(world: World, reporter: Signaling, hook: Callable[[], None]) -> None:
     """Run a worker until every plan is reported."""
     world.agents = scripted_agents()
     world.reporters = [reporter]
@@ -67,7 +67,7 @@ async def _until_death(dsn: str, after: int) -> None:
             os.kill(os.getpid(), signal.SIGKILL)
 
     async with open_world(dsn) as world:
-        await work(world, Signalling(), die_in_time)
+        await work(world, Signaling(), die_in_time)
 
 
 def main(dsn: str) -> None:

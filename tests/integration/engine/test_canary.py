@@ -83,17 +83,17 @@ async def test_the_worker_logs_no_secret(world: World, capfd: pytest.CaptureFixt
     assert isinstance(agent, Leaking)
     agent.script[:] = [Pending({"run": 1}, 0 * MINUTE)]
     plan = await world.submit()
-    is_cancelled = asyncio.Event()
+    is_canceled = asyncio.Event()
 
     class Telling:
         async def report(self, *_: object) -> None:
-            is_cancelled.set()
+            is_canceled.set()
 
     world.reporters = [Telling()]
     queue = Queue(QueueDatabase(world.dsn), world.tasks.get_handlers())
     running = asyncio.create_task(queue.run())
     async with asyncio.timeout(20):
-        await is_cancelled.wait()
+        await is_canceled.wait()
         await queue.stop()
         await running
     assert (await world.the_invocation(plan)).reason == "internal"

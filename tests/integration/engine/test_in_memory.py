@@ -111,18 +111,18 @@ def as_result(state: KindState) -> KindResult:
 
 
 def without_unique_values(report: PlanReport) -> Any:
-    def normalise(value: Any) -> Any:
+    def normalize(value: Any) -> Any:
         match value:
             case dict():
-                return {key: normalise(part) for key, part in value.items()}
+                return {key: normalize(part) for key, part in value.items()}
             case list():
-                return [normalise(part) for part in value]
+                return [normalize(part) for part in value]
             case str():
                 return UNIQUE.sub("…", value)
             case _:
                 return value
 
-    return normalise(json.loads(encode_report(report)))
+    return normalize(json.loads(encode_report(report)))
 
 
 @pytest.fixture(params=sorted(SCENARIOS))

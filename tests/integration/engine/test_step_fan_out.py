@@ -311,13 +311,13 @@ async def test_all_targets_of_a_new_deployment_are_new(world: World) -> None:
     assert [context.current for context in contexts.values()] == [None]
 
 
-async def test_a_cancelled_plan_gets_no_targets(world: World) -> None:
+async def test_a_canceled_plan_gets_no_targets(world: World) -> None:
     await world.write()
     plan = await world.submit()
     await world.cancel(plan)
     await world.drain()
     assert await counts(world) == (0, 0)
-    assert (await world.plan(plan.id)).reason is PlanReason.CANCELLED
+    assert (await world.plan(plan.id)).reason is PlanReason.CANCELED
 
 
 async def test_a_failed_fan_out_saves_nothing(world: World) -> None:

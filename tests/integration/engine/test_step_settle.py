@@ -100,7 +100,7 @@ async def test_a_stopped_plan_is_never_completed(world: World) -> None:
     await world.cancel(plan)
     await world.drain()
     settled = await world.plan(plan.id)
-    assert (settled.status, settled.reason) == (PlanStatus.FAILED, PlanReason.CANCELLED)
+    assert (settled.status, settled.reason) == (PlanStatus.FAILED, PlanReason.CANCELED)
     assert (await world.the_invocation(plan)).status is Status.COMPLETED
 
 

@@ -174,7 +174,7 @@ async def test_an_error_in_one_sweep_does_not_stop_the_others(world: World) -> N
     assert third.startswith("c-secret: ")
 
 
-async def test_cancelling_stops_a_plan_once_and_enqueues_its_open_invocations(world: World) -> None:
+async def test_canceling_stops_a_plan_once_and_enqueues_its_open_invocations(world: World) -> None:
     world.resources = some_resources(2)
     agent = ScriptedAgent(Pending({"run": 1}, 5 * MINUTE))
     world.agents = FakeAgents(agent)
@@ -183,7 +183,7 @@ async def test_cancelling_stops_a_plan_once_and_enqueues_its_open_invocations(wo
     await world.run(Step.INVOKE)
     stopped = await world.cancel(plan)
     assert stopped is not None
-    assert (stopped.status, stopped.reason) == (PlanStatus.FAILED, PlanReason.CANCELLED)
+    assert (stopped.status, stopped.reason) == (PlanStatus.FAILED, PlanReason.CANCELED)
     world.clock.advance(MINUTE)
     assert await world.cancel(plan) == stopped
     await world.drain()
@@ -191,7 +191,7 @@ async def test_cancelling_stops_a_plan_once_and_enqueues_its_open_invocations(wo
     assert {invocation.reason for invocation in await world.invocations(plan)} == {"cancelled"}
 
 
-async def test_cancelling_a_completed_or_missing_plan_changes_nothing(world: World) -> None:
+async def test_canceling_a_completed_or_missing_plan_changes_nothing(world: World) -> None:
     await world.write()
     plan, _ = await world.completed()
     assert await world.cancel(plan) == plan

@@ -26,7 +26,7 @@ from foretell.worker.queue import Queue, QueueOptions
 from tests.fakes import FakeAgents
 from tests.integration.engine.engine_world import World, a_policy, some_resources
 from tests.integration.engine.faulty_store import FaultyStore
-from tests.integration.engine.mortal_worker import Signalling, work
+from tests.integration.engine.mortal_worker import Signaling, work
 
 TIMEOUT = 300
 """Only a plan that hangs takes as long, on a busy machine, too."""
@@ -124,7 +124,7 @@ async def two_workers(world: World, trouble: Trouble) -> AsyncIterator[None]:
 
 async def run_plans(world: World, *, seed: int, plans: int, targets: int, often: float) -> None:
     trouble = Trouble(seed, often)
-    reporter = Signalling(plans)
+    reporter = Signaling(plans)
     world = replace(
         world,
         clock=SystemClock(),  # type: ignore[arg-type]
@@ -189,7 +189,7 @@ async def test_a_worker_killed_at_every_point_between_two_commits_loses_nothing(
 async def finish(world: World) -> None:
     """Let another worker process what is left."""
     if await world.rows("SELECT 1 FROM pgqueuer LIMIT 1"):
-        await work(replace(world), Signalling(), lambda: None)
+        await work(replace(world), Signaling(), lambda: None)
 
 
 async def settled_in_full(world: World, plan: Plan) -> None:

@@ -116,7 +116,7 @@ async def test_concurrent_calls_get_their_own_results() -> None:
         assert len(set(pids)) <= 2
 
 
-async def test_the_result_of_a_cancelled_call_is_discarded(evaluate: Sandbox) -> None:
+async def test_the_result_of_a_canceled_call_is_discarded(evaluate: Sandbox) -> None:
     assert await evaluate.call("0") == 0
     started = asyncio.Event()
 

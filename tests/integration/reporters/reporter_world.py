@@ -118,7 +118,7 @@ class ReporterWorld:
         """Return a plan for a repository of the workspace."""
         self.clock.advance(timedelta(seconds=1))
         github = CommitRef("acme", "shop", sha, pr)
-        webhook = replace(webhook, neighbours=webhook.neighbours or 0)
+        webhook = replace(webhook, other_deployment_count=webhook.other_deployment_count or 0)
         plan_request = PlanRequest("v2", github=github, webhook=webhook, **request)
         return self.rows.new_plan(at=self.clock.now(), request=plan_request)
 

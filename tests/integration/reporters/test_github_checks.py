@@ -118,14 +118,16 @@ async def test_above_the_limit_all_targets_share_a_check(world: ReporterWorld) -
 async def test_with_many_deployments_each_has_one_check(world: ReporterWorld) -> None:
     world.style = replace(world.style, checks_limit=3)
     targets = [target("eu"), target("us", "image: v1")]
-    await world.report_completed(world.plan(webhook=WebhookContext(neighbours=2)), *targets)
+    await world.report_completed(
+        world.plan(webhook=WebhookContext(other_deployment_count=2)), *targets
+    )
     assert world.conclusions() == {
         "foretell / API / production / eu": "neutral",
         "foretell / API / production / us": "success",
     }
     world.fake.checks.clear()
     world.fake.push("acme/shop", 7, OTHER_SHA)
-    plan = world.plan(OTHER_SHA, webhook=WebhookContext(neighbours=3))
+    plan = world.plan(OTHER_SHA, webhook=WebhookContext(other_deployment_count=3))
     await world.report(plan, target("eu", status=Status.COMPUTING), targets[1])
     await world.report_completed(plan, *targets)
     assert world.conclusions(OTHER_SHA) == {"foretell / API": "neutral"}
@@ -136,7 +138,9 @@ async def test_plans_of_other_deployments_change_no_name_of_a_check(world: Repor
     own = world.rows
     await world.report_completed(world.plan(), target("eu"))
     await world.use_deployment("Other")
-    await world.report_completed(world.plan(webhook=WebhookContext(neighbours=1)), target("eu"))
+    await world.report_completed(
+        world.plan(webhook=WebhookContext(other_deployment_count=1)), target("eu")
+    )
     world.rows = own
     await world.report_completed(world.plan(), target("eu", "image: v3"))
     assert world.conclusions() == {
@@ -191,7 +195,7 @@ async def test_deployments_with_the_same_name_have_separate_checks(world: Report
     for limit in (20, 0):
         world.style = replace(world.style, checks_limit=limit)
         await world.use_deployment("API")
-        plan = world.plan(webhook=WebhookContext(neighbours=1))
+        plan = world.plan(webhook=WebhookContext(other_deployment_count=1))
         await world.report_completed(plan, target("eu"))
     assert world.conclusions() == {
         "foretell / production / eu": "failure",
@@ -200,7 +204,7 @@ async def test_deployments_with_the_same_name_have_separate_checks(world: Report
     }
 
 
-async def test_checks_of_a_superseded_plan_are_cancelled(world: ReporterWorld) -> None:
+async def test_checks_of_a_superseded_plan_are_canceled(world: ReporterWorld) -> None:
     older = world.plan()
     await world.report(older, target("eu", status=Status.COMPUTING))
     world.fake.push("acme/shop", 7, OTHER_SHA)
@@ -216,7 +220,7 @@ async def test_a_new_head_cancels_open_checks_of_the_old_one(world: ReporterWorl
     assert world.conclusions(OTHER_SHA) == {"foretell / production / eu": None}
 
 
-async def test_checks_are_cancelled_if_the_head_moves_without_a_plan(world: ReporterWorld) -> None:
+async def test_checks_are_canceled_if_the_head_moves_without_a_plan(world: ReporterWorld) -> None:
     plan = world.plan()
     await world.report(plan, target("eu", status=Status.COMPUTING))
     world.fake.push("acme/shop", 7, OTHER_SHA)
@@ -378,7 +382,9 @@ async def test_a_pending_status_is_completed_after_a_change_of_its_name(
     world = world_with_token
     plan = world.plan()
     await world.report(plan, target("eu", status=Status.COMPUTING))
-    plan = replace(plan, request=replace(plan.request, webhook=WebhookContext(neighbours=1)))
+    plan = replace(
+        plan, request=replace(plan.request, webhook=WebhookContext(other_deployment_count=1))
+    )
     await world.report_completed(plan, target("eu"))
     states = world.fake.statuses_of("acme/shop", SHA)
     assert {name: row.state for name, row in states.items()} == {

@@ -218,10 +218,10 @@ async def test_a_superseded_plan_does_not_change_the_comment(world: ReporterWorl
     assert world.bodies == []
 
 
-async def test_the_comment_says_if_a_plan_was_cancelled_or_failed(world: ReporterWorld) -> None:
+async def test_the_comment_says_if_a_plan_was_canceled_or_failed(world: ReporterWorld) -> None:
     plan = world.plan()
     await world.report(plan)
-    await world.report(plan.fail(PlanReason.CANCELLED, plan.created_at))
+    await world.report(plan.fail(PlanReason.CANCELED, plan.created_at))
     assert "**Failed:** cancelled" in world.bodies[0]
     newer = world.plan()
     await world.report(newer.fail(PlanReason.INTERNAL, newer.created_at))

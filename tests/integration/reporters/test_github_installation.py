@@ -57,7 +57,7 @@ class Installation:
 
     async def submit(self, request: PlanRequest) -> Plan:
         """Submit a request as the API does, which checks who owns the repository."""
-        request = replace(request, webhook=WebhookContext(neighbours=0))
+        request = replace(request, webhook=WebhookContext(other_deployment_count=0))
         submission = Submission(self.workspace.id, self.deployment.id, request)
         return await self.backend.tasks.submit(submission)
 

@@ -107,5 +107,5 @@ async def test_closing_a_pull_request_creates_no_comments(
     world: ReporterWorld,
 ) -> None:
     plan = silent(world)
-    await world.report(plan.fail(PlanReason.CANCELLED, plan.created_at))
+    await world.report(plan.fail(PlanReason.CANCELED, plan.created_at))
     assert world.bodies == []

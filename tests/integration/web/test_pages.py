@@ -132,11 +132,11 @@ async def test_only_the_role_of_the_policy_can_override(fleet: Fleet) -> None:
 async def test_plans_without_a_result_say_why(fleet: Fleet) -> None:
     client, superseded = await fleet.sign_in(), await fleet.submit(github=PULL_REQUEST)
     await fleet.advance(superseded, 1)
-    cancelled = await fleet.submit(github=NEXT_PUSH)
-    await cancel(fleet.site.store, fleet.site.clock, cancelled.id)
+    canceled = await fleet.submit(github=NEXT_PUSH)
+    await cancel(fleet.site.store, fleet.site.clock, canceled.id)
     assert "superseded this one" in await read(client, locate(superseded))
-    assert cancelled.id in (await client.get(locate(superseded))).text
-    assert "was cancelled" in await read(client, locate(cancelled))
+    assert canceled.id in (await client.get(locate(superseded))).text
+    assert "was canceled" in await read(client, locate(canceled))
 
 
 async def test_a_plan_without_targets_names_the_selector_that_matches_none(fleet: Fleet) -> None:

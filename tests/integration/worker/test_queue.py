@@ -332,7 +332,7 @@ class TestLosingNothing:
         async with working(dsn, {Step.INVOKE: again}):
             await again.reach(50)
 
-    async def test_cancelling_a_worker_requeues_its_jobs(self, dsn: str) -> None:
+    async def test_canceling_a_worker_requeues_its_jobs(self, dsn: str) -> None:
         calls = Calls(lambda _: _wait(asyncio.Event()))
         queue = Queue(QueueDatabase(dsn), {Step.INVOKE: calls}, QUICK)
         running = asyncio.create_task(queue.run())
@@ -524,7 +524,7 @@ async def test_a_failed_job_is_kept_after_another_worker_took_it_over(dsn: str) 
         await calls.reach(2)
 
 
-async def test_a_cancelled_worker_ends_even_if_closing_its_connection_fails(dsn: str) -> None:
+async def test_a_canceled_worker_ends_even_if_closing_its_connection_fails(dsn: str) -> None:
     class FailsToClose:
         @asynccontextmanager
         async def open(self) -> AsyncIterator[Link]:

@@ -102,7 +102,7 @@ def configuration_version(version: ConfigurationVersion, upload_url: str | None)
 
 
 def run(run: Run, now: datetime) -> dict[str, Any]:
-    final, cancelled = run.is_final(now), run.cancelled_at
+    final, canceled = run.is_final(now), run.canceled_at
     attributes = {
         "actions": {
             "is-cancelable": run.can("cancel", now),
@@ -110,7 +110,7 @@ def run(run: Run, now: datetime) -> dict[str, Any]:
             "is-discardable": run.can("discard", now),
             "is-force-cancelable": run.can("force-cancel", now),
         },
-        "canceled-at": format_time(cancelled) if cancelled else None,
+        "canceled-at": format_time(canceled) if canceled else None,
         "created-at": format_time(run.created_at),
         "has-changes": bool(run.workspace.script.has_changes) and final,
         "is-destroy": False,
@@ -123,8 +123,8 @@ def run(run: Run, now: datetime) -> dict[str, Any]:
         "trigger-reason": "manual",
         "variables": list(run.attributes.get("variables") or ()),
     }
-    if cancelled:
-        attributes["force-cancel-available-at"] = format_time(cancelled + COOL_OFF)
+    if canceled:
+        attributes["force-cancel-available-at"] = format_time(canceled + COOL_OFF)
     return {
         "id": run.id,
         "type": "runs",

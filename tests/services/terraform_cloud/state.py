@@ -61,7 +61,7 @@ class Script:
 
     Each request for a run, or each period of `each_for`, moves it to the next of the `statuses`.
     `not_ready` is how often plan output is 204 first. Without a `plan` its output is 404. With
-    `too_old`, the full and the redacted output are 422. `refuse_cancel` is how often cancelling is
+    `too_old`, the full and the redacted output are 422. `refuse_cancel` is how often canceling is
     refused with 409. With `ignores_cancel` it's accepted, but the run continues.
     """
 
@@ -132,7 +132,7 @@ class Run:
     started_at: datetime | None = None
     polls: int = 0
     ended_as: str = ""
-    cancelled_at: datetime | None = None
+    canceled_at: datetime | None = None
     queue_position: int = 0
     not_ready: int = 0
     refuse_cancel: int = 0
@@ -167,14 +167,14 @@ class Run:
         if self.is_final(now):
             return False
         if action == "force-cancel":
-            return self.cancelled_at is not None and now >= self.cancelled_at + COOL_OFF
+            return self.canceled_at is not None and now >= self.canceled_at + COOL_OFF
         is_pending = self.status(now) == "pending"
-        return is_pending if action == "discard" else not (is_pending or self.cancelled_at)
+        return is_pending if action == "discard" else not (is_pending or self.canceled_at)
 
     def end(self, action: str, now: datetime) -> None:
         """End the run with an action."""
         if action == "cancel" and self.workspace.script.ignores_cancel:
-            self.cancelled_at = now
+            self.canceled_at = now
             return
         ends = {"cancel": "canceled", "discard": "discarded", "force-cancel": "force_canceled"}
         self.ended_as = ends[action]

@@ -43,7 +43,7 @@ async def test_an_error_is_raised_once_then_the_plan_starts_again() -> None:
     assert await plans.wait_for_result(ONE, works, wait_for=timedelta(seconds=5)) == Done(())
 
 
-async def test_cancelling_a_plan_raises_unavailable_in_the_waiting_caller() -> None:
+async def test_canceling_a_plan_raises_unavailable_in_the_waiting_caller() -> None:
     plans = BackgroundPlans()
 
     async def never() -> Done:

@@ -183,7 +183,7 @@ async def test_the_limit_grows_again_after_an_overload() -> None:
     assert limit.limit == 7
 
 
-async def test_a_cancelled_wait_frees_its_slot() -> None:
+async def test_a_canceled_wait_frees_its_slot() -> None:
     limit = ConcurrencyLimit(1)
     async with limit.take_slot():
         waiting = asyncio.ensure_future(limit.take_slot().__aenter__())

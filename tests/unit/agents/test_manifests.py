@@ -16,7 +16,7 @@ BEFORE = """\
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: web}
-data: {DB_PASSWORD: c4n4ry-v4lue-old, COLOUR: red}
+data: {DB_PASSWORD: c4n4ry-v4lue-old, COLOR: red}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -50,7 +50,7 @@ async def test_by_default_only_secrets_are_hidden(tools: AgentTools) -> None:
     assert [change.action for change in diff.result.resources] == [Action.MODIFY, Action.MODIFY]
     assert (diff.result.suppressed, diff.warnings) == (0, (LEAK,))
     assert SECRET not in repr(diff)
-    assert "COLOUR: red" in diff.result.proposed
+    assert "COLOR: red" in diff.result.proposed
 
 
 @pytest.mark.parametrize(
@@ -80,10 +80,10 @@ async def test_a_jq_expression_that_matches_nothing_is_a_warning(tools: AgentToo
 
 
 async def test_the_inventory_adjusts_which_names_are_secret(tools: AgentTools) -> None:
-    settings = CompareSettings(mask_names=("colour",), show_names=("*password*",))
+    settings = CompareSettings(mask_names=("color",), show_names=("*password*",))
     diff = await compare(tools, Manifests(BEFORE), Manifests(AFTER), settings)
     assert SECRET in diff.result.proposed
-    assert "COLOUR: (sensitive value)" in diff.result.proposed
+    assert "COLOR: (sensitive value)" in diff.result.proposed
 
 
 async def test_an_unknown_current_side_makes_every_object_an_add(tools: AgentTools) -> None:

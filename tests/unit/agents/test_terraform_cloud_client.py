@@ -54,7 +54,7 @@ def run_of(status: str, **attributes: Any) -> Any:
         ("planned_and_finished", Stage.FINISHED),
         ("policy_soft_failed", Stage.SOFT_FAILED),
         ("errored", Stage.ERRORED),
-        ("force_canceled", Stage.CANCELLED),
+        ("force_canceled", Stage.CANCELED),
         ("planned_and_saved", Stage.NOT_PLAN_ONLY),
         ("applied", Stage.NOT_PLAN_ONLY),
     ],

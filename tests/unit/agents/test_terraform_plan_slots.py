@@ -59,7 +59,7 @@ async def test_memory_of_running_plans_is_reserved() -> None:
     await asyncio.gather(*(plan.end() for plan in plans))
 
 
-async def test_a_cancelled_plan_frees_its_slot() -> None:
+async def test_a_canceled_plan_frees_its_slot() -> None:
     room = PlanSlots(1, lambda: None)
     first, waiting, last = (_Plan(room) for _ in range(3))
     await _settle()

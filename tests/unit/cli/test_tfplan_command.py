@@ -90,7 +90,7 @@ def test_text_ends_with_the_verdict(foretell) -> None:
     assert foretell("show", "delete.json")[1].endswith("\n\nVerdict: destructive\n")
 
 
-def test_colours_only_if_the_terminal_supports_them(
+def test_colors_only_if_the_terminal_supports_them(
     foretell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert "\x1b" not in foretell("show", "delete.json")[1]

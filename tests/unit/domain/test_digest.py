@@ -114,13 +114,13 @@ def test_similar_values_have_different_digests(
 
 
 def test_a_string_or_number_that_is_also_an_enum_counts_as_its_value() -> None:
-    class Colour(StrEnum):
+    class Color(StrEnum):
         RED = "red"
 
     class Size(IntEnum):
         BIG = 9
 
-    assert encode_canonically([Colour.RED, Size.BIG]) == encode_canonically(["red", 9])
+    assert encode_canonically([Color.RED, Size.BIG]) == encode_canonically(["red", 9])
 
 
 def test_the_scheme_is_part_of_the_digest() -> None:

@@ -39,7 +39,7 @@ def test_a_plan_completes_once_and_only_after_it_was_fanned_out() -> None:
         NOW,
         None,
     )
-    for never in (PLAN, completed, FANNED_OUT.fail(PlanReason.CANCELLED, NOW)):
+    for never in (PLAN, completed, FANNED_OUT.fail(PlanReason.CANCELED, NOW)):
         with pytest.raises(IllegalTransition, match="p is"):
             never.complete(NOW)
 

@@ -256,7 +256,7 @@ def test_failures_are_noteworthy(seed: int) -> None:
         assert is_noteworthy(DONE, None, summary)
 
 
-def test_broken_plans_are_noteworthy_and_cancelled_ones_are_not() -> None:
+def test_broken_plans_are_noteworthy_and_canceled_ones_are_not() -> None:
     assert not is_noteworthy(PlanStatus.COMPUTING, None, None)
     noteworthy = {reason for reason in PlanReason if is_noteworthy(PlanStatus.FAILED, reason, None)}
     assert noteworthy == {PlanReason.DEADLINE, PlanReason.INTERNAL}
@@ -265,10 +265,10 @@ def test_broken_plans_are_noteworthy_and_cancelled_ones_are_not() -> None:
 @pytest.mark.parametrize("reason", list(PlanReason))
 def test_a_failed_plan_never_succeeds(reason: PlanReason) -> None:
     unchanged = summarize(aggregate_targets([a_target("one", False)]))
-    stopped = reason in (PlanReason.CANCELLED, PlanReason.SUPERSEDED)
+    stopped = reason in (PlanReason.CANCELED, PlanReason.SUPERSEDED)
     for summary in (None, unchanged):
         conclusion = choose_conclusion(PlanStatus.FAILED, reason, summary)
-        assert conclusion is (Conclusion.CANCELLED if stopped else Conclusion.FAILURE)
+        assert conclusion is (Conclusion.CANCELED if stopped else Conclusion.FAILURE)
         assert choose_exit_code(PlanStatus.FAILED, summary, detailed=True, allow_empty=True) == 1
 
 

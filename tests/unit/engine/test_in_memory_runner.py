@@ -1,4 +1,4 @@
-"""A plan in memory calls agents and rules, and can be cancelled."""
+"""A plan in memory calls agents and rules, and can be canceled."""
 
 import asyncio
 from datetime import timedelta
@@ -96,7 +96,7 @@ async def test_progress_names_what_a_slow_plan_waits_for() -> None:
     ]
 
 
-async def test_a_cancelled_plan_abandons_its_invocations() -> None:
+async def test_a_canceled_plan_abandons_its_invocations() -> None:
     working = asyncio.Event()
 
     async def hang(context: DispatchContext, state: JsonObject | None) -> Outcome:

@@ -14,14 +14,14 @@ def changed(before: str, after: str) -> list[DiffLine]:
     return lines
 
 
-def emphasised(line: DiffLine) -> str:
+def emphasized(line: DiffLine) -> str:
     return line.text[line.changed.start : line.changed.stop]
 
 
-def test_the_changed_part_of_a_line_is_emphasised() -> None:
+def test_the_changed_part_of_a_line_is_emphasized() -> None:
     head, *lines = changed("image: web:1\nport: 1\n", "args: x\nimage: web:2\nport: 1\n")
     assert head.text == "@@ -1 +1,2 @@"
-    assert [(line.text, emphasised(line)) for line in lines] == [
+    assert [(line.text, emphasized(line)) for line in lines] == [
         ("-image: web:1", "1"),
         ("+args: x", ""),
         ("+image: web:2", "2"),
@@ -32,7 +32,7 @@ def test_the_changed_part_of_a_line_is_emphasised() -> None:
 def test_a_long_line_is_cut_to_its_beginning_and_its_change(at: int) -> None:
     before, after = (f"a: {LONG[:at]}{change}{LONG[at:]}\n" for change in ("old", "new"))
     _, removed, added = changed(before, after)
-    assert (emphasised(removed), emphasised(added)) == ("old", "new")
+    assert (emphasized(removed), emphasized(added)) == ("old", "new")
     assert removed.text.startswith("-a: ")
     assert max(len(removed.text), len(added.text)) <= MAX_LINE_LENGTH
 

@@ -1,4 +1,4 @@
-"""Read GitHub's events, with its published examples (octokit/webhooks, MIT licence)."""
+"""Read GitHub's events, with its published examples (octokit/webhooks, MIT license)."""
 
 import json
 from datetime import UTC, datetime

@@ -240,16 +240,16 @@ def quantities(*cpus: Any) -> dict[str, Any]:
 
 
 def test_change_of_labels_alone_has_a_tag() -> None:
-    def labelled(version: str, cpu: Any) -> dict[str, Any]:
+    def labeled(version: str, cpu: Any) -> dict[str, Any]:
         value = quantities(cpu)
         value["metadata"] = {"name": "d", "labels": {"helm.sh/chart": f"web-{version}"}}
         return value
 
-    (change,) = diff([labelled("1", 1)], [labelled("2", 1)]).changes
+    (change,) = diff([labeled("1", 1)], [labeled("2", 1)]).changes
     assert (change.action, change.tags) == (Action.MODIFY, ("labels",))
-    (change,) = diff([labelled("1", 1)], [labelled("2", "1000m")]).changes
+    (change,) = diff([labeled("1", 1)], [labeled("2", "1000m")]).changes
     assert change.tags == ("equal quantity", "labels")
-    (change,) = diff([labelled("1", 1)], [labelled("2", 2)]).changes
+    (change,) = diff([labeled("1", 1)], [labeled("2", 2)]).changes
     assert change.tags == ()
 
 

@@ -334,7 +334,7 @@ def test_equal_notes_of_agents_are_listed_once_with_their_targets() -> None:
 
 
 def first_column(diff: str) -> list[str]:
-    """The signed lines of a diff as a page colours them."""
+    """The signed lines of a diff as a page colors them."""
     lines = fence_truncated_diff(diff, 5_000).split("\n")[1:-1]
     return [line for line in lines if line[:1] in ("+", "-", "!")]
 

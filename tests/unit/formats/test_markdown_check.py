@@ -42,7 +42,7 @@ def test_a_target_check_concludes_like_a_plan_with_one_target(seed: int) -> None
         conclusion = make_target_check(report, row).conclusion
         if conclusion is None:
             assert not row.settled
-        elif conclusion is not Conclusion.CANCELLED:
+        elif conclusion is not Conclusion.CANCELED:
             status = report.status if report.status != "computing" else "completed"
             assert conclusion is choose_conclusion(
                 type(report.status)(status), report.reason, summarize([row])

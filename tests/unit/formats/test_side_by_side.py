@@ -39,7 +39,7 @@ def test_lines_are_paired_by_their_keys_not_by_their_places() -> None:
     ]
 
 
-def test_only_the_difference_between_paired_lines_is_emphasised() -> None:
+def test_only_the_difference_between_paired_lines_is_emphasized() -> None:
     (row,) = rows("image: web:1.0\n", "image: web:2.0\n")
     current = row.left.text[row.left.changed.start : row.left.changed.stop]
     right = row.right.text[row.right.changed.start : row.right.changed.stop]

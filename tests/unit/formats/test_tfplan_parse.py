@@ -98,7 +98,7 @@ def test_skips_the_output_of_the_setup_terraform_wrapper(
 @pytest.mark.parametrize(
     "text", ["\x1b[0m{}\x1b[0m\n", "{}\nReleasing state lock. This may take…\n"]
 )
-def test_skips_colours_and_logs_around_the_json(text: str) -> None:
+def test_skips_colors_and_logs_around_the_json(text: str) -> None:
     json_text = json.dumps(document(change("a.b", "create")))
     around = text.replace("{}", json_text)
     assert parse(around) == parse(around.encode()) == parse(json_text)

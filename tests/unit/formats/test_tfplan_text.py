@@ -563,7 +563,7 @@ def test_lists_actions_deferred_changes_and_checks() -> None:
     assert "check.c (fail)" in text
 
 
-def test_markdown_is_coloured_and_html_links_to_changes() -> None:
+def test_markdown_is_colored_and_html_links_to_changes() -> None:
     given = plan(
         change("x.a", "update", {"t": "- a\nb"}, {"t": "- a\nc"}),
         change("x.b", "delete", {"v": 1}, previous_address="x.old"),

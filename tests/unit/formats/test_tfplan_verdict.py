@@ -81,13 +81,13 @@ def test_verdict_is_the_first_that_applies() -> None:
     deleting = change("a.b", "delete", {"v": 1})
     strange = change("a.c", "zap")
     assert (
-        classify_plan(plan(deleting, strange, errored=True), RunOutcome(cancelled=True)).word
+        classify_plan(plan(deleting, strange, errored=True), RunOutcome(canceled=True)).word
         is Word.ERRORED
     )
     assert classify_plan(plan(deleting), RunOutcome(exit_code=1)).word is Word.ERRORED
     assert (
-        classify_plan(plan(deleting, strange, complete=False), RunOutcome(cancelled=True)).word
-        is Word.CANCELLED
+        classify_plan(plan(deleting, strange, complete=False), RunOutcome(canceled=True)).word
+        is Word.CANCELED
     )
     assert classify_plan(plan(deleting, strange, complete=False)).word is Word.INCOMPLETE
     assert classify_plan(plan(deleting, strange)).word is Word.NEEDS_ATTENTION
@@ -132,7 +132,7 @@ def silent(*changes, state=("a.b",), outputs=("o",), listed=("o",)) -> Plan:
     )
 
 
-def test_recognises_targeted_plans_by_missing_resources() -> None:
+def test_recognizes_targeted_plans_by_missing_resources() -> None:
     still, deleted = change("a.b", "no-op", *SAME), change("a.b", "delete", {"v": 1})
     for whole in (silent(still), silent(), silent(deleted), silent(state=(), listed=())):
         assert classify_plan(whole).incomplete_because == ()

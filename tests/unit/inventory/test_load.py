@@ -281,10 +281,10 @@ def test_files_that_are_no_inventory_are_reported_once() -> None:
     assert [(problem.where, "not part" in problem.message) for problem in result] == [
         ("values.yaml:1", True)
     ]
-    (misspelt,) = problems("workspace: shop\n", **{"b.yaml": "jobAgent: []\n"})
-    assert "did you mean 'jobAgents'" in misspelt.message
-    (inner,) = problems("workspace: shop\n", **{"b.yaml": "environments: [{name: a, colour: red}]"})
-    assert inner.field == "environments[0].colour"
+    (misspelled,) = problems("workspace: shop\n", **{"b.yaml": "jobAgent: []\n"})
+    assert "did you mean 'jobAgents'" in misspelled.message
+    (inner,) = problems("workspace: shop\n", **{"b.yaml": "environments: [{name: a, color: red}]"})
+    assert inner.field == "environments[0].color"
 
 
 def test_files_with_different_workspaces_are_rejected() -> None:

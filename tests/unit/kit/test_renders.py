@@ -48,7 +48,7 @@ async def test_errors_are_not_cached() -> None:
     assert await renders.once("k", making) == 2
 
 
-async def test_cancelling_one_caller_does_not_cancel_the_others() -> None:
+async def test_canceling_one_caller_does_not_cancel_the_others() -> None:
     renders, making = SharedRenders(), Making()
     first = asyncio.create_task(renders.once("k", making))
     second = asyncio.create_task(renders.once("k", making))

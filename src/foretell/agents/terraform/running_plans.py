@@ -100,7 +100,7 @@ def _read_container_memory() -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class WorkingDirectory:
-    """The folder of one plan, deleted afterwards. It contains secrets in clear text.
+    """The folder of one plan, deleted afterward. It contains secrets in clear text.
 
     `module` is the root module. It is writable, because `init` writes its lock file there.
     """

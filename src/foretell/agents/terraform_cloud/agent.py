@@ -65,7 +65,7 @@ async def sweep_organization(
     ]
     for run_id in stuck:
         _log.warning(
-            "terraform_cloud.not_cancelled",
+            "terraform_cloud.not_canceled",
             run=run_id,
             hint="force-cancel it, or set forceCancel in the agent's config",
         )

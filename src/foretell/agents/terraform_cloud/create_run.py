@@ -191,7 +191,7 @@ async def _find_run(
             is_ours = run.configuration_version == configuration_version
         else:
             is_ours = run.message.startswith(prefix)
-        if is_ours and run.stage is not Stage.CANCELLED:
+        if is_ours and run.stage is not Stage.CANCELED:
             return run
     return None
 

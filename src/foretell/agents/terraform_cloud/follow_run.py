@@ -62,7 +62,7 @@ async def follow_run(invocation: Invocation, progress: Progress) -> Outcome:
             return await read_plan(invocation, progress, run)
         case Stage.ERRORED:
             return await read_errored_run(invocation, progress, await _add_plan(invocation, run))
-        case Stage.CANCELLED:
+        case Stage.CANCELED:
             message = f"run {run.id} was canceled in HCP Terraform ({run.status})"
             raise AgentRejected(message, reason="cancelled")
         case Stage.NOT_PLAN_ONLY:

@@ -28,7 +28,7 @@ class Stage(Enum):
     FINISHED = auto()
     SOFT_FAILED = auto()
     ERRORED = auto()
-    CANCELLED = auto()
+    CANCELED = auto()
     NOT_PLAN_ONLY = auto()
 
 
@@ -48,7 +48,7 @@ _STAGES: Final[Mapping[Stage, tuple[str, ...]]] = {
     Stage.FINISHED: ("planned_and_finished",),
     Stage.SOFT_FAILED: ("policy_soft_failed",),
     Stage.ERRORED: ("errored",),
-    Stage.CANCELLED: ("canceled", "force_canceled", "discarded"),
+    Stage.CANCELED: ("canceled", "force_canceled", "discarded"),
     Stage.NOT_PLAN_ONLY: (
         *("planned_and_saved", "confirmed", "pre_apply_running", "pre_apply_completed"),
         *("queuing_apply", "apply_queued", "applying", "post_apply_running"),
@@ -56,7 +56,7 @@ _STAGES: Final[Mapping[Stage, tuple[str, ...]]] = {
     ),
 }
 _BY_STATUS: Final = {status: stage for stage, statuses in _STAGES.items() for status in statuses}
-FINAL: Final = frozenset({Stage.FINISHED, Stage.SOFT_FAILED, Stage.ERRORED, Stage.CANCELLED})
+FINAL: Final = frozenset({Stage.FINISHED, Stage.SOFT_FAILED, Stage.ERRORED, Stage.CANCELED})
 ENDED: Final = frozenset(
     {status for status, stage in _BY_STATUS.items() if stage in FINAL} | {"applied"}
 )

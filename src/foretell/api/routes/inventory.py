@@ -218,6 +218,7 @@ def _add_item_routes(kind: InventoryKind) -> None:
         kind, kind.removesuffix("s")
     )
     operation = name.title().replace(" ", "")
+    article = "an" if name[0] in "aeiou" else "a"
     # The config of an agent says where its secrets are.
     Reader: Any = Admin if kind is InventoryKind.AGENT else Viewer
 
@@ -246,14 +247,14 @@ def _add_item_routes(kind: InventoryKind) -> None:
     router.get(
         path,
         operation_id=f"get{operation}",
-        summary=f"Get a {name}",
+        summary=f"Get {article} {name}",
         responses={200: existing, **describe_problems(*READ_ERRORS)},
         tags=["inventory"],
     )(get_item)
     router.put(
         path,
         operation_id=f"put{operation}",
-        summary=f"Add or replace a {name}",
+        summary=f"Add or replace {article} {name}",
         responses={200: existing, 201: new, **describe_problems(*WRITE_ERRORS)},
         openapi_extra=describe_body(MODELS[kind]),
         tags=["inventory"],
@@ -261,7 +262,7 @@ def _add_item_routes(kind: InventoryKind) -> None:
     router.delete(
         path,
         operation_id=f"delete{operation}",
-        summary=f"Delete a {name}",
+        summary=f"Delete {article} {name}",
         status_code=204,
         response_class=Response,
         responses={**describe_problems(*READ_ERRORS)},

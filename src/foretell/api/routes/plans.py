@@ -237,7 +237,7 @@ async def get_plan(
     summary="Cancel a plan",
     responses={
         200: describe_success(
-            PlanDocument, "The cancelled plan, or the unchanged plan if it had already ended."
+            PlanDocument, "The canceled plan, or the unchanged plan if it had already ended."
         ),
         **describe_problems(*READ_ERRORS),
     },

@@ -142,7 +142,7 @@ async def _update_pull_request(
     else:
         state = replace(update.state, planned_sha="", asked_sha="")
         for plan in await _list_current_plans(tx, state.pull_request):
-            await _end_plan(services, tx, plan, PlanReason.CANCELLED, "the pull request was closed")
+            await _end_plan(services, tx, plan, PlanReason.CANCELED, "the pull request was closed")
     await tx.save_pull_request_state(subject, state, services.clock.now())
 
 

@@ -117,7 +117,7 @@ def remove_marked_keys(tree: Any, mark: Mark) -> Any:
     ]
 
 
-def normalise_mark(mark: Any) -> Mark:
+def normalize_mark(mark: Any) -> Mark:
     """Remove parts of a mark that mark nothing, so that equal marks compare equal.
 
     Lists keep their length, because positions matter.
@@ -128,10 +128,10 @@ def normalise_mark(mark: Any) -> Mark:
         case True:
             return True
         case dict():
-            kept = {key: inner for key, value in mark.items() if (inner := normalise_mark(value))}
+            kept = {key: inner for key, value in mark.items() if (inner := normalize_mark(value))}
             return kept or None
         case list():
-            items = [normalise_mark(item) for item in mark]
+            items = [normalize_mark(item) for item in mark]
             return items if any(item is not None for item in items) else None
         case _:
             return None

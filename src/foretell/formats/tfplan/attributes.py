@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from foretell.domain.impact import TAG_ATTRIBUTES, is_metadata
 from foretell.formats.align import align
-from foretell.formats.secrets.marks import Mark, get_member_mark, normalise_mark
+from foretell.formats.secrets.marks import Mark, get_member_mark, normalize_mark
 from foretell.formats.tfplan.plan import Change
 from foretell.formats.tfplan.value_changes import (
     FORCES,
@@ -94,7 +94,7 @@ def add_unknowns(after: Any, unknown: Any) -> Any:
     if unknown is True:
         return UNKNOWN
     match after, unknown:
-        case ((dict() | None), dict()) if any(normalise_mark(mark) for mark in unknown.values()):
+        case ((dict() | None), dict()) if any(normalize_mark(mark) for mark in unknown.values()):
             members = after or {}
             marked = {name: add_unknowns(members.get(name), mark) for name, mark in unknown.items()}
             return members | {name: value for name, value in marked.items() if value is not None}
@@ -131,7 +131,7 @@ def _list_notes(change: Change, name: str, before: Any, after: Any) -> Iterator[
 
 def is_reclassified(before: Any, after: Any, old: Mark, new: Mark) -> bool:
     """Return whether a value on both sides is sensitive on only one of them."""
-    old, new = normalise_mark(old), normalise_mark(new)
+    old, new = normalize_mark(old), normalize_mark(new)
     if old == new or is_empty(before) or is_empty(after):
         return False
     match before, after:
@@ -165,7 +165,7 @@ def has_only_metadata(change: Change, paths: tuple[str, ...]) -> bool:
     return (
         bool(paths)
         and all(map(is_metadata, paths))
-        and normalise_mark(change.before_sensitive) == normalise_mark(change.after_sensitive)
+        and normalize_mark(change.before_sensitive) == normalize_mark(change.after_sensitive)
     )
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.exact_json import dump_canonical
-from foretell.formats.secrets.marks import cut_path_at_mark, merge_marks, normalise_mark
+from foretell.formats.secrets.marks import cut_path_at_mark, merge_marks, normalize_mark
 from foretell.formats.tfplan.hash import (
     Path,
     describe_effect,
@@ -93,7 +93,7 @@ def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
     if old.previous_address != new.previous_address:
         yield "(previous address)"
     marks = [
-        normalise_mark(side)
+        normalize_mark(side)
         for change in (old, new)
         for side in (change.before_sensitive, change.after_sensitive)
     ]
@@ -108,10 +108,10 @@ def _find_leaf_paths(first: Change, second: Change) -> set[Path]:
         return {
             *_find_differences(first.after, second.after),
             *_find_differences(
-                normalise_mark(first.after_unknown), normalise_mark(second.after_unknown)
+                normalize_mark(first.after_unknown), normalize_mark(second.after_unknown)
             ),
             *_find_differences(
-                normalise_mark(first.after_sensitive), normalise_mark(second.after_sensitive)
+                normalize_mark(first.after_sensitive), normalize_mark(second.after_sensitive)
             ),
         }
     old, new = dict(find_changed_leaves(first)), dict(find_changed_leaves(second))

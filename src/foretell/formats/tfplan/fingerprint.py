@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from foretell.domain.digest import digest_with_key, name_key
-from foretell.formats.secrets.marks import cut_path_at_mark, merge_marks, normalise_mark
+from foretell.formats.secrets.marks import cut_path_at_mark, merge_marks, normalize_mark
 from foretell.formats.tfplan.compare import VALUES, Difference, format_path
 from foretell.formats.tfplan.hash import (
     describe_effect,
@@ -76,7 +76,7 @@ def _find_differences(
 def _describe_change(change: Change, key: bytes, mask: Callable[[str], str]) -> ChangeFingerprint:
     """Name only top-level attributes. The provider defines them, but deeper keys are data."""
     mark = merge_marks(
-        normalise_mark(change.before_sensitive), normalise_mark(change.after_sensitive)
+        normalize_mark(change.before_sensitive), normalize_mark(change.after_sensitive)
     )
     leaves: dict[str, list[str]] = {}
     if change.mode != "output" and change.after is not None:

@@ -14,7 +14,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.digest import MIN_KEY_BYTES, Key, derive_named_key, name_key
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.exact_json import dump_canonical
-from foretell.formats.secrets.marks import normalise_mark
+from foretell.formats.secrets.marks import normalize_mark
 from foretell.formats.tfplan.plan import Change, Plan
 
 Path = tuple[str | int, ...]
@@ -40,8 +40,8 @@ def describe_effect(change: Change) -> str:
 def _describe_creation(change: Change) -> list[str]:
     return [
         *_join_member("after", change.after),
-        *_join_member("after_unknown", normalise_mark(change.after_unknown)),
-        *_join_member("after_sensitive", normalise_mark(change.after_sensitive)),
+        *_join_member("after_unknown", normalize_mark(change.after_unknown)),
+        *_join_member("after_sensitive", normalize_mark(change.after_sensitive)),
     ]
 
 
@@ -91,13 +91,13 @@ def _list_steps(before: Any, after: Any, unknown: Any) -> list[str] | range | No
 def _compare_values(
     path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
 ) -> Iterator[tuple[Path, str]]:
-    unknown = normalise_mark(unknown)
+    unknown = normalize_mark(unknown)
     presence_differs = (before is _MISSING) != (after is _MISSING)
     if (
         unknown is not None
         or presence_differs
         or _are_different(before, after)
-        or normalise_mark(sensitive[0]) != normalise_mark(sensitive[1])
+        or normalize_mark(sensitive[0]) != normalize_mark(sensitive[1])
     ):
         yield path, _make_leaf(path, before, after, unknown, sensitive)
 
@@ -123,8 +123,8 @@ def _make_leaf(
         *(['"before_absent":true'] if before is _MISSING else []),
         *(['"after_absent":true'] if after is _MISSING else []),
         *_join_member("unknown", unknown),
-        *_join_member("before_sensitive", normalise_mark(sensitive[0])),
-        *_join_member("after_sensitive", normalise_mark(sensitive[1])),
+        *_join_member("before_sensitive", normalize_mark(sensitive[0])),
+        *_join_member("after_sensitive", normalize_mark(sensitive[1])),
     ]
     return "{" + ",".join(members) + "}"
 

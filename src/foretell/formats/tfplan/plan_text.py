@@ -104,7 +104,7 @@ _SENTENCES: Final = {
 }
 _BANNERS: Final = {
     Word.ERRORED: "The plan FAILED, so this is incomplete.",
-    Word.CANCELLED: "The plan was CANCELLED, so this is incomplete.",
+    Word.CANCELED: "The plan was CANCELED, so this is incomplete.",
     Word.INCOMPLETE: "PARTIAL plan",
     Word.NEEDS_ATTENTION: "This plan NEEDS ATTENTION: Foretell does not understand all of it.",
     Word.NO_CHANGES: "No changes.",

@@ -14,7 +14,7 @@ from foretell.formats.secrets.marks import (
     cut_path_at_mark,
     get_member_mark,
     merge_marks,
-    normalise_mark,
+    normalize_mark,
     parse_path_rule,
     read_schema_marks,
     remove_marked_keys,
@@ -234,7 +234,7 @@ class _DocumentMarks:
 
     def _mark_entry(self, entry: Mapping[str, Any]) -> Mark:
         change, type_mark = entry["change"], self._mark_by_type(entry)
-        old, new = (normalise_mark(change.get(f"{side}_sensitive")) for side in ("before", "after"))
+        old, new = (normalize_mark(change.get(f"{side}_sensitive")) for side in ("before", "after"))
         if old != new:
             old, new = share_marks(change.get("before"), change.get("after"), old, new)
         sides = {
@@ -277,7 +277,7 @@ class _DocumentMarks:
         if not isinstance(resource, dict):
             return None
         marked = merge_marks(
-            normalise_mark(resource.get("sensitive_values")), self._mark_by_type(resource)
+            normalize_mark(resource.get("sensitive_values")), self._mark_by_type(resource)
         )
         return {**_PUBLIC_FIELDS, "values": marked, "sensitive_values": REPEATED}
 
@@ -303,7 +303,7 @@ def _mark_invocations(node: Any) -> Mark:
     if not isinstance(node, dict):
         return None
     marks = {key: _mark_invocations(value) for key, value in node.items()}
-    return {**marks, "config_values": normalise_mark(node.get("config_sensitive"))}
+    return {**marks, "config_values": normalize_mark(node.get("config_sensitive"))}
 
 
 def _find_sensitive(holders: Any) -> list[str]:

@@ -146,7 +146,7 @@ class Word(StrEnum):
     """The verdict. The first one that applies wins."""
 
     ERRORED = "errored"
-    CANCELLED = "cancelled"
+    CANCELED = "cancelled"
     INCOMPLETE = "incomplete"
     NEEDS_ATTENTION = "needs-attention"
     DESTRUCTIVE = "destructive"
@@ -164,7 +164,7 @@ class RunOutcome:
 
     exit_code: int | None = None
     errored: bool = False
-    cancelled: bool = False
+    canceled: bool = False
     truncated: bool = False
 
 
@@ -210,8 +210,8 @@ def _choose_word(
 ) -> Word:
     if run.exit_code == 1 or run.errored or plan.errored is True:
         return Word.ERRORED
-    if run.cancelled:
-        return Word.CANCELLED
+    if run.canceled:
+        return Word.CANCELED
     if reasons:
         return Word.INCOMPLETE
     if counts.unknown:

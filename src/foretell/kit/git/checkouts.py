@@ -239,7 +239,7 @@ class Checkouts:
     async def _share_extraction(
         self, key: tuple[Address, str], extract: Callable[[], Coroutine[Any, Any, Path]]
     ) -> Path:
-        """Share one extraction between all callers. Cancelling a caller doesn't cancel it."""
+        """Share one extraction between all callers. Canceling a caller doesn't cancel it."""
         task = self._running.get(key)
         if task is None:
             task = self._running[key] = asyncio.create_task(extract())

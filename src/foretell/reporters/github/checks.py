@@ -14,11 +14,11 @@ from foretell.reporters.github.client import Github
 
 MAX_ANNOTATIONS_PER_CALL = 50
 """GitHub rejects more (REST docs, "Check runs")."""
-CANCELLED = Check(
+CANCELED = Check(
     "Superseded",
     "A newer plan replaced this one before it finished.",
     "",
-    Conclusion.CANCELLED,
+    Conclusion.CANCELED,
 )
 DROPPED = Check(
     "Not planned any more",
@@ -180,7 +180,7 @@ def _convert_conclusion(conclusion: Conclusion | None) -> str:
             return "pending"
         case Conclusion.FAILURE:
             return "failure"
-        case Conclusion.CANCELLED:
+        case Conclusion.CANCELED:
             return "error"
         case Conclusion.SUCCESS | Conclusion.NEUTRAL | Conclusion.SKIPPED:
             return "success"

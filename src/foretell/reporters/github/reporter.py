@@ -33,7 +33,7 @@ from foretell.reporters.check_names import (
     name_target_checks,
 )
 from foretell.reporters.comment import CommentWriter, make_marker
-from foretell.reporters.github.checks import CANCELLED, DROPPED, make_check_writer
+from foretell.reporters.github.checks import CANCELED, DROPPED, make_check_writer
 from foretell.reporters.github.client import Github
 from foretell.reporters.github.comment import GithubComments
 from foretell.reporters.github.forge import Head, find_head
@@ -90,7 +90,7 @@ class GithubReporter:
             path = make_page_path(report.workspace, report.deployment_slug, plan.id)
             report = replace(report, url=self._options.public_url + path)
         with structlog.contextvars.bound_contextvars(plan=plan.id):
-            if plan.request.webhook.neighbours is None:
+            if plan.request.webhook.other_deployment_count is None:
                 _log.warning("report.refused", what="repository", error=_UNCHECKED)
                 return
             async with self._store.begin() as tx:
@@ -210,7 +210,7 @@ class _PlanWriter:
         async with self.store.begin() as tx:
             outdated = await tx.list_outdated_checks(self.thread, self.plan, own=own)
         for previous in outdated:
-            await self._write_check(previous, previous.name, CANCELLED)
+            await self._write_check(previous, previous.name, CANCELED)
 
     async def _write_check(self, previous: ShownCheck, name: str, check: Check) -> None:
         writer = make_check_writer(self.github, self.head.repository)
@@ -223,11 +223,11 @@ class _PlanWriter:
         request, prefix = self.plan.request, self.options.prefix
         limit = self.options.checks_limit
         deployment = choose_deployment_name(report, has_duplicate_name=lease.has_duplicate_name)
-        neighbors = request.webhook.neighbours or 0
-        if not 0 < len(report.targets) <= limit or neighbors >= limit:
+        other_count = request.webhook.other_deployment_count or 0
+        if not 0 < len(report.targets) <= limit or other_count >= limit:
             name = name_plan_check(prefix, deployment, request)
             return [(make_external_id(report, None, request), name, make_plan_check(report))]
-        named = name_target_checks(prefix, report, deployment if neighbors else "")
+        named = name_target_checks(prefix, report, deployment if other_count else "")
         return [
             (make_external_id(report, row, request), name, make_target_check(report, row))
             for name, row in named

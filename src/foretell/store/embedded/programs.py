@@ -5,7 +5,7 @@ others and doesn't recover from `kill -9`, so it's never imported.
 
 PostgreSQL refuses to run as root. If Foretell runs as root, the server gets a user id that no
 other service uses. `initdb` needs an account of the password file: it runs as another unprivileged
-one, and its files are handed over afterwards.
+one, and its files are handed over afterward.
 
 There is no password. The socket uses peer authentication, and only the owner of the
 data folder can connect.
