@@ -8,17 +8,17 @@ service(annotations) := {
 	"spec": {"type": "LoadBalancer"},
 }
 
-seen(object) := {"resource": {"metadata": {}}, "manifest": {"proposed": [object]}}
+make_input(object) := {"resource": {"metadata": {}}, "manifest": {"proposed": [object]}}
 
 test_a_public_load_balancer_is_denied if {
-	count(rule.deny) == 1 with input as seen(service({}))
+	count(rule.deny) == 1 with input as make_input(service({}))
 }
 
 test_an_internal_load_balancer_passes if {
 	annotations := {"networking.gke.io/load-balancer-type": "Internal"}
-	count(rule.deny) == 0 with input as seen(service(annotations))
+	count(rule.deny) == 0 with input as make_input(service(annotations))
 }
 
 test_a_resource_can_allow_public_load_balancers if {
-	count(rule.deny) == 0 with input as seen(service({})) with input.resource.metadata.public as "allowed"
+	count(rule.deny) == 0 with input as make_input(service({})) with input.resource.metadata.public as "allowed"
 }

@@ -2,28 +2,28 @@ package foretell.no_secrets_in_config_maps_test
 
 import data.foretell.no_secrets_in_config_maps as rule
 
-seen(data_of_map) := {"manifest": {"proposed": [{
+make_input(data_of_map) := {"manifest": {"proposed": [{
 	"kind": "ConfigMap",
 	"metadata": {"name": "settings"},
 	"data": data_of_map,
 }]}}
 
 test_the_message_does_not_contain_the_secret if {
-	rule.deny == {"ConfigMap settings: tls looks like a secret"} with input as seen({"tls": "-----BEGIN RSA PRIVATE KEY-----"})
+	rule.deny == {"ConfigMap settings: tls looks like a secret"} with input as make_input({"tls": "-----BEGIN RSA PRIVATE KEY-----"})
 }
 
 test_a_password_in_a_url_is_denied if {
-	count(rule.deny) == 1 with input as seen({"url": "postgres://shop:hunter2@db/shop"})
+	count(rule.deny) == 1 with input as make_input({"url": "postgres://shop:hunter2@db/shop"})
 }
 
 test_a_masked_value_is_denied if {
-	count(rule.deny) == 2 with input as seen({"a": "(sensitive value)", "url": "https://***@host"})
+	count(rule.deny) == 2 with input as make_input({"a": "(sensitive value)", "url": "https://***@host"})
 }
 
 test_a_key_named_password_is_denied if {
-	count(rule.deny) == 1 with input as seen({"DB_PASSWORD": "x"})
+	count(rule.deny) == 1 with input as make_input({"DB_PASSWORD": "x"})
 }
 
 test_other_settings_pass if {
-	count(rule.deny) == 0 with input as seen({"url": "https://shop.example/", "level": "info", "TOKEN": ""})
+	count(rule.deny) == 0 with input as make_input({"url": "https://shop.example/", "level": "info", "TOKEN": ""})
 }
