@@ -54,14 +54,14 @@ def render(
 
 
 def test_unchanged_chart_has_no_changes(render: Render) -> None:
-    result = compare(render(), render(), CompareOptions(current_again=render()))
+    result = compare(render(), render(), CompareOptions(current_second_render=render()))
     assert result.has_changes is False
     assert result.warnings == ("1 field differs on each render",)
 
 
 def test_other_values_of_a_chart(render: Render) -> None:
     values = ("given=hunter2", "replicaCount=3")
-    options = CompareOptions(current_again=render(), proposed_again=render(*values))
+    options = CompareOptions(current_second_render=render(), proposed_second_render=render(*values))
     result = compare(render(), render(*values), options)
     tags = {(change.kind, change.action): change.tags for change in result.changes}
     assert tags.keys() == {

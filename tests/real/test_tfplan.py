@@ -14,7 +14,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.tfplan.compare import compare
 from foretell.formats.tfplan.hash import hash_plan
 from foretell.formats.tfplan.plan import Plan
-from foretell.formats.tfplan.verdict import Word, classify_plan
+from foretell.formats.tfplan.verdict import PlanCategory, classify_plan
 
 KEY = b"k" * 32
 SECRET = "S3cr3t-Value-42"
@@ -136,7 +136,7 @@ def test_a_targeted_plan_is_incomplete_for_every_program(planned) -> None:
     assert (part.incomplete_because, part.counts.create) == (("targeted",), 1)
     planned(configuration, "all", apply=True)
     part = classify_plan(planned(configuration, "part", "-target=terraform_data.a")[1])
-    assert (part.word, part.has_changes) == (Word.INCOMPLETE, None)
+    assert (part.category, part.has_changes) == (PlanCategory.INCOMPLETE, None)
 
 
 @pytest.mark.parametrize("option", ["-refresh=true", "-refresh-only", "-refresh=false", "-destroy"])
@@ -170,7 +170,7 @@ def test_no_changes_agrees_with_the_program(planned) -> None:
     planned(CONFIGURATION, "first", apply=True)
     code, second = planned(CONFIGURATION, "second")
     assert code == 0
-    assert classify_plan(second).word is Word.NO_CHANGES
+    assert classify_plan(second).category is PlanCategory.NO_CHANGES
 
 
 def test_an_invalid_plan_file_has_the_error_of_the_program(tmp_path: Path, program: str) -> None:

@@ -48,14 +48,14 @@ _CURRENT_PREFIX = "the current side: "
 class Manifests:
     """The objects that one side renders, as a stream of YAML or JSON documents.
 
-    `again` is a second render of the same input. Fields that differ between the two are random, and
+    `second_render` has the same input as `text`. Fields that differ between the two are random, and
     don't count as changes. `namespace` is the default namespace. `name` identifies the render in
     errors. `key` is a cache key; by default, the text is hashed. `values` are the renderer's input,
     and `related` has other objects of the same target. Secrets in both are masked in `text` too.
     """
 
     text: str = field(repr=False)
-    again: str | None = field(default=None, repr=False)
+    second_render: str | None = field(default=None, repr=False)
     namespace: str = ""
     name: str = ""
     key: str = ""
@@ -64,7 +64,9 @@ class Manifests:
 
     def digest(self) -> str:
         """Return a cache key for the render, valid in this process."""
-        content = [self.key] if self.key else [self.text, self.again, self.values, self.related]
+        content = (
+            [self.key] if self.key else [self.text, self.second_render, self.values, self.related]
+        )
         return digest("manifests", *content)
 
 
@@ -175,8 +177,8 @@ def _diff(
         options,
         default_namespace=after.namespace,
         current_namespace=before.namespace,
-        current_again=before.again,
-        proposed_again=after.again,
+        current_second_render=before.second_render,
+        proposed_second_render=after.second_render,
         current_source=before.name or "the current side",
         proposed_source=after.name or "the proposed side",
     )

@@ -39,7 +39,7 @@ from foretell.kit.terraform.fingerprints import load_fingerprint, save_fingerpri
 from foretell.kit.terraform.program import find_program
 from foretell.runner.masking import Masker
 from foretell.runner.operations import ERRORED_STATE, Operation, Request, Run
-from foretell.runner.steps import Control, Terraform
+from foretell.runner.steps import RunControl, Terraform
 from foretell.settings import PREFIX, read_settings
 
 _PLAN_HASH: Final = re.compile(r"p2:[0-9a-f]{64}")
@@ -114,7 +114,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         masker.add_input_file(text)
 
     async def plan_and_apply() -> tuple[RunResult, Plan | None]:
-        control = Control(log, stop_timeout, stop_on_signal(on_hangup=True))
+        control = RunControl(log, stop_timeout, stop_on_signal(on_hangup=True))
         terraform = Terraform((str(runtime.path),), folder, environment, masker, control)
         run = Run(request, terraform, key, get_scratch_folder())
         return await run.execute(), run.plan

@@ -25,7 +25,7 @@ from foretell.formats.runner_result import (
 from foretell.inventory.validation import parse_duration
 from foretell.runner.job import Pod, run_job
 from foretell.runner.operations import Operation, Request
-from foretell.runner.steps import Control
+from foretell.runner.steps import RunControl
 
 FAILED: Final = 1
 USAGE_ERROR: Final = 2
@@ -154,7 +154,9 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
         log(f"Job: {job_name}, target: {event_object}")
 
     async def run() -> RunResult:
-        return await run_job(request, pod, os.environ, Control(log, stop_timeout, stop_on_signal()))
+        return await run_job(
+            request, pod, os.environ, RunControl(log, stop_timeout, stop_on_signal())
+        )
 
     raise CommandExit(_write_result(asyncio.run(run()), result))
 

@@ -28,7 +28,7 @@ from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import Rules, redact
 from foretell.formats.tfplan.report import make_summary, write_markdown
 from foretell.formats.tfplan.values import Line
-from foretell.formats.tfplan.verdict import PlanVerdict, Word, classify_plan
+from foretell.formats.tfplan.verdict import PlanCategory, PlanVerdict, classify_plan
 from foretell.kit.output import tail
 from foretell.kit.process import Completed, Limits, run
 from foretell.kit.terraform.fingerprints import save_fingerprint
@@ -36,7 +36,7 @@ from foretell.kit.terraform.plan_key import check_key, read_key_file
 from foretell.kit.terraform.program import PROGRAMS, SHOW_BYTES
 
 _LIMITS: Final = Limits(
-    wall=timedelta(minutes=5), memory_bytes=4 * 2**30, output_bytes=SHOW_BYTES, network=True
+    time_limit=timedelta(minutes=5), memory_bytes=4 * 2**30, output_bytes=SHOW_BYTES, network=True
 )
 _ENVIRONMENT: Final = (
     *("HOME", "TMPDIR", "TF_DATA_DIR", "TF_CLI_CONFIG_FILE", "TF_PLUGIN_CACHE_DIR"),
@@ -269,7 +269,7 @@ def format_plan(plan: Plan, verdict: PlanVerdict, output: Output) -> str:
             console = make_console()
             colors = console.color_system is not None and not console.no_color
             format_line = _color_line if colors else Line.format_plain
-            return f"{format_plan_text(plan, verdict, format_line)}\nVerdict: {verdict.word}\n"
+            return f"{format_plan_text(plan, verdict, format_line)}\nVerdict: {verdict.category}\n"
         case Output.MARKDOWN:
             return write_markdown(plan, verdict)
         case Output.HTML:
@@ -290,7 +290,7 @@ def _color_line(line: Line) -> str:
 
 
 def _choose_exit_code(verdict: PlanVerdict, *, detailed: bool) -> int:
-    if verdict.word in (Word.ERRORED, Word.CANCELED):
+    if verdict.category in (PlanCategory.ERRORED, PlanCategory.CANCELED):
         return FAILED
     return DIFFERENT if detailed and verdict.has_changes is not False else 0
 

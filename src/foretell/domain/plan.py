@@ -58,8 +58,8 @@ class CommitRef:
 class WebhookContext:
     """Options for reporting a plan on GitHub. The server sets them; a request can't.
 
-    `other_deployment_count` counts the other deployments that use the repository. It's None if the repository
-    wasn't verified to belong to the workspace, and then nothing is reported.
+    `other_deployment_count` is the number of other deployments that use the repository. It's None
+    if the repository wasn't verified to belong to the workspace, and then nothing is reported.
 
     If `is_silent`, a new comment is only created for noteworthy results. That is the case if
     several deployments are planned and this one wasn't requested by name. If `is_untouched`, none

@@ -25,7 +25,9 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
         return
     if plan.request.github and not reporters and plan.status is not PlanStatus.COMPUTING:
         # Otherwise, nothing would explain the missing comment.
-        _log.warning("report.nowhere", plan=plan_id, error="no credentials for GitHub are set")
+        _log.warning(
+            "report.no_credentials", plan=plan_id, error="no credentials for GitHub are set"
+        )
     # GitHub keeps every version of a comment, so a secret could never be taken back.
     plan_report = withhold_values(plan_report)
     errors, delays = [], []

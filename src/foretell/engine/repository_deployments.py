@@ -180,7 +180,7 @@ def _uses_any_agent(
         return any(_selects_agent(deployment, agent, matches) for agent in agents)
     except InvalidRequest:
         # The selector needs an environment or a resource, or it is invalid.
-        return _plans_target(deployment, agents, inventory, matches)
+        return _has_plannable_target(deployment, agents, inventory, matches)
 
 
 def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: Matches) -> bool:
@@ -188,7 +188,7 @@ def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: Matches) -
     return matches(deployment.job_agent_selector, scope)
 
 
-def _plans_target(
+def _has_plannable_target(
     deployment: Deployment, agents: Sequence[AgentSpec], inventory: Inventory, matches: Matches
 ) -> bool:
     environments, resources = inventory.environments, inventory.resources
@@ -230,13 +230,15 @@ class _TemplatedAddresses:
         ]
         try:
             for side in self._build_sides(deployment, agents):
-                if await self._renders_to(self.templates, side, repository):
+                if await self._template_refers_to(self.templates, side, repository):
                     return True
         except InvalidRequest:  # an invalid selector, or a variable without a value
             return False
         return False
 
-    async def _renders_to(self, templates: Templates, side: Side, repository: Repository) -> bool:
+    async def _template_refers_to(
+        self, templates: Templates, side: Side, repository: Repository
+    ) -> bool:
         for address in find_templated_addresses(side.agent_config):
             try:
                 if refers_to(

@@ -13,7 +13,7 @@ from foretell.formats.exact_json import parse_embedded
 
 _BASE64 = re.compile(r"[A-Za-z0-9+/\n]{6,}+={0,2}\n*")
 _ENCODED_WORD = re.compile(r"[A-Za-z0-9]{8,}+")
-_BASE64_RUN = re.compile(r"[A-Za-z0-9+/_-]{8,}+={0,2}")
+_BASE64_TEXT = re.compile(r"[A-Za-z0-9+/_-]{8,}+={0,2}")
 _BASE64_BLOCK = re.compile(
     r"(?<![\w+/])[A-Za-z0-9+/]{16,}+(?:\n *+[A-Za-z0-9+/]++(?==*+$))*={0,2}", re.MULTILINE
 )
@@ -70,13 +70,14 @@ def decode_text(value: str) -> EncodedText | None:
 def find_encoded_texts(text: str) -> Iterator[tuple[tuple[int, int], str]]:
     """Yield (span, decoded text) for each part that is text in base64, gzipped base64 or hex."""
     # A word is searched on its own too, because `/` and `-` also separate the parts of a path.
-    runs = {
+    candidates = {
         match.span(): match[0]
-        for pattern in (_BASE64_RUN, _ENCODED_WORD)
+        for pattern in (_BASE64_TEXT, _ENCODED_WORD)
         for match in pattern.finditer(text)
     }
-    for span, run in runs.items():
-        if decoded := unpack_text(run)[: len(run) * _MAX_EXPANSION] or _decode_run(run):
+    for span, candidate in candidates.items():
+        unpacked = unpack_text(candidate)[: len(candidate) * _MAX_EXPANSION]
+        if decoded := unpacked or _decode_hex_or_base64(candidate):
             yield span, decoded
 
 
@@ -93,11 +94,11 @@ def find_base64_blocks(text: str, *, unpack: bool) -> Iterator[tuple[tuple[int, 
             yield block.span(), unpacked[: len(joined) * _MAX_EXPANSION]
 
 
-def _decode_run(run: str) -> str:
+def _decode_hex_or_base64(candidate: str) -> str:
     with suppress(ValueError):
-        return bytes.fromhex(run).decode()
+        return bytes.fromhex(candidate).decode()
     with suppress(ValueError):
-        return b64decode(run + "==", b"-_").decode()
+        return b64decode(candidate + "==", b"-_").decode()
     return ""
 
 

@@ -25,13 +25,13 @@ _GO_ESCAPES = str.maketrans(
 )
 
 
-class Exact(Decimal):
+class ExactNumber(Decimal):
     """A number that remembers its original text."""
 
     __slots__ = ("text",)
     text: str
 
-    def __new__(cls, text: str) -> "Exact":
+    def __new__(cls, text: str) -> "ExactNumber":
         try:
             number = super().__new__(cls, text)
         except InvalidOperation:
@@ -43,7 +43,7 @@ class Exact(Decimal):
 
 
 def loads(document: str | bytes, *, source: str = "the document") -> Any:
-    """Parse JSON. Fractions and very long integers become `Exact`.
+    """Parse JSON. Fractions and very long integers become `ExactNumber`.
 
     Lone surrogates become U+FFFD, as in Go. Raises InvalidRequest with line and column, but without
     quoting the input.
@@ -105,11 +105,13 @@ def _parse(text: str) -> Any:
 
 
 def _decode(text: str, parse_int: Callable[[str], Any]) -> Any:
-    return json.loads(text, parse_float=Exact, parse_int=parse_int, parse_constant=_refuse_constant)
+    return json.loads(
+        text, parse_float=ExactNumber, parse_int=parse_int, parse_constant=_refuse_constant
+    )
 
 
-def _parse_integer(text: str) -> int | Exact:
-    return Exact(text) if len(text) > _MAX_DIGITS or text == "-0" else int(text)
+def _parse_integer(text: str) -> int | ExactNumber:
+    return ExactNumber(text) if len(text) > _MAX_DIGITS or text == "-0" else int(text)
 
 
 def _refuse_constant(name: str) -> Any:
@@ -153,9 +155,9 @@ def _has_html(text: str) -> bool:
 
 
 def _encode(value: Any, *, sort: bool) -> str:
-    """Write JSON with `Exact` numbers, which the standard library doesn't support."""
+    """Write JSON with `ExactNumber` numbers, which the standard library doesn't support."""
     match value:
-        case Exact():
+        case ExactNumber():
             return value.text
         case dict():
             keys = sorted(value) if sort else value
@@ -173,7 +175,7 @@ def format_number(value: Any) -> str:
     """Return a number, boolean or null as JSON."""
     if type(value) is int:
         return str(value)
-    return value.text if isinstance(value, Exact) else json.dumps(value)
+    return value.text if isinstance(value, ExactNumber) else json.dumps(value)
 
 
 def is_same_value(first: Any, second: Any) -> bool:

@@ -29,7 +29,7 @@ DescribeLocation = Callable[[int, int], str]
 """Returns the location of a jq expression, given its rule's index and its index in that rule."""
 
 LIMITS: Final = Limits(
-    wall=timedelta(seconds=5),
+    time_limit=timedelta(seconds=5),
     memory_bytes=512 * 1024**2,
     output_bytes=8 * 1024**2,
     network=False,
@@ -155,9 +155,9 @@ class IgnoreRules:
                 titles.append(_make_title(value))
             return []
         except ProgramStopped as error:
-            wall = self._limits.wall.total_seconds()
+            time_limit = self._limits.time_limit.total_seconds()
             raise InvalidRequest(
-                f"{location}: this jq expression took more than {wall:g} s or "
+                f"{location}: this jq expression took more than {time_limit:g} s or "
                 f"{self._limits.memory_bytes:,} bytes of memory on {_make_title(value)}. Check it "
                 "for an endless loop"
             ) from error

@@ -28,7 +28,7 @@ VARIABLES: Final = frozenset(
 )
 """The variables of every template."""
 LIMITS: Final = Limits(
-    wall=timedelta(seconds=5),
+    time_limit=timedelta(seconds=5),
     memory_bytes=256 * 1024**2,
     output_bytes=32 * 1024**2,
     network=False,
@@ -79,9 +79,9 @@ class Templates:
 
     def _describe_exceeded_limit(self, paths: list[str]) -> str:
         location = paths[0] if len(paths) == 1 else f"{paths[0]}, or another one of this config,"
-        wall = self._limits.wall.total_seconds()
+        time_limit = self._limits.time_limit.total_seconds()
         return (
-            f"template {location} takes too much time or memory: the limits are {wall:g} s, "
+            f"template {location} takes too much time or memory: the limits are {time_limit:g} s, "
             f"{self._limits.memory_bytes:,} bytes of memory and {self._limits.output_bytes:,} "
             "bytes of results; look for a long loop"
         )

@@ -62,7 +62,7 @@ class ProgramStopped(ForetellError):
 
 
 class TimedOut(ProgramStopped):
-    """The child ran longer than `Limits.wall`."""
+    """The child ran longer than `Limits.time_limit`."""
 
 
 class MemoryExceeded(ProgramStopped):
@@ -88,7 +88,7 @@ class Limits:
     `grace`: Terraform releases its lock on SIGINT.
     """
 
-    wall: timedelta
+    time_limit: timedelta
     memory_bytes: int
     output_bytes: int
     network: bool
@@ -259,16 +259,16 @@ class _Child:
         end = asyncio.ensure_future(self._wait(process))
         memory = asyncio.ensure_future(self._watch_memory(process.pid))
         stop = asyncio.ensure_future(self._stop_on_request(process))
-        wall = self.limits.wall.total_seconds()
+        time_limit = self.limits.time_limit.total_seconds()
         try:
             events: set[asyncio.Future[Any]] = {end, memory, self.output_too_large}
-            await asyncio.wait(events, timeout=wall, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(events, timeout=time_limit, return_when=asyncio.FIRST_COMPLETED)
             for failure in (self.output_too_large, memory):
                 if failure.done():
                     failure.result()
             if not end.done():
                 raise TimedOut(
-                    f"{self.name} did not finish within {wall:g} s and was stopped: "
+                    f"{self.name} did not finish within {time_limit:g} s and was stopped: "
                     "raise its timeout, or find out what it's waiting for"
                 )
             return end.result()

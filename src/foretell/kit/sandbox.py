@@ -42,7 +42,7 @@ _START_TIMEOUT: Final = timedelta(seconds=30)
 _REUSE_MEMORY_DIVISOR: Final = 4
 """A child isn't reused if it still holds over a quarter of its memory limit after a call."""
 FUNCTION_LIMITS: Final = Limits(
-    wall=timedelta(seconds=60),
+    time_limit=timedelta(seconds=60),
     memory_bytes=1536 * 1024**2,
     output_bytes=256 * 1024**2,
     network=False,
@@ -71,8 +71,8 @@ class Sandbox:
     """Up to `size` children that call `target` ("package.module:function").
 
     The function takes and returns one JSON value. Children start when they are needed, and stay for
-    later calls. `limits.wall` is the limit of a call, `limits.memory_bytes` of the child's address
-    space (Python alone needs about 30 MB), and `limits.output_bytes` of a result. A child never has
+    later calls. `limits.time_limit` applies to a call, `limits.memory_bytes` to the child's address
+    space (Python alone needs about 30 MB), and `limits.output_bytes` to a result. A child never has
     a network. Use the sandbox in one event loop, and close it there.
     """
 
@@ -88,25 +88,25 @@ class Sandbox:
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    async def call(self, payload: Any, wall: timedelta | None = None) -> Any:
-        """Return the function's result. `wall` can only shorten the limit.
+    async def call(self, payload: Any, time_limit: timedelta | None = None) -> Any:
+        """Return the function's result. `time_limit` can only shorten the limit.
 
         Raises TargetFailed if the function raises. Raises TimedOut, MemoryExceeded, OutputTooLarge
         or ChildDied if the child was stopped: the same payload will fail again.
         """
         request = json.dumps(payload, default=_encode_mapping).encode()
-        response = json.loads(await self._send_request(request, self._target, wall))
+        response = json.loads(await self._send_request(request, self._target, time_limit))
         if "failure" in response:
             self._raise_failure(self._target, response["failure"])
         return response["value"]
 
     async def _send_request(
-        self, request: bytes, name: str, wall: timedelta | None = None
+        self, request: bytes, name: str, time_limit: timedelta | None = None
     ) -> bytes:
         async with self._acquire_child() as child:
             child.name = name
             return await child.send_request(
-                request, min(wall or self._limits.wall, self._limits.wall)
+                request, min(time_limit or self._limits.time_limit, self._limits.time_limit)
             )
 
     async def aclose(self) -> None:
@@ -210,7 +210,7 @@ class _Child:
         """The name of its current task, for messages."""
         self._process: asyncio.subprocess.Process | None = None
 
-    async def send_request(self, request: bytes, wall: timedelta) -> bytes:
+    async def send_request(self, request: bytes, time_limit: timedelta) -> bytes:
         if self._process is None or self._process.returncode is not None:
             self._process = await self._start()
             ready = json.loads(
@@ -219,7 +219,7 @@ class _Child:
             if "failure" in ready:
                 reason = "{type}: {message}".format_map(ready["failure"])
                 raise ChildDied(f"{self._target} could not be loaded: {reason}")
-        return await self._wait_within(wall, self._exchange(self._process, request))
+        return await self._wait_within(time_limit, self._exchange(self._process, request))
 
     def uses_too_much_memory(self) -> bool:
         """Return whether it holds so much memory that it should be replaced."""
@@ -239,7 +239,7 @@ class _Child:
 
     async def _start(self) -> asyncio.subprocess.Process:
         limits = self._limits
-        cpu_seconds = math.ceil(limits.wall.total_seconds())
+        cpu_seconds = math.ceil(limits.time_limit.total_seconds())
         numbers = (
             limits.memory_bytes,
             cpu_seconds,
@@ -256,13 +256,13 @@ class _Child:
             start_new_session=True,
         )
 
-    async def _wait_within(self, wall: timedelta, work: Awaitable[bytes]) -> bytes:
+    async def _wait_within(self, time_limit: timedelta, work: Awaitable[bytes]) -> bytes:
         try:
-            async with asyncio.timeout(wall.total_seconds()):
+            async with asyncio.timeout(time_limit.total_seconds()):
                 return await work
         except TimeoutError as error:
             raise TimedOut(
-                f"{self.name} did not answer within {wall.total_seconds():g} s and was killed"
+                f"{self.name} did not answer within {time_limit.total_seconds():g} s and was killed"
             ) from error
 
     async def _exchange(self, process: asyncio.subprocess.Process, request: bytes) -> bytes:

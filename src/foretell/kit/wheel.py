@@ -12,7 +12,9 @@ from foretell.domain.errors import Unavailable
 from foretell.kit.output import tail
 from foretell.kit.process import Limits, ProgramStopped, run
 
-_LIMITS = Limits(wall=timedelta(minutes=10), memory_bytes=2**30, output_bytes=2**20, network=True)
+_LIMITS = Limits(
+    time_limit=timedelta(minutes=10), memory_bytes=2**30, output_bytes=2**20, network=True
+)
 _PIP_INSTALL = ("install", "--disable-pip-version-check", "--ignore-requires-python", "--retries=1")
 
 

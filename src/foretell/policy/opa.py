@@ -215,7 +215,7 @@ def _build_query(module: Module) -> str:
 def _describe_error(error: ForetellError) -> str:
     match error:
         case TimedOut():
-            return f"timed out after {LIMITS.wall.total_seconds():g} s"
+            return f"timed out after {LIMITS.time_limit.total_seconds():g} s"
         case MemoryExceeded():
             return f"needs more than {LIMITS.memory_bytes // 2**30} GiB of memory"
         case _:

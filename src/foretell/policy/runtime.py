@@ -28,7 +28,7 @@ from foretell.kit.wheel import unpack_wheel
 _log = structlog.get_logger()
 
 LIMITS: Final = Limits(
-    wall=timedelta(seconds=5),
+    time_limit=timedelta(seconds=5),
     memory_bytes=1024**3,
     output_bytes=32 * 1024**2,
     network=False,

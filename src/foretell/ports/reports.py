@@ -50,7 +50,7 @@ class Lease:
 
 
 @dataclass(frozen=True, slots=True)
-class ShownCheck:
+class PublishedCheck:
     """A check run or commit status.
 
     `check_id` is None for a status, and until GitHub has created the check run. `digest` is the
@@ -77,10 +77,10 @@ class ReportTx(Protocol):
     ) -> Lease | None:
         """Register the plan and acquire the lease. Returns None if another reporter holds it."""
 
-    async def get_shown_head(self, plan: Plan) -> str:
-        """Return the head of the pull request when the plan first got the lease.
+    async def get_reported_commit(self, plan: Plan) -> str:
+        """Return the pull request's head commit at the time that the plan was first reported.
 
-        Returns "" before that, and if a newer plan was shown.
+        Returns "" before that, and if a newer plan was reported.
         """
 
     async def renew_lease(
@@ -92,18 +92,20 @@ class ReportTx(Protocol):
 
     async def save_comment(self, thread: Thread, comment_id: int | None, digest: str) -> None: ...
 
-    async def claim_check(self, thread: Thread, plan: Plan, external_id: str) -> ShownCheck | None:
+    async def claim_check(
+        self, thread: Thread, plan: Plan, external_id: str
+    ) -> PublishedCheck | None:
         """Return the check of the thread's commit, None if a newer plan owns it."""
 
-    async def save_check(self, thread: Thread, check: ShownCheck) -> None: ...
+    async def save_check(self, thread: Thread, check: PublishedCheck) -> None: ...
 
     async def list_outdated_checks(
-        self, thread: Thread, plan: Plan, *, own: bool
-    ) -> Sequence[ShownCheck]:
+        self, thread: Thread, plan: Plan, *, of_this_plan: bool
+    ) -> Sequence[PublishedCheck]:
         """Return the open checks of older plans for other commits, sorted by name.
 
-        If `own`, return the open checks of this plan instead.
+        If `of_this_plan`, return the open checks of this plan instead.
         """
 
-    async def list_dropped_checks(self, thread: Thread, plan: Plan) -> Sequence[ShownCheck]:
+    async def list_dropped_checks(self, thread: Thread, plan: Plan) -> Sequence[PublishedCheck]:
         """Return the checks of the thread's commit that only older plans have, sorted by name."""

@@ -19,7 +19,7 @@ from foretell.kit.terraform.program import QUIET
 from foretell.runner.masking import Masker, find_marked_strings
 from foretell.runner.operations import Operation, Request, Run
 from foretell.runner.provisioners import MODULE_SUFFIXES
-from foretell.runner.steps import Control, RunFailed, Terraform
+from foretell.runner.steps import RunControl, RunFailed, Terraform
 
 _ROOT_MODULE: Final = "main.tf.json"
 _VARIABLES: Final = "terraform.tfvars.json"
@@ -42,7 +42,7 @@ class Pod:
 
 
 async def run_job(
-    request: Request, pod: Pod, environment: Mapping[str, str], control: Control
+    request: Request, pod: Pod, environment: Mapping[str, str], control: RunControl
 ) -> RunResult:
     """Run the operation and return its result, even if it fails."""
     try:
@@ -54,7 +54,7 @@ async def run_job(
     return structs.replace(result, image=Image(pod.image, pod.providers.is_dir()))
 
 
-def _prepare(request: Request, pod: Pod, inherited: Mapping[str, str], control: Control) -> Run:
+def _prepare(request: Request, pod: Pod, inherited: Mapping[str, str], control: RunControl) -> Run:
     _check_module(pod.module)
     command = _find_runtime(pod.command[0]), *pod.command[1:]
     root = pod.workdir / "root"
@@ -116,7 +116,7 @@ def _read_object(file: Path) -> Mapping[str, Any]:
         raise InvalidRequest(f"{file.name} is not JSON: {error}") from None
 
 
-def _filter_environment(inherited: Mapping[str, str], control: Control) -> dict[str, str]:
+def _filter_environment(inherited: Mapping[str, str], control: RunControl) -> dict[str, str]:
     restricted = {name for name in inherited if name.startswith(_RESTRICTED_PREFIXES)}
     if dropped := restricted - _ALLOWED_VARIABLES:
         control.log(f"Ignoring environment variables: {', '.join(sorted(dropped))}")

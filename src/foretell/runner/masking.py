@@ -124,8 +124,8 @@ def _find_sensitive_values(plan: Plan) -> Iterator[str]:
 
 
 def _is_secret(name: str, value: str, names: Names) -> bool:
-    is_unusual_input = name.startswith("TF_VAR_") and not is_harmless(value)
-    return is_unusual_input or names.is_secret(name, is_variable=True)
+    may_be_secret_input = name.startswith("TF_VAR_") and not is_harmless(value)
+    return may_be_secret_input or names.is_secret(name, is_variable=True)
 
 
 def _count_bytes(text: str) -> int:

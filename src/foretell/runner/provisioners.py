@@ -18,8 +18,8 @@ _JSON_ESCAPE: Final = re.compile(r"\\u([0-9a-fA-F]{4})")
 def find_provisioned(plan: Plan, root: Path, data_dir: Path) -> list[str]:
     """Return the addresses of the created and deleted objects that may have a provisioner.
 
-    The list can be too long: a plan doesn't say whether a provisioner runs on creation or on
-    deletion. `root` is the root module, and `data_dir` its `.terraform`.
+    The list can have false positives: a plan doesn't say whether a provisioner runs on creation or
+    on deletion. `root` is the root module, and `data_dir` its `.terraform`.
     """
     configured = dict(_list_resources(get_member(plan.document, "configuration", "root_module")))
     in_removed_block = _has_provisioner_in_removed_block(root, data_dir)

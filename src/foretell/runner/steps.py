@@ -36,7 +36,7 @@ class RunFailed(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Control:
+class RunControl:
     """The log and the stop signal of a run.
 
     When `stopping` is set, the runtime gets SIGTERM, and SIGKILL after `stop_timeout`.
@@ -55,7 +55,7 @@ class Terraform:
     folder: Path
     environment: Mapping[str, str]
     masker: Masker
-    control: Control
+    control: RunControl
     steps: list[Step] = field(default_factory=list)
 
     async def run_step(self, name: str, *arguments: str) -> Completed:

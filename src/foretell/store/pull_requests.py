@@ -14,7 +14,7 @@ from foretell.formats.pull_request.event import (
     PullRequestEvent,
 )
 from foretell.ports import Delivery, PullRequestState
-from foretell.ports.reports import Lease, ShownCheck, Thread
+from foretell.ports.reports import Lease, PublishedCheck, Thread
 from foretell.store.codec import decode, dump
 from foretell.store.rows import read_plan
 from foretell.store.session import Json, Row, Session
@@ -129,7 +129,7 @@ class Reports(Session):
         newest, *columns = row
         return Lease(newest == plan.id, *columns)
 
-    async def get_shown_head(self, plan: Plan) -> str:
+    async def get_reported_commit(self, plan: Plan) -> str:
         ref = plan.request.github
         if ref is None or ref.pr_number is None:
             return ""
@@ -153,7 +153,9 @@ class Reports(Session):
         values = {**_make_thread_values(thread), "comment_id": comment_id, "digest": digest}
         await self.send("save_comment", values)
 
-    async def claim_check(self, thread: Thread, plan: Plan, external_id: str) -> ShownCheck | None:
+    async def claim_check(
+        self, thread: Thread, plan: Plan, external_id: str
+    ) -> PublishedCheck | None:
         values = {
             **_make_thread_values(thread),
             **_make_plan_values(plan),
@@ -161,25 +163,25 @@ class Reports(Session):
             "external_id": external_id,
         }
         row = await self.fetch_first("claim_check", values)
-        return ShownCheck(*row) if row else None
+        return PublishedCheck(*row) if row else None
 
-    async def save_check(self, thread: Thread, check: ShownCheck) -> None:
+    async def save_check(self, thread: Thread, check: PublishedCheck) -> None:
         await self.send("save_check", {**_make_thread_values(thread), **asdict(check)})
 
     async def list_outdated_checks(
-        self, thread: Thread, plan: Plan, *, own: bool
-    ) -> Sequence[ShownCheck]:
+        self, thread: Thread, plan: Plan, *, of_this_plan: bool
+    ) -> Sequence[PublishedCheck]:
         values = {
             **_make_thread_values(thread),
             **_make_plan_values(plan),
             "commit": thread.commit,
-            "own": own,
+            "of_this_plan": of_this_plan,
         }
-        return [ShownCheck(*row) for row in await self.fetch_rows("outdated_checks", values)]
+        return [PublishedCheck(*row) for row in await self.fetch_rows("outdated_checks", values)]
 
-    async def list_dropped_checks(self, thread: Thread, plan: Plan) -> Sequence[ShownCheck]:
+    async def list_dropped_checks(self, thread: Thread, plan: Plan) -> Sequence[PublishedCheck]:
         values = {**_make_thread_values(thread), **_make_plan_values(plan), "commit": thread.commit}
-        return [ShownCheck(*row) for row in await self.fetch_rows("dropped_checks", values)]
+        return [PublishedCheck(*row) for row in await self.fetch_rows("dropped_checks", values)]
 
 
 def _make_thread_values(thread: Thread) -> Mapping[str, Any]:

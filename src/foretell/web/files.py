@@ -59,7 +59,7 @@ def write_terraform_file(plan: Plan, verdict: PlanVerdict) -> str:
     return _render_file(
         "terraform.html",
         highlights={"Replaced": replaced} if replaced else {},
-        verdict=verdict.word.value,
+        verdict=verdict.category.value,
         counts=format_counts(verdict),
         columns=CHANGE_COLUMNS,
         rows=list(list_linked_rows(plan)),

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import DeploymentId
-from foretell.ports.reports import ShownCheck, Thread
+from foretell.ports.reports import PublishedCheck, Thread
 from tests.contract.store.world import MINUTE, NOW, ODD, StoreTests, World, new_id
 
 HELD = timedelta(minutes=5)
@@ -109,8 +109,8 @@ class ReportTests(StoreTests):
         older, thread = world.new_plan(pr=7), thread_of(world)
         newer = world.new_plan(pr=7, at=NOW + MINUTE)
         async with world.store.begin() as tx:
-            assert await tx.claim_check(thread, older, "x") == ShownCheck("x", "c1")
-            check = ShownCheck("x", "c1", ODD, 2**40, "d", is_open=True)
+            assert await tx.claim_check(thread, older, "x") == PublishedCheck("x", "c1")
+            check = PublishedCheck("x", "c1", ODD, 2**40, "d", is_open=True)
             await tx.save_check(thread, check)
             assert await tx.claim_check(thread, newer, "x") == check
             assert await tx.claim_check(thread, older, "x") is None
@@ -122,7 +122,7 @@ class ReportTests(StoreTests):
         async with world.store.begin() as tx:
             for name in ("b", "a", "still"):
                 await tx.claim_check(thread, older, name)
-                await tx.save_check(thread, ShownCheck(name, "c1", name, 1, "d"))
+                await tx.save_check(thread, PublishedCheck(name, "c1", name, 1, "d"))
             await tx.claim_check(thread, newer, "still")
             assert [
                 dropped_check.name for dropped_check in await tx.list_dropped_checks(thread, newer)
@@ -137,12 +137,12 @@ class ReportTests(StoreTests):
         thread = replace(thread_of(world), owner=owner, repo=repo)
         newer = world.new_plan(pr=7, at=NOW + MINUTE)
         async with world.store.begin() as tx:
-            assert await tx.get_shown_head(older) == ""
+            assert await tx.get_reported_commit(older) == ""
             await tx.acquire_lease(thread, older, "a", NOT_HELD)
             await tx.acquire_lease(replace(thread, commit="c2"), older, "a", NOT_HELD)
-            assert await tx.get_shown_head(older) == "c1"
+            assert await tx.get_reported_commit(older) == "c1"
             await tx.acquire_lease(replace(thread, commit="c3"), newer, "a", NOT_HELD)
-            assert [await tx.get_shown_head(plan) for plan in (older, newer)] == ["", "c3"]
+            assert [await tx.get_reported_commit(plan) for plan in (older, newer)] == ["", "c3"]
 
     async def test_open_checks_of_older_commits_are_found_until_they_end(
         self, world: World
@@ -153,15 +153,15 @@ class ReportTests(StoreTests):
             for name in ("b", "a", "done"):
                 await tx.claim_check(first, older, name)
                 await tx.save_check(
-                    first, ShownCheck(name, "c1", name, 1, "d", is_open=name != "done")
+                    first, PublishedCheck(name, "c1", name, 1, "d", is_open=name != "done")
                 )
             await tx.claim_check(second, newer, "a")
-            await tx.save_check(second, ShownCheck("a", "c2", "a", 2, "d", is_open=True))
-            outdated = await tx.list_outdated_checks(second, newer, own=False)
+            await tx.save_check(second, PublishedCheck("a", "c2", "a", 2, "d", is_open=True))
+            outdated = await tx.list_outdated_checks(second, newer, of_this_plan=False)
             assert [(check.name, check.commit) for check in outdated] == [("a", "c1"), ("b", "c1")]
-            assert await tx.list_outdated_checks(first, older, own=False) == []
-            own = await tx.list_outdated_checks(first, older, own=True)
+            assert await tx.list_outdated_checks(first, older, of_this_plan=False) == []
+            own = await tx.list_outdated_checks(first, older, of_this_plan=True)
             assert [check.name for check in own] == ["a", "b"]
             for check in own:
                 await tx.save_check(first, replace(check, is_open=False))
-            assert await tx.list_outdated_checks(second, newer, own=False) == []
+            assert await tx.list_outdated_checks(second, newer, of_this_plan=False) == []

@@ -103,7 +103,7 @@ async def test_a_random_value_that_is_the_same_twice_by_chance_is_still_found(
     helm.chmod(0o755)
     inputs = Inputs(Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), {})
     rendered = await Renderer().render(HelmProgram(helm, "v3"), inputs)
-    assert rendered.again != rendered.text
+    assert rendered.second_render != rendered.text
 
 
 async def test_values_are_passed_to_helm_without_a_file(tmp_path: Path) -> None:

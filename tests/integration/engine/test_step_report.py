@@ -49,7 +49,7 @@ async def test_a_plan_without_a_reporter_is_logged(world: World) -> None:
         await world.run(Step.INVOKE)
         await world.run(Step.SETTLE)
         await world.run(Step.REPORT)
-    assert [line["plan"] for line in lines if line["event"] == "report.nowhere"] == [plan.id]
+    assert [line["plan"] for line in lines if line["event"] == "report.no_credentials"] == [plan.id]
 
 
 async def test_a_plan_without_github_logs_no_missing_credentials(world: World) -> None:

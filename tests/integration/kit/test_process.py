@@ -13,7 +13,9 @@ from foretell.kit.process import Limits, run
 from foretell.kit.scratch import OWNER
 
 MIB = 1024**2
-LIMITS = Limits(wall=timedelta(seconds=20), memory_bytes=256 * MIB, output_bytes=MIB, network=True)
+LIMITS = Limits(
+    time_limit=timedelta(seconds=20), memory_bytes=256 * MIB, output_bytes=MIB, network=True
+)
 
 
 def python(source: str, *arguments: str) -> list[str]:
@@ -98,7 +100,7 @@ async def test_too_much_output_is_an_error(descriptor: int) -> None:
 
 async def test_a_timeout_kills_grandchildren_too(fifo: Path) -> None:
     ids = asyncio.ensure_future(read_fifo(fifo))
-    short = limits(wall=timedelta(seconds=1), grace=timedelta(milliseconds=200))
+    short = limits(time_limit=timedelta(seconds=1), grace=timedelta(milliseconds=200))
     with pytest.raises(process.TimedOut, match=r"did not finish within 1 s.*raise its timeout"):
         await run(python(FAMILY, str(fifo)), limits=short)
     async with asyncio.timeout(5):
@@ -194,7 +196,7 @@ async def test_a_missing_program_is_an_error_with_a_solution(tmp_path: Path) -> 
 async def test_errors_do_not_contain_arguments() -> None:
     cases = [
         (["/nowhere/nosuch", "canary"], LIMITS),
-        (python("while True: pass", "canary"), limits(wall=timedelta(milliseconds=50))),
+        (python("while True: pass", "canary"), limits(time_limit=timedelta(milliseconds=50))),
         (python("print('x' * 2000000)", "canary"), LIMITS),
     ]
     for argv, allowed in cases:

@@ -16,7 +16,9 @@ from foretell.kit.sandbox import ChildDied, FunctionSandbox, Sandbox, TargetFail
 from foretell.kit.scratch import OWNER
 
 MIB = 1024**2
-LIMITS = Limits(wall=timedelta(seconds=10), memory_bytes=128 * MIB, output_bytes=MIB, network=False)
+LIMITS = Limits(
+    time_limit=timedelta(seconds=10), memory_bytes=128 * MIB, output_bytes=MIB, network=False
+)
 IN_CHILD = "builtins:eval"
 
 
@@ -54,13 +56,13 @@ async def test_exceptions_are_returned_and_the_child_goes_on(evaluate: Sandbox) 
 
 async def test_an_endless_call_is_killed_and_the_next_call_works(evaluate: Sandbox) -> None:
     with pytest.raises(process.TimedOut, match=r"builtins:eval did not answer within 0\.3 s"):
-        await evaluate.call("10 ** 10 ** 9", wall=timedelta(seconds=0.3))
+        await evaluate.call("10 ** 10 ** 9", time_limit=timedelta(seconds=0.3))
     assert await evaluate.call("1 + 1") == 2
 
 
 async def test_the_child_limits_its_own_cpu_time(evaluate: Sandbox) -> None:
     limits = "__import__('resource').getrlimit(__import__('resource').RLIMIT_CPU)[0]"
-    assert 0 < await evaluate.call(limits) <= LIMITS.wall.total_seconds() + 2
+    assert 0 < await evaluate.call(limits) <= LIMITS.time_limit.total_seconds() + 2
 
 
 async def test_memory_is_limited(evaluate: Sandbox) -> None:

@@ -111,8 +111,8 @@ async def test_objects_move_with_the_namespace_of_their_side(tools: AgentTools) 
 
 async def test_random_values_are_no_change(tools: AgentTools) -> None:
     template = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {id: %s}\n"
-    current = Manifests(template % "k2Jf81mQ", again=template % "Zp0vT3xL")
-    proposed = Manifests(template % "9wHs5bRd", again=template % "uE7cY2nA")
+    current = Manifests(template % "k2Jf81mQ", second_render=template % "Zp0vT3xL")
+    proposed = Manifests(template % "9wHs5bRd", second_render=template % "uE7cY2nA")
     assert (await compare(tools, current, proposed)).result.has_changes is False
 
 

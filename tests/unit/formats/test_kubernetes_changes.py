@@ -433,7 +433,7 @@ def _rendered(password: str, checksum: str, replicas: int = 1) -> str:
 def test_random_values_are_no_change_and_have_a_tag() -> None:
     result = compare(
         *(_rendered("one", "h1"), _rendered("two", "h2")),
-        CompareOptions(current_again=_rendered("three", "h3")),
+        CompareOptions(current_second_render=_rendered("three", "h3")),
     )
     assert {change.kind: (change.action, change.tags) for change in result.changes} == {
         "Secret": (Action.NO_OP, ("non-deterministic: data.password",)),
@@ -451,7 +451,7 @@ def test_change_beside_a_random_value_is_shown() -> None:
     result = compare(
         _rendered("one", "h1"),
         _rendered("two", "h2", replicas=2),
-        CompareOptions(proposed_again=_rendered("three", "h3", replicas=2)),
+        CompareOptions(proposed_second_render=_rendered("three", "h3", replicas=2)),
     )
     modified = [change for change in result.changes if change.action is Action.MODIFY]
     assert [(item.kind, item.additions, item.deletions) for item in modified] == [
@@ -464,7 +464,7 @@ def test_second_render_may_have_several_files() -> None:
     def files(password: str) -> list[tuple[str | bytes, str]]:
         return [(stream(config_map("a", p=password)), "a"), (stream(config_map("b")), "b")]
 
-    result = compare(files("1"), files("2"), CompareOptions(proposed_again=files("3")))
+    result = compare(files("1"), files("2"), CompareOptions(proposed_second_render=files("3")))
     assert not result.has_changes
 
 

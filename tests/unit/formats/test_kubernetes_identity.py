@@ -109,7 +109,7 @@ def test_warns_if_only_one_side_names_the_namespace() -> None:
 def test_objects_without_namespace_move_with_their_release() -> None:
     bare = config_map("c", **BODY)
     bare["metadata"] = {"name": "c"}
-    again = {"current_again": stream(bare), "proposed_again": stream(bare)}
+    again = {"current_second_render": stream(bare), "proposed_second_render": stream(bare)}
     result = diff([bare], [bare], default_namespace="b", current_namespace="a", **again)
     assert [(str(change.action), change.namespace, change.tags) for change in result.changes] == [
         ("delete", "a", ("moved to namespace b",)),
@@ -278,8 +278,8 @@ def compare_renders(
 ) -> Comparison:
     """Render each side anew each time, `twice` on the sides that it names."""
     options = CompareOptions(
-        current_again=stream(*before()) if twice in ("both", "current") else None,
-        proposed_again=stream(*after()) if twice in ("both", "proposed") else None,
+        current_second_render=stream(*before()) if twice in ("both", "current") else None,
+        proposed_second_render=stream(*after()) if twice in ("both", "proposed") else None,
     )
     return compare(stream(*before()), stream(*after()), options)
 
@@ -325,7 +325,7 @@ def test_change_of_an_object_with_a_random_name_is_shown(name: Name) -> None:
 
 def test_short_random_part_that_is_equal_in_two_renders_by_chance_is_no_change() -> None:
     renders = [stream(pod(f"web-{number}")) for number in (42, 42, 7, 93)]
-    options = CompareOptions(current_again=renders[1], proposed_again=renders[3])
+    options = CompareOptions(current_second_render=renders[1], proposed_second_render=renders[3])
     assert compare(renders[0], renders[2], options).has_changes is False
 
 
@@ -360,14 +360,14 @@ def test_time_in_a_name_is_no_change() -> None:
         stream(pod(f"web-{time}"))
         for time in ("20261130-235959", "20261201-081500", "20261201-081501")
     )
-    assert compare(live, first, CompareOptions(proposed_again=again)).has_changes is False
+    assert compare(live, first, CompareOptions(proposed_second_render=again)).has_changes is False
 
 
 def test_object_that_only_some_renders_have_is_neither_added_nor_deleted() -> None:
     both, only_a = stream(config_map("a"), config_map("b")), stream(config_map("a"))
     for before, after, options in (
-        (both, only_a, CompareOptions(current_again=only_a)),
-        (only_a, both, CompareOptions(proposed_again=only_a)),
+        (both, only_a, CompareOptions(current_second_render=only_a)),
+        (only_a, both, CompareOptions(proposed_second_render=only_a)),
     ):
         result = compare(before, after, options)
         assert (
@@ -382,7 +382,7 @@ def test_object_that_only_some_renders_have_is_neither_added_nor_deleted() -> No
         assert result.warnings == (
             "it is unknown whether ConfigMap/n/b changes: it is missing from some renders",
         )
-    seldom = CompareOptions(current_again=both, proposed_again=both)
+    seldom = CompareOptions(current_second_render=both, proposed_second_render=both)
     assert compare(only_a, both, seldom).has_changes is False
 
 
@@ -482,8 +482,8 @@ def test_random_names_are_numbered() -> None:
 
     def modified(last: str) -> list[str]:
         again = CompareOptions(
-            current_again=rendered("d1x2y", "e3z4w", "f5v6u"),
-            proposed_again=rendered("k1x2y", "i3z4w", "h5v6u", last=last),
+            current_second_render=rendered("d1x2y", "e3z4w", "f5v6u"),
+            proposed_second_render=rendered("k1x2y", "i3z4w", "h5v6u", last=last),
         )
         after = rendered("x1x2y", "w3z4w", "q5v6u", last=last)
         result = compare(rendered("c1x2y", "a3z4w", "b5v6u"), after, again)
@@ -506,10 +506,10 @@ def test_a_change_beside_a_random_word_of_the_same_text_shows(
 ) -> None:
     text = "token=%s\nmode: %s\nsince: Thu 17 Dec %s\n"
     options = CompareOptions(
-        current_again=(
+        current_second_render=(
             _config(text % ("Zp0vT3xL", "slow", "10:00:01")) if is_before_rendered_again else None
         ),
-        proposed_again=_config(text % ("uE7cY2nA", mode, "10:00:02")),
+        proposed_second_render=_config(text % ("uE7cY2nA", mode, "10:00:02")),
     )
     before = _config((text % ("k2Jf81mQ", "slow", "10:00:00")).replace("Thu 17", "Wed 16"))
     result = compare(before, _config(text % ("9wHs5bRd", mode, "10:00:01")), options)
@@ -524,7 +524,7 @@ def test_equal_lines_of_random_certificates_are_no_change() -> None:
         )
 
     options = CompareOptions(
-        current_again=certificate("B", "X"), proposed_again=certificate("D", "Y")
+        current_second_render=certificate("B", "X"), proposed_second_render=certificate("D", "Y")
     )
     assert compare(certificate("A", "X"), certificate("C", "Y"), options).has_changes is False
 
@@ -535,7 +535,8 @@ def test_a_change_beside_a_random_word_of_a_secret_shows(mode: str, has_changes:
         return stream(secret(stringData={"app.ini": f"token = {random}\nmode = {mode}\n"}))
 
     options = CompareOptions(
-        current_again=render("Zp0vT3xL", "slow"), proposed_again=render("uE7cY2nA", mode)
+        current_second_render=render("Zp0vT3xL", "slow"),
+        proposed_second_render=render("uE7cY2nA", mode),
     )
     result = compare(render("k2Jf81mQ", "slow"), render("9wHs5bRd", mode), options)
     assert result.has_changes is has_changes
@@ -543,18 +544,21 @@ def test_a_change_beside_a_random_word_of_a_secret_shows(mode: str, has_changes:
 
 
 def test_random_punctuation_is_no_change() -> None:
-    options = CompareOptions(current_again=_config("x;'a7\"k"), proposed_again=_config(" 'p\"&0f"))
+    options = CompareOptions(
+        current_second_render=_config("x;'a7\"k"), proposed_second_render=_config(" 'p\"&0f")
+    )
     assert compare(_config(";k2 Jf&"), _config("'9\"wHs5"), options).has_changes is False
 
 
 def test_random_keys_are_no_change_but_their_removal_is() -> None:
     options = CompareOptions(
-        current_again=_config("1", "k-9wHs5b"), proposed_again=_config("1", "k-uE7cY2")
+        current_second_render=_config("1", "k-9wHs5b"),
+        proposed_second_render=_config("1", "k-uE7cY2"),
     )
     before, after = _config("1", "k-Zp0vT3"), _config("1", "k-k2Jf81")
     assert compare(before, after, options).has_changes is False
     without = _config("1", "other")
-    removed = compare(before, without, replace(options, proposed_again=without))
+    removed = compare(before, without, replace(options, proposed_second_render=without))
     assert removed.has_changes is True
 
 
@@ -563,7 +567,9 @@ def test_a_copy_of_a_secret_stays_masked_beside_a_random_word() -> None:
         value = f"Birch-Saddle-77 {random}"
         return f"{stream(secret(stringData={'a': value}))}---\n{_config(f'login {value} now')}"
 
-    options = CompareOptions(current_again=render("Zp0vT3xL"), proposed_again=render("uE7cY2nA"))
+    options = CompareOptions(
+        current_second_render=render("Zp0vT3xL"), proposed_second_render=render("uE7cY2nA")
+    )
     result = compare(render("k2Jf81mQ"), render("9wHs5bRd").replace("now", "soon"), options)
     assert "Birch-Saddle" not in result.current + result.proposed + result.diff
 

@@ -213,7 +213,7 @@ def test_renamed_secret_is_compared_by_its_values() -> None:
 
 def test_random_value_of_a_secret_is_masked() -> None:
     once, again = (stream(secret(stringData={"p": text})) for text in ("s3cr3t", "hunter"))
-    result = compare(once, again, CompareOptions(proposed_again=once))
+    result = compare(once, again, CompareOptions(proposed_second_render=once))
     assert not result.has_changes
     assert not [canary for canary in CANARIES if canary in repr(result)]
 

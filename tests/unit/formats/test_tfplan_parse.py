@@ -27,7 +27,7 @@ def test_parses_text_bytes_and_dicts_alike() -> None:
     plans = parse(text), parse(text.encode()), parse(source)
     assert plans[0] == plans[1] == plans[2]
     assert len({hash_plan(plan, KEY) for plan in plans}) == 1
-    assert classify_plan(plans[2]).word == "changes"
+    assert classify_plan(plans[2]).category == "changes"
     assert "a.b" in write_markdown(redact(plans[2]), classify_plan(plans[2]))
 
 

@@ -5,7 +5,7 @@ from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.report import make_summary
 from foretell.formats.tfplan.result import make_plan_result
-from foretell.formats.tfplan.verdict import RunOutcome, Word, classify_plan, count
+from foretell.formats.tfplan.verdict import PlanCategory, RunOutcome, classify_plan, count
 from tests.unit.formats.plan_samples import change, output, plan, real
 
 SAME = ({"v": 1}, {"v": 1})
@@ -51,12 +51,15 @@ def test_data_sources_are_never_destroyed() -> None:
     parsed = plan(change("data.a.b", "delete", {"v": 1}, mode="data"), applyable=False)
     assert counted(change("data.a.b", "delete", mode="data")) == {}
     assert not classify_plan(parsed).destructive
-    assert classify_plan(parsed).word is Word.NO_CHANGES
+    assert classify_plan(parsed).category is PlanCategory.NO_CHANGES
 
 
 def test_a_removed_data_source_is_no_change() -> None:
     parsed = plan(change("data.a.b", "delete", {"v": 1}, mode="data"), applyable=True)
-    assert (classify_plan(parsed).word, classify_plan(parsed).notes) == (Word.NO_CHANGES, ())
+    assert (classify_plan(parsed).category, classify_plan(parsed).notes) == (
+        PlanCategory.NO_CHANGES,
+        (),
+    )
     assert make_plan_result(parsed).result.resources == ()
     assert make_summary(redact(parsed), classify_plan(parsed))["changes"] == []
     assert "data.a.b" not in str(make_plan_result(parsed).result.diff)
@@ -81,18 +84,23 @@ def test_verdict_is_the_first_that_applies() -> None:
     deleting = change("a.b", "delete", {"v": 1})
     strange = change("a.c", "zap")
     assert (
-        classify_plan(plan(deleting, strange, errored=True), RunOutcome(canceled=True)).word
-        is Word.ERRORED
+        classify_plan(plan(deleting, strange, errored=True), RunOutcome(canceled=True)).category
+        is PlanCategory.ERRORED
     )
-    assert classify_plan(plan(deleting), RunOutcome(exit_code=1)).word is Word.ERRORED
+    assert classify_plan(plan(deleting), RunOutcome(exit_code=1)).category is PlanCategory.ERRORED
     assert (
-        classify_plan(plan(deleting, strange, complete=False), RunOutcome(canceled=True)).word
-        is Word.CANCELED
+        classify_plan(plan(deleting, strange, complete=False), RunOutcome(canceled=True)).category
+        is PlanCategory.CANCELED
     )
-    assert classify_plan(plan(deleting, strange, complete=False)).word is Word.INCOMPLETE
-    assert classify_plan(plan(deleting, strange)).word is Word.NEEDS_ATTENTION
-    assert classify_plan(plan(deleting)).word is Word.DESTRUCTIVE
-    assert classify_plan(plan(change("a.b", "update", {"v": 1}, {"v": 2}))).word is Word.CHANGES
+    assert (
+        classify_plan(plan(deleting, strange, complete=False)).category is PlanCategory.INCOMPLETE
+    )
+    assert classify_plan(plan(deleting, strange)).category is PlanCategory.NEEDS_ATTENTION
+    assert classify_plan(plan(deleting)).category is PlanCategory.DESTRUCTIVE
+    assert (
+        classify_plan(plan(change("a.b", "update", {"v": 1}, {"v": 2}))).category
+        is PlanCategory.CHANGES
+    )
 
 
 def test_destructive_is_independent_of_the_verdict() -> None:
@@ -155,7 +163,7 @@ def test_a_plan_of_terraform_0_12_is_complete() -> None:
         terraform_version="0.12.31",
         prior_state=state,
     )
-    assert classify_plan(old).word is Word.NO_CHANGES
+    assert classify_plan(old).category is PlanCategory.NO_CHANGES
 
 
 @pytest.mark.parametrize(
@@ -169,22 +177,22 @@ def test_a_plan_of_terraform_0_12_is_complete() -> None:
 )
 def test_outputs_moves_and_forgotten_objects_are_changes(entry) -> None:
     verdict = classify_plan(plan(entry))
-    assert verdict.word is Word.CHANGES
+    assert verdict.category is PlanCategory.CHANGES
     assert verdict.has_changes is True
 
 
 def test_no_changes_needs_proof() -> None:
     still = change("a.b", "no-op", *SAME)
-    assert classify_plan(plan(still)).word is Word.NO_CHANGES
+    assert classify_plan(plan(still)).category is PlanCategory.NO_CHANGES
     assert classify_plan(plan(still, applyable=False)).has_changes is False
     reading = change("data.a.b", "read", mode="data")
-    assert classify_plan(plan(reading, applyable=True)).word is Word.NO_CHANGES
+    assert classify_plan(plan(reading, applyable=True)).category is PlanCategory.NO_CHANGES
     for unproven in (
         classify_plan(plan(still, applyable=True)),
         classify_plan(plan(still), RunOutcome(exit_code=2)),
         classify_plan(parse('{"format_version": "1.2"}')),
     ):
-        assert unproven.word is Word.NEEDS_ATTENTION
+        assert unproven.category is PlanCategory.NEEDS_ATTENTION
         assert unproven.has_changes is None
 
 
@@ -203,7 +211,7 @@ def test_an_unproven_plan_has_a_note(parsed: Plan, why: str) -> None:
 
 def test_drift_is_not_a_change() -> None:
     verdict = classify_plan(plan(resource_drift=[change("a.b", "update", {"v": 1}, {"v": 2})]))
-    assert verdict.word is Word.DRIFT_ONLY
+    assert verdict.category is PlanCategory.DRIFT_ONLY
     assert verdict.drift_count == 1
     assert verdict.has_changes is False
 
@@ -214,25 +222,27 @@ def test_an_incomplete_plan_without_changes_is_unknown() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "word", "counts"),
+    ("name", "category", "counts"),
     [
-        ("move_only", Word.CHANGES, {"move": 1}),
-        ("forget_only", Word.CHANGES, {"forget": 1}),
-        ("import_only", Word.CHANGES, {"import": 1}),
-        ("outputs_only", Word.CHANGES, {"outputs": 1}),
-        ("unmarked_copy", Word.DESTRUCTIVE, {"delete": 1}),
-        ("sensitivity_only", Word.CHANGES, {"update": 1}),
-        ("failed", Word.ERRORED, {"create": 1, "delete": 1}),
-        ("targeted", Word.INCOMPLETE, {"create": 1}),
-        ("replace", Word.DESTRUCTIVE, {"replace": 1}),
-        ("replace_create_first", Word.DESTRUCTIVE, {"replace": 1}),
-        ("check_failing", Word.NO_CHANGES, {}),
-        ("no_changes", Word.NO_CHANGES, {}),
-        ("destroy", Word.DESTRUCTIVE, {"delete": 1, "outputs": 1}),
-        ("volatile", Word.CHANGES, {"update": 1}),
+        ("move_only", PlanCategory.CHANGES, {"move": 1}),
+        ("forget_only", PlanCategory.CHANGES, {"forget": 1}),
+        ("import_only", PlanCategory.CHANGES, {"import": 1}),
+        ("outputs_only", PlanCategory.CHANGES, {"outputs": 1}),
+        ("unmarked_copy", PlanCategory.DESTRUCTIVE, {"delete": 1}),
+        ("sensitivity_only", PlanCategory.CHANGES, {"update": 1}),
+        ("failed", PlanCategory.ERRORED, {"create": 1, "delete": 1}),
+        ("targeted", PlanCategory.INCOMPLETE, {"create": 1}),
+        ("replace", PlanCategory.DESTRUCTIVE, {"replace": 1}),
+        ("replace_create_first", PlanCategory.DESTRUCTIVE, {"replace": 1}),
+        ("check_failing", PlanCategory.NO_CHANGES, {}),
+        ("no_changes", PlanCategory.NO_CHANGES, {}),
+        ("destroy", PlanCategory.DESTRUCTIVE, {"delete": 1, "outputs": 1}),
+        ("volatile", PlanCategory.CHANGES, {"update": 1}),
     ],
 )
-def test_real_plans_have_the_right_verdict(name: str, word: Word, counts: dict[str, int]) -> None:
+def test_real_plans_have_the_right_verdict(
+    name: str, category: PlanCategory, counts: dict[str, int]
+) -> None:
     verdict = classify_plan(real(name))
-    assert verdict.word is word
+    assert verdict.category is category
     assert {key: n for key, n in verdict.counts.as_json().items() if n} == counts

@@ -185,10 +185,12 @@ class Planner:
         revisions.append(before.revision if before else "")
         if after is None or query is None or not _has_random_change(diff.result, revisions):
             return diff
-        again = await self._render_again(target, query)
-        if again is None:
+        second_render = await self._render_again(target, query)
+        if second_render is None:
             return replace(diff, warnings=(*diff.warnings, _MAY_BE_RANDOM))
-        return await compare_manifests(self._tools, before, replace(after, again=again.text), terms)
+        return await compare_manifests(
+            self._tools, before, replace(after, second_render=second_render.text), terms
+        )
 
     async def _render_again(
         self, target: Target, query: ManifestQuery

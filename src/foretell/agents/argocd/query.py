@@ -100,7 +100,7 @@ async def find_target(
 def _check_renaming(original: Application, desired: DesiredApplication) -> None:
     """Raise AgentRejected if the previous Application is in another project.
 
-    Its name comes from a planner's record, so it isn't trusted.
+    Its name comes from variables that any planner token can record, so it isn't trusted.
     """
     if (original.spec.get("project") or "default") != desired.project:
         raise AgentRejected(

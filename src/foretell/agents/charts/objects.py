@@ -63,7 +63,7 @@ def mark_unmanaged(comparison: Comparison, current: str, proposed: str) -> Compa
     changes = tuple(
         _mark(change)
         if (change.kind == _CRD and change.name in names) or _is_removed_hook(change)
-        else _remove_foreign_keep_tag(change, _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL)
+        else _remove_non_helm_keep_tag(change, _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL)
         for change in comparison.changes
     )
     deletes = any(change.action is Action.DELETE and KEPT not in change.tags for change in changes)
@@ -78,7 +78,7 @@ def _is_removed_hook(change: ResourceChange) -> bool:
     return change.action is Action.DELETE and _HOOK.search(change.before) is not None
 
 
-def _remove_foreign_keep_tag(change: ResourceChange, keep: re.Pattern[str]) -> ResourceChange:
+def _remove_non_helm_keep_tag(change: ResourceChange, keep: re.Pattern[str]) -> ResourceChange:
     """Remove the tag `kept` if it comes from an Argo CD or Flux annotation, which Helm ignores."""
     if KEPT not in change.tags or not change.before or keep.search(change.before):
         return change
@@ -237,9 +237,9 @@ def find_moves(
     )
     unmanaged_before, unmanaged_after = _find_changed_unmanaged(before, after)
     # Hooks on both sides are compared with each other, not with a release object of that name.
-    both = {key for key in unmanaged_before.keys() & unmanaged_after if key[0] != _CRD}
-    leaving = _find_released(before, after, unmanaged_after.keys() - both)
-    entering = _find_released(after, before, unmanaged_before.keys() - both).keys()
+    shared_keys = {key for key in unmanaged_before.keys() & unmanaged_after if key[0] != _CRD}
+    leaving = _find_released(before, after, unmanaged_after.keys() - shared_keys)
+    entering = _find_released(after, before, unmanaged_before.keys() - shared_keys).keys()
     hooks = {key: unmanaged_after[key] for key in leaving}
     blocked = {key for key, hook in hooks.items() if _is_blocked(leaving[key], hook)}
     remaining = {key for key, hook in hooks.items() if _exists_after_upgrade(hook)}

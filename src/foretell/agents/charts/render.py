@@ -69,10 +69,10 @@ class Inputs:
 
 @dataclass(frozen=True, slots=True)
 class Rendered:
-    """The output of helm. `again` is a second render, if the chart may render random values."""
+    """The output of helm. `second_render` is set if the chart may render random values."""
 
     text: str = field(repr=False)
-    again: str | None = field(default=None, repr=False)
+    second_render: str | None = field(default=None, repr=False)
 
 
 def make_inputs(
@@ -150,7 +150,7 @@ class Renderer:
         )
         lines = set(text.splitlines())
         return Rendered(
-            text, again=max(others, key=lambda other: len(lines ^ set(other.splitlines())))
+            text, second_render=max(others, key=lambda other: len(lines ^ set(other.splitlines())))
         )
 
     async def _run_template(self, program: HelmProgram, inputs: Inputs) -> str:

@@ -11,7 +11,7 @@ from foretell.agents.gitops.applications import Scope, select_scope
 from foretell.agents.gitops.config import FolderConfig, make_config_reader
 from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.folders import Files
-from foretell.agents.gitops.follow import Gap, Tree, render_tree
+from foretell.agents.gitops.follow import RenderGap, Tree, render_tree
 from foretell.agents.gitops.gaps import (
     align_references,
     describe_gaps,
@@ -23,7 +23,7 @@ from foretell.agents.gitops.gaps import (
 from foretell.agents.gitops.kustomization import parse_image
 from foretell.agents.gitops.objects import Object, join_texts
 from foretell.agents.gitops.parts import (
-    Delivery,
+    DeploySpec,
     Folder,
     Location,
     Part,
@@ -124,7 +124,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         try:
             # Targets share this render, so it outlives their own timeouts.
             async with asyncio.timeout(self.timeout.total_seconds()):
-                tree = await render_tree(renderer, self._make_delivery(config, files.path))
+                tree = await render_tree(renderer, self._make_deploy_spec(config, files.path))
         except TimeoutError:
             message = f"rendering {files.name} timed out: plan a smaller folder"
             raise AgentRejected(message, reason="timeout") from None
@@ -144,7 +144,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             notes=tuple(sorted(renderer.notes)),
         )
 
-    def _make_delivery(self, config: FolderConfig, path: str) -> Delivery:
+    def _make_deploy_spec(self, config: FolderConfig, path: str) -> DeploySpec:
         overrides = dict(config.kustomization)
         if config.images:
             images = [entry.value for entry in Fields(overrides).maps("images")]
@@ -165,7 +165,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             )
         values = {name: str(value) for name, value in config.substitute.items()}
         variables = Variables(values) if values else None
-        return Delivery((part,), config.namespace, variables=variables)
+        return DeploySpec((part,), config.namespace, variables=variables)
 
     async def compare_sides(
         self,
@@ -274,7 +274,7 @@ def _select_comparable(
         unique = {item.text: item for item in objects if is_compared(item)}
         return join_texts(unique.values())
 
-    text, again = join(side.tree.objects), join(side.tree.again)
+    text, second_render = join(side.tree.objects), join(side.tree.second_render)
     secrets = join_texts(
         item
         for item in side.tree.objects
@@ -282,18 +282,18 @@ def _select_comparable(
     )
     return Manifests(
         text,
-        None if again == text else again,
+        None if second_render == text else second_render,
         name=side.name,
         values=[values for owner, values in side.tree.values if scope.shares_secrets(owner)],
         related=secrets,
     )
 
 
-def _list_gaps(sides: Sequence[TreeRender]) -> Iterator[Gap]:
+def _list_gaps(sides: Sequence[TreeRender]) -> Iterator[RenderGap]:
     for side in sides:
         yield from side.tree.gaps
     if len({side.source_ignore for side in sides}) > 1:
-        yield Gap("", ".sourceignore changes, and only Flux applies it")
+        yield RenderGap("", ".sourceignore changes, and only Flux applies it")
     trees = [side.tree for side in sides]
     yield from list_duplicate_gaps(trees)
     if len(trees) == 2:
@@ -302,7 +302,7 @@ def _list_gaps(sides: Sequence[TreeRender]) -> Iterator[Gap]:
 
 def _add_gaps(
     diff: TargetDiff,
-    gaps: Sequence[Gap],
+    gaps: Sequence[RenderGap],
     current: TreeRender | None,
     proposed: TreeRender | None,
     mask: Callable[[str], str],

@@ -21,7 +21,8 @@ class Scope:
     def shares_secrets(self, title: str) -> bool:
         """Return whether secrets of the object `title` must be masked in this target.
 
-        An application gets values from its owners. The other target has the owners of all.
+        An application gets values from the objects that deploy it. The target for objects outside
+        of any application contains all deploying objects, so it masks every secret.
         """
         return title in self.titles or not self.is_application
 
@@ -32,7 +33,7 @@ def select_scope(trees: Sequence[Tree], applications: Collection[str], name: str
     If `name` isn't one of `applications`, return the objects that belong to none of them. An object
     that moves between applications belongs to that of the last tree, so it isn't a deletion.
     """
-    objects = [item for tree in trees for item in (*tree.again, *tree.objects)]
+    objects = [item for tree in trees for item in (*tree.second_render, *tree.objects)]
     innermost = {
         item.key: next((owner for owner in _list_applications(item) if owner in applications), "")
         for item in objects

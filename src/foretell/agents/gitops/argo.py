@@ -10,7 +10,7 @@ from foretell.agents.gitops.kustomization import parse_image
 from foretell.agents.gitops.objects import Object
 from foretell.agents.gitops.parts import (
     ApplicationSet,
-    Delivery,
+    DeploySpec,
     Folder,
     Location,
     NotRenderable,
@@ -25,16 +25,16 @@ _MAX_GENERATORS = 200
 """Limits a loop that runs in the worker, without the limits of a child process."""
 
 
-def read_application_set(owner: Object, objects: Sequence[Object]) -> Delivery:
+def read_application_set(owner: Object, objects: Sequence[Object]) -> DeploySpec:
     """Return what an ApplicationSet deploys: Applications in its own namespace."""
     spec = owner.parse().map("spec")
     count = sum(1 + len(item.map("matrix").maps("generators")) for item in spec.maps("generators"))
     if count > _MAX_GENERATORS:
         raise NotRenderable(f"it has more than {_MAX_GENERATORS} generators. Split it")
-    return Delivery((ApplicationSet(spec.value),), owner.namespace)
+    return DeploySpec((ApplicationSet(spec.value),), owner.namespace)
 
 
-def read_application(owner: Object, objects: Sequence[Object]) -> Delivery:
+def read_application(owner: Object, objects: Sequence[Object]) -> DeploySpec:
     """Return what an Application deploys."""
     spec = owner.parse().map("spec")
     spec.reject_unsupported("sourceHydrator")
@@ -47,7 +47,7 @@ def read_application(owner: Object, objects: Sequence[Object]) -> Delivery:
         for source in sources
         if "ref" not in source or source.pick("path", "chart")
     )
-    return Delivery(parts, namespace, "" if cluster in _OWN_CLUSTER else cluster)
+    return DeploySpec(parts, namespace, "" if cluster in _OWN_CLUSTER else cluster)
 
 
 def _locate(source: Fields) -> Location:

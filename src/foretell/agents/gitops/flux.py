@@ -9,7 +9,7 @@ from typing import Any
 from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.objects import Object
 from foretell.agents.gitops.parts import (
-    Delivery,
+    DeploySpec,
     Folder,
     Location,
     NotRenderable,
@@ -88,7 +88,7 @@ def _find_copied_folder(artifact: Fields, path: str) -> str:
     return folders.pop() if has_path and len(folders) == 1 else ""
 
 
-def read_kustomization(owner: Object, objects: Sequence[Object]) -> Delivery:
+def read_kustomization(owner: Object, objects: Sequence[Object]) -> DeploySpec:
     """Return what a Kustomization deploys. `objects` are those that it may refer to."""
     spec, references = owner.parse().map("spec"), _References(objects, owner.namespace)
     spec.reject_unsupported("patchesStrategicMerge", "patchesJson6902")
@@ -97,7 +97,7 @@ def read_kustomization(owner: Object, objects: Sequence[Object]) -> Delivery:
         overrides["namespace"] = namespace
     folder = Folder(references.locate(spec.map("sourceRef"), spec.text("path")), overrides)
     variables, unknown = _read_variables(spec.map("postBuild"), references)
-    return replace(_make_delivery(folder, spec, namespace), variables=variables, unknown=unknown)
+    return replace(_make_deploy_spec(folder, spec, namespace), variables=variables, unknown=unknown)
 
 
 def _read_variables(
@@ -114,7 +114,7 @@ def _read_variables(
     return Variables(values, is_complete=not unknown) if values else None, tuple(unknown)
 
 
-def read_helm_release(owner: Object, objects: Sequence[Object]) -> Delivery:
+def read_helm_release(owner: Object, objects: Sequence[Object]) -> DeploySpec:
     """Return what a HelmRelease deploys. `objects` are those that it may refer to."""
     spec, references = owner.parse().map("spec"), _References(objects, owner.namespace)
     chart, files = _read_chart(spec, references)
@@ -138,7 +138,7 @@ def read_helm_release(owner: Object, objects: Sequence[Object]) -> Delivery:
         includes_crds=spec.map("install").text("crds") != "Skip",
         post_renderers=tuple(post_renderer.value for post_renderer in post_renderers),
     )
-    return _make_delivery(release, spec, release.namespace)
+    return _make_deploy_spec(release, spec, release.namespace)
 
 
 def _read_chart(
@@ -180,8 +180,8 @@ def _read_values(reference: Fields, references: _References) -> Mapping[str, Any
     return Fields.parse(data.text(key), f"{key} of {source}").value
 
 
-def _make_delivery(part: Folder | Release, spec: Fields, namespace: str) -> Delivery:
+def _make_deploy_spec(part: Folder | Release, spec: Fields, namespace: str) -> DeploySpec:
     kubeconfig = spec.map("kubeConfig")
     names = (kubeconfig.map(key).text("name") for key in ("secretRef", "configMapRef"))
     metadata = spec.map("commonMetadata").pick("labels", "annotations")
-    return Delivery((part,), namespace or "default", "".join(names), metadata=metadata)
+    return DeploySpec((part,), namespace or "default", "".join(names), metadata=metadata)

@@ -8,7 +8,7 @@ from typing import Any
 from foretell.agents.gitops import argo, flux
 from foretell.agents.gitops.objects import Object, Output, Source, find_variables, read_objects
 from foretell.agents.gitops.parts import (
-    Delivery,
+    DeploySpec,
     NotRenderable,
     Omission,
     Variables,
@@ -29,7 +29,7 @@ _MAX_DEPTH = 20
 
 
 @dataclass(frozen=True, slots=True)
-class Gap:
+class RenderGap:
     """Why a render is incomplete. `owner` deploys the missing part, and is "" for the planned path.
 
     `is_error`: the deployment would fail too. Without `lacks_objects`, only values are missing.
@@ -46,7 +46,7 @@ class Gap:
 
 @dataclass(slots=True)
 class Tree:
-    """All objects of one side. `again` is a second render.
+    """All objects of one side. `second_render` is used to detect random values.
 
     `values` has the values of charts and variables, and `generators` the names of Kustomize's
     generators, each after the title of its owner. `unresolved` has the Flux variables that only the
@@ -54,8 +54,8 @@ class Tree:
     """
 
     objects: list[Object] = field(default_factory=list)
-    again: list[Object] = field(default_factory=list)
-    gaps: list[Gap] = field(default_factory=list)
+    second_render: list[Object] = field(default_factory=list)
+    gaps: list[RenderGap] = field(default_factory=list)
     values: list[tuple[str, Mapping[str, Any]]] = field(default_factory=list, repr=False)
     generators: list[tuple[str, str]] = field(default_factory=list)
     unresolved: dict[str, list[str]] = field(default_factory=dict)
@@ -63,38 +63,40 @@ class Tree:
     def extend(self, other: "Tree") -> None:
         """Add another tree. Raises AgentRejected if the result is too large."""
         self.objects += other.objects
-        self.again += other.again
+        self.second_render += other.second_render
         self.gaps += other.gaps
         self.values += other.values
         self.generators += other.generators
         self.unresolved |= other.unresolved
-        for objects in (self.objects, self.again):
+        for objects in (self.objects, self.second_render):
             check_size(sum(len(item.text) for item in objects))
 
 
-async def render_tree(renderer: PartRenderer, delivery: Delivery) -> Tree:
-    """Return the objects of the delivery, and everything that its Flux and Argo CD objects deploy.
+async def render_tree(renderer: PartRenderer, deploy_spec: DeploySpec) -> Tree:
+    """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
 
-    Raises ForetellError if the delivery itself fails. Later failures are gaps.
+    Raises ForetellError if the spec itself fails. Later failures are gaps.
     """
     try:
-        tree = await _render(renderer, delivery, None)
+        tree = await _render(renderer, deploy_spec, None)
     except NotRenderable as error:
-        return Tree(gaps=[Gap("", error.message)])
+        return Tree(gaps=[RenderGap("", error.message)])
     followed: set[tuple[str, str]] = set()
     while renderer.config.follow and (owners := _list_owners(tree, followed)):
         referable = list(filter(flux.can_be_referenced, tree.objects))
-        deliveries = await renderer.tools.isolation.run(_read_deliveries, owners, referable)
-        # Render complete deliveries first: they may define the sources that the others need.
-        best_rank = min(map(_rank_completeness, deliveries))
+        deploy_specs = await renderer.tools.isolation.run(_read_deploy_specs, owners, referable)
+        # Render complete specs first: they may define the sources that the others need.
+        best_rank = min(map(_rank_completeness, deploy_specs))
         ready = [
             pair
-            for pair in zip(owners, deliveries, strict=True)
+            for pair in zip(owners, deploy_specs, strict=True)
             if _rank_completeness(pair[1]) == best_rank
         ]
         followed.update((owner.cluster, owner.text) for owner, _ in ready)
         for start in range(0, len(ready), _BATCH):
-            batch = (_follow(renderer, *pair) for pair in ready[start : start + _BATCH])
+            batch = (
+                _render_deployed_objects(renderer, *pair) for pair in ready[start : start + _BATCH]
+            )
             for subtree in await asyncio.gather(*batch):
                 tree.extend(subtree)
     return tree
@@ -109,81 +111,94 @@ def _list_owners(tree: Tree, followed: set[tuple[str, str]]) -> list[Object]:
     return [owner for key, owner in owners.items() if key not in followed]
 
 
-def _read_deliveries(owners: Sequence[Object], objects: Sequence[Object]) -> list[Delivery | Gap]:
-    deliveries: list[Delivery | Gap] = []
+def _read_deploy_specs(
+    owners: Sequence[Object], objects: Sequence[Object]
+) -> list[DeploySpec | RenderGap]:
+    deploy_specs: list[DeploySpec | RenderGap] = []
     for owner in owners:
         cluster_objects = [item for item in objects if item.cluster == owner.cluster]
         try:
-            deliveries.append(READERS[owner.group, owner.kind](owner, cluster_objects))
+            deploy_specs.append(READERS[owner.group, owner.kind](owner, cluster_objects))
         except ForetellError as error:
-            deliveries.append(_make_gap(owner, error))
-    return deliveries
+            deploy_specs.append(_make_gap(owner, error))
+    return deploy_specs
 
 
-def _rank_completeness(delivery: Delivery | Gap) -> tuple[bool, bool]:
-    """Sort complete deliveries first, then incomplete ones, then gaps."""
-    return (True, True) if isinstance(delivery, Gap) else (False, bool(delivery.unknown))
+def _rank_completeness(deploy_spec: DeploySpec | RenderGap) -> tuple[bool, bool]:
+    """Sort complete specs first, then incomplete ones, then gaps."""
+    return (
+        (True, True) if isinstance(deploy_spec, RenderGap) else (False, bool(deploy_spec.unknown))
+    )
 
 
-def _make_gap(owner: Object, error: ForetellError) -> Gap:
+def _make_gap(owner: Object, error: ForetellError) -> RenderGap:
     # With a variable that only the cluster knows, the object may be valid there.
     is_error = not isinstance(error, NotRenderable) and "${" not in owner.text
-    return Gap(owner.title, str(error), is_error)
+    return RenderGap(owner.title, str(error), is_error)
 
 
-async def _follow(renderer: PartRenderer, owner: Object, delivery: Delivery | Gap) -> Tree:
-    if isinstance(delivery, Gap):
-        return Tree(gaps=[delivery])
-    if delivery.variables and (names := renderer.unresolved.get(owner.title)) is not None:
-        values = {key: text for key, text in delivery.variables.values.items() if key not in names}
-        delivery = replace(delivery, variables=Variables(values))
+async def _render_deployed_objects(
+    renderer: PartRenderer, owner: Object, deploy_spec: DeploySpec | RenderGap
+) -> Tree:
+    """Render what a Flux or Argo CD object deploys. A failure is recorded in the tree's `gaps`."""
+    if isinstance(deploy_spec, RenderGap):
+        return Tree(gaps=[deploy_spec])
+    if deploy_spec.variables and (names := renderer.unresolved.get(owner.title)) is not None:
+        values = {
+            key: text for key, text in deploy_spec.variables.values.items() if key not in names
+        }
+        deploy_spec = replace(deploy_spec, variables=Variables(values))
     try:
-        return await _render(renderer, delivery, owner)
+        return await _render(renderer, deploy_spec, owner)
     except AgentUnavailable:
         raise
     except ForetellError as error:
         return Tree(gaps=[_make_gap(owner, error)])
 
 
-async def _render(renderer: PartRenderer, delivery: Delivery, owner: Object | None) -> Tree:
+async def _render(renderer: PartRenderer, deploy_spec: DeploySpec, owner: Object | None) -> Tree:
     owners = (*owner.owners, owner.title) if owner else ("",)
     title, config = owners[-1], renderer.config
-    cluster, file = (delivery.cluster or owner.cluster, owner.file) if owner else ("", "")
+    cluster, file = (deploy_spec.cluster or owner.cluster, owner.file) if owner else ("", "")
     if len(owners) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
 
     async def read(sources: Sequence[Source]) -> list[Object]:
         return [
             replace(item, owners=owners, cluster=cluster, file=item.file or file)
-            for item in await renderer.tools.isolation.run(read_objects, sources, delivery)
+            for item in await renderer.tools.isolation.run(read_objects, sources, deploy_spec)
         ]
 
-    tree = Tree(gaps=[Gap(title, reason, lacks_objects=False) for reason in delivery.unknown])
-    if delivery.variables:
-        tree.values.append((title, delivery.variables.values))
-    for position, part in enumerate(delivery.parts):
+    tree = Tree(
+        gaps=[RenderGap(title, reason, lacks_objects=False) for reason in deploy_spec.unknown]
+    )
+    if deploy_spec.variables:
+        tree.values.append((title, deploy_spec.variables.values))
+    for position, part in enumerate(deploy_spec.parts):
         try:
             output = await renderer.render(part)
         except NotRenderable as error:
             output = Output((), omissions=(Omission(error.message),))
         objects = await read(output.sources)
-        again = objects if output.again is None else await read(output.again)
+        second_render = (
+            objects if output.second_render is None else await read(output.second_render)
+        )
         omissions = add_inputs(
             output.omissions,
             title,
             cluster,
             position,
-            astuple(replace(delivery, parts=())),
+            astuple(replace(deploy_spec, parts=())),
             config.kube_version,
             config.api_versions,
         )
         gaps = [
-            Gap(title, entry.reason, inputs=entry.inputs, plugin=entry.plugin)
+            RenderGap(title, entry.reason, inputs=entry.inputs, plugin=entry.plugin)
             for entry in omissions
         ]
         values = [(title, chart_values) for chart_values in output.values]
         generators = [(title, name) for name in output.generators]
-        tree.extend(Tree(objects, again, gaps, values, generators))
-    if delivery.unknown:
+        tree.extend(Tree(objects, second_render, gaps, values, generators))
+    if deploy_spec.unknown:
         tree.unresolved[title] = find_variables(tree.objects)
     return tree

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from foretell.agents.gitops.follow import Gap, Tree
+from foretell.agents.gitops.follow import RenderGap, Tree
 from foretell.agents.gitops.objects import Object
 from foretell.formats.yaml import dump
 
@@ -27,7 +27,7 @@ def find_incomparable(tree: Tree, other: Tree) -> set[Object]:
 
     return {
         item
-        for item in (*tree.objects, *tree.again)
+        for item in (*tree.objects, *tree.second_render)
         if (item.key not in keys and not incomplete.isdisjoint(item.owners))
         or (item.text not in texts and has_replaced_generator(item))
     }
@@ -59,7 +59,9 @@ def align_references(current: Tree, proposed: Tree, incomparable: Collection[Obj
         return replace(item, text=dump(value))
 
     return replace(
-        proposed, objects=[*map(align, proposed.objects)], again=[*map(align, proposed.again)]
+        proposed,
+        objects=[*map(align, proposed.objects)],
+        second_render=[*map(align, proposed.second_render)],
     )
 
 
@@ -82,21 +84,23 @@ def _restore_names(before: Any, after: Any, names: Collection[str], field: str =
             return after
 
 
-def list_incomparable_gaps(current: Tree, proposed: Tree) -> Iterator[Gap]:
+def list_incomparable_gaps(current: Tree, proposed: Tree) -> Iterator[RenderGap]:
     """Yield a gap for each object that is left out of the comparison."""
     for tree, other, action in ((proposed, current, "added"), (current, proposed, "deleted")):
         keys = {item.key for item in other.objects}
         for item in find_incomparable(tree, other):
             change = "modified" if item.key in keys else action
-            yield Gap(item.title, f"may be {change}, but one side is incomplete")
+            yield RenderGap(item.title, f"may be {change}, but one side is incomplete")
 
 
-def list_duplicate_gaps(trees: Sequence[Tree]) -> Iterator[Gap]:
+def list_duplicate_gaps(trees: Sequence[Tree]) -> Iterator[RenderGap]:
     """Yield a gap for each changed object with several definitions. Only the last is compared."""
     definitions = list(map(_group_definitions, trees))
     for key, texts in (entry for side in definitions for entry in side.items()):
         if len(texts) > 1 and any(side.get(key) != texts for side in definitions):
-            yield Gap(key[-1], "it has several definitions. Plan each cluster as its own target")
+            yield RenderGap(
+                key[-1], "it has several definitions. Plan each cluster as its own target"
+            )
 
 
 def _group_definitions(tree: Tree) -> Mapping[tuple[str, ...], set[str]]:
@@ -113,7 +117,7 @@ def find_unchanged_inputs(current: Tree, proposed: Tree) -> set[str]:
     return {inputs for inputs, count in before.items() if inputs and after[inputs] == count}
 
 
-def describe_gaps(gaps: Iterable[Gap], prefix: str) -> Iterator[str]:
+def describe_gaps(gaps: Iterable[RenderGap], prefix: str) -> Iterator[str]:
     """Yield one message for each reason."""
     titles = defaultdict(set)
     for gap in gaps:

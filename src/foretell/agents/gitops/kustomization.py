@@ -113,7 +113,8 @@ def prepare_folder(
 def _track_origins(kustomization: Fields, files: Files) -> Fields:
     """Make kustomize annotate each object with its file.
 
-    If the kustomization asks for such annotations itself, they're unknown: they'd name the copies.
+    If the kustomization asks for such annotations itself, their values count as unknown, because
+    they would contain the paths of temporary copies.
     """
     options = ["originAnnotations"]
     for option in kustomization.texts("buildMetadata"):

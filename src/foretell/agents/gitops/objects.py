@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.agents.gitops.fields import Fields
-from foretell.agents.gitops.parts import Delivery, NotRenderable, Omission, Variables
+from foretell.agents.gitops.parts import DeploySpec, NotRenderable, Omission, Variables
 from foretell.domain.context import merge_config
 from foretell.formats.kubernetes.identity import read_hook_phases
 from foretell.formats.kubernetes.manifests import RenderedText, read_renders
@@ -26,14 +26,14 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """The objects of a part. `again` is a second render, which differs in random values.
+    """The objects of a part. `second_render` differs only in random values.
 
     `values` are the values of its charts. `generators` has the names of its ConfigMap and Secret
     generators.
     """
 
     sources: tuple[Source, ...]
-    again: tuple[Source, ...] | None = None
+    second_render: tuple[Source, ...] | None = None
     omissions: tuple[Omission, ...] = ()
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     generators: tuple[str, ...] = ()
@@ -79,9 +79,9 @@ def parse_objects(text: str, source: str) -> list[dict[str, Any]]:
     return [manifest.value for manifest in render.manifests]
 
 
-def read_objects(sources: Sequence[Source], delivery: Delivery) -> list[Object]:
-    """Return the objects with the variables, namespace and metadata of the delivery."""
-    if variables := delivery.variables:
+def read_objects(sources: Sequence[Source], deploy_spec: DeploySpec) -> list[Object]:
+    """Return the objects with the variables, namespace and metadata of the spec."""
+    if variables := deploy_spec.variables:
         sources = [
             replace(source, text=_substitute(value, variables))
             for source in sources
@@ -89,7 +89,7 @@ def read_objects(sources: Sequence[Source], delivery: Delivery) -> list[Object]:
         ]
     renders = read_renders(
         [
-            RenderedText(source.text, source.file or "the render", delivery.namespace)
+            RenderedText(source.text, source.file or "the render", deploy_spec.namespace)
             for source in sources
         ]
     )
@@ -98,7 +98,7 @@ def read_objects(sources: Sequence[Source], delivery: Delivery) -> list[Object]:
         for manifest in render.manifests:
             group, kind, namespace, name, _ = manifest.identity
             metadata = merge_config(
-                manifest.value["metadata"], delivery.metadata, {"namespace": namespace or None}
+                manifest.value["metadata"], deploy_spec.metadata, {"namespace": namespace or None}
             )
             text = dump({**manifest.value, "metadata": metadata})
             is_hook = bool(read_hook_phases(manifest.value))

@@ -126,7 +126,7 @@ class Variables:
 
 
 @dataclass(frozen=True, slots=True)
-class Delivery:
+class DeploySpec:
     """The parts that one Flux or Argo CD object deploys, and their destination.
 
     `namespace` is the default namespace. `cluster` is "" for the object's own cluster.

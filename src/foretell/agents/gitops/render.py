@@ -177,10 +177,10 @@ class PartRenderer:
             [source.text for chart in charts.values() for source in chart.sources],
         )
         first = {file: chart.sources for file, chart in charts.items()}
-        second = {file: chart.again or chart.sources for file, chart in charts.items()}
+        second = {file: chart.second_render or chart.sources for file, chart in charts.items()}
         try:
             sources = await self._run_kustomize(build, first)
-            again = None if first == second else await self._run_kustomize(build, second)
+            second_render = None if first == second else await self._run_kustomize(build, second)
         except RendererError:
             if not omissions:
                 raise
@@ -188,7 +188,7 @@ class PartRenderer:
             reason = f"{omissions[0].reason}. The kustomization doesn't build without it"
             return Output((), omissions=(replace(omissions[0], reason=reason), *omissions[1:]))
         values = tuple(values for chart in charts.values() for values in chart.values)
-        return Output(sources, again, omissions, values, tuple(build.generators))
+        return Output(sources, second_render, omissions, values, tuple(build.generators))
 
     async def _run_kustomize(
         self, build: Build, charts: Mapping[str, Sequence[Source]]
@@ -217,10 +217,15 @@ class PartRenderer:
             self.notes.add("a chart looks up objects in the cluster, and finds none here")
         if chart.content.queries_apis and not inputs.api_versions:
             self.notes.add("a chart asks which APIs the cluster has: list them in apiVersions")
-        sources, again = await isolate(read_release_output, rendered.text, release, chart), None
-        if rendered.again not in (None, rendered.text):
-            again = await isolate(read_release_output, rendered.again, release, chart)
-        return Output(sources, again, values=(inputs.computed_values,))
+        sources, second_render = (
+            await isolate(read_release_output, rendered.text, release, chart),
+            None,
+        )
+        if rendered.second_render not in (None, rendered.text):
+            second_render = await isolate(
+                read_release_output, rendered.second_render, release, chart
+            )
+        return Output(sources, second_render, values=(inputs.computed_values,))
 
     def _configure_helm(self, release: Release) -> HelmConfig:
         """Validate everything that becomes an argument of helm."""

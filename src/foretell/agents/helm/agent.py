@@ -137,7 +137,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             raise RendererError(message, reason=error.reason) from None
         return ChartRender(
             text=rendered.text,
-            again=rendered.again,
+            second_render=rendered.second_render,
             namespace=inputs.namespace,
             name=chart.name,
             key=key,
@@ -180,8 +180,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         assert isinstance(proposed, ChartRender | None)
         is_live = current is not None and current.inputs is None
         if is_live and current is not None and proposed is not None:
-            again = await self._render_again(current, proposed)
-            proposed = _make_release_manifest(replace(proposed, again=again))
+            second_render = await self._render_again(current, proposed)
+            proposed = _make_release_manifest(replace(proposed, second_render=second_render))
             text = await self.tools.isolation.run(
                 hide_live_secrets, current.text, proposed.text, proposed.hidden
             )
@@ -214,13 +214,13 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         inputs, hidden = proposed.inputs, proposed.hidden
         assert inputs is not None, "the proposed side is rendered"
         if not has_same_secrets(live.values, inputs.values, hidden):
-            return proposed.again
+            return proposed.second_render
         program = await self._find_program()
         inputs = replace(inputs, values=change_placeholders(inputs.values, hidden))
         rendered: Rendered = await self.tools.renders.once(
             inputs.digest(program), lambda: self.helm_renderer.render(program, inputs)
         )
-        text = rendered.again or rendered.text
+        text = rendered.second_render or rendered.text
         return await self.tools.isolation.run(restore_placeholders, text, hidden)
 
     async def _find_moves(self, current: ChartRender | None, proposed: ChartRender | None) -> Moves:
@@ -242,15 +242,15 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     async def _remove_unmanaged(
         self, keys: frozenset[ObjectKey], side: ChartRender | None
     ) -> ChartRender | None:
-        """Return the side without these hooks and objects in `crds/`."""
+        """Remove the objects in `keys` from a render. They are hooks, or come from `crds/`."""
         if side is None or not keys:
             return side
-        text, again = await self.tools.isolation.run(
-            remove_unmanaged, [side.text, side.again], keys, side.namespace
+        text, second_render = await self.tools.isolation.run(
+            remove_unmanaged, [side.text, side.second_render], keys, side.namespace
         )
         assert text is not None
         key = digest("without", side.digest(), sorted(keys))
-        return replace(side, text=text, again=again, key=key)
+        return replace(side, text=text, second_render=second_render, key=key)
 
     async def _compare_values(
         self,
@@ -302,9 +302,12 @@ def _choose_release_name(side: ConfiguredSide[HelmConfig]) -> str:
 
 def _make_release_manifest(side: ChartRender) -> ChartRender:
     """Return what Helm would store as the manifest of a release."""
-    again = None if side.again is None else remove_crds_folder(side.again)
+    second_render = None if side.second_render is None else remove_crds_folder(side.second_render)
     return replace(
-        side, text=remove_crds_folder(side.text), again=again, key=digest("released", side.key)
+        side,
+        text=remove_crds_folder(side.text),
+        second_render=second_render,
+        key=digest("released", side.key),
     )
 
 

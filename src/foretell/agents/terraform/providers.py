@@ -26,7 +26,7 @@ class Providers:
     def __init__(self, cache: Path) -> None:
         self._cache = cache
         self._download_locks: dict[str, asyncio.Lock] = {}
-        self._unshared_keys: set[str] = set()
+        self._uncacheable_lock_digests: set[str] = set()
 
     @asynccontextmanager
     async def open_folder(
@@ -47,14 +47,14 @@ class Providers:
             shared = (
                 shared_folder if await asyncio.to_thread(_touch_if_exists, shared_folder) else None
             )
-            if shared is None and key not in self._unshared_keys:
+            if shared is None and key not in self._uncacheable_lock_digests:
                 yield None
                 unchanged = await asyncio.to_thread(_read_text, lock_file) == lock_text
                 if not (
                     unchanged
                     and await asyncio.to_thread(_share_providers, folder.data, shared_folder)
                 ):
-                    self._unshared_keys.add(key)
+                    self._uncacheable_lock_digests.add(key)
                 return
         yield shared
 

@@ -175,7 +175,7 @@ class Progress:
     def is_next_attempt(self, attempt: int) -> bool:
         """Return whether no other call can have continued from this state.
 
-        The engine counts calls before it makes them. 0 means unknown.
+        The engine increments the attempt number before each call. 0 means that it's unknown.
         """
         return not self.is_run_lost and attempt == self.attempt + 1
 

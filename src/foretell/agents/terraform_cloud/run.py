@@ -115,7 +115,8 @@ class Run:
 def make_message_prefix(installation: str, invocation_id: str) -> str:
     """Return the beginning of the message of each run of an invocation.
 
-    It contains the installation, because several may plan in the same organization.
+    It identifies this Foretell installation, because several installations may plan in the same
+    organization.
     """
     return f"{MARK} {installation}/{invocation_id}:"
 

@@ -62,7 +62,7 @@ class DiffOutput(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class DisplayOptions:
     """How to show a comparison; `full` is for JSON, `numbered` for side by side."""
 
     output: DiffOutput
@@ -76,7 +76,7 @@ _SIDE_STYLES = {"|": ("red", "green"), "<": ("red", ""), ">": ("", "green"), " "
 _LINE_STYLES = {"@": "cyan", "+": "green", "-": "red"}
 
 
-def write_comparison(report: TargetReport, names: tuple[str, str], shape: Shape) -> None:
+def write_comparison(report: TargetReport, names: tuple[str, str], shape: DisplayOptions) -> None:
     """Write the comparison to standard output; `names` are the names of both sides."""
     match shape.output:
         case DiffOutput.JSON:
@@ -91,7 +91,7 @@ def write_comparison(report: TargetReport, names: tuple[str, str], shape: Shape)
             _print_comparison(make_console(), report, shape)
 
 
-def _print_comparison(console: Console, report: TargetReport, shape: Shape) -> None:
+def _print_comparison(console: Console, report: TargetReport, shape: DisplayOptions) -> None:
     if shape.output is DiffOutput.TABLE:
         print_highlights(console, report.edits)
         if rows := report.list_rows():
@@ -122,7 +122,7 @@ def _print_unified(console: Console, diff: str) -> None:
         console.print(Text(escape_invisible(line), style=style))
 
 
-def _print_sides(console: Console, change: ResourceChange, shape: Shape) -> None:
+def _print_sides(console: Console, change: ResourceChange, shape: DisplayOptions) -> None:
     layout = Layout(console.width, shape.context, shape.numbered, escape_invisible)
     rows = write_side_by_side(change.before, change.after, layout)
     for row in islice(rows, LINES_SHOWN):
@@ -154,7 +154,7 @@ class Request:
     paths: tuple[str, ...]
     base: str = ""
     head: str = ""
-    again: tuple[str, str] = ("", "")
+    second_render_paths: tuple[str, str] = ("", "")
     ignore: str = ""
 
 
@@ -228,7 +228,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     )
     comparison, names = asyncio.run(_read_and_compare(request, options))
     report = make_target_report(comparison)
-    write_comparison(report, names, Shape(output, context, full, line_numbers))
+    write_comparison(report, names, DisplayOptions(output, context, full, line_numbers))
     raise CommandExit(
         choose_exit_code(PlanStatus.COMPLETED, report.summary, detailed=detailed_exitcode)
     )
@@ -245,7 +245,7 @@ def _check(request: Request) -> None:
             else f"expected BEFORE and AFTER, found {len(request.paths)}. To compare one path "
             "with an earlier revision, pass --base REVISION"
         )
-    if [*request.paths, *request.again, request.ignore].count(STDIN) > 1:
+    if [*request.paths, *request.second_render_paths, request.ignore].count(STDIN) > 1:
         raise InvalidRequest("standard input (-) can only be used once. Use files for the others")
     if request.base and STDIN in request.paths:
         raise InvalidRequest("--base needs a file or a folder, not standard input (-)")
@@ -263,7 +263,9 @@ async def _read_and_compare(
             else (),
         )
         # In a thread, because jq rules need this event loop.
-        comparison = await asyncio.to_thread(_compare, before, after, request.again, options)
+        comparison = await asyncio.to_thread(
+            _compare, before, after, request.second_render_paths, options
+        )
         warnings = (*before.warnings, *after.warnings, *comparison.warnings, *rules.warnings)
     return replace(comparison, warnings=warnings), (before.name, after.name)
 
@@ -287,10 +289,10 @@ async def _read_sides(request: Request) -> tuple[Side, Side]:
 
 
 def _compare(
-    before: Side, after: Side, again: tuple[str, str], options: CompareOptions
+    before: Side, after: Side, second_render_paths: tuple[str, str], options: CompareOptions
 ) -> Comparison:
-    first, second = (read_side(path).texts if path else None for path in again)
-    options = replace(options, current_again=first, proposed_again=second)
+    first, second = (read_side(path).texts if path else None for path in second_render_paths)
+    options = replace(options, current_second_render=first, proposed_second_render=second)
     return compare(before.texts, after.texts, options)
 
 

@@ -15,7 +15,7 @@ from foretell.agents.gitops.follow import READERS, Tree, render_tree
 from foretell.agents.gitops.kustomization import Build
 from foretell.agents.gitops.objects import Output
 from foretell.agents.gitops.parts import (
-    Delivery,
+    DeploySpec,
     Folder,
     Location,
     NotRenderable,
@@ -50,10 +50,10 @@ def find_aliases(layout: Layout, root: Path, origin: str) -> list[str]:
         has_own_path = any((root / path).exists() for path in _PATH.findall(text))
         for url in filter(None, map(_parse_url, _ADDRESS.findall(text))):
             votes[url] += has_own_path
-    own = [str(origin_url)] if (origin_url := _parse_url(origin)) else []
-    if own and any(is_same_repository(url, origin) for url in votes):
-        return own
-    return [*(str(url) for url, count in votes.most_common(1) if count), *own]
+    origin_urls = [str(origin_url)] if (origin_url := _parse_url(origin)) else []
+    if origin_urls and any(is_same_repository(url, origin) for url in votes):
+        return origin_urls
+    return [*(str(url) for url, count in votes.most_common(1) if count), *origin_urls]
 
 
 def _list_owner_files(layout: Layout) -> list[Path]:
@@ -115,7 +115,7 @@ async def select_roots(
         recorder = _PathRecorder(tools, Sources(tools.settings), Programs(), config, root)
         has_owners, tree = target.path in owner_paths, Tree()
         with suppress(ForetellError):  # the first plan shows the error
-            tree = await render_tree(recorder, Delivery((_make_part(target),), "default"))
+            tree = await render_tree(recorder, DeploySpec((_make_part(target),), "default"))
             has_owners = any((item.group, item.kind) in READERS for item in tree.objects)
             recorder.paths |= {Path(item.file) for item in tree.objects if item.file}
             recorder.paths.update(_list_plugin_folders(tree, recorder))

@@ -107,7 +107,8 @@ def _find_seen_head(state: PullRequestState, comment: PlanComment) -> str:
 def is_newer(state: PullRequestState, event: PullRequestEvent) -> bool | None:
     """Return whether an event is newer than the state; None if that is unknown.
 
-    GitHub's times have whole seconds. Within a second, the head before a push decides.
+    GitHub's timestamps have a resolution of one second. If they're equal, the order follows from
+    `before`, the commit that each push replaced.
     """
     stored, new = state.pull_request, event.pull_request
     if new.updated_at != stored.updated_at:

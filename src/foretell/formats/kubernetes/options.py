@@ -43,8 +43,8 @@ class CompareOptions:
     - `current_namespace`: the same for the current side, if that was deployed elsewhere.
     - `ignore`: differences that don't count.
     - `names`: which names are secret.
-    - `current_again`, `proposed_again`: a second render of the same input. Differences between the
-      two renders aren't changes.
+    - `current_second_render`, `proposed_second_render`: a second render of the same input.
+      Differences between the two renders aren't changes.
     - `live`: the current side was read from a cluster, so status, defaults and the server's own
       fields are ignored.
     - `context`: the number of unchanged lines around each change.
@@ -55,8 +55,8 @@ class CompareOptions:
     current_namespace: str = ""
     ignore: tuple[IgnoreRule, ...] = ()
     names: Names = DEFAULT_NAMES
-    current_again: Rendered | None = None
-    proposed_again: Rendered | None = None
+    current_second_render: Rendered | None = None
+    proposed_second_render: Rendered | None = None
     live: bool = False
     context: int = 3
     current_source: str = "the current side"

@@ -51,7 +51,8 @@ def pair_objects(
 ) -> list[Pair]:
     """Return the pairs in the order of their identities.
 
-    `uncertain` objects aren't in each render of their side, so they never count as renamed.
+    `uncertain` has the objects that may or may not change, for example because only one of two
+    renders of the same input contains them. They never count as renamed.
     """
     added = new.keys() - old.keys()
     renamed_to = find_renamed(

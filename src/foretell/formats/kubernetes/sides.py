@@ -70,8 +70,8 @@ def read_sides(
     before, after, *second_renders = read_renders(
         list(_list_rendered_texts(current, proposed, options))
     )
-    before_again = [second_renders.pop(0)] if options.current_again is not None else []
-    sides = unify_identities([[before, *before_again], [after, *second_renders]])
+    second_before = [second_renders.pop(0)] if options.current_second_render is not None else []
+    sides = unify_identities([[before, *second_before], [after, *second_renders]])
     normalizer = Normalizer()
     objects = [
         [
@@ -139,12 +139,12 @@ def _list_rendered_texts(
     current_namespace = options.current_namespace or namespace
     yield RenderedText(current, options.current_source, current_namespace)
     yield RenderedText(proposed, options.proposed_source, namespace)
-    if options.current_again is not None:
+    if options.current_second_render is not None:
         source = f"{options.current_source}, rendered again"
-        yield RenderedText(options.current_again, source, current_namespace)
-    if options.proposed_again is not None:
+        yield RenderedText(options.current_second_render, source, current_namespace)
+    if options.proposed_second_render is not None:
         source = f"{options.proposed_source}, rendered again"
-        yield RenderedText(options.proposed_again, source, namespace)
+        yield RenderedText(options.proposed_second_render, source, namespace)
 
 
 def _find_overridden_changes(

@@ -40,8 +40,12 @@ def merge_marks(first: Mark, second: Mark) -> Mark:
 def get_member_mark(mark: Mark, step: str | int) -> Mark:
     """Return the mark of one member."""
     if isinstance(mark, dict):
-        own = mark.get(step)
-        return merge_marks(own, mark[WILDCARD]) if WILDCARD in mark and step != WILDCARD else own
+        child_mark = mark.get(step)
+        return (
+            merge_marks(child_mark, mark[WILDCARD])
+            if WILDCARD in mark and step != WILDCARD
+            else child_mark
+        )
     if isinstance(mark, list):
         return mark[step] if isinstance(step, int) and step < len(mark) else None
     return mark
@@ -57,7 +61,7 @@ def get_member_marks(mark: Mark, keys: Iterable[str]) -> Mapping[str, Mark]:
 
 
 def share_marks(before: Any, after: Any, old: Mark, new: Mark) -> tuple[Mark, Mark]:
-    """Return the marks of both sides of a change, each with those of the other side.
+    """Merge the sensitivity marks of both sides of a change, and return them for each side.
 
     If a value stops being sensitive, only the old side is marked.
     """

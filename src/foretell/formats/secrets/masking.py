@@ -13,7 +13,7 @@ from foretell.formats.exact_json import dumps, format_number, parse_embedded
 from foretell.formats.secrets.credentials import find_credentials
 from foretell.formats.secrets.marks import PUBLIC, REPEATED, Mark, get_member_mark, get_member_marks
 from foretell.formats.secrets.members import (
-    Inside,
+    ParentKind,
     are_ordinary,
     find_secret_arguments,
     find_secret_members,
@@ -43,7 +43,7 @@ HIDDEN: Final = "(sensitive value)"
 HIDDEN_NOTE: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
 """Matches each text that stands for a whole value."""
 
-_ORDINARY: Final = (Inside.NOTHING, Inside.USER_NAMED)
+_ORDINARY: Final = (ParentKind.NOTHING, ParentKind.USER_NAMED)
 _ATTRIBUTE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _ACCOUNT_MEMBER = re.compile(r"(?i)(?:account|bucket|project|tenant|subscription)_?(?:name|id)")
 """Members of a secret document that aren't secret, even if they look random."""
@@ -83,7 +83,7 @@ class Secrets:
         self._object_names: set[str] = set()
         # Keys and texts repeat often, so each is read once.
         self._ordinary_keys: dict[tuple[str, ...], bool] = {}
-        self._collected: set[tuple[str, Inside, str]] = set()
+        self._collected: set[tuple[str, ParentKind, str]] = set()
         self._spans_by_text: dict[str, tuple[Span, ...]] = {}
         self._masked: dict[str, str] = {}
         self._masked_trees: dict[str, Any] = {}
@@ -112,19 +112,19 @@ class Secrets:
 
     def collect(self, value: Any, mark: Mark = None) -> None:
         """Remember the secrets in a value."""
-        self._collect(value, mark, Inside.NOTHING, "")
+        self._collect(value, mark, ParentKind.NOTHING, "")
 
-    def _collect(self, value: Any, mark: Mark, inside: Inside, name: str) -> None:
+    def _collect(self, value: Any, mark: Mark, inside: ParentKind, name: str) -> None:
         if mark is PUBLIC:
             return
         if mark is True:
-            inside, mark = Inside.MARKED, None
+            inside, mark = ParentKind.MARKED, None
         if type(value) is dict:
             self._collect_members(value, mark, inside)
         elif type(value) is list:
             arguments = find_secret_arguments(value, self.names)
             for index, item in enumerate(value):
-                item_inside = Inside.NAMED if index in arguments else inside
+                item_inside = ParentKind.NAMED if index in arguments else inside
                 self._collect(
                     item, get_member_mark(mark, index) if mark else mark, item_inside, name
                 )
@@ -133,16 +133,18 @@ class Secrets:
         elif type(value) is int and inside not in _ORDINARY:
             self._add_secret(str(value))
 
-    def _collect_members(self, holder: dict[str, Any], mark: Mark, inside: Inside) -> None:
+    def _collect_members(self, holder: dict[str, Any], mark: Mark, inside: ParentKind) -> None:
         secret, marks = self._find_secret_members(holder, inside), get_member_marks(mark, holder)
         for key, item in holder.items():
             if key in marks or key in secret or type(item) in (dict, list):
-                self._collect(item, marks.get(key), secret.get(key, Inside.NOTHING), key)
+                self._collect(item, marks.get(key), secret.get(key, ParentKind.NOTHING), key)
             elif type(item) is str and item not in self._spans_by_text:
                 self._collect_from_text(item)
-        if inside is Inside.MARKED:
+        if inside is ParentKind.MARKED:
             self._collect_keys(holder)
-        elif inside is Inside.DATA:  # in `stringData: {TOKEN}`, the token is a key without a value
+        elif (
+            inside is ParentKind.DATA
+        ):  # in `stringData: {TOKEN}`, the token is a key without a value
             self._collect_keys(
                 key for key in holder if holder[key] is None and find_random_words(key)
             )
@@ -151,11 +153,13 @@ class Secrets:
         """Remember the keys of a marked map, except for attributes and names."""
         for key in keys:
             is_attribute = _ATTRIBUTE.fullmatch(key) and not find_random_words(key)
-            if not (is_attribute or self._is_public(key, "", Inside.MARKED)):
+            if not (is_attribute or self._is_public(key, "", ParentKind.MARKED)):
                 self._add_secret(key)
 
-    def _find_secret_members(self, holder: dict[str, Any], inside: Inside) -> dict[str, Inside]:
-        if inside is Inside.NOTHING:
+    def _find_secret_members(
+        self, holder: dict[str, Any], inside: ParentKind
+    ) -> dict[str, ParentKind]:
+        if inside is ParentKind.NOTHING:
             keys = tuple(holder)
             if (is_ordinary := self._ordinary_keys.get(keys)) is None:
                 is_ordinary = self._ordinary_keys[keys] = are_ordinary(keys, self.names)
@@ -163,12 +167,12 @@ class Secrets:
                 return {}
         return find_secret_members(holder, inside, self.names)
 
-    def _collect_text(self, text: str, inside: Inside, name: str) -> None:
+    def _collect_text(self, text: str, inside: ParentKind, name: str) -> None:
         if (text, inside, name) in self._collected:
             return
         self._collected.add((text, inside, name))
         self._collect_from_text(text)
-        if inside in (Inside.NOTHING, Inside.COPY) or self._is_known_object_name(text):
+        if inside in (ParentKind.NOTHING, ParentKind.COPY) or self._is_known_object_name(text):
             return
         if (encoded := decode_text(text)) is not None:
             if is_common(encoded.text):
@@ -176,17 +180,19 @@ class Secrets:
             text = encoded.text
         self._collect_secret(text.strip(), inside, name)
 
-    def _collect_secret(self, text: str, inside: Inside, name: str) -> None:
+    def _collect_secret(self, text: str, inside: ParentKind, name: str) -> None:
         """Remember a secret text, and the secret members if it's a document."""
-        has_secret_name = self.names.is_secret(name) or (inside is Inside.NAMED and name == "value")
-        is_named = has_secret_name or inside is Inside.NAMED
-        is_marked = inside is Inside.MARKED or (inside is Inside.SECRET and has_secret_name)
+        has_secret_name = self.names.is_secret(name) or (
+            inside is ParentKind.NAMED and name == "value"
+        )
+        is_named = has_secret_name or inside is ParentKind.NAMED
+        is_marked = inside is ParentKind.MARKED or (inside is ParentKind.SECRET and has_secret_name)
         if is_marked and may_be_password(text):
             self._remember(text)
         if is_common(text, has_secret_name=has_secret_name):
             return
         if (members := parse_members(text)) is not None:
-            self._collect(members, None, Inside.SECRET, name)
+            self._collect(members, None, ParentKind.SECRET, name)
             # A URL or a line of a document may be harmless, so only their members count.
             if is_named or _is_one_value(text):
                 self._add_secret(text)
@@ -198,11 +204,11 @@ class Secrets:
     def _is_known_object_name(self, text: str) -> bool:
         return text in self._object_names and is_name(text)
 
-    def _is_public(self, text: str, name: str, inside: Inside) -> bool:
+    def _is_public(self, text: str, name: str, inside: ParentKind) -> bool:
         """Return whether a secret value is a name, which stays readable elsewhere."""
         if is_identifier(text):
             return True
-        if inside is Inside.SECRET and (
+        if inside is ParentKind.SECRET and (
             _ACCOUNT_MEMBER.fullmatch(name) or (is_descriptive(name) and is_host(text))
         ):
             return True
@@ -215,7 +221,7 @@ class Secrets:
     def _collect_from_text(self, text: str) -> None:
         """Remember the parts of a text that are secret by their name or format."""
         if (inner := parse_embedded(text)) is not None:
-            self._collect(inner, None, Inside.NOTHING, "")
+            self._collect(inner, None, ParentKind.NOTHING, "")
             return
         if (encoded := decode_text(text)) is not None:
             self._collect_from_text(encoded.text)
@@ -263,7 +269,7 @@ class Secrets:
     def mask_text(self, text: str) -> str:
         """Return a message with `***` in place of each known secret, token and URL's password.
 
-        Names don't count: `token: expected a text` contains no secret.
+        A secret name alone doesn't mask a value here: `token: expected a text` contains no secret.
         """
         return _mask_spans(
             text, merge_spans([*find_credentials(text, self.names), *self._find_known(text)])
@@ -296,16 +302,18 @@ class Secrets:
             self._spans_by_text[text] = spans
         return spans
 
-    def mask_value(self, value: Any, mark: Mark = None, *, inside: Inside = Inside.NOTHING) -> Any:
+    def mask_value(
+        self, value: Any, mark: Mark = None, *, inside: ParentKind = ParentKind.NOTHING
+    ) -> Any:
         """Return a document with all secrets masked. It's the same object if it has none."""
         if value is None or mark is PUBLIC:
             return value
-        if mark is True or inside is Inside.MARKED:
+        if mark is True or inside is ParentKind.MARKED:
             return HIDDEN
         if type(value) is str:
             return self._mask_string(value, inside)
         if type(value) is dict:
-            if mark is REPEATED and inside is Inside.NOTHING:
+            if mark is REPEATED and inside is ParentKind.NOTHING:
                 return self._mask_repeated(value)
             return self._mask_members(value, mark, inside)
         if type(value) is list:
@@ -314,7 +322,7 @@ class Secrets:
                 self.mask_value(
                     item,
                     get_member_mark(mark, index) if mark else mark,
-                    inside=Inside.NAMED if index in arguments else inside,
+                    inside=ParentKind.NAMED if index in arguments else inside,
                 )
                 for index, item in enumerate(value)
             ]
@@ -322,7 +330,9 @@ class Secrets:
             return value if is_same else items
         return HIDDEN if self._is_secret_number(value, inside) else value
 
-    def _mask_members(self, holder: dict[str, Any], mark: Mark, inside: Inside) -> dict[str, Any]:
+    def _mask_members(
+        self, holder: dict[str, Any], mark: Mark, inside: ParentKind
+    ) -> dict[str, Any]:
         secret, marks = self._find_secret_members(holder, inside), get_member_marks(mark, holder)
         changed = {}
         for key, item in holder.items():
@@ -365,25 +375,25 @@ class Secrets:
         masked = self._mask_ordinary_string(name)
         return MASK if masked == HIDDEN else masked
 
-    def _is_secret_number(self, value: Any, inside: Inside) -> bool:
+    def _is_secret_number(self, value: Any, inside: ParentKind) -> bool:
         """Return whether a number or boolean is secret."""
-        if inside in (Inside.SECRET, Inside.DATA):
+        if inside in (ParentKind.SECRET, ParentKind.DATA):
             return True
         if type(value) is int and str(value) in self._known:
             return True
-        if inside is not Inside.NAMED and not self._patterns:
+        if inside is not ParentKind.NAMED and not self._patterns:
             return False
         text = format_number(value)
         is_setting = isinstance(value, bool) or len(text) < _MIN_NUMBER_LENGTH
-        return (inside is Inside.NAMED and not is_setting) or self._matches_pattern(text)
+        return (inside is ParentKind.NAMED and not is_setting) or self._matches_pattern(text)
 
     def _matches_pattern(self, text: str) -> bool:
         return any(pattern.search(text) for pattern in self._patterns)
 
-    def _mask_string(self, text: str, inside: Inside) -> str:
-        if inside is Inside.COPY and _has_kind(parse_embedded(text)):
-            inside = Inside.NOTHING  # the copy of a Secret has the kind too
-        if inside not in _ORDINARY and not (inside is Inside.NAMED and is_reference(text)):
+    def _mask_string(self, text: str, inside: ParentKind) -> str:
+        if inside is ParentKind.COPY and _has_kind(parse_embedded(text)):
+            inside = ParentKind.NOTHING  # the copy of a Secret has the kind too
+        if inside not in _ORDINARY and not (inside is ParentKind.NAMED and is_reference(text)):
             return HIDDEN
         return self._mask_ordinary_string(text)
 
@@ -402,7 +412,7 @@ class Secrets:
         if (encoded := decode_text(text)) is not None:
             plain = self._mask_ordinary_string(encoded.text)
             if plain is not encoded.text:
-                is_hidden = plain == HIDDEN or not _is_document(plain)
+                is_hidden = plain == HIDDEN or not _has_readable_parts(plain)
                 return HIDDEN if is_hidden else encoded.encode(plain)
         if (unpacked := unpack_text(text)) and self.find_spans(unpacked):
             return HIDDEN
@@ -451,7 +461,7 @@ def _has_kind(value: Any) -> bool:
     return isinstance(value, dict) and "kind" in value
 
 
-def _is_document(text: str) -> bool:
+def _has_readable_parts(text: str) -> bool:
     """Return whether a text has readable parts beside its secrets."""
     return text.startswith(("{", "[")) or any(map(str.isspace, text))
 

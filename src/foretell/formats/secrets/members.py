@@ -7,7 +7,7 @@ from functools import lru_cache
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
-from foretell.formats.secrets.names import Meaning, Names, split_words
+from foretell.formats.secrets.names import NameCategory, Names, split_words
 from foretell.formats.secrets.values import is_name
 
 _SIBLING_NAME = re.compile(r"(?i)(?:parameter|header)?_?(?:name|key)?|variable|env|field|path")
@@ -46,7 +46,7 @@ _AMBIGUOUS: Final = re.compile(r"(?i)(?:ssh|primary|secondary|deploy)[-_]?key")
 _FLAG = re.compile(r"--?([A-Za-z][\w-]+)")
 
 
-class Inside(Enum):
+class ParentKind(Enum):
     """What a value is part of."""
 
     NOTHING = "nothing secret"
@@ -61,8 +61,8 @@ class Inside(Enum):
 
 
 _SPECIAL_KEYS: Final = {
-    **dict.fromkeys(_COPY_ANNOTATIONS, Inside.COPY),
-    **dict.fromkeys(("module_calls", "output_changes"), Inside.USER_NAMED),
+    **dict.fromkeys(_COPY_ANNOTATIONS, ParentKind.COPY),
+    **dict.fromkeys(("module_calls", "output_changes"), ParentKind.USER_NAMED),
 }
 """Keys whose meaning is defined by Kubernetes tools or Terraform."""
 
@@ -78,7 +78,7 @@ class _Keys(NamedTuple):
 @lru_cache(maxsize=1024)
 def _select_keys(keys: tuple[str, ...], names: Names) -> _Keys:
     """Select the keys once for all objects that have the same ones."""
-    harmless = (Meaning.SHOWN, Meaning.PROPERTY, Meaning.OTHER)
+    harmless = (NameCategory.SHOWN, NameCategory.PROPERTY, NameCategory.OTHER)
     candidates = (
         key
         for key in keys
@@ -95,38 +95,39 @@ def are_ordinary(keys: tuple[str, ...], names: Names) -> bool:
 
 
 def find_secret_members(
-    holder: Mapping[str, Any], inside: Inside, names: Names
-) -> dict[str, Inside]:
+    holder: Mapping[str, Any], inside: ParentKind, names: Names
+) -> dict[str, ParentKind]:
     """Return the members that are secret, or part of something secret."""
-    if inside in (Inside.SECRET, Inside.MARKED, Inside.DATA):
-        return dict.fromkeys(holder, Inside.MARKED if inside is Inside.DATA else inside)
-    if inside is Inside.METADATA:
+    if inside in (ParentKind.SECRET, ParentKind.MARKED, ParentKind.DATA):
+        return dict.fromkeys(holder, ParentKind.MARKED if inside is ParentKind.DATA else inside)
+    if inside is ParentKind.METADATA:
         misplaced = [key for key in ("labels", "annotations") if isinstance(holder.get(key), list)]
-        return dict.fromkeys([*holder.keys() - _READABLE_METADATA, *misplaced], Inside.SECRET)
+        return dict.fromkeys([*holder.keys() - _READABLE_METADATA, *misplaced], ParentKind.SECRET)
     kind = _get_kind(holder)
-    if inside is Inside.MANIFEST or (kind and is_secret_manifest(holder)):
-        content = dict.fromkeys(holder.keys() - _READABLE_FIELDS, Inside.SECRET)
-        data = dict.fromkeys(("data", "stringData"), Inside.DATA)
-        return {**content, **data, "metadata": Inside.METADATA}
+    if inside is ParentKind.MANIFEST or (kind and is_secret_manifest(holder)):
+        content = dict.fromkeys(holder.keys() - _READABLE_FIELDS, ParentKind.SECRET)
+        data = dict.fromkeys(("data", "stringData"), ParentKind.DATA)
+        return {**content, **data, "metadata": ParentKind.METADATA}
     if kind == "secretlist":
-        return {"items": Inside.MANIFEST}
-    if inside is Inside.USER_NAMED:
+        return {"items": ParentKind.MANIFEST}
+    if inside is ParentKind.USER_NAMED:
         return {}
-    return _find_named_members(holder, names, has_secret_name=inside is Inside.NAMED)
+    return _find_named_members(holder, names, has_secret_name=inside is ParentKind.NAMED)
 
 
 def _find_named_members(
     holder: Mapping[str, Any], names: Names, *, has_secret_name: bool
-) -> dict[str, Inside]:
-    """Return the members that a name makes secret.
+) -> dict[str, ParentKind]:
+    """Return the members that are secret because of a name.
 
-    It's their key, the key of the object itself, or a sibling: `{name: API_KEY, value: …}`.
+    The name can be the member's key, the object's key, or a sibling field: `{name: API_KEY, value:
+    …}`.
     """
     if has_secret_name and _is_schema(holder):
-        return {"default": Inside.NAMED} if _is_random(holder.get("default")) else {}
+        return {"default": ParentKind.NAMED} if _is_random(holder.get("default")) else {}
     keys = _select_keys(tuple(holder), names)
     members = {
-        key: _SPECIAL_KEYS.get(key, Inside.NAMED)
+        key: _SPECIAL_KEYS.get(key, ParentKind.NAMED)
         for key in (holder if has_secret_name else keys.candidates)
         if key in _SPECIAL_KEYS
         or _is_secret_member(key, holder, names.classify(key), has_secret_name)
@@ -134,16 +135,18 @@ def _find_named_members(
     for key in keys.sibling_names:
         is_secret = isinstance(holder[key], str) and names.is_secret(holder[key], is_variable=True)
         if is_secret and holder.get("type") not in _SECRET_STORES:
-            members |= dict.fromkeys(keys.sibling_values, Inside.NAMED)
+            members |= dict.fromkeys(keys.sibling_values, ParentKind.NAMED)
     return members
 
 
 def _is_secret_member(
-    key: str, holder: Mapping[str, Any], meaning: Meaning, has_secret_name: bool
+    key: str, holder: Mapping[str, Any], meaning: NameCategory, has_secret_name: bool
 ) -> bool:
-    if meaning is Meaning.SECRET or (meaning is Meaning.OTHER and has_secret_name):
+    if meaning is NameCategory.SECRET or (meaning is NameCategory.OTHER and has_secret_name):
         return not _refers_to_secret(key, holder)
-    return meaning is Meaning.MASKED or (meaning is not Meaning.SHOWN and _is_random(holder[key]))
+    return meaning is NameCategory.MASKED or (
+        meaning is not NameCategory.SHOWN and _is_random(holder[key])
+    )
 
 
 def _refers_to_secret(key: str, holder: Mapping[str, Any]) -> bool:

@@ -71,7 +71,7 @@ _QUALIFIER = re.compile(r"(?<![\w.-])(?:[\w-]+\.)+[a-z]{2,}[/:]|secretsmanager:"
 """The domain in a name: `token.actions.githubusercontent.com:sub`."""
 
 
-class Meaning(Enum):
+class NameCategory(Enum):
     """What a name says about its value."""
 
     SHOWN = "matches `showNames`"
@@ -95,11 +95,11 @@ class Names:
         `is_variable`: it's the name of a variable or setting, and not of an attribute.
         """
         return _classify(self.mask, self.show, name, is_variable) in (
-            Meaning.MASKED,
-            Meaning.SECRET,
+            NameCategory.MASKED,
+            NameCategory.SECRET,
         )
 
-    def classify(self, key: str) -> Meaning:
+    def classify(self, key: str) -> NameCategory:
         """Return what the key of a member says about its value."""
         return _classify(self.mask, self.show, key, False)
 
@@ -114,21 +114,22 @@ DEFAULT_NAMES: Final = Names()
 @lru_cache(maxsize=16_384)
 def _classify(
     mask: tuple[str, ...], show: tuple[str, ...], name: str, is_variable: bool
-) -> Meaning:
+) -> NameCategory:
     if len(name) > _MAX_NAME_LENGTH or name.count(" ") > 2:  # a sentence, not a name
-        return Meaning.PROPERTY
+        return NameCategory.PROPERTY
     if _matches(name, show):
-        return Meaning.SHOWN
+        return NameCategory.SHOWN
     if _matches(name, mask):
-        return Meaning.MASKED
+        return NameCategory.MASKED
     words = split_words(name)
     is_variable = is_variable or _VARIABLE_NAME.fullmatch(name) is not None
     if _SECRET.search(words) or (is_variable and _SECRET_VARIABLE.search(words)):
-        return Meaning.ABOUT_SECRET if _names_property(words) else Meaning.SECRET
-    return Meaning.PROPERTY if _names_property(words) else Meaning.OTHER
+        return NameCategory.ABOUT_SECRET if _is_property_name(words) else NameCategory.SECRET
+    return NameCategory.PROPERTY if _is_property_name(words) else NameCategory.OTHER
 
 
-def _names_property(words: str) -> bool:
+def _is_property_name(words: str) -> bool:
+    """Return whether a name describes a value instead of holding it, such as `token_url`."""
     if _SECRET_ID.search(words):
         return False
     last_word = words.strip("_0123456789").rpartition("_")[2]
@@ -141,7 +142,7 @@ def _matches(name: str, globs: Iterable[str]) -> bool:
 
 def is_descriptive(name: str) -> bool:
     """Return whether a name says that its value is a name, a place or another property."""
-    return DEFAULT_NAMES.classify(name) in (Meaning.ABOUT_SECRET, Meaning.PROPERTY)
+    return DEFAULT_NAMES.classify(name) in (NameCategory.ABOUT_SECRET, NameCategory.PROPERTY)
 
 
 @lru_cache(maxsize=4096)

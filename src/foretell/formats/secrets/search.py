@@ -48,7 +48,7 @@ class KnownSecrets:
             if needle not in self._encoded:
                 yield span
             elif span[1] > run_end:  # the last run doesn't cover it
-                span = _extend_to_run(text, span)
+                span = _extend_to_base64_bounds(text, span)
                 run_end = span[1]
                 yield span
 
@@ -92,10 +92,10 @@ def _list_escaped_forms(text: str) -> Iterator[str]:
 def _list_json_forms(text: str) -> Iterator[str]:
     """Yield the text in a JSON string, and in JSON within a JSON string."""
     for ascii_only in (True, False):
-        once = json.dumps(text, ensure_ascii=ascii_only)[1:-1]
-        yield once
-        yield once.replace("<", r"\u003c").replace(">", r"\u003e").replace("&", r"\u0026")
-        yield json.dumps(once, ensure_ascii=ascii_only)[1:-1]
+        json_escaped = json.dumps(text, ensure_ascii=ascii_only)[1:-1]
+        yield json_escaped
+        yield json_escaped.replace("<", r"\u003c").replace(">", r"\u003e").replace("&", r"\u0026")
+        yield json.dumps(json_escaped, ensure_ascii=ascii_only)[1:-1]
 
 
 def _list_url_forms(text: str) -> Iterator[str]:
@@ -125,8 +125,8 @@ def _list_base64_forms(text: str) -> Iterator[str]:
             yield from (core, core.translate(_URL_SAFE))
 
 
-def _extend_to_run(text: str, span: Span) -> Span:
-    """Return the whole base64 text around an encoded secret, whose edges have bits of it."""
+def _extend_to_base64_bounds(text: str, span: Span) -> Span:
+    """Extend a span to the whole base64 text: adjacent characters encode bits of the secret."""
     start, end = span
     while start > 0 and text[start - 1] in _BASE64:
         start -= 1

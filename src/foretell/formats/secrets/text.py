@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from foretell.formats.secrets.members import Inside, find_secret_arguments, find_secret_members
+from foretell.formats.secrets.members import ParentKind, find_secret_arguments, find_secret_members
 from foretell.formats.secrets.names import Names
 from foretell.formats.secrets.notations import find_in_notations, may_have_secret_name
 from foretell.formats.secrets.search import Span
@@ -48,7 +48,9 @@ def _find_yaml_members(text: str, names: Names) -> list[Span] | None:
         document.repeated_keys for document in documents
     ):
         return [
-            span for value in values for span in _find_in_value(value, text, names, Inside.NOTHING)
+            span
+            for value in values
+            for span in _find_in_value(value, text, names, ParentKind.NOTHING)
         ]
     is_secret = "Secret" in text and _SECRET_MANIFEST.search(text) and _CONTENT.search(text)
     return [(0, len(text))] if is_secret else None
@@ -73,7 +75,7 @@ def _locate_in_source(value: str, spans: Iterable[Span], text: str, within: Span
             yield from [match.span() for match in matches] or [within]
 
 
-def _find_in_value(value: Any, text: str, names: Names, inside: Inside) -> Iterator[Span]:
+def _find_in_value(value: Any, text: str, names: Names, inside: ParentKind) -> Iterator[Span]:
     if isinstance(value, dict):
         secret = find_secret_members(value, inside, names)
         for key, item in value.items():
@@ -81,14 +83,14 @@ def _find_in_value(value: Any, text: str, names: Names, inside: Inside) -> Itera
                 yield from _locate_in_source(
                     key, find_in_notations(key, names), text, (0, len(text))
                 )
-            yield from _find_in_value(item, text, names, secret.get(key, Inside.NOTHING))
+            yield from _find_in_value(item, text, names, secret.get(key, ParentKind.NOTHING))
     elif isinstance(value, list):
         arguments = find_secret_arguments(value, names)
         for index, item in enumerate(value):
-            item_inside = Inside.NAMED if index in arguments else inside
+            item_inside = ParentKind.NAMED if index in arguments else inside
             yield from _find_in_value(item, text, names, item_inside)
-    elif inside is Inside.NOTHING:
+    elif inside is ParentKind.NOTHING:
         yield from _find_in_scalar(value, text, names)
-    elif not (inside is Inside.NAMED and is_reference(value)):
+    elif not (inside is ParentKind.NAMED and is_reference(value)):
         # Without the newline after a block.
         yield value.start, value.start + len(text[value.start : value.end].rstrip())

@@ -34,7 +34,7 @@ from foretell.formats.tfplan.values import (
     format_scalar,
     pluralize,
 )
-from foretell.formats.tfplan.verdict import PlanVerdict, Word
+from foretell.formats.tfplan.verdict import PlanCategory, PlanVerdict
 
 _WORDS: Final = {
     "replace_because_cannot_update": "cannot be updated in place",
@@ -103,12 +103,14 @@ _SENTENCES: Final = {
     ("no-op",): "will be imported",
 }
 _BANNERS: Final = {
-    Word.ERRORED: "The plan FAILED, so this is incomplete.",
-    Word.CANCELED: "The plan was CANCELED, so this is incomplete.",
-    Word.INCOMPLETE: "PARTIAL plan",
-    Word.NEEDS_ATTENTION: "This plan NEEDS ATTENTION: Foretell does not understand all of it.",
-    Word.NO_CHANGES: "No changes.",
-    Word.DRIFT_ONLY: "No changes, but objects have changed outside of this plan.",
+    PlanCategory.ERRORED: "The plan FAILED, so this is incomplete.",
+    PlanCategory.CANCELED: "The plan was CANCELED, so this is incomplete.",
+    PlanCategory.INCOMPLETE: "PARTIAL plan",
+    PlanCategory.NEEDS_ATTENTION: (
+        "This plan NEEDS ATTENTION: Foretell does not understand all of it."
+    ),
+    PlanCategory.NO_CHANGES: "No changes.",
+    PlanCategory.DRIFT_ONLY: "No changes, but objects have changed outside of this plan.",
 }
 _INDENT: Final = "  "
 
@@ -277,8 +279,8 @@ def format_plan_lines(plan: Plan, verdict: PlanVerdict) -> Iterator[Line]:
 
 def _format_banner(verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
     reasons = f" ({', '.join(verdict.incomplete_because)})" if verdict.incomplete_because else ""
-    if verdict.word in _BANNERS:
-        yield [Line(_BANNERS[verdict.word] + reasons)]
+    if verdict.category in _BANNERS:
+        yield [Line(_BANNERS[verdict.category] + reasons)]
     yield [Line(f"Note: {escape_text(note)}.") for note in verdict.notes]
 
 
@@ -335,7 +337,7 @@ def format_resource(change: Change) -> Iterator[Line]:
 def _format_similar_updates(
     changes: Sequence[Change], singles: Mapping[str, set[str]]
 ) -> Iterator[Line]:
-    """Yield the first update with the number of all, then the addresses of the others.
+    """Yield the first update and the total count, then the addresses of the others.
 
     `singles` has the changed paths of the resources that have a block of their own.
     """
@@ -438,7 +440,7 @@ def _format_other_sections(plan: Plan) -> Iterator[Iterable[Line]]:
 def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
     """Yield the addresses of drifted objects, with details if the plan has nothing else."""
     drifted = [change for change in plan.drift if change.acts]
-    if verdict.word is not Word.DRIFT_ONLY:
+    if verdict.category is not PlanCategory.DRIFT_ONLY:
         yield _list_items(
             "Changed outside of this plan:", [escape_text(change.address) for change in drifted]
         )

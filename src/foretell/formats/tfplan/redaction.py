@@ -286,11 +286,11 @@ def _mark_configured_module(module: Mapping[str, Any]) -> Mark:
     """Mark the defaults of sensitive variables, and constants that are passed to them."""
     calls = {}
     for name, call in list_members(module.get("module_calls")):
-        called = get_member(call, "module")
-        arguments = _find_sensitive(called.get("variables"))
+        called_module = get_member(call, "module")
+        arguments = _find_sensitive(called_module.get("variables"))
         calls[name] = {
             "expressions": {argument: {"constant_value": True} for argument in arguments},
-            "module": _mark_configured_module(called),
+            "module": _mark_configured_module(called_module),
         }
     variables = _find_sensitive(module.get("variables"))
     return {"variables": {name: {"default": True} for name in variables}, "module_calls": calls}

@@ -41,7 +41,7 @@ _HEADING: Final = re.compile(r"(?m)^#   [^(]")
 def make_summary(plan: Plan, verdict: PlanVerdict) -> dict[str, Any]:
     """Return a redacted plan as JSON: addresses, actions and counts, but no values."""
     return {
-        "verdict": verdict.word.value,
+        "verdict": verdict.category.value,
         "hasChanges": verdict.has_changes,
         "destructive": verdict.destructive,
         "incompleteBecause": list(verdict.incomplete_because),
@@ -75,7 +75,7 @@ def _describe_change(change: Change) -> dict[str, Any]:
 
 def write_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = LIMIT) -> str:
     """Return a heading, a table of changes and the text, cut to `limit` characters."""
-    head = f"### Terraform plan: {verdict.word.value}\n\n**{format_counts(verdict)}**\n\n"
+    head = f"### Terraform plan: {verdict.category.value}\n\n**{format_counts(verdict)}**\n\n"
     replaced = "".join(
         f"- {format_code(address) + ' ' if address else ''}{escape_inline(reason)}\n"
         for address, reason in list_replacements(plan)

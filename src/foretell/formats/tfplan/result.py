@@ -26,9 +26,9 @@ from foretell.formats.tfplan.redaction import DEFAULT_RULES, Rules, split_secret
 from foretell.formats.tfplan.values import escape_text
 from foretell.formats.tfplan.verdict import (
     UNKNOWN_RUN,
+    PlanCategory,
     PlanVerdict,
     RunOutcome,
-    Word,
     classify_plan,
 )
 
@@ -89,14 +89,14 @@ def make_plan_result(
             secrets=secrets,
         ),
         notes=(*_write_notes(verdict), *_describe_failed_checks(redacted.checks)),
-        errored=verdict.word is Word.ERRORED,
+        errored=verdict.category is PlanCategory.ERRORED,
     )
 
 
 def _write_notes(verdict: PlanVerdict) -> Iterator[str]:
     if verdict.incomplete_because:
         yield f"the plan is incomplete: {', '.join(verdict.incomplete_because)}"
-    if verdict.word is Word.NEEDS_ATTENTION:
+    if verdict.category is PlanCategory.NEEDS_ATTENTION:
         yield "the plan has unknown actions, or does not prove that nothing changes"
     if verdict.drift_count:
         yield f"{verdict.drift_count} objects were changed outside of Terraform"

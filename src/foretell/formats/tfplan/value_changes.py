@@ -239,7 +239,7 @@ def _is_text_reformatted(before: Any, after: Any) -> bool:
 def _compare_elements(before: list[Any], after: list[Any], forced: tuple[Path, ...]) -> list[Line]:
     """Compare the elements of a list.
 
-    Unchanged elements are counted where they are. Those next to an added or removed element are
+    A count replaces consecutive unchanged elements. Those next to an added or removed element are
     shown, so that its position is clear.
     """
     pairs = align(before, after)

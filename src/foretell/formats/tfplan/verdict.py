@@ -142,7 +142,7 @@ def _list_expected_outputs(plan: Plan) -> object:
     return get_member(plan.document, "configuration", "root_module", "outputs")
 
 
-class Word(StrEnum):
+class PlanCategory(StrEnum):
     """The verdict. The first one that applies wins."""
 
     ERRORED = "errored"
@@ -175,7 +175,7 @@ UNKNOWN_RUN = RunOutcome()
 class PlanVerdict:
     """The verdict and its details. `notes` are for people."""
 
-    word: Word
+    category: PlanCategory
     counts: Counts
     destructive: bool
     incomplete_because: tuple[str, ...]
@@ -186,7 +186,9 @@ class PlanVerdict:
     def has_changes(self) -> bool | None:
         if self.counts.changes - self.counts.unknown > 0:
             return True
-        return False if self.word in (Word.NO_CHANGES, Word.DRIFT_ONLY) else None
+        return (
+            False if self.category in (PlanCategory.NO_CHANGES, PlanCategory.DRIFT_ONLY) else None
+        )
 
 
 def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
@@ -194,35 +196,35 @@ def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
     counts = count(plan)
     reasons = _explain_incomplete(plan, run)
     drift = sum(change.acts for change in plan.drift)
-    word = _choose_word(plan, run, counts, reasons, drift)
+    category = _choose_category(plan, run, counts, reasons, drift)
     return PlanVerdict(
-        word=word,
+        category=category,
         counts=counts,
         destructive=any(change.is_destructive for change in plan.changes),
         incomplete_because=reasons,
         drift_count=drift,
-        notes=tuple(_write_notes(plan, word, counts)),
+        notes=tuple(_write_notes(plan, category, counts)),
     )
 
 
-def _choose_word(
+def _choose_category(
     plan: Plan, run: RunOutcome, counts: Counts, reasons: tuple[str, ...], drift: int
-) -> Word:
+) -> PlanCategory:
     if run.exit_code == 1 or run.errored or plan.errored is True:
-        return Word.ERRORED
+        return PlanCategory.ERRORED
     if run.canceled:
-        return Word.CANCELED
+        return PlanCategory.CANCELED
     if reasons:
-        return Word.INCOMPLETE
+        return PlanCategory.INCOMPLETE
     if counts.unknown:
-        return Word.NEEDS_ATTENTION
+        return PlanCategory.NEEDS_ATTENTION
     if any(change.is_destructive for change in plan.changes):
-        return Word.DESTRUCTIVE
+        return PlanCategory.DESTRUCTIVE
     if counts.changes:
-        return Word.CHANGES
+        return PlanCategory.CHANGES
     if not _proves_no_changes(plan, run, drift):
-        return Word.NEEDS_ATTENTION
-    return Word.DRIFT_ONLY if drift else Word.NO_CHANGES
+        return PlanCategory.NEEDS_ATTENTION
+    return PlanCategory.DRIFT_ONLY if drift else PlanCategory.NO_CHANGES
 
 
 def _proves_no_changes(plan: Plan, run: RunOutcome, drift: int) -> bool:
@@ -236,8 +238,8 @@ def _proves_no_changes(plan: Plan, run: RunOutcome, drift: int) -> bool:
 def _has_state_only_changes(plan: Plan, drift: int) -> bool:
     """Return whether the plan lists something that isn't a change, but needs an apply.
 
-    That is drift, or a data source that is read or dropped. Without any, something changes that we
-    don't see.
+    That is drift, or a data source that is read or dropped. If a plan needs an apply and has
+    neither, it contains a change that Foretell doesn't recognize.
     """
     return drift > 0 or any(change.acts for change in plan.changes)
 
@@ -253,8 +255,8 @@ def _explain_incomplete(plan: Plan, run: RunOutcome) -> tuple[str, ...]:
     return tuple(reason for reason, applies in reasons.items() if applies)
 
 
-def _write_notes(plan: Plan, word: Word, counts: Counts) -> Iterator[str]:
-    if word is Word.NEEDS_ATTENTION and not counts.unknown:
+def _write_notes(plan: Plan, category: PlanCategory, counts: Counts) -> Iterator[str]:
+    if category is PlanCategory.NEEDS_ATTENTION and not counts.unknown:
         yield _explain_unproven(plan)
     if plan.checks:
         yield f"failed checks: {len(plan.checks)}"

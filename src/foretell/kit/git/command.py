@@ -14,7 +14,10 @@ from foretell.kit.output import tail
 from foretell.kit.process import Completed, Limits, ProgramStopped, TimedOut, run
 
 LIMITS: Final = Limits(
-    wall=timedelta(minutes=5), memory_bytes=2 * 1024**3, output_bytes=64 * 1024**2, network=True
+    time_limit=timedelta(minutes=5),
+    memory_bytes=2 * 1024**3,
+    output_bytes=64 * 1024**2,
+    network=True,
 )
 MAX_FETCH_BYTES: Final = 2 * 1024**3
 _SAFE_ENVIRONMENT: Final = {
@@ -104,7 +107,7 @@ async def run_git(
     *arguments: str,
     remote: Remote | None = None,
     env: Mapping[str, str],
-    wall: timedelta | None = None,
+    time_limit: timedelta | None = None,
     stdin: bytes | None = None,
 ) -> Completed:
     """Run git and return the result, whatever its exit status.
@@ -113,7 +116,7 @@ async def run_git(
     missing git or a server that isn't allowed.
     """
     config = _SAFE_CONFIG | (remote.make_config() if remote else {})
-    limits = replace(LIMITS, wall=wall or LIMITS.wall, network=remote is not None)
+    limits = replace(LIMITS, time_limit=time_limit or LIMITS.time_limit, network=remote is not None)
     if "fetch" in arguments:
         limits = replace(limits, file_bytes=MAX_FETCH_BYTES)
     # A partial clone fetches missing objects with a program that its own configuration names.

@@ -8,7 +8,7 @@ from foretell.domain.digest import digest
 from foretell.domain.errors import NotFound
 from foretell.domain.summary import Conclusion
 from foretell.formats.markdown import DESCRIPTION_LIMIT, NAME_LIMIT, Annotation, Check, shorten
-from foretell.ports.reports import ShownCheck
+from foretell.ports.reports import PublishedCheck
 from foretell.reporters.github.auth import Repository
 from foretell.reporters.github.client import Github
 
@@ -32,7 +32,7 @@ DROPPED = Check(
 class CheckWriter(Protocol):
     """Writes one check to GitHub."""
 
-    async def write(self, previous: ShownCheck, name: str, check: Check) -> ShownCheck:
+    async def write(self, previous: PublishedCheck, name: str, check: Check) -> PublishedCheck:
         """Write the check if its result is new, and return the new state."""
 
 
@@ -43,7 +43,7 @@ class CheckRuns:
     github: Github
     repository: Repository
 
-    async def write(self, previous: ShownCheck, name: str, check: Check) -> ShownCheck:
+    async def write(self, previous: PublishedCheck, name: str, check: Check) -> PublishedCheck:
         """Write the check once in progress and once completed, which saves hundreds of calls."""
         body = _make_check_run(previous, name, check)
         body_digest = digest("check1", body)[-32:]
@@ -55,7 +55,7 @@ class CheckRuns:
         run_id = int(run["id"])
         if check.conclusion is not None:
             await self._add_annotations(run_id, check, int(run["output"]["annotations_count"]))
-        return ShownCheck(
+        return PublishedCheck(
             previous.external_id,
             previous.commit,
             name,
@@ -75,7 +75,7 @@ class CheckRuns:
             }
             await self.github.add(self.repository, f"check-runs/{run_id}", {"output": output})
 
-    async def _write_run(self, previous: ShownCheck, name: str, body: Mapping[str, Any]) -> Any:
+    async def _write_run(self, previous: PublishedCheck, name: str, body: Mapping[str, Any]) -> Any:
         run_id = previous.check_id
         # A completed run keeps its old annotations, so another result needs a new run.
         is_completed = bool(previous.digest) and not previous.is_open
@@ -91,7 +91,7 @@ class CheckRuns:
             self.repository, "check-runs", {**body, "head_sha": previous.commit}
         )
 
-    async def _find_run(self, previous: ShownCheck, name: str) -> int | None:
+    async def _find_run(self, previous: PublishedCheck, name: str) -> int | None:
         """Return a run of this check that is newer than the known one."""
         path = f"commits/{previous.commit}/check-runs"
         author = await self.github.get_author()
@@ -113,10 +113,11 @@ class Statuses:
     github: Github
     repository: Repository
 
-    async def write(self, previous: ShownCheck, name: str, check: Check) -> ShownCheck:
+    async def write(self, previous: PublishedCheck, name: str, check: Check) -> PublishedCheck:
         """Add a status. GitHub shows the newest status of each context.
 
-        It keeps the first name, because the first status would stay pending under another one.
+        The context is never renamed, because the status with the old name would stay pending
+        forever.
         """
         name = previous.name or name
         body = {
@@ -143,11 +144,11 @@ def make_check_writer(github: Github, repository: Repository) -> CheckWriter:
     )
 
 
-def _is_in_progress(previous: ShownCheck) -> bool:
+def _is_in_progress(previous: PublishedCheck) -> bool:
     return bool(previous.digest) and previous.is_open
 
 
-def _make_check_run(previous: ShownCheck, name: str, check: Check) -> Mapping[str, Any]:
+def _make_check_run(previous: PublishedCheck, name: str, check: Check) -> Mapping[str, Any]:
     completed = {"status": "completed", "conclusion": check.conclusion}
     return {
         "name": name,

@@ -16,7 +16,7 @@ from foretell.domain.plan import CommitRef
 from foretell.formats.markdown import Check
 from foretell.kit.budget import ProcessBudget
 from foretell.kit.clock import SystemClock
-from foretell.ports.reports import ShownCheck
+from foretell.ports.reports import PublishedCheck
 from foretell.reporters.comment import Comments
 from foretell.reporters.github.auth import Repository
 from foretell.reporters.github.checks import make_check_writer
@@ -93,7 +93,7 @@ class GithubPullRequest:
 
     async def write_check(self, external_id: str, name: str, check: Check) -> None:
         writer = make_check_writer(self._github, self._repository)
-        await writer.write(ShownCheck(external_id, self.job.ref.sha), name, check)
+        await writer.write(PublishedCheck(external_id, self.job.ref.sha), name, check)
 
     async def write_result(self, *, passed: bool) -> None:
         """Do nothing: the job itself is a check with this result."""

@@ -72,19 +72,19 @@ class Head:
     has_moved: bool = False
 
 
-async def find_head(github: Github, ref: CommitRef, shown_sha: str = "") -> Head:
+async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> Head:
     """Return the head commit and pull request that a plan belongs to.
 
     Without a number, the newest open pull request with this head is used. Nothing is shown on other
     commits of open pull requests. A workflow checks out a merge commit, which GitHub replaces when
-    the base moves. `shown_sha` is the head on which the plan was shown before.
+    the base moves. `reported_sha` is the head on which the plan was shown before.
     """
     repository = Repository(ref.owner, ref.repo)
     if ref.pr_number is not None:
         pull = await github.get(repository, f"pulls/{ref.pr_number}")
         sha, merge_sha = pull["head"]["sha"], pull.get("merge_commit_sha") or ""
         is_head = any(commit.startswith(ref.sha.lower()) for commit in (sha, merge_sha))
-        if is_head or shown_sha == sha:
+        if is_head or reported_sha == sha:
             return Head(repository, ref.pr_number, sha)
         return Head(repository, ref.pr_number, ref.sha.lower(), has_moved=True)
     try:

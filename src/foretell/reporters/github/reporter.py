@@ -25,7 +25,7 @@ from foretell.formats.markdown import (
     write_comment,
 )
 from foretell.ports import Ids, Store
-from foretell.ports.reports import Lease, ShownCheck, Thread
+from foretell.ports.reports import Lease, PublishedCheck, Thread
 from foretell.reporters.check_names import (
     choose_deployment_name,
     make_external_id,
@@ -94,8 +94,8 @@ class GithubReporter:
                 _log.warning("report.refused", what="repository", error=_UNCHECKED)
                 return
             async with self._store.begin() as tx:
-                shown_sha = await tx.get_shown_head(plan)
-            head = await _log_refusal(find_head(self._github, ref, shown_sha), "head")
+                reported_sha = await tx.get_reported_commit(plan)
+            head = await _log_refusal(find_head(self._github, ref, reported_sha), "head")
             if head is not None:
                 await self._publish(plan, report, head)
 
@@ -110,9 +110,9 @@ class GithubReporter:
             )
             superseded = plan.reason is PlanReason.SUPERSEDED
             if superseded or head.has_moved:
-                await writer.cancel_checks(own=True)
+                await writer.cancel_checks(of_this_plan=True)
                 return
-            await writer.cancel_checks(own=False)
+            await writer.cancel_checks(of_this_plan=False)
             if head.pr_number is not None and lease.is_newest:
                 await writer.write_comment(report, lease, head.pr_number)
             await writer.write_checks(report, lease)
@@ -205,14 +205,16 @@ class _PlanWriter:
         for previous in dropped:
             await self._write_check(previous, previous.name, DROPPED)
 
-    async def cancel_checks(self, *, own: bool) -> None:
-        """Cancel the open checks of older plans, or those of this plan if `own` is true."""
+    async def cancel_checks(self, *, of_this_plan: bool) -> None:
+        """Cancel the open checks of older plans, or those of this plan if `of_this_plan`."""
         async with self.store.begin() as tx:
-            outdated = await tx.list_outdated_checks(self.thread, self.plan, own=own)
+            outdated = await tx.list_outdated_checks(
+                self.thread, self.plan, of_this_plan=of_this_plan
+            )
         for previous in outdated:
             await self._write_check(previous, previous.name, CANCELED)
 
-    async def _write_check(self, previous: ShownCheck, name: str, check: Check) -> None:
+    async def _write_check(self, previous: PublishedCheck, name: str, check: Check) -> None:
         writer = make_check_writer(self.github, self.head.repository)
         written = await _log_refusal(writer.write(previous, name, check), f"check {name}")
         if written is not None and written != previous:

@@ -65,7 +65,7 @@ class UsageLock:
             raise
         return cls(lock)
 
-    def is_last(self) -> bool:
+    def is_only_user(self) -> bool:
         """Return whether no other process uses the server."""
         return _try_lock(self._lock, fcntl.LOCK_EX)
 

@@ -90,7 +90,7 @@ class EmbeddedPostgres:
             return
         try:
             async with lock_cluster(self._home):
-                if usage_lock.is_last():
+                if usage_lock.is_only_user():
                     await cluster.stop()
                 usage_lock.release()
         finally:

@@ -84,7 +84,7 @@ FROM github_check
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND pr_number = %(pr_number)s AND is_open
     AND CASE
-        WHEN %(own)s THEN plan_id = %(plan_id)s
+        WHEN %(of_this_plan)s THEN plan_id = %(plan_id)s
         ELSE commit <> %(commit)s AND plan_created_at <= %(plan_created_at)s
     END
 ORDER BY name, external_id
