@@ -33,7 +33,13 @@ _OPERANDS: Final = frozenset(("name", "string", "integer", "float", "rparen", "r
 _SYNTAX_HINT: Final = (
     "templates are Jinja; Go syntax works only for paths such as {{ .release.version.tag }}"
 )
-_TYPE_NAMES: Final = {"dict": "map", "list": "list", "str": "string", "NoneType": "null"}
+_TYPE_NAMES: Final = {
+    "dict": "map",
+    "list": "list",
+    "str": "string",
+    "int": "number",
+    "NoneType": "null",
+}
 
 
 class InvalidTemplate(Exception):

@@ -130,7 +130,7 @@ def _read_identity(
 ) -> Identity:
     kind = read_group_kind(value)
     metadata = value.get("metadata")
-    subject = f"{location}, a {kind[1]}"
+    subject = f"{location}, of kind {kind[1]}"
     if metadata is None:
         raise InvalidRequest(f"{subject}, has no metadata")
     if not isinstance(metadata, dict):
