@@ -15,6 +15,7 @@ from tests.real.gitops import (
     OVERLAY,
     SCALED,
     URL,
+    Files,
     Planner,
     commit_files,
     list_changes,
@@ -127,3 +128,57 @@ async def test_a_missing_source_may_refer_to_any_file_by_default(planner: Planne
     reason, hint = done.message.splitlines()
     assert "acme/base" in reason
     assert "independentRemotes" in hint
+
+
+@pytest.mark.parametrize(
+    "reference",
+    [
+        f"{URL}/base?ref=other&ref=main",
+        f"{URL}/base?ref=main&a=%zz",
+        f"{URL}/base?ref=main&a;b",
+        f"{URL}/raw/other/web.yaml#/../../../base?ref=main",
+        f"{URL.replace('.test', '.test:8443')}/base?ref=main",
+        "git@github.com/acme/other",
+    ],
+)
+async def test_an_address_that_kustomize_reads_differently_is_unknown(
+    planner: Planner, reference: str
+) -> None:
+    files = OVERLAY | {TOP: "resources: [../../base]"}
+    edits: Files = {
+        TOP: f"resources: ['{reference}']",
+        "overlays/production/git@github.com/acme/other": Path("../../../../base"),
+    }
+    done = await planner.kustomize(files, edits, repoAliases=[URL])
+    assert done.results[0].has_changes is None
+
+
+async def test_a_file_with_the_name_of_a_remote_base_replaces_it(planner: Planner) -> None:
+    reference = "git@git.example.test:acme/fleet//base?ref=main"
+    files = OVERLAY | {TOP: f"resources: ['{reference}']"}
+    edits = {f"overlays/production/{reference}": SCALED["base/web.yaml"]}
+    done = await planner.kustomize(files, edits, repoAliases=[URL])
+    assert list_changes(done) == ["modify Deployment/default/web"]
+
+
+@pytest.mark.parametrize("path", ["main/v1.0.0", "refs/heads/a/v1.0.0", "v1.0.0/../a"])
+async def test_a_file_on_a_branch_is_not_pinned(planner: Planner, site: Site, path: str) -> None:
+    done = await trust(planner).kustomize({TOP: f"resources: [{site.url}/{path}/web.yaml]"}, {})
+    assert (done.results[0].has_changes, site.paths) == (None, [])
+
+
+@pytest.mark.parametrize(
+    ("location", "reason"),
+    [
+        ("http://127.0.0.2:1/web.yaml", "FORETELL_PRIVATE_HOSTS"),
+        ("file:///etc/passwd", "expected a URL"),
+        ("http://a]/", "cannot download"),
+        ("/web.yaml", "more than 5 redirects"),
+    ],
+)
+async def test_a_redirect_is_checked(
+    planner: Planner, site: Site, location: str, reason: str
+) -> None:
+    site.redirects["/web.yaml"], url = location, f"{site.url}/web.yaml"
+    done = await planner.kustomize({TOP: f"resources: [{url}]"}, {}, allowedSources=[url])
+    assert reason in done.message

@@ -36,5 +36,8 @@ async def _follow_redirects(url: Url, network: Network) -> Response:
             response = await http.request("GET", url.path)
         if response.status // 100 != 3 or "location" not in response.headers:
             return response
-        url = parse_url(urljoin(str(url), response.headers["location"]))
+        try:
+            url = parse_url(urljoin(str(url), response.headers["location"]))
+        except ValueError:
+            raise InvalidRequest("it redirects to an invalid address") from None
     raise InvalidRequest(f"more than {_MAX_REDIRECTS} redirects")

@@ -38,6 +38,7 @@ from foretell.kit.tree import resolve_inside
 
 _MAX_KUSTOMIZATIONS = 1000
 _MAX_DEPTH = 40
+_SSH_USER = re.compile(r"[\w-]+@[^/]*/")
 _SUPPORTED_FIELDS = re.compile(
     "apiVersion|kind|metadata|namespace|namePrefix|nameSuffix|labels|commonLabels|commonAnnotations"
     "|images|imageTags|replicas|vars|sortOptions|generatorOptions|buildMetadata|resources|bases"
@@ -263,6 +264,11 @@ class _Copier:
             assert isinstance(root, Path)
             files = replace(self._files, root=root.resolve())
             path = files.find(files.root, location.path)
+        elif _SSH_USER.match(reference):
+            raise NotRenderable(
+                f"{self._name} has a base that may be an address or a folder. Write "
+                "USER@HOST:PATH or ./FOLDER"
+            )
         else:
             files, location, path = self._files, self._location, self._find(reference)
         copier = _Copier(self._build, files, location, (*self._chain, path), self._fetched)
@@ -270,6 +276,10 @@ class _Copier:
 
     def copy_resource(self, reference: str) -> str:
         remote = parse_remote(reference)
+        # Kustomize prefers a local file with that name, except for a web address.
+        may_be_file = remote and not reference.lower().startswith(("http://", "https://"))
+        if may_be_file and resolve_inside(self._files.root, f"{self._name}/{reference}").is_file():
+            return self.copy_file(f"./{reference}")
         if remote and isinstance(omission := self._fetched.get(remote), Omission):
             self._build.omissions += add_inputs([omission], self._copy)
             return ""

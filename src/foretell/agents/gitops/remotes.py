@@ -19,6 +19,9 @@ from foretell.formats.address import WEB, Url, parse_address
 _PINNED = re.compile(r"(?:sha256:)?[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
 _NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
+_INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
+_BRANCH_SEGMENTS = frozenset({"main", "master", "HEAD", "heads", ".."})
+"""In a file's address with one of these, a version may only be the name of a folder."""
 
 Remote = Location | RemoteFile
 
@@ -31,12 +34,16 @@ def parse_remote(reference: str) -> Remote | None:
     if not _REMOTE.match(reference):
         return None
     address, _, query = reference.removeprefix("git::").partition("?")
+    pairs = parse_qsl(query, keep_blank_values=True)
+    parameters = dict(pairs)
+    if "#" in reference or len(parameters) < len(pairs) or _INVALID_IN_QUERY.search(query):
+        # Kustomize would fetch another revision or file than the one that is planned.
+        raise NotRenderable("an address has a `#`, or a repeated or invalid parameter. Remove it")
     if address.lower().startswith(("github.com/", "github.com:")):
         address = f"https://github.com/{address[len('github.com/') :]}"
     url = _parse(address)
     if url.scheme in WEB and url.path.endswith((".yaml", ".yml", ".json")) and not query:
         return RemoteFile(str(url))
-    parameters = dict(parse_qsl(query))
     path = _find_folder_in_url(url.path.lstrip("/"))
     revision = parameters.get("ref") or parameters.get("version", "")
     return Location(path or ".", address.removesuffix(path).rstrip("/"), revision)
@@ -58,6 +65,8 @@ def is_pinned(source: Remote | RemoteChart) -> bool:
     match source:
         case RemoteFile():
             versions = _parse(source.url).path.split("/")[:-1]
+            if _BRANCH_SEGMENTS.intersection(versions):
+                return False
         case RemoteChart():
             versions = [source.version]
         case Location():
@@ -105,7 +114,11 @@ def choose_repository(location: Location, config: FolderConfig, *, trusted: bool
 def is_same_repository(url: Url, address: str) -> bool:
     """Return whether both name one repository, over any protocol."""
     other = parse_address(address)
-    return isinstance(other, Url) and (url.host, url.repository) == (other.host, other.repository)
+    if not isinstance(other, Url) or url.repository != other.repository:
+        return False
+    # Another port is another server, but SSH and HTTPS never share one.
+    is_same_protocol = (url.scheme in WEB) == (other.scheme in WEB)
+    return url.server == other.server if is_same_protocol else url.host == other.host
 
 
 def make_reference(chart: RemoteChart) -> ChartReference:
