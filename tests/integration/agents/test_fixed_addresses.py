@@ -42,6 +42,8 @@ APPLICATION = {
         (HELM, {"valuesFiles": [f"{TAG}.yaml"]}),
         (make_config_reader("manifests"), {"path": f"apps/{TAG}"}),
         (make_config_reader("kustomize"), {"kustomization": {"components": [TAG]}}),
+        (make_config_reader("manifests"), {"helm": {"valuesFiles": [TAG]}}),
+        (make_config_reader("manifests"), {"helm": {"releaseName": TAG}}),
         (TERRAFORM, {"varFiles": [TAG]}),
         (TERRAFORM, {"repository": {"path": "{{ version.config.map | join }}"}}),
         (TERRAFORM, {"repository": {"path": "{{ 'a' if version.config.live else 'b' }}"}}),

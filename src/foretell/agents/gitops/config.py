@@ -55,6 +55,7 @@ def make_config_reader(agent: str) -> ConfigReader[FolderConfig]:
         addresses=(
             *("allowedSources", "namespace", "path", "repoAliases", "repoURL"),
             *("kustomization.components", "kustomization.namespace", "kustomization.resources"),
+            *("helm.releaseName", "helm.valuesFiles"),
         ),
         connection_keys=("repoURL", "revision", "allowedSources"),
     )
