@@ -115,7 +115,7 @@ class Http:
         if transport is None and self._options.network.private_hosts is not None:
             transport = _CheckedTransport(self._options.network, verify)
         self._client = httpx.AsyncClient(
-            headers=dict(self._options.headers),
+            headers={"Accept-Encoding": "gzip", **self._options.headers},
             timeout=httpx.Timeout(
                 retry_policy.read_for.total_seconds(),
                 connect=retry_policy.connect_for.total_seconds(),
@@ -218,6 +218,9 @@ class Http:
                 raise InvalidRequest(f"{self._describe_url('')}: {problem}") from error
             raise
         try:
+            # A chunk is unpacked before it's counted. With nested encodings, it can have any size.
+            if response.headers.get("content-encoding", "").lower() not in ("", "identity", "gzip"):
+                raise httpx.DecodingError("expected gzip or no Content-Encoding")
             body = bytearray()
             async for chunk in response.aiter_bytes():
                 body += chunk
@@ -227,6 +230,11 @@ class Http:
                         f"{request.method} {url}: the response has more than "
                         f"{self._options.max_bytes:,} bytes"
                     )
+        except httpx.DecodingError as error:
+            url = self._describe_url(request.url.path)
+            raise InvalidRequest(
+                f"{request.method} {url}: cannot unpack the response: {error}"
+            ) from error
         finally:
             await response.aclose()
         return Response(response.status_code, dict(response.headers), bytes(body))

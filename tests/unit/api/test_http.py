@@ -1,5 +1,6 @@
 """The HTTP client: retries, limits, and errors without secrets."""
 
+import gzip
 from collections.abc import Callable
 from datetime import timedelta
 
@@ -124,6 +125,20 @@ async def test_a_too_large_response_is_an_error() -> None:
     server = Server(httpx.Response(200, content=b"x" * 1000))
     async with server.http(max_bytes=999) as http:
         with pytest.raises(InvalidRequest, match="more than 999 bytes"):
+            await http.request("GET", "x")
+
+
+@pytest.mark.parametrize(
+    ("encoding", "body"),
+    [("gzip, gzip", gzip.compress(gzip.compress(b"x"))), ("gzip", b"plain")],
+    ids=["nested", "invalid"],
+)
+async def test_only_one_layer_of_gzip_is_unpacked(encoding: str, body: bytes) -> None:
+    headers = {"Content-Encoding": encoding}
+    response = httpx.Response(200, headers=headers, stream=httpx.ByteStream(body))
+    options = Options(transport=httpx.MockTransport(lambda _: response))
+    async with Http("https://host.test", options) as http:
+        with pytest.raises(InvalidRequest, match="cannot unpack"):
             await http.request("GET", "x")
 
 
