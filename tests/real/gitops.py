@@ -3,7 +3,7 @@
 import json
 import subprocess
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import mkdtemp
 from typing import Any
@@ -90,13 +90,16 @@ class Planner:
     tools: AgentTools
     folder: Path
 
-    def make_context(self, files: Files, edits: Files, **config: Any) -> DispatchContext:
+    def make_context(
+        self, files: Files, edits: Files, part: str = "", parts: tuple[str, ...] = (), **config: Any
+    ) -> DispatchContext:
         sides = []
         for content in (files, {**files, **edits}):
             root = mkdtemp(dir=self.folder)
             write_files(Path(root), content)
             sides.append(make_side(config, source=Source(root, "")))
-        return make_context("manifests", current=sides[0], proposed=sides[1])
+        context = make_context("manifests", current=sides[0], proposed=sides[1])
+        return replace(context, part=part, parts=parts)
 
     async def kustomize(self, files: Files, edits: Files, **config: Any) -> Done:
         config = {"path": "overlays/{{ environment.name }}", **config}

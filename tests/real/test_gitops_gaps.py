@@ -167,11 +167,9 @@ async def test_each_change_and_gap_belongs_to_one_application(planner: Planner) 
         "db": ([], False),
         "x": ([], None),
         "missing": ([], None),
-        "cluster": (["add Application/default/new", "add ConfigMap/shop/new"], True),
+        "": (["add Application/default/new", "add ConfigMap/shop/new"], True),
     }.items():
-        done = await planner.manifests(
-            files, edits, application=name, applications=["web", "db", "x", "missing"]
-        )
+        done = await planner.manifests(files, edits, part=name, parts=("web", "db", "x", "missing"))
         assert (list_changes(done), done.results[0].has_changes) == expected
         assert "Application/default/x" not in done.message
         assert CANARY not in repr(done)
@@ -181,6 +179,6 @@ async def test_a_secret_of_an_application_is_masked_in_the_root(planner: Planner
     root = flux_root()
     root += manifest("ConfigMap", "notes", data={"a": CANARY})
     edits = {ROOT: root, "apps/a.yaml": manifest("ConfigMap", "db", data={"password": CANARY})}
-    done = await planner.manifests({ROOT: ""}, edits, applications=["apps"])
+    done = await planner.manifests({ROOT: ""}, edits, parts=("apps",))
     assert list_changes(done) == ["add ConfigMap/default/notes"]
     assert CANARY not in repr(done)

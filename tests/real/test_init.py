@@ -151,3 +151,27 @@ def test_a_chart_of_applications_is_followed_with_one_row_for_each(capsys) -> No
     assert run(["plan", "--local", "--output=markdown"]) == 0
     rows = dict(re.findall(r"\| prod \| (\w+) \| ([^|]+) \|", capsys.readouterr().out))
     assert rows == {"web": "1 modified", "api": "No changes", "cluster": "No changes"}
+
+
+def test_editing_the_rows_neither_hides_nor_invents_a_change(capsys) -> None:
+    def plan(inventory: str) -> str:
+        write_files(Path(), {"inventory.yaml": inventory})
+        run(["plan", "--local", "--output=markdown"])
+        return "".join(capsys.readouterr())
+
+    def list_rows(inventory: str) -> dict[str, str]:
+        return dict(re.findall(r"\| default \| (\w+) \| ([^|]+) \|", plan(inventory)))
+
+    text = manifest("Application", "%s").replace("{}", f"{{source: {{repoURL: {URL}, path: %s}}}}")
+    root = text % ("web", "base") + text % ("db", "db")
+    init({"root.yaml": root, "base/web.yaml": DEPLOYMENT, "db/a.yaml": manifest("Service", "db")})
+    complete = Path("inventory.yaml").read_text()
+    without_web, without_db, without_cluster = (
+        re.sub(f".*name: {name},.*\n", "", complete) for name in ("web", "db", "cluster")
+    )
+    commit_files(Path(), {"inventory.yaml": without_db}, "second")
+    write_files(Path(), SCALED)
+    assert list_rows(without_web) == {"cluster": "1 modified", "db": "No changes"}
+    assert "isn't a target" in plan(without_cluster)
+    commit_files(Path(), {"inventory.yaml": complete.replace("part-of", "other")}, "third")
+    assert "becomes a part" in plan(complete)

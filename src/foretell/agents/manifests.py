@@ -83,10 +83,10 @@ class CompareTerms:
     """How to compare two renders.
 
     `placeholders` stand for secrets, and are masked. `renderer` is the subject of messages, as in
-    "the chart renders no object". `adjust` must be a function at the top of its module, or a static
-    method, because it runs in a child process. Set `is_shared` to False if no two targets have the
-    same objects: then a cache would only fill up. `related` are YAML or JSON texts of the same
-    target: their secrets are masked too.
+    "the chart renders no objects". `adjust` must be a function at the top of its module, or a
+    static method, because it runs in a child process. Set `is_shared` to False if no two targets
+    have the same objects: then a cache would only fill up. `related` are YAML or JSON texts of the
+    same target: their secrets are masked too.
     """
 
     settings: CompareSettings
@@ -195,7 +195,7 @@ def _diff(
     if current is not None:
         comparison = terms.adjust(comparison, before.text, after.text)
     if proposed is None:
-        # Nothing was rendered, so "the chart renders no object" would be wrong.
+        # Nothing was rendered, so "the chart renders no objects" would be wrong.
         comparison = replace(comparison, deletes_everything=False)
     result = make_kind_result(terms.kind, comparison, key, new=current is None)
     # Placeholders are masked on every target that gets them.
@@ -251,7 +251,7 @@ class ManifestAgent(Agent, Generic[C]):
 
     config_reader: ConfigReader[C]
     renderer: str
-    """The subject of messages, as in "the chart renders no object"."""
+    """The subject of messages, as in "the chart renders no objects"."""
     unknown_current_advice = "record the current version, or compare with a base revision"
     """What to do if it is unknown what a target has now."""
 

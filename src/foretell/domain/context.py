@@ -124,6 +124,9 @@ class DispatchContext:
 
     `attempt` counts the calls of `plan`, including this one. It's saved before the call, so an
     agent can detect that the last call was interrupted. 0 means unknown.
+
+    A target can be divided into `parts`, such as applications. Each has its own row and the sides
+    of the divided target. `part` is the one to compare, or "" for everything outside of them.
     """
 
     invocation_id: InvocationId
@@ -135,6 +138,8 @@ class DispatchContext:
     head: CommitRef | None = None
     attempt: int = 0
     compare: CompareSettings = COMPARE_ALL
+    part: str = ""
+    parts: tuple[str, ...] = ()
 
     @property
     def side(self) -> Side:

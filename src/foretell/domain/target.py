@@ -17,6 +17,8 @@ Matches = Callable[[str, Mapping[str, Any]], bool]
 T = TypeVar("T")
 Selection = Callable[[Deployment, Inventory, PlanRequest, Matches], T]
 """A function that evaluates the selectors of a request."""
+PART_OF = "foretell/part-of"
+"""The key of a resource's metadata that makes it a part of the resource with that identifier."""
 MAX_TARGET_LIST_BYTES = 128 * 1024
 _TARGET_LIST = re.compile(
     r"""(?:[ ]?(?: environment\.name | resource\.identifier | == | in | && | \|\| | [()\[\],]
@@ -36,6 +38,12 @@ class Target:
     def key(self) -> tuple[str, str]:
         """Return a key that is stable across revisions of an inventory, unlike the ids."""
         return (self.environment.name, self.resource.identifier)
+
+    @property
+    def parent_key(self) -> tuple[str, str] | None:
+        """Return the key of the target that this one is a part of, if there is one."""
+        identifier = self.resource.metadata.get(PART_OF)
+        return (self.environment.name, str(identifier)) if identifier else None
 
 
 def is_target_list(selector: str) -> bool:

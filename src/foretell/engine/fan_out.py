@@ -1,8 +1,9 @@
 """Step 2: turn a plan into targets, and each target's job agents into invocations."""
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 
 import structlog
@@ -29,6 +30,7 @@ from foretell.domain.plan import (
 )
 from foretell.domain.result import Status
 from foretell.domain.target import (
+    PART_OF,
     AgentPair,
     Matches,
     Target,
@@ -158,7 +160,39 @@ class _TargetBuilder:
     def build(self, selected: Sequence[Target]) -> tuple[PlannedTarget, ...]:
         head = {target.key: target for target in selected}
         base = self._base.select_targets(self._plan.request) if self._base else {}
-        return tuple(self._build_target(head.get(key), base.get(key)) for key in {**head, **base})
+        # Without its row, a part belongs to its parent again. So it isn't a removed target.
+        base = {key: target for key, target in base.items() if key in head or not target.parent_key}
+        divided = self._build_divided_targets(selected)
+        return tuple(
+            divided.get(key) or self._build_target(head.get(key), base.get(key))
+            for key in {**head, **base}
+        )
+
+    def _build_divided_targets(
+        self, selected: Sequence[Target]
+    ) -> Mapping[tuple[str, str], PlannedTarget]:
+        """Return the selected parts and their parents, all with the sides of the parent.
+
+        Raises InvalidRequest if a part would leave objects without a row.
+        """
+        parts_by_parent = defaultdict(list)
+        for target in selected:
+            if target.parent_key:
+                parts_by_parent[target.parent_key].append(target)
+        if not parts_by_parent:
+            return {}
+        unscoped = PlanRequest(self._plan.request.tag)
+        head = self._head.select_targets(unscoped)
+        base = self._base.select_targets(unscoped) if self._base else {}
+        divided = {}
+        for key, parts in parts_by_parent.items():
+            for part in parts:
+                _check_part(part, head.get(key), base.get(part.key))
+            names = tuple(part.resource.name for part in parts)
+            for target in (head[key], *parts):
+                parent = self._build_target(head[key], base.get(key))
+                divided[target.key] = _narrow_target(parent, target, names)
+        return divided
 
     def _build_target(self, head: Target | None, base: Target | None) -> PlannedTarget:
         target = head or base
@@ -283,6 +317,31 @@ class _TargetBuilder:
         return self._head.scope.build_side(
             head, spec, deployed.version, variables=deployed.variables
         )
+
+
+def _check_part(part: Target, parent: Target | None, base: Target | None) -> None:
+    subject = f"resource {part.resource.identifier!r}"
+    if parent is None or parent.parent_key:
+        raise InvalidRequest(
+            f"{subject} is a part of {part.resource.metadata[PART_OF]!r}, which isn't a target of "
+            f"this deployment in {part.environment.name}, or is a part too: check {PART_OF}"
+        )
+    if base and not base.parent_key:
+        raise InvalidRequest(
+            f"{subject} becomes a part, which would hide its changes: give it a new identifier"
+        )
+
+
+def _narrow_target(parent: PlannedTarget, target: Target, parts: tuple[str, ...]) -> PlannedTarget:
+    """Return the row of `target`, which is `parent` or one of its `parts`."""
+    part = target.resource.name if target.parent_key else ""
+    invocations = (
+        replace(invocation, context=replace(invocation.context, part=part, parts=parts))
+        if invocation.context
+        else invocation
+        for invocation in parent.invocations
+    )
+    return replace(parent, target=target, invocations=tuple(invocations))
 
 
 def _find_base_revision(basis: PlanBasis, matches: Matches) -> _Revision | None:

@@ -27,6 +27,7 @@ from foretell.domain.plan import (
 )
 from foretell.domain.result import Status
 from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, write_summary_line
+from foretell.domain.target import PART_OF
 from foretell.ports import PlanBasis, Step
 from foretell.testing.scripted import ScriptedAgent
 from tests.fakes import FakeAgents
@@ -363,3 +364,21 @@ async def test_a_large_request_is_not_copied_to_many_targets(world: World) -> No
     assert plan.status is PlanStatus.FAILED
     assert "too much for 100 invocations" in plan.message
     assert await counts(world) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("selector", "expected"),
+    [("resource.name != 'r02'", {"", "r01"}), ("resource.name == 'r01'", {"r01"})],
+)
+async def test_only_the_selected_parts_are_taken_from_their_parent(
+    world: World, selector: str, expected: set[str]
+) -> None:
+    agent = ScriptedAgent()
+    parent, *parts = some_resources(3)
+    world.agents = FakeAgents(agent)
+    world.resources = [parent, *(replace(part, metadata={PART_OF: "r00"}) for part in parts)]
+    await world.write()
+    await world.completed(PlanRequest("v2", resource_selector=selector))
+    contexts = agent.contexts
+    rows = {(context.side.resource["name"], context.parts, context.part) for context in contexts}
+    assert rows == {("r00", ("r01",), part) for part in expected}

@@ -93,3 +93,11 @@ def test_a_template_with_an_unknown_key_is_a_warning(template: str, output: str)
 )
 def test_a_template_that_handles_missing_keys_has_no_warning(template: str) -> None:
     assert warnings(("version.tag", template)) == []
+
+
+def test_a_policy_that_selects_only_a_part_is_a_warning() -> None:
+    policy = POLICY.replace('environment.name == "production"', 'resource.name == "db"')
+    resource = "resources:\n  - {identifier: db, metadata: {stage: production, %s: eu-1}}\n"
+    for key, is_unused in (("other", False), ("foretell/part-of", True)):
+        result = warnings(("deployments:\n", policy), ("resources:\n", resource % key))
+        assert any("policies[0].selector" in warning for warning in result) is is_unused

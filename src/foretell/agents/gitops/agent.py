@@ -105,11 +105,9 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         files: SourceTree,
         unresolved: Mapping[str, Sequence[str]],
     ) -> TreeRender:
-        # The targets of all applications share one render.
-        config = repr(side.config.model_copy(update={"application": ""}))
+        config = repr(side.config)
         key = digest("tree", self.type, side.context.plan_id, str(files.root), config, unresolved)
-        render = await self.tools.renders.once(key, lambda: self._render(side, files, unresolved))
-        return replace(render, config=side.config)
+        return await self.tools.renders.once(key, lambda: self._render(side, files, unresolved))
 
     async def _render(
         self,
@@ -180,8 +178,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         if current and proposed:
             current, proposed = await self._align(current, proposed)
         sides = [side for side in (current, proposed) if side]
-        config = sides[-1].config
-        scope = select_scope([side.tree for side in sides], config.applications, config.application)
+        scope = select_scope([side.tree for side in sides], context.parts, context.part)
         gaps = [gap for gap in _list_gaps(sides) if gap.owner in scope.titles]
         if scope.is_application:
             # The row names the application. Without the owner, reports merge equal notes.
@@ -196,8 +193,8 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             results.append(
                 _tag_cluster(_add_files(diff.results[0], proposed, cluster), mask(cluster))
             )
-            # "Renders no object" would be wrong for a part of the objects.
-            is_partial = cluster or gaps or config.applications
+            # "Renders no objects" would be wrong for a part of the objects.
+            is_partial = cluster or gaps or context.parts
             warnings += (
                 warning
                 for warning in diff.warnings

@@ -30,7 +30,7 @@ class Scope:
 def select_scope(trees: Sequence[Tree], applications: Collection[str], name: str) -> Scope:
     """Return the objects of the application `name`.
 
-    If `name` isn't one of `applications`, return the objects that belong to none of them. An object
+    If `name` is empty, return the objects that belong to none of the `applications`. An object
     that moves between applications belongs to that of the last tree, so it isn't a deletion.
     """
     objects = [item for tree in trees for item in (*tree.second_render, *tree.objects)]
@@ -38,13 +38,12 @@ def select_scope(trees: Sequence[Tree], applications: Collection[str], name: str
         item.key: next((owner for owner in _list_applications(item) if owner in applications), "")
         for item in objects
     }
-    selected = name if name in applications else ""
-    keys = {key for key, application in innermost.items() if application == selected}
+    keys = {key for key, application in innermost.items() if application == name}
     titles = {title for item in objects if item.key in keys for title in (*item.owners, item.title)}
-    if selected and not keys:
+    if name and not keys:
         # Any of the missing parts may define the application.
         titles = {gap.owner for tree in trees for gap in tree.gaps}
-    return Scope(keys, {"", *titles}, bool(selected))
+    return Scope(keys, {"", *titles}, bool(name))
 
 
 def list_leaf_applications(tree: Tree) -> list[str]:

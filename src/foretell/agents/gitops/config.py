@@ -35,8 +35,6 @@ class FolderConfig(BaseModel):
     substitute: dict[str, str | int] = {}
     helm: ReleaseConfig | None = None
     follow: bool = True
-    applications: list[OneLine] = []
-    application: str = ""
     independent_remotes: bool = False
     repo_aliases: list[AddressText] = []
     branch: Revision | None = None

@@ -8,6 +8,7 @@ from itertools import count
 from textwrap import indent
 
 from foretell.cli.layout import Target
+from foretell.domain.target import PART_OF
 from foretell.formats.yaml import dump
 
 _HEADER = """\
@@ -27,15 +28,7 @@ _TERRAFORM = """\
     plan: {enabled: false}"""
 _CLUSTER = "cluster"
 _APPLICATIONS_COMMENT = """\
-  # One row per Application or Flux Kustomization. New ones appear in the row of their cluster.
-  # If you remove a line, also remove its name from the variable `applications`."""
-_APPLICATIONS_CONFIG = """\
-      application: "{{ resource.name }}"
-      applications: "{{ variables.applications }}"
-    variables:
-      - key: applications
-        default: []
-        values:"""
+  # One row per Application or Flux Kustomization. Unlisted ones appear in their cluster's row."""
 
 Deployments = Mapping[str, Sequence[Target]]
 
@@ -100,6 +93,8 @@ def _list_applications(target: Target) -> list[str]:
 
 def _write_resource(identifier: str, name: str, environment: str) -> str:
     fields = f"environment: {_quote(environment)}"
+    if identifier != environment:
+        fields += f", {PART_OF}: {_quote(environment)}"
     return f"  - {{identifier: {_quote(identifier)}, name: {_quote(name)}, metadata: {{{fields}}}}}"
 
 
@@ -126,17 +121,7 @@ def _write_deployment(
         yield f"      # Not planned: {json.dumps(str(file))}. Add it if you deploy it."
     if agent == "terraform":
         yield _TERRAFORM
-    if is_split:
-        yield from _write_applications(targets)
     yield ""
-
-
-def _write_applications(targets: Sequence[Target]) -> Iterator[str]:
-    yield _APPLICATIONS_CONFIG
-    for target in targets:
-        selector = f"resource.metadata.environment == {json.dumps(target.environment)}"
-        yield f"          - resourceSelector: {_quote(selector)}"
-        yield f"            value: {json.dumps(_list_applications(target))}"
 
 
 def _quote(text: str) -> str:

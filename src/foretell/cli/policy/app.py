@@ -103,6 +103,8 @@ def _describe_targets(policy: Policy, inventory: Inventory) -> str:
     total = 0
     for deployment in inventory.deployments:
         for target in select_targets(deployment, environments, resources, request, matches):
+            if target.parent_key:
+                continue  # a part gets the policies of its parent
             for agent in select_agents(deployment, target, inventory.agents, matches):
                 total += 1
                 if matches(policy.selector, make_policy_scope(deployment, target, agent)):

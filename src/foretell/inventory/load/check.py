@@ -238,6 +238,7 @@ def _matches_any(selector: str, inventory: Inventory, targets: Targets, matches:
             matches(selector, make_policy_scope(deployment, target, agent))
             for deployment in inventory.deployments
             for target in targets[deployment.slug].targets
+            if not target.parent_key  # a part gets the policies of its parent
             for agent in targets[deployment.slug].agents
         )
     except InvalidRequest:
