@@ -327,7 +327,11 @@ def _identify_object(shared: SharedChange) -> Hashable:
 
 def _identify_outcome(row: TargetRollup) -> tuple[object, ...]:
     """Return a key for everything that reports show about a target, except for its changes."""
-    kinds = tuple((result.kind, result.has_changes) for result in row.results)
+    kinds = tuple(
+        (result.kind, result.has_changes)
+        for result in row.results
+        if result.has_changes is not False
+    )
     verdicts = tuple(
         (item.policy, item.rule, item.status, item.blocks, *(d.message for d in item.denials))
         for item in row.verdicts

@@ -125,7 +125,8 @@ TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
 
 def _describe_edit(edit: Edit) -> Cell:
     note = "common edit" if edit.is_common and len(edit.targets) > 1 else ""
-    title = [] if edit.group is Group.UNCHANGED else [Part(_shorten_message(edit.title), note=note)]
+    is_repeated = edit.group is not Group.CHANGED and not explain_missing_result(edit.targets[0])
+    title = [] if is_repeated else [Part(_shorten_message(edit.title), note=note)]
     return Cell([*title, *_list_violations(edit.targets[0])])
 
 

@@ -10,6 +10,8 @@ from foretell.domain.impact import assess_change
 from foretell.domain.plan import ResultId
 from foretell.domain.result import Action, ResourceChange
 from foretell.domain.rollup import TargetState, aggregate_targets
+from foretell.formats.markdown.table import write_table_row
+from foretell.formats.report import EDIT_COLUMNS
 from tests.unit.formats.golden_plans import answered, change, kind, target
 
 IMAGE = ("spec:\n  image: web:1\n", "spec:\n  image: web:2\n")
@@ -189,3 +191,15 @@ def test_a_huge_variant_keeps_the_summary_of_its_whole_change() -> None:
     variant = update("web", (IMAGE[0], f"{IMAGE[1]}text: {'x' * 40_000}\n"))
     _, edit = group(get("eu-1", release), get("eu-2", release), get("us-1", variant))
     assert edit.special[0].difference == variant
+
+
+def test_unchanged_targets_share_a_row_whatever_their_kinds() -> None:
+    other = target("production", "us-1", answered(kind("manifest"), kind("unrendered")))
+    (edit,) = group(get("eu-1"), other)
+    assert edit.title == "No changes"
+
+
+def test_an_unknown_edit_does_not_repeat_its_status_in_the_details() -> None:
+    result = replace(kind("manifest"), has_changes=None)
+    (edit,) = group(target("production", "us-1", answered(result)))
+    assert write_table_row(EDIT_COLUMNS, edit).endswith("| Unknown | — |")
