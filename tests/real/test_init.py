@@ -124,6 +124,8 @@ def test_nothing_is_overwritten_or_invented(capsys) -> None:
         ("charts/web/values-new.yaml", "charts/web/values-new.yaml"),
         ("charts/web/extra.yaml", "charts/web/extra.yaml"),
         ("overlays/new/kustomization.yaml", "overlays/new"),
+        ("charts/api/Chart.yaml", "charts/api"),
+        ("api/overlays/eu/kustomization.yaml", "api/overlays/eu"),
         ("charts/web/values-eu.yaml", ""),
     ],
 )
@@ -134,6 +136,22 @@ def test_a_changed_file_that_no_target_reads_is_a_warning(file: str, warning: st
     assert run(["plan", "--local", "--output=markdown"]) == 0
     warnings = re.findall(r"not in the inventory: (.*)\. Add", capsys.readouterr().out)
     assert warnings == ([warning] if warning else [])
+
+
+def test_a_deleted_file_that_no_target_reads_is_a_warning(capsys) -> None:
+    init(CHART | {"charts/web/extra.yaml": "a: b"})
+    Path("charts/web/extra.yaml").unlink()
+    assert run(["plan", "--local"]) == 0
+    assert "not in the inventory: charts/web/extra.yaml." in capsys.readouterr().out
+
+
+def test_new_folders_that_argo_cd_deploys_are_no_warning(capsys) -> None:
+    text = manifest("Application", "%s").replace("{}", f"{{source: {{repoURL: {URL}, path: %s}}}}")
+    init({"root.yaml": text % ("db", "db"), "db/a.yaml": manifest("Service", "db")})
+    root = text % ("api", "charts/web") + text % ("web", "overlays/production")
+    write_files(Path(), CHART | OVERLAY | {"root.yaml": root})
+    assert run(["plan", "--local"]) == 0
+    assert "not in the inventory" not in capsys.readouterr().out
 
 
 def test_a_chart_of_applications_is_followed_with_one_row_for_each(capsys) -> None:

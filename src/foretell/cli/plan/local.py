@@ -15,7 +15,11 @@ from pathlib import Path
 import typer
 
 from foretell.cli.log import start_log
-from foretell.cli.plan.unplanned import list_config_strings, warn_about_unplanned_files
+from foretell.cli.plan.unplanned import (
+    RevisionFiles,
+    list_config_strings,
+    warn_about_unplanned_files,
+)
 from foretell.cli.progress import ProgressCallback
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected, ForetellError, InvalidRequest
@@ -202,7 +206,8 @@ async def plan_locally(
         replace(make_report_with_context(plan, options.context), tag=display_tag, github=None)
         for plan in plans
     ]
-    return warn_about_unplanned_files(reports, head.loaded.inventory, base.folder, head.folder)
+    files = (RevisionFiles(side.folder, side.loaded.inventory, reports) for side in (base, head))
+    return warn_about_unplanned_files(reports, *files)
 
 
 async def run_plans(

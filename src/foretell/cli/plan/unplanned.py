@@ -5,7 +5,7 @@ Without the warning, a values file or an overlay that the inventory lacks plans 
 
 import os
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -16,48 +16,75 @@ from foretell.domain.inventory import Deployment, Inventory
 from foretell.domain.summary import PlanReport
 
 _EXPRESSION = re.compile(r"\{\{([^{}]*)\}\}")
+_GITOPS_GROUP = re.compile(r"argoproj\.io/|fluxcd\.io/")
 _MAX_LISTED_PATHS = 5
 
 
-def warn_about_unplanned_files(
-    reports: Sequence[PlanReport], inventory: Inventory, base: Path, head: Path
-) -> list[PlanReport]:
-    """Return the reports with a warning as their `message`. `base` and `head` are checkouts."""
-    texts = {
-        deployment.slug: set(map(os.path.normpath, list_config_strings(inventory, deployment)))
-        for deployment in inventory.deployments
-    }
-    by_slug = {report.deployment_slug: report for report in reports}
-    patterns = {
-        pattern
-        for slug in texts
-        for text in texts[slug]
-        for pattern in _make_patterns(text, by_slug.get(slug))
-    }
-    layout = Layout(head)
-    unplanned = [
-        (target, path)
-        for target in layout.list_targets()
-        for path in _list_unplanned(target, patterns)
-    ]
-    if not unplanned:
-        return list(reports)
-    changed = {
-        path
-        for file, _ in Layout(base).texts.items() ^ layout.texts.items()
-        for path in (file, *file.parents)
-    }
+class RevisionFiles:
+    """The files of a checkout, and those that no target of its inventory reads."""
 
-    def add_warning(report: PlanReport) -> PlanReport:
-        own_texts = texts.get(report.deployment_slug, set())
-        paths = {
-            str(path)
-            for target, path in unplanned
-            if path in changed and _get_path_template(target) in own_texts
+    def __init__(self, folder: Path, inventory: Inventory, reports: Sequence[PlanReport]) -> None:
+        self.layout = Layout(folder)
+        self.config_strings = {
+            deployment.slug: set(map(os.path.normpath, list_config_strings(inventory, deployment)))
+            for deployment in inventory.deployments
         }
-        return replace(report, message=report.message or _write_warning(sorted(paths)))
+        by_slug = {report.deployment_slug: report for report in reports}
+        patterns = {
+            pattern
+            for slug, texts in self.config_strings.items()
+            for text in texts
+            for pattern in _make_patterns(text, by_slug.get(slug))
+        }
+        self.unplanned = [
+            (target, path)
+            for target in self.layout.list_targets()
+            for path in _list_unplanned(target, patterns)
+        ]
 
-    return list(map(add_warning, reports))
+    def find_unplanned(self, slug: str) -> set[Path]:
+        """Return the unplanned paths that seem to belong to a deployment."""
+        texts = self.config_strings.get(slug, set())
+        return {path for target, path in self.unplanned if _get_path_template(target) in texts}
+
+
+def warn_about_unplanned_files(
+    reports: Sequence[PlanReport], base: RevisionFiles, head: RevisionFiles
+) -> list[PlanReport]:
+    """Return the reports with a warning as their `message`. The first also names new folders."""
+    before, after = base.layout.texts, head.layout.texts
+    changed = _add_parents(file for file, _ in before.items() ^ after.items())
+    deleted = changed - _add_parents(after)
+    paths = {
+        slug: head.find_unplanned(slug) & changed | base.find_unplanned(slug) & deleted
+        for slug in (report.deployment_slug for report in reports)
+    }
+    # With only some deployments, it's unknown whether another one reads a new folder.
+    if reports and paths.keys() >= head.config_strings.keys():
+        new = _find_unplanned_folders(reports, head) - _add_parents(before)
+        paths[reports[0].deployment_slug] |= new.difference(*paths.values())
+    return [
+        replace(report, message=report.message or _write_warning(paths[report.deployment_slug]))
+        for report in reports
+    ]
+
+
+def _find_unplanned_folders(reports: Sequence[PlanReport], head: RevisionFiles) -> set[Path]:
+    """Return the charts, overlays and Terraform configurations that no deployment seems to read."""
+    changes = (change for report in reports for row in report.targets for change in row.resources)
+    rendered = _add_parents(map(Path, {change.file for change in changes}))
+    # Flux and Argo CD can deploy an overlay whose changes name only the files of its base.
+    has_gitops = any(map(_GITOPS_GROUP.search, head.layout.texts.values()))
+    skipped = ("manifests", "kustomize") if has_gitops else ("manifests",)
+    return {
+        path
+        for target, path in head.unplanned
+        if path == target.path and path not in rendered and target.agent not in skipped
+    }
+
+
+def _add_parents(files: Iterable[Path]) -> set[Path]:
+    return {path for file in files for path in (file, *file.parents)}
 
 
 def list_config_strings(inventory: Inventory, deployment: Deployment) -> list[str]:
@@ -112,7 +139,8 @@ def _get_path_template(target: Target) -> str:
     return str(config.get("chart") or config["path"])
 
 
-def _write_warning(paths: Sequence[str]) -> str:
+def _write_warning(unplanned: Collection[Path]) -> str:
+    paths = sorted(map(str, unplanned))
     if not paths:
         return ""
     omitted = len(paths) - _MAX_LISTED_PATHS
