@@ -264,6 +264,8 @@ def show_copy(marked: Any, copy: str) -> list[str]:
     [
         *((value, value) for value in ("$UPERSECRET", "{{k9Xq}}", "my.secret.pass")),
         *((value, value) for value in ("1234-5678-9012-3456", "a3f9c17be2d4.hooks.net")),
+        *((value, value) for value in ("BlueHorseStaple", "correct/horse/battery")),
+        (f"s.{TOKEN.lower()}.io", f"s.{TOKEN.lower()}.io"),
         ('{"password": "$UPERSECRET"}', "$UPERSECRET"),
         (TOKEN, TOKEN.encode().hex()),
         ({TOKEN: None}, TOKEN),
@@ -321,3 +323,17 @@ def test_a_password_hides_no_field_from_rules() -> None:
 def test_the_user_of_a_url_is_readable_elsewhere() -> None:
     values = {"url": "https://deploy-bot@git.test/a", "run": "sudo -u deploy-bot"}
     assert "sudo -u deploy-bot" in terraform_text(created("x.a", values))
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        {"passwords": {"user": "blue-horse-9", "secretName": "db-login"}},
+        "passwords:\n  database: blue-horse-9\n  secretName: db-login\n",
+        {"credentials": {"user": "db-login", "password": "blue-horse-9"}},
+    ],
+)
+def test_the_keys_of_a_map_of_passwords_are_accounts(values: Any) -> None:
+    text = terraform_text(created("x.a", {"any": values, "copy": "run blue-horse-9"}))
+    assert "blue-horse-9" not in text
+    assert "db-login" in text

@@ -21,6 +21,7 @@ from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprint
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from tests.unit.formats.manifests import config_map, stream
+from tests.unit.formats.manifests import secret as make_secret
 from tests.unit.formats.plan_samples import change, document
 
 KEY = bytes(32)
@@ -117,3 +118,32 @@ def test_masks_a_value_that_takes_too_long_to_search() -> None:
     secrets = [f"{'a' * length}!" for length in range(100, 300)]
     result = mask(make_manifest_result([], [config_map("web", run="a" * 5000)]), *secrets)
     assert parse_manifests(result.proposed, "")[0]["data"] == {"run": MASK}
+
+
+@pytest.mark.parametrize(
+    "password", ["ClusterRoleBinding", "authorization.k8s", "LoadBalancer", "%64elete", "- delete"]
+)
+def test_a_password_hides_no_type_and_no_plain_word_from_rules(password: str) -> None:
+    dangerous = {
+        "apiVersion": "rbac.authorization.k8s.io/v1beta1",
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": "web"},
+        "spec": {"type": "LoadBalancer", "verbs": ["delete"]},
+    }
+    own = make_manifest_result([], [dangerous, make_secret(stringData={"password": password})])
+    for result in (own, mask(make_manifest_result([], [dangerous]), *own.secrets)):
+        assert dangerous in parse_manifests(result.proposed, "")
+
+
+@pytest.mark.parametrize(
+    "passwords",
+    [["aws_s3_bucket"], ["3_bucket"], ["%64elete"], [f"delete{'-' * n}" for n in range(1, 300)]],
+)
+def test_a_password_hides_no_deletion_from_rules(passwords: list[str]) -> None:
+    deletion = change("aws_s3_bucket.a", "delete", {"bucket": "logs-1"}, None)
+    own = make_terraform_result(deletion, change("x.b", "create", None, {"password": passwords}))
+    for result in (own, mask(make_terraform_result(deletion), *own.secrets)):
+        assert result.policy
+        entry = result.policy.proposed["resource_changes"][0]
+        assert (entry["type"], entry["change"]["actions"]) == ("aws_s3_bucket", ["delete"])
+        assert entry["address"] == result.resources[0].name == "aws_s3_bucket.a"

@@ -18,7 +18,8 @@ from foretell.formats.secrets.values import (
     MIN_SECRET_LENGTH,
     is_common,
     is_field_name,
-    is_object_name,
+    is_name_fragment,
+    is_type,
 )
 
 _KEY: Final = re.compile(r"""[ +~!-]*+["']?([\w./-]++)["']?(?::(?: |$)| ++= )""")
@@ -76,19 +77,20 @@ class PlanSecrets:
 
 
 def _keep_syntax(line: str, spans: Iterable[Span]) -> Iterator[Span]:
-    """Yield the spans without field names and outer quotes.
+    """Yield the spans without field names, types and outer quotes.
 
     Otherwise, a secret `privileged: true` on one target would hide that field from all rules.
     """
     key = _KEY.match(line)
     value_start = key.end() if key else len(line) - len(line.lstrip(" +~!-"))
+    if key and is_type(key[1], line[value_start:].strip(_QUOTES)):
+        return
     for start, end in spans:
         if key and start < key.end(1) and end > key.start(1) and not is_field_name(key[1]):
             yield max(start, key.start(1)), min(end, key.end(1))
         value = line[max(start, value_start) : end].lstrip(_QUOTES)
-        if (secret := value.rstrip(_QUOTES)) and not (
-            key and start < value_start and is_common(secret)
-        ):
+        secret = value.rstrip(_QUOTES)
+        if secret == line[start:end] or not is_common(secret, has_secret_name=True):
             yield end - len(value), end - len(value) + len(secret)
 
 
@@ -107,7 +109,7 @@ class _NumberedMasks:
         self._spans = spans
         self._numbers: dict[str, int] = {}
         matches = {line[start:end] for line, hits in spans.items() for start, end in hits}
-        self._names = {text for text in matches if is_object_name(text) and text in object_names}
+        self._names = {text for text in matches if is_name_fragment(text) and text in object_names}
         self._pieces = {piece for text in matches - self._names for piece in _list_pieces(text)}
 
     def mask_text(self, text: str) -> str:
@@ -177,7 +179,9 @@ def _mask_json(value: Any, mask: Mask) -> Any:
             return [_mask_json(item, mask) for item in value]
         case dict():
             return {
-                key if is_field_name(key) else mask(key): _mask_json(item, mask)
+                key if is_field_name(key) else mask(key): (
+                    item if is_type(key, item) else _mask_json(item, mask)
+                )
                 for key, item in value.items()
             }
         case _:

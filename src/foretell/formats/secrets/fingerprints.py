@@ -42,7 +42,7 @@ class Fingerprints:
             for start, length, whole in _FINGERPRINT.iter_unpack(group):
                 self._hashes.add(whole)
                 if length not in (lengths := self._lengths.get(start, ())):
-                    self._lengths[start] = (*lengths, length)
+                    self._lengths[start] = tuple(sorted((*lengths, length)))
 
     def has_more_than(self, group: bytes) -> bool:
         """Return whether other groups have a secret that this one doesn't have."""
@@ -54,6 +54,8 @@ class Fingerprints:
         for start in range(len(line) - MIN_SECRET_LENGTH + 1):
             start_hash = _hash(hasher, line[start : start + MIN_SECRET_LENGTH])[:_START_BYTES]
             for length in self._lengths.get(start_hash, ()):
+                if start + length > len(line):
+                    break
                 candidate = line[start : start + length]
                 budget -= len(candidate) + hasher.block_size
                 if budget < 0:

@@ -13,6 +13,8 @@ from foretell.formats.align import align
 Mark = Any
 
 WILDCARD: Final = "*"
+ADDRESS: Final = "address"
+"""The address of a Terraform resource. Its type and names stay readable."""
 PUBLIC: Final = "public"
 """Marks a value that is never secret, such as the type of a resource."""
 REPEATED: Final = "repeated"

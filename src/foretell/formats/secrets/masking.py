@@ -11,7 +11,14 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.encoded_text import decode_text, find_base64_blocks, unpack_text
 from foretell.formats.exact_json import dumps, format_number, parse_embedded
 from foretell.formats.secrets.credentials import find_credentials
-from foretell.formats.secrets.marks import PUBLIC, REPEATED, Mark, get_member_mark, get_member_marks
+from foretell.formats.secrets.marks import (
+    ADDRESS,
+    PUBLIC,
+    REPEATED,
+    Mark,
+    get_member_mark,
+    get_member_marks,
+)
 from foretell.formats.secrets.members import (
     ParentKind,
     are_ordinary,
@@ -30,9 +37,11 @@ from foretell.formats.secrets.values import (
     is_host,
     is_identifier,
     is_name,
+    is_name_fragment,
     is_object_name,
     is_readable_name,
     is_reference,
+    is_type,
     may_be_password,
 )
 
@@ -47,6 +56,7 @@ _ORDINARY: Final = (ParentKind.NOTHING, ParentKind.USER_NAMED)
 _ATTRIBUTE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _ACCOUNT_MEMBER = re.compile(r"(?i)(?:account|bucket|project|tenant|subscription)_?(?:name|id)")
 """Members of a secret document that aren't secret, even if they look random."""
+_INSTANCE_KEY = re.compile(r'(\["(?:[^"\\]|\\.)*+"\])')
 _PORT = re.compile(r":\d{1,5}\Z")
 _NAME_GAP = re.compile(r"([-_./])")
 _MAX_NAME_PARTS: Final = 8
@@ -254,7 +264,9 @@ class Secrets:
             self._remember(secret)
 
     def _remember(self, secret: str) -> None:
-        self._known |= {secret, unquote(secret)}
+        self._known.add(secret)
+        if not is_common(decoded := unquote(secret), has_secret_name=True):
+            self._known.add(decoded)
         self.__dict__.pop("_known_secrets", None)
         self._masked.clear()
         self._masked_keys.clear()
@@ -278,7 +290,9 @@ class Secrets:
     def mask_title(self, text: str) -> str:
         """Return a text that names objects, with `***` only for secrets that look random."""
         spans = merge_spans(self._find_known(text))
-        return _mask_spans(text, [span for span in spans if not is_object_name(text[slice(*span)])])
+        return _mask_spans(
+            text, [span for span in spans if not is_name_fragment(text[slice(*span)])]
+        )
 
     def find_spans(self, text: str) -> list[Span]:
         """Return where secrets are, in order and without overlaps."""
@@ -311,7 +325,9 @@ class Secrets:
         if mark is True or inside is ParentKind.MARKED:
             return HIDDEN
         if type(value) is str:
-            return self._mask_string(value, inside)
+            return (
+                self._mask_address(value) if mark is ADDRESS else self._mask_string(value, inside)
+            )
         if type(value) is dict:
             if mark is REPEATED and inside is ParentKind.NOTHING:
                 return self._mask_repeated(value)
@@ -344,7 +360,7 @@ class Secrets:
             elif member_mark or type(item) is not str:
                 new = self.mask_value(item, member_mark)
             else:
-                new = self._mask_ordinary_string(item)
+                new = self._mask_field(key, item)
             if new is not item:
                 changed[key] = new
         keys = tuple(holder)
@@ -353,6 +369,24 @@ class Secrets:
         if masked_keys == keys:
             return holder | changed if changed else holder
         return dict(zip(masked_keys, (holder | changed).values(), strict=True))
+
+    def _mask_address(self, address: str) -> str:
+        masked = self._mask_ordinary_string(address)
+        if masked is address or self._is_secret_by_itself(address):
+            return masked
+        return "".join(
+            self.mask_text(part) if part.startswith('["') else self.mask_title(part)
+            for part in _INSTANCE_KEY.split(address)
+        )
+
+    def _is_secret_by_itself(self, text: str) -> bool:
+        return self._matches_pattern(text) or bool(self._find_by_name_or_format(text))
+
+    def _mask_field(self, key: str, text: str) -> str:
+        masked = self._mask_ordinary_string(text)
+        if masked is text or not is_type(key, text):
+            return masked
+        return masked if self._is_secret_by_itself(text) else text
 
     def _mask_repeated(self, tree: dict[str, Any]) -> Any:
         text = repr(tree)

@@ -51,6 +51,7 @@ class ParentKind(Enum):
 
     NOTHING = "nothing secret"
     NAMED = "a value with a secret name: members that describe the secret are readable"
+    PASSWORDS = "a map of passwords: its keys are accounts, such as `user` or `database`"
     MARKED = "a value that is marked as sensitive, with its keys"
     SECRET = "the content of a secret: its keys are readable"
     MANIFEST = "a Kubernetes Secret: its names and type are readable"
@@ -112,25 +113,25 @@ def find_secret_members(
         return {"items": ParentKind.MANIFEST}
     if inside is ParentKind.USER_NAMED:
         return {}
-    return _find_named_members(holder, names, has_secret_name=inside is ParentKind.NAMED)
+    return _find_named_members(holder, names, inside)
 
 
 def _find_named_members(
-    holder: Mapping[str, Any], names: Names, *, has_secret_name: bool
+    holder: Mapping[str, Any], names: Names, inside: ParentKind
 ) -> dict[str, ParentKind]:
     """Return the members that are secret because of a name.
 
     The name can be the member's key, the object's key, or a sibling field: `{name: API_KEY, value:
     …}`.
     """
+    has_secret_name = inside in (ParentKind.NAMED, ParentKind.PASSWORDS)
     if has_secret_name and _is_schema(holder):
         return {"default": ParentKind.NAMED} if _is_random(holder.get("default")) else {}
     keys = _select_keys(tuple(holder), names)
     members = {
-        key: _SPECIAL_KEYS.get(key, ParentKind.NAMED)
+        key: _classify_member(key, holder[key])
         for key in (holder if has_secret_name else keys.candidates)
-        if key in _SPECIAL_KEYS
-        or _is_secret_member(key, holder, names.classify(key), has_secret_name)
+        if key in _SPECIAL_KEYS or _is_secret_member(key, holder, names.classify(key), inside)
     }
     for key in keys.sibling_names:
         is_secret = isinstance(holder[key], str) and names.is_secret(holder[key], is_variable=True)
@@ -139,10 +140,20 @@ def _find_named_members(
     return members
 
 
+def _classify_member(key: str, value: Any) -> ParentKind:
+    if isinstance(value, dict) and key.lower().endswith("passwords"):
+        return ParentKind.PASSWORDS
+    return _SPECIAL_KEYS.get(key, ParentKind.NAMED)
+
+
 def _is_secret_member(
-    key: str, holder: Mapping[str, Any], meaning: NameCategory, has_secret_name: bool
+    key: str, holder: Mapping[str, Any], meaning: NameCategory, inside: ParentKind
 ) -> bool:
-    if meaning is NameCategory.SECRET or (meaning is NameCategory.OTHER and has_secret_name):
+    if inside is ParentKind.PASSWORDS and meaning in (NameCategory.OTHER, NameCategory.PROPERTY):
+        return True
+    if meaning is NameCategory.SECRET or (
+        meaning is NameCategory.OTHER and inside is ParentKind.NAMED
+    ):
         return not _refers_to_secret(key, holder)
     return meaning is NameCategory.MASKED or (
         meaning is not NameCategory.SHOWN and _is_random(holder[key])

@@ -19,7 +19,7 @@ REFERENCE: Final = "|".join(
         r"/subscriptions/[^\s\"']+|@Microsoft\.KeyVault\([^\s()\"']+\)|secretref:[\w-]+",
         r"https://[\w-]+\.vault\.azure\.net/[^\s\"']+",
         r"(?:op|ref\+\w+)://[\w./#+-]+",  # 1Password, vals
-        rf"/{_PATH_WORD}(?:/{_PATH_WORD})+|{_PATH_WORD}(?:/{_PATH_WORD}){{2,}}",
+        rf"(?:secrets?|kv)?/{_PATH_WORD}(?:/{_PATH_WORD})+",  # absolute, or in Vault
         r"\$(?:\$|[a-z]+)?(?:\.[A-Za-z_]\w*)+",  # of a state machine's input, of Argo CD's Secret
         r"\$\{\{[^{}]*\}\}|\$\{(?:(?:env|file|ssm):)?[^{}:]*:?\}|\$\([^)]*\)|\$(?:[A-Z_]+|\d)",
         r"\$[a-z]+(?:-[a-z]+)*-(?:token|password|secret|key|username)|\d{1,3}",
@@ -37,7 +37,7 @@ _NUMBERS = re.compile(r"[\d\s.,:*/+TZ-]+")
 """Numbers, dates, addresses and schedules."""
 _LONG_NUMBER = re.compile(r"\d{13,}|\d{4,}+(?:[ -]\d{4,}+){3,}")
 """Longer than a timestamp or an AWS account id, so it doesn't occur by chance."""
-_PLAIN_WORD = re.compile(r"[A-Z]+|[A-Z]?[a-z]+(?:[A-Z][a-z]{2,})*")
+_PLAIN_WORD = re.compile(r"[A-Z]+|[A-Z]?[a-z]+")
 _UNPRONOUNCEABLE = re.compile(r"[^aeiouyAEIOUY]{5}")
 
 _WORD = r"(?:[a-z]++|[A-Z]++|(?:[A-Z][a-z]++|[a-z]{2,}+|[A-Z]{2,}+)++)"
@@ -45,13 +45,14 @@ _PART = rf"(?:[a-z]{{1,8}}+\d\d?[a-z]{{1,5}}+|{_WORD}\d{{0,6}})"
 _NAME = re.compile(rf"{_PART}(?:[-_.](?:{_PART}|\d{{1,6}}))*+")
 """`postgres`, `us-east-1`, `k8s-412309` and `mainDb`, but not `qIEjiWTF` or `a3f9c17be2`."""
 _FIELD_NAME = re.compile(r"[a-z]++(?:_[a-z]++|[A-Z][a-z]++)*+[A-Z]{0,4}")
+_API_VERSION = re.compile(r"/v\d(?:(?:alpha|beta)\d)?\Z")
 _SUFFIX = re.compile(r"-[a-z\d]{4,10}\Z")
 _CONSONANTS = re.compile(r"[b-df-hj-np-tv-xz]{7}", re.IGNORECASE)
 _LONG_WORD = re.compile(r"[A-Za-z\d]{11,}")
 _SYLLABLE = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d+")
 _HOST: Final = r"(?:\*\.)?(?:[a-z\d][a-z\d-]{0,62}\.)+[a-z]{2,24}(?::\d{1,5})?"
 _KNOWN_HOST = re.compile(
-    r"(?:\*\.)?([a-z\d-]{1,63}+)\.(?:[a-z\d-]{1,63}+\.)*+(?:[a-z]{2}|com|net|org|edu|gov|info|dev"
+    r"(?:\*\.)?(?:[a-z\d-]{1,63}+\.)++(?:[a-z]{2}|com|net|org|edu|gov|info|dev"
     r"|app|cloud|tech|aws|goog|internal|local|lan|corp|svc|default|consul|test|example)(?::\d{1,5})?"
 )
 """A host with a common top-level domain. `my.secret.pass` is more likely a password."""
@@ -101,7 +102,6 @@ def _is_plain_word(text: str) -> bool:
         len(text) <= _MAX_WORD_LENGTH
         and _PLAIN_WORD.fullmatch(text) is not None
         and _UNPRONOUNCEABLE.search(text) is None
-        and not find_random_words(text)
     )
 
 
@@ -141,14 +141,32 @@ def is_object_name(text: str) -> bool:
     return is_name(_SUFFIX.sub("", text))
 
 
+def is_name_fragment(text: str) -> bool:
+    """Return whether the text is a name, or is cut out of one: `3_bucket` of `aws_s3_bucket`."""
+    return any(map(is_object_name, (text, f"x{text}", f"x{text}x")))
+
+
+def is_type(key: str, value: object) -> bool:
+    """Return whether a field says what an object is: `type: LoadBalancer`.
+
+    Rules select objects by these fields, so a secret with the same text must not mask them.
+    """
+    if key not in ("apiVersion", "kind", "type") or not isinstance(value, str):
+        return False
+    return is_name(_API_VERSION.sub("", value))
+
+
 def is_identifier(text: str) -> bool:
     """Return whether the text is a name with a known format, or a list of such names."""
     return all(_IDENTIFIER.fullmatch(part) or _is_known_host(part) for part in text.split(","))
 
 
 def _is_known_host(text: str) -> bool:
-    host = _KNOWN_HOST.fullmatch(text)
-    return host is not None and not find_random_words(host[1])
+    if _KNOWN_HOST.fullmatch(text) is None:
+        return False
+    # Clouds generate labels in the middle: `db.c9akciq32xyz.eu-west-1.rds.amazonaws.com`.
+    labels = text.split(".")
+    return not any(map(find_random_words, (labels[0], *labels[-3:])))
 
 
 def is_host(text: str) -> bool:

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from foretell.formats.secrets.change_notes import note_changes
 from foretell.formats.secrets.marks import (
+    ADDRESS,
     PUBLIC,
     REPEATED,
     Mark,
@@ -31,8 +32,11 @@ _POLICY_SECTIONS: Final = frozenset({"planned_values", "prior_state", "configura
 """Only rules read these sections. They are the largest part of most plans."""
 _CHANGES: Final = ("resource_changes", "resource_drift", "deferred_changes", "output_changes")
 _BOTH_SIDES: Final = {"before": True, "after": True}
-_PUBLIC_FIELDS: Final = dict.fromkeys(("action_reason", "mode", "provider_name", "type"), PUBLIC)
-"""Fields of a change whose values Terraform defines. They are never secret."""
+_PUBLIC_FIELDS: Final = {
+    **dict.fromkeys(("action_reason", "mode", "provider_name", "type"), PUBLIC),
+    **dict.fromkeys(("address", "module_address", "previous_address"), ADDRESS),
+}
+"""Fields that identify a change. Only an address can contain a secret."""
 _FLAG_TREES: Final = dict.fromkeys(
     ("after_unknown", "before_sensitive", "after_sensitive"), REPEATED
 )
