@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from datetime import datetime
 
-from foretell.domain.context import AgentRef, DispatchContext
+from foretell.domain.context import DispatchContext
 from foretell.domain.digest import digest
 from foretell.domain.plan import WEBHOOK_KEY_PREFIX, InvocationId, Plan, PlanId, TargetId
 from foretell.domain.result import Done, Status
@@ -29,31 +29,63 @@ async def reuse_results(
     if earlier_id is None:
         return {}
     reusable_ids = await tx.list_reusable_invocations(earlier_id)
-    candidates = _select_candidates(await tx.get_targets(earlier_id), plan.request.retry_target)
+    earlier_targets = await tx.get_targets(earlier_id)
+    successors = _find_successors(earlier_targets, targets)
+    repeated = {id: new for id, new in successors.items() if id not in reusable_ids}
+    for id, successor in repeated.items():
+        if not await _has_same_secrets(tx, earlier_id, id, successor):
+            return {}  # only planning all targets recovers the secrets of the reusable results
+    # If one of them fails this time, the next retry must still repeat it.
+    await tx.forbid_reuse([successor.id for successor in repeated.values() if successor])
     jobs = {}
-    for planned in targets:
-        for invocation in planned.invocations:
-            earlier = candidates.get((*planned.target.key, invocation.agent))
-            if earlier is None or earlier.id not in reusable_ids:
-                continue
-            if job := await _copy_result(tx, earlier_id, earlier, invocation, now):
-                jobs[invocation.id] = job
+    for earlier in _select_candidates(earlier_targets, plan.request.retry_target):
+        invocation = successors[earlier.id] if earlier.id in reusable_ids else None
+        if invocation and (job := await _copy_result(tx, earlier_id, earlier, invocation, now)):
+            jobs[invocation.id] = job
     return jobs
+
+
+def _find_successors(
+    earlier_targets: Sequence[TargetState], targets: Sequence[PlannedTarget]
+) -> dict[InvocationId, PlannedInvocation | None]:
+    """Return the retry's invocation for each earlier one, or None if it's no longer planned."""
+    invocations = {
+        (*planned.target.key, invocation.agent): invocation
+        for planned in targets
+        for invocation in planned.invocations
+    }
+    return {
+        earlier.id: invocations.get(
+            (target.environment_name, target.resource_identifier, earlier.agent)
+        )
+        for target in earlier_targets
+        for earlier in target.invocations
+    }
+
+
+async def _has_same_secrets(
+    tx: Tx, earlier_plan_id: PlanId, earlier_id: InvocationId, successor: PlannedInvocation | None
+) -> bool:
+    """Return whether the earlier invocation is repeated with the input that gave its secrets."""
+    if successor is None or successor.context is None:
+        return False
+    stored = await tx.get_answered_invocation(earlier_plan_id, earlier_id)
+    return stored is None or _digest_input(stored.context) == _digest_input(successor.context)
 
 
 def _select_candidates(
     targets: Sequence[TargetState], retry_target: TargetId | None
-) -> dict[tuple[str, str, AgentRef], InvocationState]:
+) -> list[InvocationState]:
     """Return the completed invocations, and those whose error differs from `retry_target`'s."""
     rows = aggregate_targets(targets)
     retried_errors = {row.message for row in rows if retry_target in (None, row.target.id)}
-    return {
-        (row.target.environment_name, row.target.resource_identifier, invocation.agent): invocation
+    return [
+        invocation
         for row in rows
         for invocation in row.target.invocations
         if invocation.status is Status.COMPLETED
         or (invocation.status is Status.ERRORED and row.message not in retried_errors)
-    }
+    ]
 
 
 async def _copy_result(
