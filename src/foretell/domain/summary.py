@@ -150,6 +150,12 @@ class PlanReport:
     push: PushChanges | None = None
     url: str = ""
 
+    @property
+    def is_fully_masked(self) -> bool:
+        """Whether no result can have a copy of another invocation's secret (ADR 16)."""
+        counts = (len(row.target.invocations) for row in self.targets)
+        return self.status is PlanStatus.COMPLETED or sum(counts) < 2
+
 
 def make_report(
     plan: Plan,

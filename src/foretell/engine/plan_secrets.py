@@ -1,17 +1,23 @@
 """Mask each target's secrets in the results of all targets of a plan (ADR 16)."""
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import replace
+from functools import cache
 from typing import Final
 
+from foretell.domain.diff.hunks import remove_context, remove_header
 from foretell.domain.digest import derive_key
-from foretell.domain.plan import PlanId, PlanStatus
+from foretell.domain.errors import Conflict
+from foretell.domain.plan import Plan, PlanId, PlanStatus
 from foretell.domain.result import Done
-from foretell.domain.rollup import InvocationState, KindState, aggregate_targets
+from foretell.domain.rollup import KindState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import Denial, Verdict
 from foretell.formats.secrets.across_targets import PlanSecrets
 from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
+from foretell.formats.secrets.masking import MASK
+from foretell.formats.secrets.values import find_random_words
 from foretell.ports import Job, Step, Tx
 
 WITHHELD: Final = "Details are shown only for a completed plan."
@@ -57,39 +63,68 @@ async def mask_saved_results(tx: Tx, plan_id: PlanId, plan_key: bytes) -> None:
             await tx.enqueue([Job(Step.VALIDATE, id)])
 
 
+async def check_texts_are_masked(tx: Tx, plan: Plan) -> None:
+    """Raise Conflict if the plan's results may still have another target's secrets."""
+    if plan.status is not PlanStatus.COMPLETED and len(await tx.list_messages(plan.id)) > 1:
+        raise Conflict(
+            f"plan {plan.id!r} is {plan.status}. Texts are shown only for a completed plan, "
+            "because they may contain the secrets of an unfinished target"
+        )
+
+
 def withhold_values(report: PlanReport) -> PlanReport:
     """Return the report without diffs and messages if they may have another target's secrets.
 
     Statuses, counts and the names of objects and rules stay.
     """
-    targets = [row.target for row in report.targets]
-    invocation_count = sum(len(target.invocations) for target in targets)
-    if report.status is PlanStatus.COMPLETED or invocation_count < 2:
+    if report.is_fully_masked:
         return report
-    targets = [
-        replace(target, invocations=tuple(map(_withhold_invocation, target.invocations)))
-        for target in targets
-    ]
+    numbers: dict[str, int] = {}
+
+    @cache
+    def write_note(diff: str) -> str:
+        # Targets are grouped by their diffs, so different diffs need different notes.
+        number = numbers.setdefault(remove_context(remove_header(diff)), len(numbers) + 1)
+        return f"# Change {number}. {WITHHELD}\n"
+
+    targets = [_withhold_target(row.target, write_note) for row in report.targets]
     return replace(report, targets=aggregate_targets(targets))
 
 
-def _withhold_invocation(invocation: InvocationState) -> InvocationState:
-    return replace(
-        invocation,
-        message=invocation.message and WITHHELD,
-        results=tuple(map(_withhold_result, invocation.results)),
-        verdicts=tuple(map(_withhold_verdict, invocation.verdicts)),
+def _withhold_target(target: TargetState, write_note: Callable[[str], str]) -> TargetState:
+    invocations = (
+        replace(
+            invocation,
+            message=invocation.message and WITHHELD,
+            results=tuple(_withhold_result(result, write_note) for result in invocation.results),
+            verdicts=tuple(map(_withhold_verdict, invocation.verdicts)),
+        )
+        for invocation in target.invocations
     )
+    return replace(target, invocations=tuple(invocations))
 
 
-def _withhold_result(result: KindState) -> KindState:
-    note = f"# {WITHHELD}\n"
-    # Without `file`, because GitHub would keep its annotation and add the final one.
-    changes = (
-        replace(change, diff=change.diff and note, summary="", file="")
+def _withhold_result(result: KindState, write_note: Callable[[str], str]) -> KindState:
+    changes = tuple(
+        replace(
+            change,
+            name=_mask_random_words(change.name),
+            namespace=_mask_random_words(change.namespace),
+            tags=tuple(map(_mask_random_words, change.tags)),
+            diff=change.diff and write_note(change.diff),
+            summary="",
+            file="",  # GitHub would keep its annotation and add the final one
+        )
         for change in result.resources
     )
-    return replace(result, diff=result.diff and note, resources=tuple(changes))
+    diff = result.diff and (f"# {WITHHELD}\n" if changes else write_note(result.diff))
+    return replace(result, diff=diff, resources=changes)
+
+
+def _mask_random_words(text: str) -> str:
+    for word in find_random_words(text):
+        text = text.replace(word, MASK)
+    return text
 
 
 def _withhold_verdict(verdict: Verdict) -> Verdict:

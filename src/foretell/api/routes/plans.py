@@ -53,6 +53,7 @@ from foretell.domain.inventory import Deployment
 from foretell.domain.plan import Plan, PlanId, PlanRequest, PlanStatus, ResultId, make_page_path
 from foretell.domain.secret_reference import refuse_references
 from foretell.domain.summary import make_report
+from foretell.engine.plan_secrets import check_texts_are_masked
 from foretell.engine.request_config import check_request_config, find_agents
 from foretell.engine.submit import Submission, cancel
 from foretell.formats.document import (
@@ -351,11 +352,12 @@ async def get_policy_input(
     ],
     access: Viewer,
 ) -> Response:
-    """See docs/reference/policy-input.md. Returns 409 if the rules couldn't be evaluated."""
+    """See docs/reference/policy-input.md. Returns 409 if the texts are withheld or malformed."""
     services = get_services(request)
     plan = find_plan(services, access, deployment_ref, ref)
     async with services.store.begin() as tx:
         invocation_id = require_uuid(invocation_ref, "invocation")
+        await check_texts_are_masked(tx, plan)
         invocation = await tx.get_answered_invocation(plan.id, invocation_id)
     if invocation is None:
         raise NotFound(f"invocation {invocation_ref!r} of plan {ref!r} not found, or not finished")
@@ -375,7 +377,7 @@ async def get_policy_input(
     responses={
         200: describe_success(ResultTextsDocument, "The result.", "ETag"),
         304: _NOT_MODIFIED,
-        **describe_problems(*READ_ERRORS),
+        **describe_problems(*READ_ERRORS, 409),
     },
 )
 async def get_result(
@@ -385,10 +387,11 @@ async def get_result(
     result_ref: Annotated[str, Path(alias="resultId")],
     access: Viewer,
 ) -> Response:
-    """`current` and `proposed` are redacted."""
+    """`current` and `proposed` are redacted. Returns 409 while the texts are withheld."""
     services = get_services(request)
     plan = find_plan(services, access, deployment_ref, ref)
     async with services.store.begin() as tx:
+        await check_texts_are_masked(tx, plan)
         result = await tx.get_result(plan.id, ResultId(require_uuid(result_ref, "result")))
     if result is None:
         raise NotFound(f"result {result_ref!r} of plan {ref!r} not found")

@@ -62,7 +62,7 @@ async def plan_remotely(
 async def _change_context(
     client: Client, deployment: DeploymentAddress, report: PlanReport, context: int | None
 ) -> PlanReport:
-    if context is None:
+    if context is None or not report.is_fully_masked:
         return report
     texts = {
         id: await client.read_changes(deployment, report.id, id)

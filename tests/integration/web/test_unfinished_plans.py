@@ -1,0 +1,46 @@
+"""An unfinished plan shows no copy of a secret that only an unfinished target knows."""
+
+from foretell.domain.edits import group_edits
+from foretell.domain.result import Done
+from foretell.engine.plan_secrets import WITHHELD, withhold_values
+from tests.fleet import Fleet, locate
+from tests.unit.formats.manifests import config_map
+from tests.unit.formats.test_secrets_across_targets import TOKEN, make_manifest_result
+
+
+async def test_the_api_and_the_pages_show_results_without_their_texts(fleet: Fleet) -> None:
+    copies = [config_map("web", run=TOKEN), config_map(f"job-{TOKEN}")]
+    fleet.outcome = Done((make_manifest_result([], copies),), f"note {TOKEN}")
+    fleet.errors = dict.fromkeys(fleet.errors, f"cannot use {TOKEN}")
+    plan = await fleet.submit()
+    await fleet.advance(plan, 4)
+    url, page = f"/v1/workspaces/shop/deployments/storefront/plan/{plan.id}", locate(plan)
+    api, browser = fleet.site.client("admin"), await fleet.sign_in()
+
+    document = await api.get(url)
+    target = next(row for row in document.json()["targets"] if row["hasChanges"])
+    assert {change["name"] for change in target["diff"]["resources"]} == {"web", "job-***"}
+    id = target["agents"][0]["id"]
+    for path in (f"results/{id}", f"invocations/{id}/policy-input"):
+        assert (await api.get(f"{url}/{path}")).status_code == 409
+    responses = [document, await browser.get(f"{page}/dialog?edit={target['id']}")]
+    responses.append(await api.delete(url))  # ends the streams
+    responses += [await api.get(f"{url}/events"), await browser.get(f"{page}/events")]
+    for response in responses:
+        assert WITHHELD in response.text, response.url
+        assert TOKEN not in response.text, response.url
+
+
+async def test_withheld_diffs_are_grouped_like_the_real_ones(fleet: Fleet) -> None:
+    plan = await fleet.submit()
+    fleet.errors.clear()
+    fleet.render = lambda variant: (make_manifest_result([], [config_map("web", run=variant)]),)
+    await fleet.advance(plan, 8)
+    async with fleet.site.store.begin() as tx:
+        report = await tx.get_report(plan.id)
+    assert report
+    real, withheld = (
+        sorted([row.target.id for row in edit.targets] for edit in group_edits(version.targets))
+        for version in (report, withhold_values(report))
+    )
+    assert withheld == real
