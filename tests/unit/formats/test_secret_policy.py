@@ -61,6 +61,7 @@ def test_masks_copies_of_a_password_from_a_sensitive_document(secret_document: s
         ("a=b;c=d9Xq1", "run-agent ***"),
         ("eu-west-1", "run-agent eu-west-1"),
         ("sg-0a1b2c3d,sg-0a1b2c3e", "run-agent sg-0a1b2c3d,sg-0a1b2c3e"),
+        ("ghcr.io/acme/web", "run-agent ghcr.io/acme/web"),
         ("vpc-0a1b2c3d", "run-agent vpc-0a1b2c3d"),
         ("arn:aws:iam::123456789012:role/app", "run-agent arn:aws:iam::123456789012:role/app"),
         ("registry.test/shop/web:1.9.0", "run-agent registry.test/shop/web:1.9.0"),

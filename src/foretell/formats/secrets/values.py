@@ -64,6 +64,7 @@ _IDENTIFIER = re.compile(
     r"|(?:ot|ws|run|cv|prj|tok)-[A-Za-z\d]{16}"  # of HCP Terraform
     r"|[a-z]{2,12}-(?:north|south|east|west|central){1,2}-?\d[a-f]?|v\d+(?:\.\d+)+"
     rf"|{_HOST}/[a-z\d._/-]+:[\w.-]{{1,128}}"  # images
+    r"|(?:docker|gcr|ghcr|quay|registry\.k8s)\.io/[a-z\d._/-]++"
     r"|[a-z\d/-]+:v?\d+(?:\.\d+)+[a-z\d.-]{0,20}"
     r"|[a-z\d._:/-]+@sha256:[0-9a-f]{64}"
     r"|\d++(?:[KMGT]i|m)|(?:application|text)/[a-z+-]++|[a-z_-]++\.(?:ya?ml|json|toml|conf|pem|crt)"
