@@ -104,6 +104,7 @@ def parse_server(text: str) -> Url:
 
 
 def _parse_url(scheme: str, remainder: str) -> Address:
+    """Parse a URL that was split at `://`. A `file` URL becomes a path."""
     if scheme == "file":
         path = unquote(remainder)
         if not path or _INVALID_IN_PATH.search(path):
@@ -127,6 +128,7 @@ def _parse_ssh(text: str) -> Url:
 
 
 def _make_url(scheme: str, server: str, path: str) -> Url:
+    """Validate the parts and return the URL. `server` is `[user[:password]@]host[:port]`."""
     userinfo, _, host = server.rpartition("@")
     match = _SERVER.fullmatch(host)
     user, _, password = map(unquote, userinfo.partition(":"))

@@ -61,6 +61,7 @@ def _pair_equal_elements(before: list[Any], after: list[Any]) -> dict[int, int]:
 
 
 def _pair_by_identity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
+    """Add objects with the same identifying member to `matches`: {index after: index before}."""
     matched = set(matches.values())
     indexes = {
         identity: i
@@ -74,6 +75,7 @@ def _pair_by_identity(before: list[Any], after: list[Any], matches: dict[int, in
 
 
 def _find_identity(item: Any) -> tuple[str, str] | None:
+    """Return the key and JSON value of the first member that identifies an object, or None."""
     if not isinstance(item, dict):
         return None
     return next(
@@ -151,6 +153,7 @@ def _remove_members(item: Any, members: dict[str, Any]) -> Any:
 def _find_unpaired(
     before: list[Any], after: list[Any], matches: dict[int, int]
 ) -> tuple[list[int], list[int]]:
+    """Return the indexes of `before` and of `after` that have no match yet."""
     matched = set(matches.values())
     left = [i for i in range(len(before)) if i not in matched]
     return left, [j for j in range(len(after)) if j not in matches]
@@ -168,7 +171,7 @@ def _measure_similarity(first: Any, second: Any) -> float:
 
 
 def _measure_text_similarity(first: str, second: str) -> float:
-    """Compare texts by line, or as JSON."""
+    """Return the fraction of lines, or of JSON members, that two texts have in common."""
     if "\n" in first and "\n" in second:
         lines, others = ({*text.split("\n", _MAX_LINES)} - {""} for text in (first, second))
         return len(lines & others) / max(len(lines), len(others), 1)
@@ -179,7 +182,7 @@ def _measure_text_similarity(first: str, second: str) -> float:
 
 
 def _measure_member_similarity(first: dict[str, Any], second: dict[str, Any]) -> float:
-    """Compare members. Empty ones don't count, and changed ones count partially."""
+    """Return the fraction of equal non-empty members. Similar ones count partially."""
     members, others = _remove_empty_members(first), _remove_empty_members(second)
     equal = sum(
         1 if is_same_value(value, others[key]) else _measure_similarity(value, others[key])
@@ -202,6 +205,7 @@ def _list_pairs(old_length: int, new_length: int, matches: dict[int, int]) -> Pa
 def _merge_removed(
     removed: Iterator[int], new_length: int, matches: dict[int, int]
 ) -> Iterator[tuple[int | None, int | None]]:
+    """Yield (index before, index after) of the new list, with removed elements in between."""
     next_removed = next(removed, None)
     for j in range(new_length):
         i = matches.get(j)

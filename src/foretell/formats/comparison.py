@@ -116,6 +116,7 @@ def list_object_diffs(changes: tuple[ResourceChange, ...]) -> list[DiffGroup]:
 
 
 def _make_target(comparison: Comparison) -> TargetRollup:
+    """Wrap a comparison in an unnamed target, so that the code for plan reports can show it."""
     kind = KindState(
         id=ResultId(""),
         kind=Kind("manifest"),

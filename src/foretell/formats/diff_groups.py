@@ -77,9 +77,9 @@ def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
     similar: dict[Hashable, list[_Entry]] = {}
     api_versions: dict[str, set[str]] = {}
     for entry in _list_entries(edits):
-        similar.setdefault((entry.target_names, entry.rank, _identify_pattern(entry)), []).append(
-            entry
-        )
+        similar.setdefault(
+            (entry.target_names, entry.rank, _make_similarity_key(entry)), []
+        ).append(entry)
         api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
     groups: list[list[_Entry]] = []
     for entries in sorted(similar.values(), key=_rank_group):
@@ -87,10 +87,13 @@ def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
         is_merged = has_only_labels or len(entries) > _SIMILAR_DIFFS
         groups += [entries] if is_merged else [[entry] for entry in entries]
     ambiguous = {title for title, versions in api_versions.items() if len(versions) > 1}
-    singles = [entries[0] for entries in groups[:_SORTED_DIFFS] if len(entries) == 1]
+    ungrouped = [entries[0] for entries in groups[:_SORTED_DIFFS] if len(entries) == 1]
     return [
         _make_group(
-            entries, _write_title(entries[0].shared, ambiguous), singles, sort=index < _SORTED_DIFFS
+            entries,
+            _write_title(entries[0].shared, ambiguous),
+            ungrouped,
+            sort=index < _SORTED_DIFFS,
         )
         for index, entries in enumerate(groups)
     ]
@@ -102,10 +105,11 @@ def _rank_group(entries: Sequence[_Entry]) -> tuple[float, bool]:
 
 
 def _list_entries(edits: Sequence[Edit]) -> Iterator[_Entry]:
+    """Yield each distinct change with its danger rank, and repeated version bumps collapsed."""
     changes = [shared for shared in list_shared_changes(edits) if shared.change.diff]
-    swaps = find_version_swaps(shared.change.diff for shared in changes)
+    version_changes = find_version_swaps(shared.change.diff for shared in changes)
     has_many_targets = sum(len(edit.targets) for edit in edits) > MANY_TARGETS
-    allowed = {
+    unblocked_changes = {
         shared
         for edit in edits
         if edit.group is Group.CHANGED and not is_blocked(edit.targets[0])
@@ -115,19 +119,19 @@ def _list_entries(edits: Sequence[Edit]) -> Iterator[_Entry]:
         change = shared.difference if has_many_targets else shared.change
         rank = rank_danger(change)
         can_fold = change.kind and change.action is Action.MODIFY and rank > DENIAL_RANK
-        folded = fold_versions(change.diff, swaps if can_fold else frozenset())
+        folded = fold_versions(change.diff, version_changes if can_fold else frozenset())
         # A change that only blocked targets get is probably the reason for the denial.
         if (
             rank < MINOR_RANK
-            and allowed
-            and shared not in allowed
+            and unblocked_changes
+            and shared not in unblocked_changes
             and is_blocked(shared.targets[0])
         ):
             rank = min(rank, DENIAL_RANK)
         yield _Entry(shared, change, folded, tuple(map(name_target, shared.targets)), rank)
 
 
-def _identify_pattern(entry: _Entry) -> Hashable:
+def _make_similarity_key(entry: _Entry) -> Hashable:
     """Return a key that is equal for objects that change in the same way."""
     change, folded = entry.change, entry.folded
     impact = classify_impact(change)
@@ -149,8 +153,12 @@ def _list_changed_lines(entry: _Entry) -> tuple[str, ...]:
 
 
 def _make_group(
-    entries: Sequence[_Entry], title: str, singles: Sequence[_Entry], *, sort: bool
+    entries: Sequence[_Entry], title: str, ungrouped: Sequence[_Entry], *, sort: bool
 ) -> DiffGroup:
+    """Return the first entry's diff, with a note about the other, similar entries.
+
+    With `sort`, the most dangerous hunks come first.
+    """
     first = entries[0]
     change = replace(first.change, diff=first.folded.diff)
     impact = classify_impact(change)
@@ -162,19 +170,20 @@ def _make_group(
         if hunks
         else change.diff,
         target_names=first.target_names,
-        note=" ".join(_write_notes(entries, singles)),
+        note=" ".join(_write_notes(entries, ungrouped)),
         ranks=(first.rank, *(max(rank, first.rank) for rank, _ in hunks[1:])),
         is_collapsed=is_input or (impact is Impact.SCHEMA and len(entries) > 1),
         is_input=is_input,
     )
 
 
-def _write_title(shared: SharedChange, ambiguous: set[str]) -> str:
+def _write_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
+    """Return the heading of a diff. An ambiguous title also gets its API version."""
     change = shared.change
     has_one_namespace = all(variant.namespace == change.namespace for variant in shared.variants)
     parts = (
         change.title if has_one_namespace else change.short_title,
-        f"({change.api_version})" if change.title in ambiguous else "",
+        f"({change.api_version})" if change.title in ambiguous_titles else "",
         PAST_TENSE.get(change.action) if change.kind and KEPT not in change.tags else "",
         f"({', '.join(change.tags)})" if change.tags else "",
         "(context of the first)" if any(v.diff != change.diff for v in shared.variants) else "",
@@ -182,7 +191,8 @@ def _write_title(shared: SharedChange, ambiguous: set[str]) -> str:
     return " ".join(filter(None, parts))
 
 
-def _write_notes(entries: Sequence[_Entry], singles: Sequence[_Entry]) -> Iterator[str]:
+def _write_notes(entries: Sequence[_Entry], ungrouped: Sequence[_Entry]) -> Iterator[str]:
+    """Yield sentences about what a group's diff omits: similar objects, versions and hunks."""
     first, *others = entries
     lines = Counter(first.folded.folded_lines)
     for entry in others:
@@ -193,22 +203,22 @@ def _write_notes(entries: Sequence[_Entry], singles: Sequence[_Entry]) -> Iterat
         ending = ", …" if len(others) > _NAMES_SHOWN else "."
         count = format_count(len(others), "more object")
         yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
-        yield from _name_outliers(first, singles)
+        yield from _name_outliers(first, ungrouped)
     yield from describe_swaps(lines)
-    whole, part = first.shared.change.diff, first.change.diff
-    if whole != part:
-        hunks = whole.count("\n@@ ") - part.count("\n@@ ")
+    full_diff, shown_diff = first.shared.change.diff, first.change.diff
+    if full_diff != shown_diff:
+        hunks = full_diff.count("\n@@ ") - shown_diff.count("\n@@ ")
         yield f"{format_count(hunks, 'more hunk')} as in the common edit."
 
 
-def _name_outliers(common: _Entry, singles: Sequence[_Entry]) -> Iterator[str]:
+def _name_outliers(common: _Entry, ungrouped: Sequence[_Entry]) -> Iterator[str]:
     """Name the objects of the same kind and targets that change additional fields."""
     if common.folded.has_only_swaps or classify_impact(common.change) is Impact.SCHEMA:
         return
     key = common.change.kind, Action.MODIFY, common.target_names
     fields = {
         entry.change.short_title: entry.paths
-        for entry in singles
+        for entry in ungrouped
         if (entry.change.kind, entry.change.action, entry.target_names) == key
     }
     if sentence := describe_outliers(common.paths, fields):
@@ -216,6 +226,7 @@ def _name_outliers(common: _Entry, singles: Sequence[_Entry]) -> Iterator[str]:
 
 
 def _describe_similarity(entries: Sequence[_Entry]) -> str:
+    """Return the start of a sentence that says what the grouped changes have in common."""
     if entries[0].folded.has_only_swaps:
         return "Only versions change"
     if len(set(map(_list_changed_lines, entries))) == 1:

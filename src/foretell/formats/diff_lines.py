@@ -59,8 +59,8 @@ def take_whole_changes(lines: list[str], limit: int) -> list[str]:
     start = limit
     while start and lines[start - 1].startswith(("-", "+")):
         start -= 1
-    removed = _take_run(lines, start, "-")
-    added = _take_run(lines, start + len(removed), "+")
+    removed = _take_lines_with_sign(lines, start, "-")
+    added = _take_lines_with_sign(lines, start + len(removed), "+")
     if not (removed and added):
         return lines[:limit]
     space = limit - start
@@ -71,6 +71,7 @@ def take_whole_changes(lines: list[str], limit: int) -> list[str]:
 
 
 def _remove_header(diff: str) -> str:
+    """Remove the header of a unified diff. In Terraform's text, move the signs to the front."""
     return (
         diff.split("\n", _HEADER_LINES)[_HEADER_LINES]
         if diff.startswith("--- ")
@@ -104,6 +105,7 @@ def put_signs_first(text: str) -> str:
 
 
 def _put_sign_first(line: str, sign: re.Match[str]) -> str:
+    """Move the matched sign in front of the indentation, and write `~` as `!`."""
     return sign[2].replace("~", "!") + sign[1] + line[sign.end() :]
 
 
@@ -119,8 +121,8 @@ def _mark_changes(lines: Sequence[str]) -> Iterator[DiffLine]:
     """Compare removed lines with the added ones that follow them."""
     position = 0
     while position < len(lines):
-        removed = _take_run(lines, position, "-")
-        added = _take_run(lines, position + len(removed), "+")
+        removed = _take_lines_with_sign(lines, position, "-")
+        added = _take_lines_with_sign(lines, position + len(removed), "+")
         yield from _find_changed_parts(removed, added)
         position += len(removed) + len(added)
         if not removed and not added:
@@ -128,7 +130,8 @@ def _mark_changes(lines: Sequence[str]) -> Iterator[DiffLine]:
             position += 1
 
 
-def _take_run(lines: Sequence[str], start: int, sign: str) -> Sequence[str]:
+def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequence[str]:
+    """Return the consecutive lines from `start` that begin with `sign`."""
     end = start
     while end < len(lines) and lines[end].startswith(sign):
         end += 1
@@ -136,6 +139,7 @@ def _take_run(lines: Sequence[str], start: int, sign: str) -> Sequence[str]:
 
 
 def _find_changed_parts(removed: Sequence[str], added: Sequence[str]) -> Iterator[DiffLine]:
+    """Yield the removed lines, then the added ones, each with its changed characters marked."""
     old, new = [range(0)] * len(removed), [range(0)] * len(added)
     if removed and added:
         for i, j in pair_changed_lines(

@@ -438,6 +438,7 @@ def _make_github_document(ref: CommitRef | None) -> GithubDocument | None:
 
 
 def _make_push_document(push: PushChanges | None) -> PushDocument | None:
+    """Return the document that lists how the plan differs from that of the previous push."""
     if push is None:
         return None
     return PushDocument(
@@ -583,7 +584,7 @@ def _make_verdict_document(verdict: Verdict) -> VerdictDocument:
 D = TypeVar("D", bound=Document)
 
 
-def _convert(body: object, model: type[D]) -> D:
+def _parse_response(body: object, model: type[D]) -> D:
     try:
         return msgspec.convert(body, model)
     except msgspec.ValidationError as error:
@@ -598,7 +599,7 @@ def read_report(body: Mapping[str, Any]) -> PlanReport:
 
     Status, counts and has-changes are rolled up as on the server, so both show the same.
     """
-    document = _convert(body, PlanDocument)
+    document = _parse_response(body, PlanDocument)
     deployment, github, push = document.deployment, document.github, document.last_push
     return PlanReport(
         id=PlanId(document.id),
@@ -632,12 +633,12 @@ def add_terraform_plans(body: bytes, plans: list[TerraformPlanDocument] | None) 
 
 def read_summary(body: Mapping[str, Any]) -> Summary:
     """Return the summary of a plan's document. Raises InvalidRequest if it's invalid."""
-    return msgspec.convert(_convert(body, SummaryDocument), Summary, from_attributes=True)
+    return msgspec.convert(_parse_response(body, SummaryDocument), Summary, from_attributes=True)
 
 
 def read_changes(body: Mapping[str, Any]) -> tuple[ResourceChange, ...]:
     """Parse the changes of one result, with their texts. Raises InvalidRequest if it's invalid."""
-    document = _convert(body, ResultTextsDocument)
+    document = _parse_response(body, ResultTextsDocument)
     return tuple(
         _read_change(change, before=change.before, after=change.after)
         for change in document.resources

@@ -95,6 +95,7 @@ def _decode_text(document: bytes) -> str:
 
 
 def _parse(text: str) -> Any:
+    """Parse JSON, with the slower integer parser only for `-0` and very long integers."""
     can_use_int = _MINUS_ZERO.search(text) is None
     try:
         return _decode(text, int if can_use_int else _parse_integer)
@@ -147,10 +148,12 @@ def dump_canonical(value: Any, *, escape_html: bool = True) -> str:
     if not escape_html:
         return text.replace("\u2028", "\\u2028").replace("\u2029", "\\u2029")
     # These characters can occur only inside strings of compact JSON.
-    return text if text.isascii() and not _has_html(text) else text.translate(_GO_ESCAPES)
+    return (
+        text if text.isascii() and not _has_html_characters(text) else text.translate(_GO_ESCAPES)
+    )
 
 
-def _has_html(text: str) -> bool:
+def _has_html_characters(text: str) -> bool:
     return "<" in text or ">" in text or "&" in text
 
 

@@ -23,21 +23,21 @@ def unify_line_endings(before: Any, after: Any) -> tuple[Any, Any] | None:
 
     Returns None if no line endings change, or if nothing else does.
     """
-    old, new = _unify(before, after)
+    old, new = _convert_changed_endings_to_lf(before, after)
     return None if (old, new) == (before, after) or old == new else (old, new)
 
 
-def _unify(before: Any, after: Any) -> tuple[Any, Any]:
+def _convert_changed_endings_to_lf(before: Any, after: Any) -> tuple[Any, Any]:
     match before, after:
         case str(), str() if describe_line_endings(before, after):
             return before.replace("\r\n", "\n"), after.replace("\r\n", "\n")
         case dict(), dict() if before != after:
-            steps = [key for key in before if key in after]
+            common_keys = [key for key in before if key in after]
         case list(), list() if before != after:
-            steps = [*range(min(len(before), len(after)))]
+            common_keys = [*range(min(len(before), len(after)))]
         case _:
             return before, after
     old, new = before.copy(), after.copy()
-    for step in steps:
-        old[step], new[step] = _unify(before[step], after[step])
+    for step in common_keys:
+        old[step], new[step] = _convert_changed_endings_to_lf(before[step], after[step])
     return old, new

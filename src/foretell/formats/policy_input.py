@@ -32,6 +32,7 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
 
 
 def _read_kind(result: KindResult) -> KindDocument:
+    """Parse the texts of one result into the values that policy rules read."""
     try:
         current, proposed = _read_sides(result)
         changes = tuple(_read_change(result, change) for change in result.resources)
@@ -44,6 +45,7 @@ def _read_kind(result: KindResult) -> KindDocument:
 
 
 def _read_sides(result: KindResult) -> tuple[Any, Any]:
+    """Return the current and the proposed state as policy rules read them."""
     if result.policy is not None:
         return result.policy.current, result.policy.proposed
     return (
@@ -65,6 +67,7 @@ def _read_change(result: KindResult, change: ResourceChange) -> JsonObject:
 
 
 def _parse_text(result: KindResult, text: str, source: str) -> Any:
+    """Parse one of the result's texts. If the result holds manifests, nothing else is valid."""
     if result.policy is None and result.kind in MANIFESTS:
         return parse_manifests(text, source)
     return parse_text(text)

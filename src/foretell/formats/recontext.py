@@ -71,6 +71,7 @@ def _replace_result_diffs(result: KindState, new_diffs: NewDiffs) -> KindState:
 
 
 def _make_diff(change: ResourceChange, context: int) -> str:
+    """Recompute a unified diff with `context` unchanged lines. Keep any other kind of diff."""
     header_lines = change.diff.split("\n", 2)
     if not change.diff or not header_lines[0].startswith("--- ") or len(header_lines) < 3:
         return change.diff

@@ -124,6 +124,7 @@ TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
 
 
 def _describe_edit(edit: Edit) -> Cell:
+    """Return the table cell with the title and violations of changes that targets share."""
     note = "common edit" if edit.is_common and len(edit.targets) > 1 else ""
     is_repeated = edit.group is not Group.CHANGED and not explain_missing_result(edit.targets[0])
     title = [] if is_repeated else [Part(_shorten_message(edit.title), note=note)]
@@ -267,11 +268,12 @@ def list_table_rows(changes: Iterable[ResourceChange]) -> list[NamedChange]:
     return [
         row
         for items in rows.values()
-        for row in (items if len(items) <= _SIMILAR_ROWS else [_fold_rows(items)])
+        for row in (items if len(items) <= _SIMILAR_ROWS else [_merge_rows(items)])
     ]
 
 
-def _fold_rows(items: Sequence[NamedChange]) -> NamedChange:
+def _merge_rows(items: Sequence[NamedChange]) -> NamedChange:
+    """Return one row for similar changes, with the first one's name and the total line counts."""
     first = items[0]
     minor_summary = _MINOR_SUMMARIES.get(classify_impact(first.change))
     change = replace(
@@ -365,6 +367,7 @@ def collect_findings(targets: Sequence[TargetRollup]) -> list[Section]:
 def _collect_target_names(
     targets: Sequence[TargetRollup], find: Callable[[TargetRollup], Iterable[Finding]]
 ) -> dict[Finding, tuple[str, ...]]:
+    """Return each finding that `find` yields, with the names of the targets that have it."""
     target_names: dict[Finding, dict[str, None]] = {}
     for row in targets:
         for finding in find(row):
@@ -387,6 +390,7 @@ def _format_note(verdict: Verdict) -> str:
 
 
 def _choose_tone(verdict: Verdict) -> str:
+    """Return the style that selects a denial's color."""
     return "denied" if verdict.blocks else "warning"
 
 
@@ -420,11 +424,13 @@ def _find_refused_updates(row: TargetRollup) -> Iterator[Finding]:
 
 
 def _find_notes(row: TargetRollup) -> Iterator[Finding]:
+    """Yield a finding for each line in the messages of agents that completed."""
     for finding in _find_messages(row, Status.COMPLETED, "note"):
         yield from (finding._replace(message=line) for line in finding.message.split("\n") if line)
 
 
 def _find_messages(row: TargetRollup, status: Status, tone: str) -> Iterator[Finding]:
+    """Yield the messages of the target's agents with this status. `tone` selects the color."""
     for agent in row.agents:
         if agent.status is status and agent.invocation.message:
             yield Finding("", agent.invocation.message, tone)

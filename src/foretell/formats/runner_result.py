@@ -122,7 +122,7 @@ def make_result(op: str, error: RunError | None = None) -> RunResult:
 
 def encode_result(result: RunResult) -> bytes:
     """Return JSON of at most MAX_BYTES. It always has the error's kind, the hash and all counts."""
-    documents = map(msgspec.json.encode, _shrink(_cut_tail(result, MAX_TAIL_BYTES)))
+    documents = map(msgspec.json.encode, _shrink(_truncate_error_message(result, MAX_TAIL_BYTES)))
     return next(document for document in documents if len(document) <= MAX_BYTES)
 
 
@@ -150,7 +150,7 @@ def _shrink(result: RunResult) -> Iterator[RunResult]:
     yield (result := replace(result, changes=None))
     while result.error and result.error.tail:
         half = len(result.error.tail.encode()) // 2
-        yield (result := _cut_tail(result, half if half >= _MIN_TAIL_BYTES else 0))
+        yield (result := _truncate_error_message(result, half if half >= _MIN_TAIL_BYTES else 0))
     while (plan := result.plan) and plan.resources:
         plan = replace(plan, resources=plan.resources[: len(plan.resources) // 2], truncated=True)
         yield (result := replace(result, plan=plan))
@@ -162,7 +162,7 @@ def _shrink(result: RunResult) -> Iterator[RunResult]:
     yield replace(result, image=None, runtime=None, steps=())
 
 
-def _cut_tail(result: RunResult, max_bytes: int) -> RunResult:
+def _truncate_error_message(result: RunResult, max_bytes: int) -> RunResult:
     if result.error is None:
         return result
     tail = truncate(result.error.tail, max_bytes)

@@ -97,6 +97,7 @@ def _shorten_blocks(blocks: Sequence[Block], context: int) -> Iterator[Block | i
 
 
 def _pair_lines(block: Block, old: Sequence[str], new: Sequence[str]) -> Iterator[_Pair]:
+    """Yield the block's lines as (left, right), with None where a side has no counterpart."""
     left = [_Line(i + 1, old[i]) for i in block.current]
     right = [_Line(j + 1, new[j]) for j in block.proposed]
     if block.equal:
@@ -140,6 +141,7 @@ class _Column:
         return self._escape(text)
 
     def _make_cells(self, line: _Line | None, text: str, changed: range) -> Iterator[Cell]:
+        """Wrap a line into cells, each with its part of the `changed` range of characters."""
         prefix, start = "" if line is None else str(line.number), 0
         for piece in _wrap_text(text, self._width):
             ends = (min(max(end - start, 0), len(piece)) for end in (changed.start, changed.stop))
@@ -148,6 +150,7 @@ class _Column:
             prefix, start = "", start + len(piece)
 
     def _pad(self, number: str, text: str) -> str:
+        """Return the line number and `text`, padded to the column's width."""
         prefix = f"{number:>{self._digits}} " if self._digits else ""
         return prefix + text + " " * (self._width - measure_columns(text))
 

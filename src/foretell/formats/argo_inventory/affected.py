@@ -117,6 +117,7 @@ def _expand_glob(pattern: str) -> list[str]:
 
 
 def _describe_first_match(source_files: "SourceFiles", changed: Sequence[str]) -> str:
+    """Name the first changed file that the Application reads, or return ""."""
     for file in changed:
         for path in sorted(source_files.paths):
             if _affects_path(file, path):
@@ -171,6 +172,7 @@ def find_source_files(application: Application, tree: Tree | None) -> SourceFile
 def _find_files_of_source(
     application: Application, source: Source, source_type: str, tree: Tree | None
 ) -> SourceFiles:
+    """Return the paths in this repository that one source reads directly."""
     referenced_files = _find_files_in_fields(application, source)
     if not source.is_local or not source.fields.get("path"):
         return referenced_files
@@ -206,6 +208,7 @@ def _read_declared_paths(application: Application) -> set[str]:
 
 
 def _explain_unknown_files(source: Source, source_type: str, tree: Tree | None) -> str:
+    """Return why the files that a source reads can't be listed, or "" if they can."""
     if source_type == "Plugin" or "plugin" in source.fields:
         return "a plugin may read any file"
     if tree is None:
@@ -250,6 +253,7 @@ def _resolve_values_file(application: Application, source: Source, name: str) ->
 
 
 def _find_folders_in_fields(source: Source) -> Iterator[str]:
+    """Yield the folders of the source's Kustomize components and Jsonnet libraries."""
     for component in source.get_part("kustomize").get("components") or ():
         yield normalize_path(posixpath.join(source.path, str(component)))
     jsonnet = source.get_part("directory").get("jsonnet")

@@ -120,10 +120,12 @@ class Application:
         return next(values_folders, "." if self.local_sources else self._name_first_source())
 
     def _name_first_source(self) -> str:
+        """Return the first folder or chart name among the sources, or "."."""
         names = (source.path or str(source.fields.get("chart") or "") for source in self.sources)
         return next(filter(None, names), ".")
 
     def _find_values_files(self) -> list[str]:
+        """Return the Helm values files that are read from this repository through `$ref/…`."""
         prefixes = [f"${source.ref}/" for source in self.local_sources if source.ref]
         return [
             normalize_path(file.removeprefix(prefix))
@@ -161,6 +163,7 @@ def read_application(
 
 
 def _find_creator(metadata: JsonObject, annotations: JsonObject) -> str:
+    """Return the name of the ApplicationSet or parent Application that created it, or ""."""
     for owner in metadata.get("ownerReferences") or ():
         if isinstance(owner, Mapping) and owner.get("kind") == APPLICATION_SET:
             return str(owner.get("name") or "")
@@ -215,7 +218,10 @@ def replace_sources(spec: Mapping[str, Any], sources: Sequence[dict[str, Any]]) 
 
 
 def _get_sync_source(hydrator: Any) -> dict[str, Any]:
-    """Return `GetSyncSource`. Since 3.5 it may name another repository than the dry source."""
+    """Return the source that a hydrated Application syncs from: Argo CD's `GetSyncSource`.
+
+    Since 3.5, it may be in a different repository than the dry source.
+    """
     dry, sync = _get_map(hydrator, "drySource"), _get_map(hydrator, "syncSource")
     return {
         "repoURL": sync.get("repoURL") or dry.get("repoURL"),

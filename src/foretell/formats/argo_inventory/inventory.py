@@ -76,18 +76,19 @@ def _write_agent(server: str, repository: str, ca_file: str) -> dict[str, Any]:
 def _write_environment(project: str) -> dict[str, Any]:
     return {
         "name": project,
-        "resourceSelector": _write_equality("resource.metadata.project", project),
+        "resourceSelector": _write_equals_selector("resource.metadata.project", project),
     }
 
 
 def _write_deployment(path: str, slug: str, applications: Sequence[Application]) -> dict[str, Any]:
-    reads = _list_source_paths(applications)
+    """Return the inventory's deployment for the Applications that render the folder `path`."""
+    source_paths = _list_source_paths(applications)
     return {
         "name": path[-_MAX_NAME_LENGTH:],
         "slug": slug,
-        "resourceSelector": _write_equality("resource.metadata.path", path),
-        "jobAgentSelector": _write_equality("jobAgent.name", AGENT),
-        **({"metadata": {READS_LABEL: reads}} if reads else {}),
+        "resourceSelector": _write_equals_selector("resource.metadata.path", path),
+        "jobAgentSelector": _write_equals_selector("jobAgent.name", AGENT),
+        **({"metadata": {READS_LABEL: source_paths}} if source_paths else {}),
     }
 
 
@@ -151,7 +152,7 @@ def _describe_destination(application: Application) -> JsonObject:
     return {"cluster": str(cluster), "namespace": str(destination.get("namespace") or "")}
 
 
-def _write_equality(variable: str, text: str) -> str:
+def _write_equals_selector(variable: str, text: str) -> str:
     return f"{variable} == {json.dumps(text)}"
 
 

@@ -24,14 +24,15 @@ def is_same_repository(repository: str, address: str) -> bool:
     SSH address is the same as an HTTPS address of that server.
     """
     host, path = _split_address(address)
-    is_short = _OWNER_AND_NAME.fullmatch(repository)
-    own_host, own_path = (
-        ("", _normalize_path(repository)) if is_short else _split_address(repository)
+    is_owner_and_name = _OWNER_AND_NAME.fullmatch(repository)
+    expected_host, expected_path = (
+        ("", _normalize_path(repository)) if is_owner_and_name else _split_address(repository)
     )
-    return path == own_path and (not own_host or own_host == host)
+    return path == expected_path and (not expected_host or expected_host == host)
 
 
 def _split_address(address: str) -> tuple[str, str]:
+    """Return the host ("" if there is none) and the normalized repository path."""
     try:
         parsed = parse_address(address.strip())
     except InvalidRequest:

@@ -72,18 +72,20 @@ class Differ:
         """Compare both versions of an object."""
         if pair.before is pair.after:
             masked = self._mask(pair.before, pair.after)
-            text = self._write(masked.before)
+            text = self._write_yaml(masked.before)
             return ObjectDiff(pair.identity, text, text)
         filtered = hide_ignored(pair.before, pair.after, pair.identity, self._options.ignore)
         masked = self._mask(filtered.before, filtered.after)
-        before, after = self._write(masked.before), self._write(masked.after)
+        before, after = self._write_yaml(masked.before), self._write_yaml(masked.after)
         unstable_tags = self._unstable.make_tags(pair.identity)
         tags = [*_list_pair_tags(pair), *unstable_tags]
         if filtered.is_filtered:
             tags.append(SUPPRESSED_TAG)
         change, is_approximate = None, False
         if before == after and not is_equal(filtered.before, filtered.after):
-            change, _ = self._describe(pair, Action.MODIFY, (before, after), (_MASKED_TAG, *tags))
+            change, _ = self._make_change(
+                pair, Action.MODIFY, (before, after), (_MASKED_TAG, *tags)
+            )
         # An object is also shown if all of its differences are ignored or random.
         elif before != after or filtered.is_filtered or unstable_tags:
             action, minor_tags = self._choose_action(pair, masked, looks_equal=before == after)
@@ -91,13 +93,13 @@ class Differ:
             texts = before, after
             unified = unify_line_endings(masked.before, masked.after)
             if unified is not None:
-                texts = self._write(unified[0]), self._write(unified[1])
+                texts = self._write_yaml(unified[0]), self._write_yaml(unified[1])
                 tags.append(LINE_ENDINGS)
             display_texts = texts
             if decoded := _decode_binary_data(*(unified or (masked.before, masked.after))):
-                display_texts = self._write(decoded[0]), self._write(decoded[1])
+                display_texts = self._write_yaml(decoded[0]), self._write_yaml(decoded[1])
                 tags.append(_DECODED_TAG)
-            change, is_approximate = self._describe(pair, action, display_texts, tuple(tags))
+            change, is_approximate = self._make_change(pair, action, display_texts, tuple(tags))
             if decoded:  # rules read the object as the cluster gets it
                 change = replace(change, before=texts[0], after=texts[1])
         return ObjectDiff(
@@ -110,13 +112,14 @@ class Differ:
         )
 
     def _mask(self, before: Value | None, after: Value | None) -> _MaskedPair:
+        """Mask both versions, and record whether the new one has a secret outside of a Secret."""
         old_value, new_value = self._secrets.mask_value(before), self._secrets.mask_value(after)
         has_leak = new_value is not after and not is_secret_manifest(after)
         return _MaskedPair(
             old_value, note_changes(self._secrets, before, after, old_value, new_value), has_leak
         )
 
-    def _write(self, value: Value | None) -> str:
+    def _write_yaml(self, value: Value | None) -> str:
         return "" if value is None else self._writer.text(value)
 
     def _choose_action(
@@ -147,7 +150,7 @@ class Differ:
             )
         return Action.MODIFY, [*tags, *(f"{RECREATE}{field}" for field in fields)]
 
-    def _describe(
+    def _make_change(
         self, pair: Pair, action: Action, texts: tuple[str, str], tags: tuple[str, ...]
     ) -> tuple[ResourceChange, bool]:
         """Return the change, and whether a smaller diff may exist."""
@@ -204,7 +207,7 @@ def _decode_binary_data(before: Value | None, after: Value | None) -> tuple[Valu
 
 
 def _list_pair_tags(pair: Pair) -> list[str]:
-    """Return the tags that don't depend on the content."""
+    """Return the tags for hooks, renames, kept objects, and CRDs that don't exist yet."""
     tags = [f"{HOOK}{phase}" for phase in read_hook_phases(pair.after or pair.before or {})]
     if pair.renamed_to is not None:
         tags.append(_make_rename_tag("to", pair.renamed_to, pair.identity))
@@ -219,6 +222,7 @@ def _list_pair_tags(pair: Pair) -> list[str]:
 
 
 def _make_rename_tag(direction: str, other: Identity, identity: Identity) -> str:
+    """Return a tag such as `renamed to web` or `moved from namespace shop`."""
     if other.name != identity.name:
         return f"renamed {direction} {other.name}"
     namespace = f"namespace {other.namespace}" if other.namespace else "no namespace"

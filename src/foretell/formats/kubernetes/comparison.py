@@ -123,6 +123,7 @@ def _is_deleted(change: ResourceChange) -> bool:
 
 
 def _find_hidden_secrets(sides: Sides) -> list[str]:
+    """Return the titles of the Secrets whose values Argo CD has masked."""
     identities = {
         identity
         for side in (sides.old, sides.new)
@@ -143,6 +144,7 @@ def _warn_about_uncertain(sides: Sides) -> Iterator[str]:
 
 
 def _warn_about_namespaces(pairs: list[Pair]) -> Iterator[str]:
+    """Warn about objects that seem to move because only one side sets their namespace."""
     moved = [
         pair.renamed_from
         for pair in pairs

@@ -50,6 +50,7 @@ def hide_ignored(
 
 
 def _apply_rule(rule: IgnoreRule, before: Value, after: Value) -> tuple[Value, Value, bool]:
+    """Return both objects without the ignored differences, and whether there were any."""
     changes = _find_ignored_changes(before, after, rule)
     if changes:
         before, after = replace_at(before, changes), replace_at(after, changes)
@@ -94,7 +95,7 @@ def _find_ignored_changes(before: Value, after: Value, rule: IgnoreRule) -> dict
 
 
 def _list_pointers(rule: IgnoreRule, value: Value) -> Iterator[str]:
-    """Return the pointers. For Secrets, `stringData` has been merged into `data`."""
+    """Yield the rule's JSON pointers. For a Secret, `/stringData/…` becomes `/data/…`."""
     for pointer in rule.pointers:
         is_string_data = pointer.startswith("/stringData/") and is_secret_manifest(value)
         yield f"/data{pointer.removeprefix('/stringData')}" if is_string_data else pointer

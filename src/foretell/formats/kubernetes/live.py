@@ -36,6 +36,7 @@ def records_applied_fields(live: Value) -> bool:
 
 
 def _has_only_applied_data(live: Value) -> bool:
+    """Return whether this is a ConfigMap or Secret, whose data gets no server defaults."""
     return live["apiVersion"] == "v1" and live["kind"] in ("ConfigMap", "Secret")
 
 
@@ -65,6 +66,7 @@ def select_applied(live: Value, desired: Value | None) -> Value:
 
 
 def _parse_last_applied(text: Any) -> Value | None:
+    """Parse kubectl's last-applied-configuration annotation. Return None if it's invalid."""
     try:
         value = json.loads(text) if isinstance(text, str) else None
     except (ValueError, RecursionError):
@@ -146,6 +148,7 @@ def _list_managed_parts(live: Value) -> list[Any]:
 
 
 def _is_applied(entry: Value) -> bool:
+    """Return whether a `managedFields` entry comes from applying a manifest."""
     if entry.get("subresource"):
         return False
     manager = str(entry.get("manager", "")).lower()
@@ -153,6 +156,7 @@ def _is_applied(entry: Value) -> bool:
 
 
 def _select_fields(value: Any, fields: Value) -> Any:
+    """Return the parts of `value` that a `fieldsV1` tree of `managedFields` lists."""
     if not fields:
         return _ATOMIC if isinstance(value, dict | list) else value
     if isinstance(value, dict):
@@ -167,6 +171,7 @@ def _select_fields(value: Any, fields: Value) -> Any:
 
 
 def _select_item(item: Any, fields: Value) -> list[Any]:
+    """Return [managed part of a list item], or [] if no `k:` or `v:` key selects the item."""
     for step, inner in fields.items():
         kind, _, text = step.partition(":")
         if kind not in ("k", "v") or not isinstance(inner, dict):

@@ -99,6 +99,7 @@ def _read_render(
     scopes: "_Scopes",
     default_namespace: str,
 ) -> Render:
+    """Identify the parsed objects. If one is defined twice, warn and use the last definition."""
     unique: dict[Identity, Manifest] = {}
     hooks_and_generated: list[Manifest] = []
     overridden: list[Manifest] = []
@@ -221,6 +222,7 @@ class _Parser:
         return objects, [*warnings, *_summarize_warnings(repeated), *_summarize_warnings(unquoted)]
 
     def _load(self, text: str | bytes, source: str, warnings: list[str]) -> list[Document]:
+        """Parse YAML documents, skipping the progress lines that Helm prints for a pulled chart."""
         if isinstance(text, bytes) and text.lstrip().startswith(b"Pulled: ") and text.isascii():
             text = text.decode()
         if isinstance(text, str) and (progress := _PULL_PROGRESS.match(text)):
@@ -270,6 +272,7 @@ def _is_list(value: Value, kind: str) -> bool:
 
 
 def _describe_fields(value: Value) -> str:
+    """Return a suffix for an error message that lists the object's top-level keys."""
     fields = [field for field in sorted(value) if len(field) < 40][:_MAX_LISTED_FIELDS]
     ellipsis = ", …" if len(value) > len(fields) else ""
     return f"; its fields are {', '.join(fields)}{ellipsis}" if fields else ""
@@ -330,6 +333,7 @@ def _restore_boolean_names(document: Document, location: str, warnings: list[str
 
 
 def _find_boolean_names(value: Any) -> Iterator[Path]:
+    """Yield the paths of names and namespaces that YAML parsed as booleans, such as `no`."""
     if not isinstance(value, dict):
         return
     metadata = value.get("metadata")

@@ -163,6 +163,7 @@ def remove_empty_fields(value: Value, kind: GroupKind) -> Value:
 
 
 def _strip_empty(value: Any, name: str = "") -> Any:
+    """Remove empty fields at any depth. `name` is the key that holds `value`."""
     if isinstance(value, list):
         return [_strip_empty(item) for item in value]
     if not isinstance(value, dict):
@@ -172,6 +173,7 @@ def _strip_empty(value: Any, name: str = "") -> Any:
 
 
 def _is_empty(item: Any, key: str, parent: str) -> bool:
+    """Return whether the API server treats this value of `parent.key` like a missing field."""
     if item is None:
         return parent not in MAPS
     return item == [] or (item == {} and (key in MAPS or key in _ALWAYS_PRESENT))

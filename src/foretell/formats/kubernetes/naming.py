@@ -80,6 +80,7 @@ def _replace_random_namespaces(sides: Sequence[Side]) -> Sequence[Side]:
         return sides
 
     def move(render: Render, old: Render, new: Render) -> Render:
+        """Rename the namespaces in `render`. `old` and `new` list them before and after."""
         names = {
             before.identity.name: after.identity.name
             for before, after in zip(old.manifests, new.manifests, strict=True)
@@ -124,6 +125,7 @@ def _make_name_pattern(first: str, second: str) -> str:
 
 
 def _make_part_pattern(first: str, second: str) -> str:
+    """Return a regular expression for one part of a name, given its text in two renders."""
     # A date next to a random part, such as the time, varies too, even if both renders agree.
     if first == second and not _DATE.fullmatch(first):
         return re.escape(first)
@@ -137,6 +139,7 @@ def _replace_random_parts(
     patterns: Mapping[Hashable, Sequence[re.Pattern[str]]],
     in_all_renders: Set[Identity],
 ) -> list[Render]:
+    """Return the renders of one side with `<random>` in the names that match a pattern."""
     in_both = side[0].identities & side[1].identities if len(side) == 2 else frozenset()
 
     def make_identity(manifest: Manifest) -> Identity:
@@ -176,6 +179,7 @@ class _Content:
 
 
 def _read_content(manifest: Manifest) -> _Content:
+    """Return what is compared to match objects: the text without the name, and hook phases."""
     name = manifest.value["metadata"].get("name")
     text = write_without_name(manifest.value)
     text = text.replace(name, RANDOM) if name else text
@@ -241,7 +245,7 @@ def _number_duplicates(sides: Sequence[Side]) -> list[list[Render]]:
 
 
 def _find_duplicates(renders: Sequence[Render]) -> list[list[list[Manifest]]]:
-    """Return the objects of each render that share an identity, where one render has several."""
+    """For each identity that occurs twice in a render, return its objects in every render."""
     shared = {
         identity
         for render in renders

@@ -79,6 +79,7 @@ def pair_objects(
 
 
 def _list_prerequisites(custom_resource: Identity, added: Set[Identity]) -> tuple[str, ...]:
+    """Return what must be created before a resource of a new CRD can be validated."""
     namespace = Identity("", "Namespace", "", custom_resource.namespace)
     return ("CRD", "namespace") if namespace in added else ("CRD",)
 
@@ -109,6 +110,7 @@ def find_renamed(
 
 
 def _group_by_scope(objects: dict[Identity, Lines]) -> dict[Hashable, dict[Identity, Lines]]:
+    """Group objects by API group, kind and namespace."""
     groups: dict[Hashable, dict[Identity, Lines]] = defaultdict(dict)
     for identity, lines in objects.items():
         groups[identity[:3]][identity] = lines
@@ -118,6 +120,7 @@ def _group_by_scope(objects: dict[Identity, Lines]) -> dict[Hashable, dict[Ident
 def _match_in_namespace(
     old: dict[Identity, Lines], new: dict[Identity, Lines]
 ) -> dict[Identity, Identity]:
+    """Match renamed objects by equal content, then by name without suffix, then by similarity."""
     matches = _match_by_key(old, new, lambda _, lines: lines or None)
     matches |= _match_by_key(
         *_remove_matched(old, new, matches), lambda identity, _: _get_name_stem(identity.name)
@@ -128,6 +131,7 @@ def _match_in_namespace(
 def _match_moved(
     old: dict[Identity, Lines], new: dict[Identity, Lines]
 ) -> dict[Identity, Identity]:
+    """Match similar objects with the same kind and name in different namespaces."""
     same_name = _match_by_key(
         old, new, lambda identity, _: (identity.group, identity.kind, identity.name)
     )
@@ -222,6 +226,7 @@ def _score_candidates(
     old: Mapping[K, Lines],
     minimum: float,
 ) -> Iterator[tuple[float, K, K]]:
+    """Yield (similarity, old key, `after`) for old objects that share rare lines with `lines`."""
     shared = Counter(before for line in lines for before in rare_lines.get(line, ()))
     best = sorted(shared.items(), key=lambda pair: (-pair[1], pair[0]))[:_MAX_LINE_OWNERS]
     for before, _ in best:

@@ -64,7 +64,7 @@ def is_equal(before: Any, after: Any) -> bool:
 def find_by_pointer(value: Any, pointer: str) -> Iterator[Path]:
     """Find the paths of a JSON pointer (RFC 6901), in which `*` matches any one segment."""
     if steps := _split_pointer(pointer):
-        yield from _follow_steps(value, steps, ())
+        yield from _expand_pointer_segments(value, steps, ())
 
 
 @lru_cache(maxsize=1024)
@@ -75,15 +75,17 @@ def _split_pointer(pointer: str) -> tuple[str, ...]:
     return tuple(step.replace("~1", "/").replace("~0", "~") for step in steps)
 
 
-def _follow_steps(value: Any, steps: tuple[str, ...], path: Path) -> Iterator[Path]:
-    if not steps:
+def _expand_pointer_segments(value: Any, segments: tuple[str, ...], path: Path) -> Iterator[Path]:
+    """Yield the existing paths that match a JSON pointer's segments, each appended to `path`."""
+    if not segments:
         yield path
         return
-    for step, item in _list_items(value) if steps[0] == "*" else _find_items(value, steps[0]):
-        yield from _follow_steps(item, steps[1:], (*path, step))
+    for step, item in _list_items(value) if segments[0] == "*" else _find_child(value, segments[0]):
+        yield from _expand_pointer_segments(item, segments[1:], (*path, step))
 
 
-def _find_items(value: Any, step: str) -> Iterator[tuple[str | int, Any]]:
+def _find_child(value: Any, step: str) -> Iterator[tuple[str | int, Any]]:
+    """Yield (key or index, value) of the child that a JSON pointer segment names, if any."""
     if isinstance(value, dict):
         if step in value:
             yield step, value[step]

@@ -166,6 +166,7 @@ def _find_overridden_changes(
 
 
 def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]:
+    """Warn about live objects in which removed fields look the same as server defaults."""
     unclear = [
         identity
         for identity in sorted(live.keys() & desired)
@@ -275,6 +276,10 @@ def _merge_random_keys(value: dict[str, Any], paths: Iterable[Path]) -> dict[str
 def _mark_random_text(
     value: dict[str, Any], path: Path, others: Sequence[Any], secrets: Secrets
 ) -> str:
+    """Return the value at `path` with a placeholder for the parts that vary between renders.
+
+    `others` are the values at the same path in the other renders.
+    """
     text = get_at(value, path)
     if not isinstance(text, str):
         return _UNSTABLE_VALUE

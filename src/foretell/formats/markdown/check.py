@@ -163,12 +163,17 @@ def shorten(text: str, limit: int) -> str:
 def _choose_conclusion(
     report: PlanReport, summary: Summary | None, *, settled: bool
 ) -> Conclusion | None:
+    """Return the check's conclusion, or None if it's still in progress.
+
+    `settled` means that the check's targets have finished, even if the plan hasn't.
+    """
     if report.status is PlanStatus.COMPUTING:
         return choose_conclusion(PlanStatus.COMPLETED, None, summary) if settled else None
     return choose_conclusion(report.status, report.reason, summary)
 
 
 def _write_message(row: TargetRollup) -> str:
+    """Return the message of a target that didn't complete, as Markdown, or ""."""
     if row.status is Status.COMPLETED or not row.message:
         return ""
     return f"**{describe_changes(row)}:** {escape_inline(row.message)}"
@@ -181,6 +186,7 @@ def _write_summary(
     parts: Sequence[str],
     limit: int,
 ) -> str:
+    """Return a check's summary in `limit` characters. `parts` are additional paragraphs."""
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
     title = f"**Deployment:** {name} **Version:** {tag}"
     line = write_summary_line(targets, summarize(targets)) if report.summary else "computing"
@@ -219,14 +225,14 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_Section"]:
 
 
 def _subtract_common(agent: AgentRollup, edit: Edit) -> AgentRollup:
-    """Return the agent's results without the objects and hunks that the common edit has too."""
-    special = {id(variant): shared for shared in edit.special for variant in shared.variants}
+    """Return the agent's results without the changes of the most common edit."""
+    changes_by_id = {id(variant): shared for shared in edit.special for variant in shared.variants}
 
     def subtract(result: KindState) -> KindState:
         changes = tuple(
             shared.difference if shared.baseline else change
             for change in result.resources
-            if (shared := special.get(id(change)))
+            if (shared := changes_by_id.get(id(change)))
         )
         diff = (
             "".join(change.diff for change in changes)
@@ -245,6 +251,7 @@ def _make_grouping_key(agent: AgentRollup) -> tuple[object, ...]:
 
 
 def _write_sections(sections: Sequence["_Section"], limit: int) -> str:
+    """Return the sections that fit in `limit` characters, and a count of the omitted ones."""
     note = f"*{len(sections):,} sections left out to fit.*"
     budget = limit - len(note) - 2
     parts = list(render_shares(sections, budget, _Section.measure, _Section.render))
@@ -288,7 +295,7 @@ class _Section:
         if len(heading) > budget:
             return ""
         kinds = self.agent.invocation.results
-        blocks = render_shares(kinds, budget - len(heading), _measure_result, _write_kind)
+        blocks = render_shares(kinds, budget - len(heading), _measure_result, _write_result)
         parts = [heading, *blocks]
         missing = len(kinds) + 1 - len(parts)
         if missing:
@@ -300,6 +307,7 @@ class _Section:
 
 
 def _take_fitting(parts: Sequence[str], budget: int) -> Iterator[str]:
+    """Yield the first paragraphs that fit in `budget` characters, including empty lines."""
     for part in parts:
         budget -= len(part) + 2
         if budget < 0:
@@ -313,6 +321,7 @@ def _write_kind_heading(result: KindState) -> str:
 
 
 def _measure_result(result: KindState) -> int:
+    """Return the number of characters that a result needs as Markdown."""
     return (
         len(_write_kind_heading(result))
         + len(result.diff or _explain_missing_diff(result))
@@ -320,7 +329,8 @@ def _measure_result(result: KindState) -> int:
     )
 
 
-def _write_kind(result: KindState, budget: int) -> str:
+def _write_result(result: KindState, budget: int) -> str:
+    """Return a result's heading and diff in `budget` characters, or "" if they don't fit."""
     heading = _write_kind_heading(result)
     remaining = budget - len(heading) - 2
     diff = _arrange_diff(result, remaining)
@@ -329,7 +339,10 @@ def _write_kind(result: KindState, budget: int) -> str:
 
 
 def _arrange_diff(result: KindState, budget: int) -> str | None:
-    """Return the diffs of a kind's objects, ranked, folded and cut. Other text is unchanged."""
+    """Return the diffs of a result's objects, the most dangerous first, shortened to `budget`.
+
+    A result without unified diffs, such as a Terraform plan, keeps its text.
+    """
     if not _has_object_diffs(result):
         return result.diff
     groups = list_object_diffs(result.resources)
@@ -354,6 +367,7 @@ def _arrange_diff(result: KindState, budget: int) -> str | None:
 
 
 def _has_object_diffs(result: KindState) -> bool:
+    """Return whether the result's diff consists of unified diffs of single objects."""
     return (result.diff or "").startswith("--- ") and any(item.diff for item in result.resources)
 
 

@@ -103,6 +103,7 @@ def estimate_diff_count(report: PlanReport) -> int:
 
 
 def _write_opening(report: PlanReport) -> Iterator[str]:
+    """Yield the paragraphs above the table: title, version, link, selectors and any failure."""
     yield "### Foretell Deployment Plan"
     timestamp = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
     commit = (
@@ -127,6 +128,7 @@ def _write_opening(report: PlanReport) -> Iterator[str]:
 
 
 def _write_closing(report: PlanReport) -> Iterator[str]:
+    """Yield the paragraphs below the table: the summary, and changes since the last push."""
     if report.summary is None:
         if report.status is PlanStatus.COMPUTING:
             yield "Finding the targets."
@@ -155,6 +157,7 @@ def _format_short_sha(sha: str) -> str:
 
 
 def _make_fold(group: DiffGroup) -> Fold:
+    """Return a collapsible diff whose title names the object and its first target."""
     others = len(group.target_names) - 1
     suffix = f" and {others} more" if others > 0 else ""
     notes = [join_target_names(group.target_names) if others > 0 else "", escape_inline(group.note)]
@@ -199,6 +202,7 @@ def _write_alert_lines(
 def _write_alert_line(
     count: int, noun: str, suffix: str, target_names: Iterable[str]
 ) -> Iterator[str]:
+    """Yield a line such as `**2 rules errored** on production / eu`, unless `count` is 0."""
     if count:
         names = join_target_names(list(dict.fromkeys(target_names)), MAX_ALERT_TARGETS)
         yield f"**{count:,} {noun}{'' if count == 1 else 's'}{suffix}** on {names}"

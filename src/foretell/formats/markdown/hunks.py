@@ -50,6 +50,7 @@ class _Hunk(NamedTuple):
 
     @property
     def is_whole_object(self) -> bool:
+        """Whether the hunk adds or deletes an entire object."""
         head = self.text.partition("\n")[0]
         return " -0,0 " in head or " +0,0 " in head
 
@@ -96,7 +97,7 @@ def _add_hunks(hunks: Sequence[_Hunk], budget: int) -> int:
         omitted = 0
         if len(text) > limit:
             lines = text.removesuffix("\n").split("\n")
-            visible_lines = _take_start(lines, limit - len(_GAP))
+            visible_lines = _take_first_lines(lines, limit - len(_GAP))
             if len(visible_lines) < 2 or not (
                 hunk.is_whole_object or len(text) > _MAX_UNCUT_LENGTH
             ):
@@ -108,7 +109,8 @@ def _add_hunks(hunks: Sequence[_Hunk], budget: int) -> int:
     return budget
 
 
-def _take_start(lines: list[str], budget: int) -> list[str]:
+def _take_first_lines(lines: list[str], budget: int) -> list[str]:
+    """Return the first lines of a hunk that fit in `budget` characters."""
     count = "\n".join(lines).count("\n", 0, max(budget, 0))
     # The added lines that accompany the removed ones may be longer than those.
     while (visible_lines := take_whole_changes(lines, count)) and len(

@@ -59,6 +59,7 @@ def write_table_row(columns: Sequence[Column[R]], row: R) -> str:
 
 
 def _write_part(part: Part) -> str:
+    """Return one part of a table cell as Markdown."""
     match part.style:
         case Style.NAME:
             text = format_code(part.text)
@@ -137,6 +138,7 @@ def write_change_table(changes: Iterable[NamedChange], total: int, budget: int) 
 
 
 def _rank_urgency(row: TargetRollup) -> tuple[bool, int]:
+    """Return a sort key that puts targets with destructive changes or violations first."""
     urgent = any(change.action in DESTRUCTIVE for change in row.resources) or count_violations(row)
     return (not urgent, _URGENCY_ORDER.index(classify_target(row)))
 

@@ -174,6 +174,7 @@ def _read_pull_request_event(payload: Mapping[str, Any], action: str) -> PullReq
 
 
 def _read_comment(payload: Mapping[str, Any]) -> PlanComment | None:
+    """Return a person's plan command on a pull request, or None for any other comment."""
     if find_value(payload, "issue.pull_request") is None:
         return None
     command = read_command(read_text(payload, "comment.body"))

@@ -103,12 +103,17 @@ def _find_maps(config: Any) -> Iterator[Mapping[str, Any]]:
             stack.extend(part)
 
 
-def _find_templates(part: Mapping[str, Any]) -> Iterator[dict[str, str]]:
-    pair = {key: part[key] for key in ("owner", "repo") if isinstance(part.get(key), str)}
-    if len(pair) == 2 and any(_EXPRESSION_START in text for text in pair.values()):
-        yield pair
-    for key, value in part.items():
-        if len(pair) == 2 and key in pair:
+def _find_templates(mapping: Mapping[str, Any]) -> Iterator[dict[str, str]]:
+    """Yield the entries of one map whose templates could render to a repository."""
+    owner_and_repo = {
+        key: mapping[key] for key in ("owner", "repo") if isinstance(mapping.get(key), str)
+    }
+    if len(owner_and_repo) == 2 and any(
+        _EXPRESSION_START in text for text in owner_and_repo.values()
+    ):
+        yield owner_and_repo
+    for key, value in mapping.items():
+        if len(owner_and_repo) == 2 and key in owner_and_repo:
             continue
         texts = value if isinstance(value, list | tuple) else [value]
         for text in texts:
@@ -117,6 +122,7 @@ def _find_templates(part: Mapping[str, Any]) -> Iterator[dict[str, str]]:
 
 
 def _find_templates_in_text(key: str, text: str) -> Iterator[dict[str, str]]:
+    """Yield {key: template} for a whole URL or Application, or for each `repoURL` line."""
     if key.lower() in _URL_KEYS or (key == "template" and _ONE_EXPRESSION.fullmatch(text)):
         yield {key: text}
         return
@@ -128,21 +134,25 @@ def _find_templates_in_text(key: str, text: str) -> Iterator[dict[str, str]]:
     yield from ({key: line} for line in lines)
 
 
-def _map_refers_to(part: Mapping[str, Any], target: Repository) -> bool:
-    if _is_name(part.get("owner"), target.owner) and _is_name(part.get("repo"), target.name):
+def _map_refers_to(mapping: Mapping[str, Any], target: Repository) -> bool:
+    """Return whether the map names the repository, by `owner` and `repo` or by a URL."""
+    if _equals_ignoring_case(mapping.get("owner"), target.owner) and _equals_ignoring_case(
+        mapping.get("repo"), target.name
+    ):
         return True
     return any(
         isinstance(value, str | list | tuple)
         and any(target.is_same(read_repository(url)) for url in _find_urls(key, value))
-        for key, value in part.items()
+        for key, value in mapping.items()
     )
 
 
-def _is_name(value: Any, name: str) -> bool:
-    return isinstance(value, str) and value.lower() == name
+def _equals_ignoring_case(value: Any, lowercase_name: str) -> bool:
+    return isinstance(value, str) and value.lower() == lowercase_name
 
 
 def _find_urls(key: str, value: str | Sequence[Any]) -> Iterator[str]:
+    """Yield the values of a key that holds URLs, or else each `repoURL` in the value's text."""
     texts = [value] if isinstance(value, str) else [text for text in value if isinstance(text, str)]
     if key.lower() in _URL_KEYS:
         yield from texts

@@ -113,11 +113,14 @@ def _get_item(items: list[Any], index: int) -> Any:
 
 
 def _make_attribute(change: Change, name: str, before: Any, after: Any) -> Attribute:
-    forced = tuple(path[1:] for path in change.replace_paths if path[:1] == (name,))
-    return Attribute(name, before, after, tuple(_list_notes(change, name, before, after)), forced)
+    replace_paths = tuple(path[1:] for path in change.replace_paths if path[:1] == (name,))
+    return Attribute(
+        name, before, after, tuple(_list_notes(change, name, before, after)), replace_paths
+    )
 
 
 def _list_notes(change: Change, name: str, before: Any, after: Any) -> Iterator[str]:
+    """Yield notes if the attribute forces a replacement, or changes sensitivity or formatting."""
     if any(path[:1] == (name,) for path in change.replace_paths):
         yield FORCES
     marks = change.before_sensitive, change.after_sensitive
@@ -182,13 +185,17 @@ def list_changed_paths(change: Change) -> tuple[str, ...]:
 def _find_changed_paths(
     before: dict[str, Any], after: dict[str, Any], parent: str
 ) -> Iterator[str]:
+    """Yield the changed attributes, prefixed with `parent`. Tags are listed one by one."""
     for name in sorted(before | after):
         old, new, path = before.get(name), after.get(name), parent + escape_text(name)
         if are_equal(old, new):
             continue
         match old, new:
-            case (dict(was), dict(now)) | ([dict(was)], [dict(now)]) if name in _TAG_PARENTS:
-                yield from [*_find_changed_paths(was, now, f"{path}.")] or [path]
+            case (dict(old_members), dict(new_members)) | (
+                [dict(old_members)],
+                [dict(new_members)],
+            ) if name in _TAG_PARENTS:
+                yield from [*_find_changed_paths(old_members, new_members, f"{path}.")] or [path]
             case [dict(), *_], [dict(), *_] if name == "tag":
                 yield f"{path}[]"
             case _:

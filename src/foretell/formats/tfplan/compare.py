@@ -66,18 +66,22 @@ def _make_address_key(difference: Difference) -> list[tuple[int, int, str]]:
 def _compare_changes(first: Plan, second: Plan) -> Iterator[Difference]:
     old, new = _index_by_identity(first), _index_by_identity(second)
     for identity in old.keys() | new.keys():
-        yield from _compare_pairs(identity[0], old.get(identity, []), new.get(identity, []))
+        yield from _compare_changes_at_address(
+            identity[0], old.get(identity, []), new.get(identity, [])
+        )
 
 
 def _index_by_identity(plan: Plan) -> dict[tuple[str, str], list[Change]]:
-    """Group the changes by address. No program writes several for one, but none may get lost."""
+    """Group the changes by address and deposed key. Duplicates are unexpected, but kept."""
     changes: dict[tuple[str, str], list[Change]] = {}
     for change in select_hashed_changes(plan):
         changes.setdefault((change.address, change.deposed), []).append(change)
     return changes
 
 
-def _compare_pairs(address: str, old: list[Change], new: list[Change]) -> Iterator[Difference]:
+def _compare_changes_at_address(
+    address: str, old: list[Change], new: list[Change]
+) -> Iterator[Difference]:
     for old_change, new_change in zip(old, new, strict=False):
         if old_change.actions != new_change.actions:
             yield Difference(address, ACTIONS)
@@ -88,6 +92,7 @@ def _compare_pairs(address: str, old: list[Change], new: list[Change]) -> Iterat
 
 
 def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
+    """Yield the attribute paths where two changes differ, without keys of sensitive values."""
     if dump_canonical(old.importing) != dump_canonical(new.importing):
         yield "(import)"
     if old.previous_address != new.previous_address:
@@ -103,6 +108,7 @@ def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
 
 
 def _find_leaf_paths(first: Change, second: Change) -> set[Path]:
+    """Return the innermost paths at which two changes of one resource have different effects."""
     if first.actions in (("create",), ("read",)):
         # There are no values before the change, so compare only those after it.
         return {
@@ -126,11 +132,14 @@ def _find_differences(first: Any, second: Any) -> Iterator[Path]:
 
 
 def _compare_invocations(first: Plan, second: Plan) -> Iterator[Difference]:
+    """Yield the provider actions and deferred changes that only one of the plans has."""
     for plan, other_plan, side in ((first, second, ONLY_FIRST), (second, first, ONLY_SECOND)):
-        other_effects = {dump_canonical(item.effect) for item in _list_entries(other_plan)}
+        other_effects = {
+            dump_canonical(item.effect) for item in _list_actions_and_deferred_changes(other_plan)
+        }
         yield from (
             Difference(item.address, side)
-            for item in _list_entries(plan)
+            for item in _list_actions_and_deferred_changes(plan)
             if dump_canonical(item.effect) not in other_effects
         )
 
@@ -141,7 +150,7 @@ class _Entry:
     effect: Any
 
 
-def _list_entries(plan: Plan) -> Iterator[_Entry]:
+def _list_actions_and_deferred_changes(plan: Plan) -> Iterator[_Entry]:
     for item in (*plan.invocations, *plan.deferred_invocations):
         yield _Entry(f"action {item.address}", item.effect)
     for deferred in plan.deferred:

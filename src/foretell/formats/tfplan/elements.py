@@ -53,9 +53,10 @@ class Siblings:
         return f"{{ {', '.join(format_member(*item) for item in names.items())}{ending} }}"
 
     def _is_unique(self, paths: tuple[Path, ...], index: int) -> bool:
+        """Return whether only the element at `index` has its combination of values at `paths`."""
         if paths not in self._counts:
-            self._counts[paths] = Counter(_select(values, paths) for values in self._values)
-        return self._counts[paths][_select(self._values[index], paths)] == 1
+            self._counts[paths] = Counter(_dump_values_at(values, paths) for values in self._values)
+        return self._counts[paths][_dump_values_at(self._values[index], paths)] == 1
 
 
 class Element(NamedTuple):
@@ -74,7 +75,8 @@ class Element(NamedTuple):
         return len(self.siblings.elements) == 1
 
 
-def _select(values: dict[Path, Any], paths: tuple[Path, ...]) -> tuple[str | None, ...]:
+def _dump_values_at(values: dict[Path, Any], paths: tuple[Path, ...]) -> tuple[str | None, ...]:
+    """Return the value at each path as canonical JSON, or None if it's missing."""
     return tuple(dump_canonical(values[path]) if path in values else None for path in paths)
 
 
@@ -89,11 +91,11 @@ def _flatten(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
                 yield from _flatten(item, (*path, index))
         case None | "" | bool():
             pass
-        case _ if path and value is not UNKNOWN and not _is_hidden(value):
+        case _ if path and value is not UNKNOWN and not _is_masked(value):
             yield path, value
 
 
-def _is_hidden(value: Any) -> bool:
+def _is_masked(value: Any) -> bool:
     return isinstance(value, str) and HIDDEN_NOTE.fullmatch(value) is not None
 
 

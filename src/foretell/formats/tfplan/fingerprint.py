@@ -44,7 +44,7 @@ def make_fingerprint(plan: Plan, key: bytes, rules: Rules = DEFAULT_RULES) -> Fi
     """Return the fingerprint. Raises InvalidRequest for a short key and for a redacted plan."""
     hash_, mask = hash_plan(plan, key), collect_secrets(plan, rules=rules).mask_text
     changes = {
-        _digest(key, change.address, change.deposed): _describe_change(change, key, mask)
+        _digest(key, change.address, change.deposed): _make_change_fingerprint(change, key, mask)
         for change in select_hashed_changes(plan)
     }
     return Fingerprint(hash_, name_key(key).id, changes)
@@ -73,8 +73,13 @@ def _find_differences(
             yield Difference(new.address, f"{new.actions} was not approved")
 
 
-def _describe_change(change: Change, key: bytes, mask: Callable[[str], str]) -> ChangeFingerprint:
-    """Name only top-level attributes. The provider defines them, but deeper keys are data."""
+def _make_change_fingerprint(
+    change: Change, key: bytes, mask: Callable[[str], str]
+) -> ChangeFingerprint:
+    """Return the digests of a change and of each changed top-level attribute.
+
+    Nested keys are left out, because they're user data and may be secret.
+    """
     mark = merge_marks(
         normalize_mark(change.before_sensitive), normalize_mark(change.after_sensitive)
     )

@@ -26,8 +26,8 @@ _HASHED_WITHOUT_VALUES: Final = frozenset({("delete",), ("forget",)})
 def describe_effect(change: Change) -> str:
     """Return what a change does as canonical JSON. Equal texts mean equal effects."""
     members = [
-        *_join_member("importing", change.importing),
-        *(_join_member("previous_address", change.previous_address or None)),
+        *_write_json_member("importing", change.importing),
+        *(_write_json_member("previous_address", change.previous_address or None)),
     ]
     if change.actions in _HASHED_IN_FULL:
         members += _describe_creation(change)
@@ -38,14 +38,16 @@ def describe_effect(change: Change) -> str:
 
 
 def _describe_creation(change: Change) -> list[str]:
+    """Return the JSON members that are hashed for a new object."""
     return [
-        *_join_member("after", change.after),
-        *_join_member("after_unknown", normalize_mark(change.after_unknown)),
-        *_join_member("after_sensitive", normalize_mark(change.after_sensitive)),
+        *_write_json_member("after", change.after),
+        *_write_json_member("after_unknown", normalize_mark(change.after_unknown)),
+        *_write_json_member("after_sensitive", normalize_mark(change.after_sensitive)),
     ]
 
 
-def _join_member(name: str, value: Any) -> list[str]:
+def _write_json_member(name: str, value: Any) -> list[str]:
+    """Return `['"name":value']`, or [] if `value` is None."""
     return [] if value is None else [f'"{name}":{dump_canonical(value)}']
 
 
@@ -58,11 +60,16 @@ def find_changed_leaves(change: Change) -> Iterator[tuple[Path, str]]:
 def _find_leaves(
     path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
 ) -> Iterator[tuple[Path, str]]:
+    """Yield (path, JSON to hash) for each innermost value that changes below `path`.
+
+    `unknown` is Terraform's `after_unknown` at this path. `sensitive` is its `before_sensitive`
+    and `after_sensitive`.
+    """
     if unknown is True:
         # The old value is left out, because the new one may be anything.
         yield path, _make_leaf(path, None, None, True, sensitive)
         return
-    steps = _list_steps(before, after, unknown)
+    steps = _list_child_keys(before, after, unknown)
     if steps is None:
         yield from _compare_values(path, before, after, unknown, sensitive)
         return
@@ -76,7 +83,8 @@ def _find_leaves(
         )
 
 
-def _list_steps(before: Any, after: Any, unknown: Any) -> list[str] | range | None:
+def _list_child_keys(before: Any, after: Any, unknown: Any) -> list[str] | range | None:
+    """Return the keys of two maps or the indexes of two lists, or None to compare them whole."""
     match before, after:
         case dict(), dict() if before or after:
             extra = unknown if isinstance(unknown, dict) else {}
@@ -91,6 +99,7 @@ def _list_steps(before: Any, after: Any, unknown: Any) -> list[str] | range | No
 def _compare_values(
     path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
 ) -> Iterator[tuple[Path, str]]:
+    """Yield (path, JSON to hash) if the value is unknown, or it or its sensitivity changes."""
     unknown = normalize_mark(unknown)
     presence_differs = (before is _MISSING) != (after is _MISSING)
     if (
@@ -116,15 +125,16 @@ def _write_value(value: Any) -> str:
 def _make_leaf(
     path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
 ) -> str:
+    """Return the canonical JSON that is hashed for one changed value."""
     members = [
         f'"path":{dump_canonical(list(path))}',
         f'"before":{_write_value(before)}',
         f'"after":{_write_value(after)}',
         *(['"before_absent":true'] if before is _MISSING else []),
         *(['"after_absent":true'] if after is _MISSING else []),
-        *_join_member("unknown", unknown),
-        *_join_member("before_sensitive", normalize_mark(sensitive[0])),
-        *_join_member("after_sensitive", normalize_mark(sensitive[1])),
+        *_write_json_member("unknown", unknown),
+        *_write_json_member("before_sensitive", normalize_mark(sensitive[0])),
+        *_write_json_member("after_sensitive", normalize_mark(sensitive[1])),
     ]
     return "{" + ",".join(members) + "}"
 
@@ -138,7 +148,7 @@ def _get_member(value: Any, step: str | int) -> Any:
 
 
 def _get_mark(mark: Any, step: str | int) -> Any:
-    """Return the mark of a member. A boolean applies to everything below it."""
+    """Return a member's sensitive or unknown flags. A boolean applies to all nested values."""
     if isinstance(mark, bool):
         return mark
     value = _get_member(mark, step)
@@ -158,7 +168,7 @@ def hash_plan(plan: Plan, key: bytes) -> str:
         raise InvalidRequest(
             "a redacted plan has no hash: pass the full output of `terraform show -json`"
         )
-    lines = sorted(line.encode() for line in _list_lines(plan, key))
+    lines = sorted(line.encode() for line in _list_lines_to_hash(plan, key))
     return "p2:" + hashlib.sha256(b"\n".join(lines)).hexdigest()
 
 
@@ -168,7 +178,8 @@ def select_hashed_changes(plan: Plan) -> Iterator[Change]:
     yield from (output for output in plan.outputs if not output.is_no_op)
 
 
-def _list_lines(plan: Plan, key: bytes) -> Iterator[str]:
+def _list_lines_to_hash(plan: Plan, key: bytes) -> Iterator[str]:
+    """Yield `address|actions|HMAC of the effect` for each change."""
     for change in select_hashed_changes(plan):
         mac = hmac.digest(key, describe_effect(change).encode(), "sha256").hex()
         yield f"{change.address}|{','.join(change.actions)}|{mac}"

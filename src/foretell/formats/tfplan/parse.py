@@ -111,6 +111,10 @@ def parse_document(document: dict[str, Any], *, redacted: bool = False) -> Plan:
 
 
 def _check_version(document: dict[str, Any], partial_form: bool) -> str:
+    """Return the format version. Raises InvalidRequest if this isn't a supported plan.
+
+    `partial_form` means the redacted JSON of HCP Terraform.
+    """
     key = "plan_format_version" if partial_form else "format_version"
     kind = next((kind for member, kind in _OTHER_DOCUMENTS.items() if member in document), "")
     if kind and not partial_form:
@@ -142,11 +146,11 @@ def _read_change(entry: dict[str, Any], field_path: str) -> Change:
         reason=_read_text(entry, "action_reason", "", field_path),
         replace_paths=_read_paths(change.get("replace_paths")),
         importing=change.get("importing"),
-        **_read_sides(change, f"{field_path}.change"),
+        **_read_actions_and_values(change, f"{field_path}.change"),
     )
 
 
-def _read_sides(change: dict[str, Any], field_path: str) -> dict[str, Any]:
+def _read_actions_and_values(change: dict[str, Any], field_path: str) -> dict[str, Any]:
     return {
         "actions": _read_actions(change, field_path),
         "before": change.get("before"),
@@ -181,7 +185,9 @@ def _read_outputs(document: dict[str, Any]) -> tuple[Change, ...]:
             address=f"output.{name}",
             mode="output",
             name=name,
-            **_read_sides(_read_object(outputs, name, "output_changes"), "output_changes[…]"),
+            **_read_actions_and_values(
+                _read_object(outputs, name, "output_changes"), "output_changes[…]"
+            ),
         )
         for name in outputs
     )
@@ -235,9 +241,10 @@ def _read_messages(check: dict[str, Any], field_path: str) -> Iterator[str]:
 
 
 def _read_objects(
-    holder: dict[str, Any], key: str, field_path: str
+    parent: dict[str, Any], key: str, field_path: str
 ) -> Iterator[tuple[dict[str, Any], str]]:
-    entries = holder.get(key)
+    """Yield each object of the list under `key`, with its path for error messages."""
+    entries = parent.get(key)
     if entries is None:
         return
     if not isinstance(entries, list):
@@ -249,8 +256,8 @@ def _read_objects(
         yield entry, inner_path
 
 
-def _read_object(holder: dict[str, Any], key: str, field_path: str) -> dict[str, Any]:
-    value = holder.get(key)
+def _read_object(parent: dict[str, Any], key: str, field_path: str) -> dict[str, Any]:
+    value = parent.get(key)
     if not isinstance(value, dict):
         name = key if field_path != "output_changes" else "[…]"  # an output's name may be a value
         raise InvalidRequest(f"{field_path}.{name} must be an object, not {_describe_type(value)}")
@@ -265,8 +272,8 @@ def _read_address(entry: dict[str, Any], field_path: str) -> str:
     return read_entry_address(entry)
 
 
-def _read_text(holder: dict[str, Any], key: str, default: str, field_path: str = "") -> str:
-    value = holder.get(key)
+def _read_text(parent: dict[str, Any], key: str, default: str, field_path: str = "") -> str:
+    value = parent.get(key)
     if value is None:
         return default
     if not isinstance(value, str):

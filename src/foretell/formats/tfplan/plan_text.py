@@ -156,7 +156,7 @@ def group_resources(plan: Plan) -> list[list[Change]]:
     ordered = select_resources(plan)
     positions = {id(change): index for index, change in enumerate(ordered)}
     for change in ordered:
-        similar.setdefault(_identify_update(change), []).append(change)
+        similar.setdefault(_make_similarity_key(change), []).append(change)
     groups: list[list[Change]] = []
     for changes in similar.values():
         is_merged = len(changes) > _SIMILAR_BLOCKS or (
@@ -173,13 +173,15 @@ def group_resources(plan: Plan) -> list[list[Change]]:
     )
 
 
-def _identify_update(change: Change) -> Hashable:
+def _make_similarity_key(change: Change) -> Hashable:
+    """Return a key that is equal for resources that are updated in the same way."""
     if change.actions != ("update",) or change.is_moved or change.is_imported:
         return id(change)
     return find_changed_tags(change) or (change.type, _list_changed_lines(change))
 
 
 def _have_equal_values(changes: Sequence[Change]) -> bool:
+    """Return whether all resources have exactly the same changed lines."""
     return (
         len(
             {tuple(line for line in _list_changed_lines(change) if line.sign) for change in changes}
@@ -195,6 +197,7 @@ def _list_changed_lines(change: Change) -> tuple[Line, ...]:
 
 
 def _rank_resource(change: Change, *, is_frequent: bool = False) -> tuple[int, bool, object]:
+    """Return a sort key: highest impact first, and rare updates before frequent ones."""
     return RANKS[classify_resource(change)], is_frequent, rank_severity(change)
 
 
@@ -278,6 +281,7 @@ def format_plan_lines(plan: Plan, verdict: PlanVerdict) -> Iterator[Line]:
 
 
 def _format_banner(verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
+    """Yield the blocks above the changes: the verdict's headline, if any, and its notes."""
     reasons = f" ({', '.join(verdict.incomplete_because)})" if verdict.incomplete_because else ""
     if verdict.category in _BANNERS:
         yield [Line(_BANNERS[verdict.category] + reasons)]
@@ -421,6 +425,7 @@ def _format_output(change: Change) -> Iterator[Line]:
 
 
 def _format_other_sections(plan: Plan) -> Iterator[Iterable[Line]]:
+    """Yield the lists of provider actions, deferred changes and failed checks."""
     invoked = [escape_text(item.address) for item in plan.invocations]
     deferred = [
         f"{escape_text(item.change.address)} ({escape_text(describe_reason(item.reason))})"
@@ -432,16 +437,16 @@ def _format_other_sections(plan: Plan) -> Iterator[Iterable[Line]]:
         for check in plan.checks
         for message in check.messages or ("no message",)
     ]
-    yield _list_items("Actions to invoke:", invoked)
-    yield _list_items("Deferred to a later plan:", deferred)
-    yield _list_items("Failed checks:", failing)
+    yield _format_titled_list("Actions to invoke:", invoked)
+    yield _format_titled_list("Deferred to a later plan:", deferred)
+    yield _format_titled_list("Failed checks:", failing)
 
 
 def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
     """Yield the addresses of drifted objects, with details if the plan has nothing else."""
     drifted = [change for change in plan.drift if change.acts]
     if verdict.category is not PlanCategory.DRIFT_ONLY:
-        yield _list_items(
+        yield _format_titled_list(
             "Changed outside of this plan:", [escape_text(change.address) for change in drifted]
         )
         return
@@ -454,7 +459,7 @@ def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
             yield [*_format_heading(change, sentence), *block]
 
 
-def _list_items(title: str, items: list[str]) -> Iterator[Line]:
+def _format_titled_list(title: str, items: list[str]) -> Iterator[Line]:
     if items:
         yield Line(title)
         yield from (Line(f"  {item}") for item in items[:_MAX_LISTED])
@@ -498,6 +503,7 @@ def list_tags(change: Change) -> tuple[str, ...]:
 
 
 def _describe_actions(change: Change) -> Iterator[str]:
+    """Yield tags for unusual actions, such as `create before destroy`, and for their causes."""
     if not change.is_known:
         yield f"unknown action: {escape_text('+'.join(change.actions) or 'none')}"
     if change.actions == ("create", "delete"):
@@ -508,6 +514,7 @@ def _describe_actions(change: Change) -> Iterator[str]:
 
 
 def _describe_origin(change: Change) -> Iterator[str]:
+    """Yield tags that say where the object comes from and why it changes."""
     if change.is_moved:
         yield f"moved from {escape_text(change.previous_address)}"
     if change.is_imported:
@@ -522,6 +529,7 @@ def _describe_origin(change: Change) -> Iterator[str]:
 
 
 def _describe_values(change: Change) -> Iterator[str]:
+    """Yield tags for an update with little or no effect, such as `tags only`."""
     if change.actions != ("update",):
         return
     changed = [item for item in list_attributes(change) if item.differs]
@@ -586,6 +594,7 @@ def format_title(change: Change) -> str:
 
 
 def _format_forgotten_sides(change: Change) -> tuple[str, str]:
+    """Return the texts before and after for a resource that is only removed from the state."""
     return (
         f"# {format_title(change)}\n",
         f"# {format_title(change)} removed from state, object is kept\n",
@@ -593,14 +602,16 @@ def _format_forgotten_sides(change: Change) -> tuple[str, str]:
 
 
 def _format_unchanged_sides(change: Change) -> tuple[str, str]:
+    """Return the texts before and after for a resource that is only moved or imported."""
     old = f"# {escape_text(change.previous_address)}\n" if change.is_moved else ""
     source = f" imported from {describe_import(change)}" if change.is_imported else ""
     return old, f"# {format_title(change)}{source}\n"
 
 
 def _format_before(change: Change, items: list[Attribute], *, fold: bool) -> Iterator[str]:
+    """Yield the resource's old lines. `fold` omits attributes that become known after apply."""
     yield f"# {escape_text(change.previous_address) if change.is_moved else format_title(change)}"
-    yield _format_opening(change)
+    yield _format_block_header(change)
     for item in items:
         if not (fold and item.is_computed_only) and not _is_missing(item.before):
             yield from _format_member(item, item.before, ())
@@ -608,9 +619,10 @@ def _format_before(change: Change, items: list[Attribute], *, fold: bool) -> Ite
 
 
 def _format_after(change: Change, items: list[Attribute], *, fold: bool) -> Iterator[str]:
+    """Yield the resource's new lines. `fold` puts attributes known after apply on one line."""
     source = f" imported from {describe_import(change)}" if change.is_imported else ""
     yield f"# {format_title(change)}{source}"
-    yield _format_opening(change)
+    yield _format_block_header(change)
     folded = [item.name for item in items if fold and item.name and item.is_computed_only]
     for item in items:
         if item.name not in folded and not (_is_missing(item.after) and not item.notes):
@@ -622,12 +634,13 @@ def _format_after(change: Change, items: list[Attribute], *, fold: bool) -> Iter
     yield "}"
 
 
-def _format_opening(change: Change) -> str:
+def _format_block_header(change: Change) -> str:
     kind = "data" if change.mode == "data" else "resource"
     return f'{kind} "{escape_text(change.type)}" "{escape_text(change.name)}" {{'
 
 
 def _format_member(item: Attribute, value: object, notes: tuple[str, ...]) -> Iterator[str]:
+    """Yield the indented lines of `name = value`, with the notes as a comment."""
     value_or_null = None if value is ABSENT else value
     first, *others = _write_value(value_or_null, f"{format_key(item.name)} = " if item.name else "")
     yield _INDENT + first + (f" # {', '.join(notes)}" if notes else "")

@@ -116,6 +116,7 @@ def collect_secrets(*plans: Plan, rules: Rules = DEFAULT_RULES) -> Secrets:
 def _collect_from_documents(
     documents: Sequence[tuple[dict[str, Any], dict[str, Mark]]], rules: Rules
 ) -> Secrets:
+    """Return the secrets of plans, each given as its JSON and its tree of sensitive flags."""
     secrets = Secrets(rules.names, rules.secrets, rules.patterns)
     for document, mark in documents:
         secrets.add_object_names(_find_object_names(document, mark))
@@ -162,7 +163,7 @@ def _find_object_names(document: Mapping[str, Any], mark: Mark) -> Iterator[Any]
 
 
 def _note_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
-    """Return the masked value with a note at each secret that a change in it changes."""
+    """Return `masked`, the masked copy of `value`, with a note at each secret that changes."""
     if isinstance(value, list) and isinstance(masked, list):
         pairs = enumerate(zip(value, masked, strict=True))
         return [
@@ -225,7 +226,8 @@ class _DocumentMarks:
             ],
             "output_changes": {name: _BOTH_SIDES for name in outputs},
             "variables": {
-                name: {"value": True} for name in _find_sensitive(configuration.get("variables"))
+                name: {"value": True}
+                for name in _list_sensitive_names(configuration.get("variables"))
             },
             "planned_values": self._mark_state(get("planned_values")),
             "prior_state": {
@@ -237,6 +239,7 @@ class _DocumentMarks:
         }
 
     def _mark_entry(self, entry: Mapping[str, Any]) -> Mark:
+        """Return which fields of one resource change are sensitive, and which are public."""
         change, type_mark = entry["change"], self._mark_by_type(entry)
         old, new = (normalize_mark(change.get(f"{side}_sensitive")) for side in ("before", "after"))
         if old != new:
@@ -255,19 +258,22 @@ class _DocumentMarks:
             self._by_type[key] = reduce(merge_marks, self._find_marks(*key))
         return self._by_type[key]
 
-    def _find_marks(self, provider: str, mode: str, kind: str) -> Iterator[Mark]:
+    def _find_marks(self, provider: str, mode: str, resource_type: str) -> Iterator[Mark]:
+        """Yield a type's sensitive attributes from its schema, built-in rules and path rules."""
         schemas = get_member(self._schemas, "provider_schemas", provider, _SCHEMAS.get(mode, ""))
-        yield read_schema_marks(get_member(schemas, kind, "block"))
-        yield _SECRET_ATTRIBUTES if _SECRET_RESOURCE_TYPE.search(kind) else None
-        yield from (mark for name, mark in self._paths if name in (kind, "*"))
+        yield read_schema_marks(get_member(schemas, resource_type, "block"))
+        yield _SECRET_ATTRIBUTES if _SECRET_RESOURCE_TYPE.search(resource_type) else None
+        yield from (mark for name, mark in self._paths if name in (resource_type, "*"))
 
     def _mark_state(self, state: Any) -> Mark:
+        """Return which outputs and resource attributes of a state are sensitive."""
         return {
             "outputs": {name: {"value": True} for name in self._outputs},
             "root_module": self._mark_module(get_member(state, "root_module")),
         }
 
     def _mark_module(self, module: Any) -> Mark:
+        """Return which resource attributes of a module and its child modules are sensitive."""
         return {
             "resources": [
                 self._mark_resource(resource) for resource in _list_items(module, "resources")
@@ -278,6 +284,7 @@ class _DocumentMarks:
         }
 
     def _mark_resource(self, resource: Any) -> Mark:
+        """Return which fields of a resource in a state are sensitive, and which are public."""
         if not isinstance(resource, dict):
             return None
         marked = merge_marks(
@@ -291,12 +298,12 @@ def _mark_configured_module(module: Mapping[str, Any]) -> Mark:
     calls = {}
     for name, call in list_members(module.get("module_calls")):
         called_module = get_member(call, "module")
-        arguments = _find_sensitive(called_module.get("variables"))
+        arguments = _list_sensitive_names(called_module.get("variables"))
         calls[name] = {
             "expressions": {argument: {"constant_value": True} for argument in arguments},
             "module": _mark_configured_module(called_module),
         }
-    variables = _find_sensitive(module.get("variables"))
+    variables = _list_sensitive_names(module.get("variables"))
     return {"variables": {name: {"default": True} for name in variables}, "module_calls": calls}
 
 
@@ -310,8 +317,9 @@ def _mark_invocations(node: Any) -> Mark:
     return {**marks, "config_values": normalize_mark(node.get("config_sensitive"))}
 
 
-def _find_sensitive(holders: Any) -> list[str]:
-    return [name for name, item in list_members(holders) if item.get("sensitive") is True]
+def _list_sensitive_names(declarations: Any) -> list[str]:
+    """Return the names of the variables or outputs that have `sensitive: true`."""
+    return [name for name, item in list_members(declarations) if item.get("sensitive") is True]
 
 
 def _find_sensitive_outputs(document: Mapping[str, Any]) -> Iterator[str]:
@@ -323,11 +331,11 @@ def _find_sensitive_outputs(document: Mapping[str, Any]) -> Iterator[str]:
         ("prior_state", "values", "outputs"),
         ("configuration", "root_module", "outputs"),
     ):
-        yield from _find_sensitive(get_member(document, *path))
+        yield from _list_sensitive_names(get_member(document, *path))
 
 
-def _list_items(holder: Any, key: str) -> list[Any]:
-    items = holder.get(key) if isinstance(holder, dict) else None
+def _list_items(parent: Any, key: str) -> list[Any]:
+    items = parent.get(key) if isinstance(parent, dict) else None
     return items if isinstance(items, list) else []
 
 

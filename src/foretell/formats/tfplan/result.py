@@ -134,6 +134,7 @@ def _parse_float(text: str) -> float | str:
 
 
 def _join_sides(resources: tuple[ResourceChange, ...]) -> tuple[str, str]:
+    """Return the concatenated texts of all resources before the change, and after it."""
     return "".join(r.before for r in resources), "".join(r.after for r in resources)
 
 

@@ -74,6 +74,7 @@ def make_comment_line(text: str) -> Line:
 
 
 def count_hidden(number: int, noun: str) -> Iterator[Line]:
+    """Yield a comment such as `# (3 unchanged lines hidden)`, unless `number` is 0."""
     if number:
         yield make_comment_line(f"({pluralize(number, noun)} hidden)")
 
@@ -89,6 +90,11 @@ def compare_values(
     forced: tuple[Path, ...],
     element: Element | None = None,
 ) -> list[Line]:
+    """Return the diff lines of two values, or [] if they're equal.
+
+    `prefix` starts the first line, as in `name = `. `forced` has the paths that force a
+    replacement. `element` is set if the value is in a list.
+    """
     if is_empty(before):
         return [] if is_empty(after) else [*format_lines(after, prefix, "+")]
     if is_empty(after):
@@ -142,6 +148,7 @@ def _name_encoding(encoded: str) -> str:
 
 
 def _compare_decoded_texts(prefix: str, before: str, after: str) -> list[Line]:
+    """Return the diff lines of two strings: as JSON, line by line, or as `old -> new`."""
     if before == after:
         return []
     old, new = parse_embedded(before), parse_embedded(after)
@@ -178,11 +185,15 @@ def _measure_common_prefix(first: str, second: str, limit: int) -> int:
     return next((i for i in range(limit) if first[i] != second[i]), limit)
 
 
-def _trim_text(text: str, first: int, last: int) -> str:
-    return ("…" if first else "") + text[first : len(text) - last] + ("…" if last else "")
+def _trim_text(text: str, leading: int, trailing: int) -> str:
+    """Replace the given numbers of leading and trailing characters with an ellipsis."""
+    return (
+        ("…" if leading else "") + text[leading : len(text) - trailing] + ("…" if trailing else "")
+    )
 
 
 def _nest_lines(prefix: str, opening: str, inner: list[Line], closing: str) -> list[Line]:
+    """Indent `inner` between an opening and a closing line. Return [] if it's empty."""
     if not inner:
         return []
     indented = (line.indent() for line in inner)
@@ -219,15 +230,16 @@ def _compare_member(
     prefix: str,
     before: Any,
     after: Any,
-    step: Any,
-    forced: tuple[Path, ...],
+    key_or_index: Any,
+    replace_paths: tuple[Path, ...],
     element: Element | None = None,
 ) -> list[Line]:
-    inner_forced = tuple(path[1:] for path in forced if path[:1] == (step,))
-    changes = compare_values(prefix, before, after, inner_forced, element)
+    """Return the diff lines of a map entry or list element, noting a forced replacement."""
+    inner_paths = tuple(path[1:] for path in replace_paths if path[:1] == (key_or_index,))
+    changes = compare_values(prefix, before, after, inner_paths, element)
     if changes:
         changes = changes if prefix else [*append_to_last_line(changes, ",")]
-        notes = {FORCES: () in inner_forced, FORMATTING: _is_text_reformatted(before, after)}
+        notes = {FORCES: () in inner_paths, FORMATTING: _is_text_reformatted(before, after)}
         changes[0] = add_notes(changes[0], (note for note, applies in notes.items() if applies))
     return changes
 
@@ -251,11 +263,15 @@ def _compare_elements(before: list[Any], after: list[Any], forced: tuple[Path, .
     ]
     if not (any(blocks) or moves):
         return []
-    is_edge = [False, *(None in pair for pair in pairs), False]
+    is_added_or_removed = [False, *(None in pair for pair in pairs), False]
     changed: list[Line] = []
     unchanged = 0
     for position, ((_, j), changes) in enumerate(zip(pairs, blocks, strict=True)):
-        if not changes and j is not None and (is_edge[position] or is_edge[position + 2]):
+        if (
+            not changes
+            and j is not None
+            and (is_added_or_removed[position] or is_added_or_removed[position + 2])
+        ):
             changes = [Line(f"{siblings.describe(j)},", "")]
         changed += [*count_hidden(unchanged, "unchanged element"), *changes] if changes else []
         unchanged = 0 if changes else unchanged + 1
@@ -286,18 +302,19 @@ def _compare_element(
 
 
 def _compare_text_lines(before: str, after: str) -> Iterator[Line]:
+    """Yield the diff of two multiline strings, with counts in place of distant equal lines."""
     old, new = (side.removesuffix("\n").split("\n") for side in (before, after))
-    done = 0
+    shown_until = 0
     for group in group_blocks(compare_lines(old, new), _CONTEXT):
-        yield from count_hidden(group[0].current.start - done, "unchanged line")
+        yield from count_hidden(group[0].current.start - shown_until, "unchanged line")
         for block in group:
             sign = "" if block.equal else "-"
             yield from (Line(escape_text(old[i]), sign) for i in block.current)
             yield from (Line(escape_text(new[j]), "+") for j in block.proposed if not block.equal)
-        done = group[-1].current.stop
-    yield from count_hidden(len(old) - done, "unchanged line")
-    new_ends = after.endswith("\n")
-    if before.endswith("\n") != new_ends:
+        shown_until = group[-1].current.stop
+    yield from count_hidden(len(old) - shown_until, "unchanged line")
+    ends_with_newline = after.endswith("\n")
+    if before.endswith("\n") != ends_with_newline:
         yield make_comment_line(
-            "gets a newline at the end" if new_ends else "loses its newline at the end"
+            "gets a newline at the end" if ends_with_newline else "loses its newline at the end"
         )

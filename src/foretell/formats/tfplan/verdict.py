@@ -62,7 +62,7 @@ def count(plan: Plan) -> Counts:
     """Count the changes of a plan."""
     counts: Counter[str] = Counter()
     for change in plan.changes:
-        counts.update(_list_buckets(change))
+        counts.update(_list_count_fields(change))
     for output in plan.outputs:
         if not output.is_no_op:
             counts["outputs"] += 1
@@ -74,16 +74,18 @@ def count(plan: Plan) -> Counts:
     )
 
 
-def _list_buckets(change: Change) -> list[str]:
-    extra_buckets = [
+def _list_count_fields(change: Change) -> list[str]:
+    """Return the fields of `Counts` that this change increments."""
+    extra_fields = [
         *(["move"] if change.is_moved else []),
         *(["import_"] if change.is_imported else []),
         *(["forget"] if "forget" in change.actions else []),
     ]
-    return [*_choose_bucket(change), *extra_buckets]
+    return [*_choose_action_field(change), *extra_fields]
 
 
-def _choose_bucket(change: Change) -> list[str]:
+def _choose_action_field(change: Change) -> list[str]:
+    """Return the field of `Counts` for the change's main action, or [] if it isn't counted."""
     if not change.is_known:
         return ["unknown"]
     if change.actions == ("read",) or change.is_ephemeral:
@@ -127,6 +129,7 @@ def _lacks_resources(plan: Plan) -> bool:
 
 
 def _lacks_outputs(plan: Plan) -> bool:
+    """Return whether the plan omits an output that a full plan would list."""
     if _read_version(plan) < _FIRST_VERSION_WITH_ALL_OUTPUTS:
         return False
     listed = {output.name for output in plan.outputs}
@@ -208,13 +211,17 @@ def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
 
 
 def _choose_category(
-    plan: Plan, run: RunOutcome, counts: Counts, reasons: tuple[str, ...], drift: int
+    plan: Plan,
+    run: RunOutcome,
+    counts: Counts,
+    incomplete_reasons: tuple[str, ...],
+    drift_count: int,
 ) -> PlanCategory:
     if run.exit_code == 1 or run.errored or plan.errored is True:
         return PlanCategory.ERRORED
     if run.canceled:
         return PlanCategory.CANCELED
-    if reasons:
+    if incomplete_reasons:
         return PlanCategory.INCOMPLETE
     if counts.unknown:
         return PlanCategory.NEEDS_ATTENTION
@@ -222,9 +229,9 @@ def _choose_category(
         return PlanCategory.DESTRUCTIVE
     if counts.changes:
         return PlanCategory.CHANGES
-    if not _proves_no_changes(plan, run, drift):
+    if not _proves_no_changes(plan, run, drift_count):
         return PlanCategory.NEEDS_ATTENTION
-    return PlanCategory.DRIFT_ONLY if drift else PlanCategory.NO_CHANGES
+    return PlanCategory.DRIFT_ONLY if drift_count else PlanCategory.NO_CHANGES
 
 
 def _proves_no_changes(plan: Plan, run: RunOutcome, drift: int) -> bool:
@@ -232,7 +239,7 @@ def _proves_no_changes(plan: Plan, run: RunOutcome, drift: int) -> bool:
     if plan.applyable is True or run.exit_code == 2:
         return _has_state_only_changes(plan, drift)
     is_reported = plan.applyable is False or run.exit_code == 0
-    return is_reported or (_lists_changes(plan) and not plan.partial_form)
+    return is_reported or (_has_resource_sections(plan) and not plan.partial_form)
 
 
 def _has_state_only_changes(plan: Plan, drift: int) -> bool:
@@ -244,7 +251,7 @@ def _has_state_only_changes(plan: Plan, drift: int) -> bool:
     return drift > 0 or any(change.acts for change in plan.changes)
 
 
-def _lists_changes(plan: Plan) -> bool:
+def _has_resource_sections(plan: Plan) -> bool:
     return "resource_changes" in plan.document or "planned_values" in plan.document
 
 
@@ -263,8 +270,9 @@ def _write_notes(plan: Plan, category: PlanCategory, counts: Counts) -> Iterator
 
 
 def _explain_unproven(plan: Plan) -> str:
+    """Return why a plan without listed changes doesn't prove that nothing changes."""
     if plan.partial_form:
         return "the redacted form of a plan cannot prove that nothing changes"
-    if _lists_changes(plan):
+    if _has_resource_sections(plan):
         return "the plan needs an apply, but lists no changes"
     return "this JSON lists no resources: pass the output of `terraform show -json PLANFILE`"

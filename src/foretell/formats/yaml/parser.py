@@ -154,17 +154,18 @@ class _DocumentBuilder:
             if kind is yaml.ScalarEvent:
                 self._add_scalar(event)
             elif kind is yaml.MappingStartEvent:
-                self._open(event, {})
+                self._start_collection(event, {})
             elif kind is yaml.SequenceStartEvent:
-                self._open(event, [])
+                self._start_collection(event, [])
             elif kind is yaml.AliasEvent:
                 self._add_alias(event)
             elif kind is yaml.DocumentEndEvent:
                 return self._root
             else:
-                self._close()
+                self._end_collection()
 
-    def _open(self, event: Any, value: Any) -> None:
+    def _start_collection(self, event: Any, value: Any) -> None:
+        """Start a mapping or list. `value` is the empty dict or list to fill."""
         line = event.start_mark.line
         if len(self._stack) >= self._limits.depth:
             raise ParseError(line, f"nested deeper than {self._limits.depth} levels")
@@ -174,13 +175,15 @@ class _DocumentBuilder:
         key = _NO_KEY if type(value) is dict else None
         self._stack.append(_Collection(value, line, event.anchor, key=key))
 
-    def _close(self) -> None:
+    def _end_collection(self) -> None:
+        """Finish the innermost mapping or list, and add it to its parent."""
         collection = self._stack.pop()
         if collection.anchor:
             self._anchors[collection.anchor] = (collection.value, collection.size)
         self._add_value(collection.value, collection.size, collection.line)
 
     def _add_alias(self, event: Any) -> None:
+        """Add the value that `*anchor` refers to, within the limit on alias expansion."""
         line, anchor = event.start_mark.line, event.anchor
         if any(collection.anchor == anchor for collection in self._stack):
             raise ParseError(line, f"the anchor {anchor!r} contains itself")
@@ -228,6 +231,7 @@ class _DocumentBuilder:
         return bool(self._stack) and self._stack[-1].key is _NO_KEY
 
     def _set_key(self, key: Any, line: int) -> None:
+        """Set the key for the next value of the open mapping, and record it if it's repeated."""
         mapping = self._stack[-1]
         if key is _MERGE_KEY:
             mapping.key = _MERGE_KEY
@@ -251,6 +255,7 @@ class _DocumentBuilder:
         return ".".join("<<" if step is _MERGE_KEY else step for step in steps)
 
     def _add_value(self, value: Any, size: int, line: int) -> None:
+        """Add a value to the open collection. `size` is its cost if an alias repeats it."""
         if not self._stack:
             self._root = value
             return

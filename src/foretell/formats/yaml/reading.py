@@ -145,7 +145,10 @@ def _split_stream(text: str) -> Iterator[_Part]:
         line += part.count("\n")
 
 
-def _parse_part(part: _Part, source: str, limits: Limits, preceding: int) -> list[ParsedDocument]:
+def _parse_part(
+    part: _Part, source: str, limits: Limits, documents_before: int
+) -> list[ParsedDocument]:
+    """Parse the text between two `---` lines as JSON or YAML. Raises InvalidRequest."""
     documents: list[ParsedDocument] = []
     try:
         start = _JSON_START.match(part.text)
@@ -153,7 +156,7 @@ def _parse_part(part: _Part, source: str, limits: Limits, preceding: int) -> lis
         for document in parse_yaml(part.text, limits) if parsed is None else parsed:
             documents.append(document)
     except ParseError as error:
-        number = preceding + len(documents) + error.preceding + 1
+        number = documents_before + len(documents) + error.preceding + 1
         raise InvalidRequest(
             f"document {number} of {source}, line {part.line + error.line}: {error.message}"
         ) from None
@@ -208,6 +211,7 @@ class _RepeatingObject(dict[str, Any]):
 
 
 def _make_object(repeating: list[_RepeatingObject], pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Build a JSON object from its pairs. If a key repeats, also append it to `repeating`."""
     value = dict(pairs)
     if len(value) == len(pairs):
         return value

@@ -51,6 +51,7 @@ def resolve_scalar(text: str) -> Scalar:
 
 
 def _parse_integer(digits: str) -> int | None:
+    """Parse a YAML integer in any base. Return None if it isn't one or exceeds 64 bits."""
     match = _INTEGER.fullmatch(digits)
     if match is None:
         return None
@@ -120,6 +121,7 @@ def _round_to_32_bits(value: float) -> float:
 
 
 def _expand_exponent(mantissa: str, exponent: int) -> str:
+    """Write a number without its exponent: `1.5` and 2 become `150`."""
     sign, digits = ("-", mantissa[1:]) if mantissa.startswith("-") else ("", mantissa)
     digits = digits.replace(".", "")
     if exponent < 0:

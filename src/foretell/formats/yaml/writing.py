@@ -90,7 +90,7 @@ class Writer:
 
     def _format_scalar(self, value: Any, indent: str) -> str:
         if type(value) is str:
-            if "\n" in value and _fits_block(value):
+            if "\n" in value and _can_be_literal_block(value):
                 return _format_block(value, indent + "  ")
             if "\n" in value.strip("\n"):
                 return _format_quoted_lines(value, indent + "  ")
@@ -147,7 +147,8 @@ def _format_quoted_lines(text: str, indent: str) -> str:
     return '"' + f"\\\n{indent}".join(_LEADING_SPACE.sub(r"\\ ", line) for line in lines) + '"'
 
 
-def _fits_block(text: str) -> bool:
+def _can_be_literal_block(text: str) -> bool:
+    """Return whether the text can be written as a `|` block, which has no escapes."""
     return text.replace("\n", "").replace("\t", "").isprintable() and text.strip(" \n") != ""
 
 
