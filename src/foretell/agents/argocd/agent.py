@@ -165,7 +165,7 @@ class BackgroundPlans:
         await asyncio.wait({task}, timeout=wait_for.total_seconds())
         if not task.done():
             return None
-        self._drop(id, task)
+        self._remove_finished_task(id, task)
         if task.cancelled():
             # A CancelledError would look as if the caller itself was canceled.
             raise AgentUnavailable("the plan was canceled while it ran")
@@ -186,12 +186,15 @@ class BackgroundPlans:
     def _start(
         self, id: InvocationId, start: Callable[[], Awaitable[Outcome]]
     ) -> asyncio.Task[Outcome]:
+        """Start a plan in the background. An uncollected result expires after `keep_for`."""
         task = self._tasks[id] = asyncio.ensure_future(_call(start))
         loop, seconds = asyncio.get_running_loop(), self._keep_for.total_seconds()
-        task.add_done_callback(lambda _: loop.call_later(seconds, self._drop, id, task))
+        task.add_done_callback(
+            lambda _: loop.call_later(seconds, self._remove_finished_task, id, task)
+        )
         return task
 
-    def _drop(self, id: InvocationId, task: asyncio.Task[Outcome]) -> None:
+    def _remove_finished_task(self, id: InvocationId, task: asyncio.Task[Outcome]) -> None:
         if self._tasks.get(id) is task:
             del self._tasks[id]
         if not task.cancelled():

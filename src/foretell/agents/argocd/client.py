@@ -282,6 +282,7 @@ class ArgoCD:
         body: Any = None,
         renders: bool = False,
     ) -> Any:
+        """Send a request and return its JSON. With `renders`, the limits on renders apply."""
         target = f"{path}?{urlencode(query)}" if query else path
         response = await self._connection.request(Call(method, target, body, renders))
         if response.status >= 300:
@@ -385,6 +386,7 @@ class Servers:
     def _find_limits(
         self, address: str, concurrency: int
     ) -> tuple[ConcurrencyLimit, asyncio.Semaphore]:
+        """Return a server's limits on parallel renders and targets. The first call creates them."""
         if address not in self._limits:
             targets = asyncio.Semaphore(concurrency + max(1, concurrency // 4))
             self._limits[address] = (ConcurrencyLimit(concurrency), targets)

@@ -160,6 +160,7 @@ class DesiredApplication:
         return not commits or any(not commit.branch for commit in commits)
 
     def _move_to_commit(self, source: JsonMap) -> JsonMap:
+        """Return the source pinned to the first proposed commit that affects it, if any."""
         commits = (proposed.commit for proposed in self.commits if proposed.affects(source))
         commit = next(commits, None)
         return source if commit is None else {**source, "targetRevision": commit}
@@ -214,7 +215,7 @@ async def configure_side(
 async def _check_application(
     document: JsonMap, side: Side, tools: AgentTools, workspace_id: WorkspaceId
 ) -> None:
-    """Raise AgentRejected if the request chose one of the Application's addresses."""
+    """Raise AgentRejected if an address in the Application comes from the untrusted request."""
 
     async def render(other_side: Side) -> JsonObject:
         template = (await CONFIG.reveal(other_side, tools, workspace_id)).value["template"]

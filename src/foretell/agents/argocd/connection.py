@@ -108,30 +108,30 @@ class ConcurrencyLimit:
     @asynccontextmanager
     async def take_slot(self) -> AsyncIterator[Slot]:
         """Wait for a slot, first come, first served."""
-        await self._enter()
+        await self._wait_for_slot()
         slot = Slot(self._round)
         try:
             yield slot
         finally:
             self._running -= 1
             self._adjust_limit(slot)
-            self._wake()
+            self._grant_free_slots()
 
-    async def _enter(self) -> None:
+    async def _wait_for_slot(self) -> None:
         if self._running < self._limit and not self._waiting:
             self._running += 1
             return
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.append(waiter)
         try:
-            await waiter  # `_wake` counts this render as running
+            await waiter  # `_grant_free_slots` counts this render as running
         except asyncio.CancelledError:
             if waiter.done() and not waiter.cancelled():
                 self._running -= 1
-                self._wake()
+                self._grant_free_slots()
             raise
 
-    def _wake(self) -> None:
+    def _grant_free_slots(self) -> None:
         while self._waiting and self._running < self._limit:
             waiter = self._waiting.popleft()
             if not waiter.done():
@@ -139,6 +139,10 @@ class ConcurrencyLimit:
                 waiter.set_result(None)
 
     def _adjust_limit(self, slot: Slot) -> None:
+        """Halve the limit after an overload, or raise it by one after enough successes.
+
+        Overloads of renders that started before the last reduction are ignored.
+        """
         if slot.overloaded:
             if slot.round == self._round:
                 self._round += 1
@@ -188,7 +192,7 @@ class Connection:
                 response = await self._send_within_limits(call)
             if response is not None and not is_overload(response):
                 return response
-            await self._pause(attempt, response)
+            await self._wait_before_retry(attempt, response)
         return await self._send_within_limits(call)
 
     async def _send_within_limits(self, call: Call) -> Response:
@@ -203,7 +207,8 @@ class Connection:
     async def _send(self, call: Call) -> Response:
         return await self._http.request(call.method, call.target, body=call.body, idempotent=True)
 
-    async def _pause(self, attempt: int, response: Response | None) -> None:
+    async def _wait_before_retry(self, attempt: int, response: Response | None) -> None:
+        """Back off. If the server sent `Retry-After`, pause all other renders too."""
         retry_after = response.headers.get("retry-after") if response else None
         pause = RETRY_POLICY.compute_delay(attempt, retry_after)
         if retry_after is not None:

@@ -98,6 +98,7 @@ class _Search:
         self._errors: dict[tuple[str, Key], str] = {}
 
     async def run(self, change: Change) -> Discovery:
+        """Render parents level by level, and return the Applications that the change affects."""
         application_sets = await self._read_application_sets()
         for _ in range(MAX_DEPTH):
             async with asyncio.TaskGroup() as group:
@@ -121,6 +122,7 @@ class _Search:
         return Discovery(find_affected_applications(applications, change), unknown)
 
     def _list_applications(self) -> list[Application]:
+        """Return all Applications as the parents that were rendered so far define them."""
         parents = [parent for _, parent in sorted(self._definitions[APPLICATION].items())]
         return apply_definitions(self._existing, parents, self._commit.repository)
 
@@ -158,19 +160,20 @@ class _Search:
         with self._record_errors(APPLICATION, key, parent.spec):
             if parent.is_removed and not deletes_objects(parent.finalizers):
                 return
-            after = {} if parent.is_removed else await self._render_side(parent, self._commit)
+            after = {} if parent.is_removed else await self._render_children(parent, self._commit)
             before = {kind: self._list_children(key, kind) for kind in _KINDS}
             if key in self._existing and any(after.values()):
                 # If the commit repairs the parent, only its status lists the current children.
                 with suppress(InvalidRequest):
-                    before = await self._render_side(self._existing[key])
+                    before = await self._render_children(self._existing[key])
             for kind in _KINDS:
                 definitions = Definitions(parent.name, before[kind], after.get(kind, {}))
                 self._definitions[kind][APPLICATION, key] = definitions
 
-    async def _render_side(
+    async def _render_children(
         self, parent: Application, *commits: ProposedCommit
     ) -> dict[str, Documents]:
+        """Return the Applications and ApplicationSets of `parent` after merging `commits`."""
         original = self._originals.get(parent.key)
         async with self._slots:
             manifests = await render_parent(self._client, parent, original, commits)

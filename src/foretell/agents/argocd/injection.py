@@ -27,6 +27,7 @@ def remove_yaml_syntax(side: Side) -> Side:
 
 
 def _replace_syntax(value: Any) -> Any:
+    """Replace YAML syntax with a harmless letter in all strings and keys of `value`."""
     if isinstance(value, Mapping):
         return {_replace_syntax(key): _replace_syntax(item) for key, item in value.items()}
     if isinstance(value, list | tuple):

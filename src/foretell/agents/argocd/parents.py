@@ -92,6 +92,7 @@ async def render_parent(
 async def _render_temporary(
     client: ArgoCD, desired: DesiredApplication, original: ServerApplication | None
 ) -> Sequence[str]:
+    """Create a temporary copy of the Application, return its manifests, and delete it."""
     owner, project, namespace = InvocationId(str(uuid4())), desired.project, desired.namespace
     name = make_temporary_name(desired.name, owner, PROPOSED)
     types = [

@@ -104,6 +104,7 @@ class Planner:
     async def _render_current(
         self, target: Target, query: ManifestQuery | None
     ) -> RenderedApplication | None:
+        """Render the existing Application, or return None if there is none."""
         if target.original is None or query is None:
             return None
         with raise_agent_errors(target.side.secrets, "the current side: "):
@@ -128,6 +129,7 @@ class Planner:
     async def _render(
         self, target: Target, query: ManifestQuery, sources: Sequence[JsonMap]
     ) -> RenderedApplication:
+        """Render the query. An error names the failing source and masks secret parameters."""
         try:
             return await self._renderer.render(target.server, query)
         except InvalidRequest as error:
@@ -147,7 +149,7 @@ class Planner:
         after: RenderedApplication | None,
         query: ManifestQuery | None,
     ) -> tuple[tuple[KindResult, ...], list[str]]:
-        """Return the results of both kinds, and notes about them."""
+        """Return the diffs of the manifests and of the Application itself, and notes on them."""
         terms = CompareTerms(
             target.context.compare, frozenset(target.side.hidden), "the Application"
         )
@@ -161,7 +163,11 @@ class Planner:
         with raise_agent_errors(target.side.secrets):
             document = None if target.is_removed else target.desired.document
             application = await diff_applications(self._tools, target.original, document, terms)
-        notes = [*manifest.warnings, *_describe_leaks(before, after), *application.warnings]
+        notes = [
+            *manifest.warnings,
+            *_warn_about_temporary_name(before, after),
+            *application.warnings,
+        ]
         result, original = manifest.result, target.original
         notes.extend(_describe_consequences(target, before))
         if before is not None and before.error:
@@ -179,7 +185,7 @@ class Planner:
         query: ManifestQuery | None,
         terms: CompareTerms,
     ) -> ManifestDiff:
-        """Render the proposed side once more if a changed value looks random."""
+        """Compare the manifests. If a change looks random, render the proposed side again."""
         diff = await compare_manifests(self._tools, before, after, terms)
         revisions = [str(source.get("targetRevision")) for source in target.desired.sources]
         revisions.append(before.revision if before else "")
@@ -222,14 +228,14 @@ def _can_share_render(
     return current.inputs == proposed.inputs
 
 
-def _describe_leaks(
+def _warn_about_temporary_name(
     before: RenderedApplication | None, after: RenderedApplication | None
 ) -> list[str]:
-    leaks = sorted({leak for side in (before, after) if side for leak in side.leaks})
-    if not leaks:
+    titles = sorted({title for side in (before, after) if side for title in side.leaks})
+    if not titles:
         return []
     return [
-        f"the name of the temporary Application is in {', '.join(leaks)}, because a plug-in or a "
+        f"the name of the temporary Application is in {', '.join(titles)}, because a plug-in or a "
         "file of this source uses the Application's name: these differences may not be real"
     ]
 
@@ -264,6 +270,7 @@ def _describe_consequences(target: Target, before: RenderedApplication | None) -
 
 
 def _mark_kept(result: KindResult) -> KindResult:
+    """Tag every object as staying in the cluster after its Application is deleted."""
     resources = (
         assess_change(replace(change, tags=tuple(dict.fromkeys((*change.tags, KEPT)))))
         for change in result.resources
@@ -297,6 +304,7 @@ def _may_have_random_name(result: KindResult) -> bool:
 
 
 def _looks_random(change: ResourceChange, commits: Sequence[str]) -> bool:
+    """Return whether the diff has a certificate, or adds a random value that isn't a commit."""
     if _CERTIFICATE in change.diff:
         return True
     return any(
@@ -306,5 +314,6 @@ def _looks_random(change: ResourceChange, commits: Sequence[str]) -> bool:
 
 
 def _is_random(value: str) -> bool:
+    """Guess whether a value is generated: letters with digits, or too long for a word."""
     has_letters, has_digits = any(map(str.isalpha, value)), any(map(str.isdigit, value))
     return has_letters and (has_digits or len(value) > _MAX_WORD_LENGTH)

@@ -191,7 +191,7 @@ def can_render_revision(spec: JsonMap) -> bool:
 
 
 def _find_existing_application(target: Target, revision: str = "") -> ExistingApplication | None:
-    """Return the original, or None if it can't be rendered at `revision`.
+    """Return the Application on the server, or None if it can't be rendered at `revision`.
 
     An Application that contains secrets is never rendered directly, because a chart could print
     them.
@@ -309,9 +309,9 @@ def make_current_query(target: Target) -> ManifestQuery | None:
         return None
     metadata, revisions = original.metadata, _list_synced_revisions(original)
     application = DesiredApplication(metadata.name, metadata.namespace, original.spec, {})
-    own_sources = application.sources
-    sources = own_sources if revisions is None else _pin_revisions(own_sources, revisions)
-    revision = "" if sources == own_sources else str(sources[0]["targetRevision"])
+    spec_sources = application.sources
+    sources = spec_sources if revisions is None else _pin_revisions(spec_sources, revisions)
+    revision = "" if sources == spec_sources else str(sources[0]["targetRevision"])
     return _make_query(
         target,
         application,
@@ -393,6 +393,7 @@ async def make_proposed_query(target: Target, detect_type: DetectType) -> Manife
 def _make_desired_query(
     target: Target, types: Sequence[str], existing: ExistingApplication | None
 ) -> ManifestQuery:
+    """Return the query for the proposed side. Without `existing`, it uses a temporary copy."""
     application = target.desired
     return _make_query(
         target, application, application.sources, types, existing=existing, purpose=PROPOSED
@@ -400,13 +401,13 @@ def _make_desired_query(
 
 
 def _make_original_query(target: Target, types: Sequence[str]) -> ManifestQuery | None:
-    """Return a query for the original at the proposed revision.
+    """Return a query that renders the existing Application at the proposed revision.
 
     Return None if more than the revision changes, or if a temporary Application is allowed and
     renders the same.
     """
     without_temporary = target.side.config.without_temporary
-    if not (without_temporary or PLUGIN in types or _has_source_file(target.original)):
+    if not (without_temporary or PLUGIN in types or _has_image_updater_file(target.original)):
         return None
     desired, original = target.desired, target.original
     if original is None or target.is_renamed:
@@ -418,6 +419,7 @@ def _make_original_query(target: Target, types: Sequence[str]) -> ManifestQuery 
 
 
 def _remove_revisions(spec: JsonMap) -> Any:
+    """Return the normalized fields of `spec` that affect rendering, without `targetRevision`."""
     sources = [
         {key: value for key, value in source.items() if key != "targetRevision"}
         for source in list_sources(spec)
@@ -426,7 +428,7 @@ def _remove_revisions(spec: JsonMap) -> Any:
     return normalize_spec({**remaining, "project": spec.get("project") or "default"})
 
 
-def _has_source_file(original: Application | None) -> bool:
+def _has_image_updater_file(original: Application | None) -> bool:
     """Return whether Argo CD Image Updater writes `.argocd-source-<name>.yaml`.
 
     Argo CD reads that file only for the Application of this name.
@@ -445,7 +447,7 @@ def describe_proposed(target: Target, query: ManifestQuery | None, revision: str
     suffix = " as it is now, since the plan names no commit" if _follows_branch(target) else ""
     notes = [f"proposed side: {revision or join_target_revisions(target.desired.sources)}{suffix}"]
     original, is_temporary = target.original, isinstance(query.application, TemporaryApplication)
-    if original is not None and is_temporary and _has_source_file(original):
+    if original is not None and is_temporary and _has_image_updater_file(original):
         notes.append(
             f".argocd-source-{original.name}.yaml is not read for the proposed side: images that "
             "it sets may show as changes"

@@ -138,13 +138,14 @@ class Renderer:
         finally:
             self._running.discard(task)
             if owner is not None:
-                self._release(owner)
+                self._record_render_end(owner)
 
-    def _release(self, owner: InvocationId) -> None:
-        self._renders_by_owner[owner] -= 1
-        if not self._renders_by_owner[owner]:
-            del self._renders_by_owner[owner]
-            self._dropped.discard(owner)
+    def _record_render_end(self, invocation_id: InvocationId) -> None:
+        """Count one render as finished. After the last one, forget the invocation."""
+        self._renders_by_owner[invocation_id] -= 1
+        if not self._renders_by_owner[invocation_id]:
+            del self._renders_by_owner[invocation_id]
+            self._dropped.discard(invocation_id)
 
 
 def list_deleted_objects(original: Application, proposed: RenderedApplication | None) -> str:
@@ -234,6 +235,7 @@ def _is_wrong_commit(rendered: str, expected: str) -> bool:
 async def _check_conditions(
     client: ArgoCD, application: ExistingApplication | TemporaryApplication
 ) -> None:
+    """Raise AgentRejected if the Application's status has an error condition."""
     live = await client.get_application(
         application.name, project=application.project, namespace=application.namespace
     )

@@ -58,12 +58,13 @@ def find_known_type(source: Mapping[str, Any], index: int, original: Application
         return ""
     pairs = list(zip(list_sources(original.spec), types, strict=True))
     for original_source, type in pairs[index : index + 1] + pairs:
-        if _get_folder(original_source) == _get_folder(source):
+        if _get_repository_and_path(original_source) == _get_repository_and_path(source):
             return type
     return ""
 
 
 def _find_declared_type(source: Mapping[str, Any]) -> str:
+    """Return the source type that the source's fields imply, such as Helm, or ""."""
     if source.get("chart"):
         return HELM
     for field, type in _TYPE_BY_FIELD.items():
@@ -79,7 +80,7 @@ def _list_detected_types(application: Application) -> list[str]:
     return types if len(types) == count and all(types) else []
 
 
-def _get_folder(source: Mapping[str, Any]) -> tuple[Any, ...]:
+def _get_repository_and_path(source: Mapping[str, Any]) -> tuple[Any, ...]:
     return source.get("repoURL"), source.get("path") or ""
 
 

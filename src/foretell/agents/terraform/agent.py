@@ -122,14 +122,14 @@ class TerraformAgent(Agent):
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Plan in one call. Another worker couldn't continue an unfinished plan."""
         try:
-            return await self._plans.run(context.invocation_id, self._plan_side(context))
+            return await self._plans.run(context.invocation_id, self._check_out_and_plan(context))
         except AgentUnavailable as error:
             if self._trusted and context.attempt >= _MAX_ATTEMPTS:
                 message = f"{error.message}\n(tried {context.attempt} times)"
                 raise AgentRejected(message, reason=error.reason) from error
             raise
 
-    async def _plan_side(self, context: DispatchContext) -> Done:
+    async def _check_out_and_plan(self, context: DispatchContext) -> Done:
         side, phases = context.side, Phases(self._tools.clock)
         phases.begin("checkout")
         with mask_errors():
@@ -160,6 +160,7 @@ class TerraformAgent(Agent):
         return Leftovers(removed)
 
     async def _prepare(self, context: DispatchContext, side: Side) -> _PreparedSide:
+        """Resolve the config's secrets, and select the environment variables and the plan key."""
         revealed = await CONFIG.reveal(side, self._tools, context.workspace_id)
         with mask_errors(revealed.secrets):
             config = CONFIG.read(revealed.value)
@@ -187,6 +188,7 @@ class TerraformAgent(Agent):
     async def _plan_in_folder(
         self, context: DispatchContext, prepared: _PreparedSide, program: Program, tree: Path
     ) -> PlanResult:
+        """Plan in a private copy of the checkout `tree`, and return the masked result."""
         config = prepared.config
         path = config.repository.path
         async with self._plans.create_folder(context.invocation_id, tree, path) as folder:
@@ -195,7 +197,9 @@ class TerraformAgent(Agent):
             terraform = Commands(
                 program, folder, config.timeout, prepared.variables, prepared.mask, rules.names
             )
-            output = await self._run(terraform, config, var_files, destroy=not context.proposed)
+            output = await self._init_and_plan(
+                terraform, config, var_files, destroy=not context.proposed
+            )
             result = await self._tools.isolation.run(_read_plan, output, prepared.key, rules)
             is_new = terraform.has_no_state()
         notes = [_NO_STATE_NOTE, *result.notes] if is_new else [*result.notes]
@@ -207,7 +211,7 @@ class TerraformAgent(Agent):
                 await asyncio.to_thread(_save_fingerprint, cache_dir, output, prepared.key, rules)
         return replace(result, notes=tuple(notes))
 
-    async def _run(
+    async def _init_and_plan(
         self,
         terraform: Commands,
         config: TerraformConfig,

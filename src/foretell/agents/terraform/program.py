@@ -150,6 +150,7 @@ class Commands:
         return not self._read_backend() and not (self.folder.module / "terraform.tfstate").exists()
 
     def _check_backend(self, *, expected: bool) -> None:
+        """Raise AgentRejected if the backend plans remotely, or is `expected` but missing."""
         backend = self._read_backend()
         if expected and not backend:
             raise AgentRejected(
@@ -176,6 +177,7 @@ class Commands:
         return completed
 
     def _explain_failure(self, step: str, completed: Completed) -> AgentError:
+        """Return the error of a failed subcommand, without secrets and temporary paths."""
         output = completed.stderr.decode("utf-8", "replace") or completed.stdout.decode(
             "utf-8", "replace"
         )
@@ -200,6 +202,7 @@ class Commands:
             raise self._explain_stop(arguments[0], error) from error
 
     def _explain_stop(self, step: str, error: ProgramStopped) -> AgentRejected:
+        """Return the error of a subcommand that couldn't start or exceeded a limit."""
         command = f"{self.program.name} {step}"
         match error:
             case TimedOut():
@@ -212,6 +215,7 @@ class Commands:
                 return AgentRejected(f"{command}: {error.message}")
 
     def _make_limits(self, step: str) -> Limits:
+        """Return a subcommand's limits. Its timeout is the time that the plan has left."""
         elapsed = asyncio.get_running_loop().time() - self.started
         remaining = max(self.timeout - timedelta(seconds=elapsed), timedelta(seconds=0.001))
         limits = Limits(

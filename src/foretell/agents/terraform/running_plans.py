@@ -159,6 +159,7 @@ def create_working_directory(
 
 
 def _prepare_directory(root: Path, tree: Path, source: Path) -> WorkingDirectory:
+    """Fill `root` with the checkout `tree` and empty work folders. `source` is the root module."""
     copy = root / "tree"
     _link_tree(str(tree), str(copy), module=str(source))
     directory = WorkingDirectory(root, copy / source.relative_to(tree))

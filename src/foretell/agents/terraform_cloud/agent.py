@@ -121,7 +121,7 @@ class TerraformCloudAgent(Agent):
         side = context.proposed
         if side is None:
             return Unsupported(REMOVED)
-        revealed = await self._reveal_side(context, side)
+        revealed = await self._resolve_config(context, side)
         with mask_errors(revealed.secrets):
             invocation = self._make_invocation(context, side, revealed)
             progress = read_progress(state)
@@ -136,7 +136,7 @@ class TerraformCloudAgent(Agent):
         side = context.proposed
         if side is None or not (state or self._created_runs.has_begun(context.invocation_id)):
             return
-        revealed = await self._reveal_side(context, side)
+        revealed = await self._resolve_config(context, side)
         with mask_errors(revealed.secrets):
             invocation = self._make_invocation(context, side, revealed)
             run = progress.run or await find_lost_run(invocation, progress)
@@ -173,7 +173,8 @@ class TerraformCloudAgent(Agent):
         self._swept_at[name] = now
         return True
 
-    async def _reveal_side(self, context: DispatchContext, side: Side) -> Revealed:
+    async def _resolve_config(self, context: DispatchContext, side: Side) -> Revealed:
+        """Return the config with its templates rendered and its secret references resolved."""
         with mask_errors():
             return await CONFIG.reveal(side, self._tools, context.workspace_id)
 

@@ -66,6 +66,7 @@ class _Rule:
         return False
 
     def _advance(self, position: int, part: str) -> tuple[int, ...]:
+        """Return the pattern's position after matching one path segment, or () on a mismatch."""
         if position == len(self.names):
             return ()
         name = self.names[position]
@@ -267,6 +268,7 @@ def _add_entry(tar: tarfile.TarFile, folder: Path, name: str) -> None:
 
 
 def _read_link(folder: Path, name: str) -> str:
+    """Return a symbolic link's target. Raises AgentRejected if it's absolute or outside."""
     target = os.readlink(folder / name)
     if os.path.isabs(target) or not _points_inside(folder, name):
         raise AgentRejected(

@@ -90,6 +90,7 @@ class RateLimit:
 
 
 def _compute_delay(response: Response) -> timedelta:
+    """Return how long the response's rate limit headers ask to wait before the next call."""
     reset = _read_number(response, "x-ratelimit-reset")
     if response.status == TOO_MANY_REQUESTS:
         retry_after = _read_number(response, "retry-after")
@@ -160,6 +161,7 @@ class SignedUrls:
 
 
 def _split_address(address: str, operation: str, secure: bool) -> tuple[str, str]:
+    """Return a URL's origin and path. With `secure`, only https is accepted."""
     with suppress(InvalidRequest):
         url = parse_url(address)
         if not url.user and (url.scheme == "https" or not secure):

@@ -129,6 +129,7 @@ async def find_lost_run(invocation: Invocation, progress: Progress) -> str:
 
 
 async def _create_run_from_upload(invocation: Invocation, progress: Progress) -> Pending:
+    """Create the run once its configuration is ready, unless an earlier attempt created it."""
     upload = progress.configuration_version
     if not progress.is_next_attempt(invocation.context.attempt):
         lost_run = await _find_run(invocation, progress.workspace, upload)
@@ -199,7 +200,7 @@ async def _find_run(
 def _make_run_body(invocation: Invocation, progress: Progress) -> dict[str, Any]:
     attributes = {
         "plan-only": True,
-        "message": _write_message(invocation, progress.commit),
+        "message": _write_run_message(invocation, progress.commit),
         "variables": make_run_variables(invocation.config.template.variables),
     }
     upload = {"type": "configuration-versions", "id": progress.configuration_version}
@@ -210,7 +211,7 @@ def _make_run_body(invocation: Invocation, progress: Progress) -> dict[str, Any]
     return {"data": {"type": "runs", "attributes": attributes, "relationships": relationships}}
 
 
-def _write_message(invocation: Invocation, commit: str) -> str:
+def _write_run_message(invocation: Invocation, commit: str) -> str:
     side = invocation.side
     text = f"{side.deployment.get('slug', '')} {side.version.tag}".replace("\n", " ")
     title = invocation.secrets.mask(text)[:_MAX_MESSAGE_LENGTH]
@@ -219,6 +220,7 @@ def _write_message(invocation: Invocation, commit: str) -> str:
 
 
 def _record_run(invocation: Invocation, progress: Progress, run: Run) -> Pending:
+    """Save the run in the invocation's state, and return Pending so that it's polled next."""
     invocation.created_runs.add(invocation.id, run.id)
     invocation.run_queue.mark_created(invocation.id)
     progress = progress.update(

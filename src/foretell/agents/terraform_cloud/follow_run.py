@@ -43,6 +43,7 @@ async def cancel_run(client: Client, run_id: str, *, force: bool = False) -> boo
 
 
 def _choose_actions(run: Run, *, force: bool) -> tuple[str, ...]:
+    """Return the API actions that can stop the run, in the order to try them."""
     if run.force_cancelable:
         return ("force-cancel",) if force else ()
     if run.discardable and not run.cancelable:
@@ -93,6 +94,7 @@ async def _add_plan(invocation: Invocation, run: Run) -> Run:
 
 
 async def _schedule_poll(invocation: Invocation, progress: Progress, run: Run) -> Pending:
+    """Return Pending until the next poll. On timeout, cancel the run and raise AgentRejected."""
     now = invocation.clock.now()
     if run.stage is Stage.PLANNING and not progress.left_queue_at:
         progress = progress.update(left_queue_at=now.isoformat(), polls=0)
@@ -112,6 +114,7 @@ async def _schedule_poll(invocation: Invocation, progress: Progress, run: Run) -
 
 
 async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Run) -> Outcome:
+    """Wait for a person to decide on the run. On timeout, read any finished plan and cancel."""
     now = invocation.clock.now()
     progress = progress.update(undecided_at=progress.undecided_at or now.isoformat())
     if compute_time_since(progress.undecided_at, now) < DECISION_TIMEOUT:

@@ -97,6 +97,7 @@ class RunQueue:
         return self._last_capacity[queue]
 
     def _list_slots(self, queue: str) -> list[_Slot]:
+        """Remove expired reservations, and return those of one organization's queue."""
         cutoff = self._clock.now() - _SLOT_TTL
         for id in [id for id, slot in self._slots.items() if slot.taken_at < cutoff]:
             self.leave(id)
@@ -144,6 +145,7 @@ class CreatedRuns:
             self._runs.popitem(last=False)
 
     def has_begun(self, id: InvocationId) -> bool:
+        """Return whether this process has tried to create a run for the invocation."""
         return id in self._runs
 
     def get_run_id(self, id: InvocationId) -> str:

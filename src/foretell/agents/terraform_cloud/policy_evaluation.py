@@ -80,6 +80,7 @@ async def _add_policy_names(client: Client, evaluation: Evaluation) -> Evaluatio
 
 
 async def _fetch_evaluations(client: Client, path: str, read: _Read, name: str) -> list[Evaluation]:
+    """Fetch `path` and parse its resources with `read`. On error, report `name` as unreadable."""
     try:
         response = await client.call("GET", path)
         if response.status != 200:
@@ -91,6 +92,7 @@ async def _fetch_evaluations(client: Client, path: str, read: _Read, name: str) 
 
 
 def _read_outcomes(policy_set: Resource, _: Document) -> Iterator[Evaluation]:
+    """Yield the policies of a policy set that didn't pass."""
     for outcome in policy_set.attributes.list_members("outcomes"):
         if _get_status(outcome) not in _PASSED_STATUSES:
             yield Evaluation(outcome.get_text("policy_name"), _get_status(outcome))

@@ -263,12 +263,12 @@ async def read_plan_output(
 
     Returns None if the server is still writing it and `wait` is set.
     """
-    full = await _read_form(invocation, plan_id, FULL)
+    full = await _download_plan_json(invocation, plan_id, FULL)
     if isinstance(full, PlanOutput):
         return full
     if full is Missing.NOT_YET and wait:
         return None
-    redacted = await _read_form(invocation, plan_id, REDACTED)
+    redacted = await _download_plan_json(invocation, plan_id, REDACTED)
     if isinstance(redacted, PlanOutput):
         note = f"{_REASONS[full]}: showing the redacted form, without a plan hash"
         return replace(redacted, note=note)
@@ -277,7 +277,10 @@ async def read_plan_output(
     return PlanOutput(note=f"{_REASONS[full]}, and there is no redacted form")
 
 
-async def _read_form(invocation: Invocation, plan_id: str, form: str) -> PlanOutput | Missing:
+async def _download_plan_json(
+    invocation: Invocation, plan_id: str, form: str
+) -> PlanOutput | Missing:
+    """Return the plan's full or redacted JSON, as `form` selects, or why it's unavailable."""
     operation = f"{form} of {plan_id}"
     try:
         response = await _request_plan(invocation.client, plan_id, form)
@@ -296,7 +299,7 @@ async def _read_form(invocation: Invocation, plan_id: str, form: str) -> PlanOut
         return Missing.NOT_YET
     if response.body.strip() in (b"", b"{}", b"null"):
         return Missing.EMPTY
-    is_full = await invocation.isolation.run(_is_complete, response.body, operation)
+    is_full = await invocation.isolation.run(_is_unredacted, response.body, operation)
     return PlanOutput(response.body, is_full)
 
 
@@ -315,7 +318,7 @@ async def _request_plan(client: Client, plan_id: str, form: str) -> Response:
     raise AgentUnavailable(f"{form} of {plan_id}: the server returned only broken addresses")
 
 
-def _is_complete(document: bytes, operation: str) -> bool:
+def _is_unredacted(document: bytes, operation: str) -> bool:
     try:
         return not parse(document).partial_form
     except InvalidRequest as error:
@@ -405,6 +408,7 @@ async def _read_log(invocation: Invocation, plan: RunPlan | None) -> PlanLog:
 
 
 def _describe_run(invocation: Invocation, progress: Progress, run: Run) -> str:
+    """Return the run's commit, configuration version and web address, for the report."""
     config = invocation.config
     address = (
         f"{config.address}/app/{config.organization}/workspaces/"
@@ -414,6 +418,7 @@ def _describe_run(invocation: Invocation, progress: Progress, run: Run) -> str:
 
 
 def _make_phases(invocation: Invocation, progress: Progress) -> tuple[Phase, ...]:
+    """Return how long the run was queued, and how long it planned."""
     now = invocation.clock.now()
     total = compute_time_since(progress.queued_at, now).total_seconds()
     planning = compute_time_since(progress.left_queue_at, now).total_seconds()
@@ -444,6 +449,7 @@ async def describe_differing_variables(
 def _find_differing_variables(
     values: Mapping[str, Any], workspace_variables: Mapping[str, Members]
 ) -> Iterator[str]:
+    """Yield the variables that the workspace lacks, or sets to another readable value."""
     for key, value in sorted(values.items()):
         variable = workspace_variables.get(key)
         if variable is None or (not variable.get_flag("sensitive") and _differs(value, variable)):
