@@ -27,14 +27,14 @@ def check_write(old: _Object | None, new: _Object, user: str, manager: str) -> l
     violations = list(_check_approval_fields(new["spec"]))
     if old is not None:
         violations += _check_update(old, new, user)
-        if not is_manager and _get_label(old) != _get_label(new):
+        if not is_manager and _get_phase_label(old) != _get_phase_label(new):
             violations.append(Violation(_LABEL_FIELD, "only the manager may change this label"))
     elif not is_manager:
         violations += _check_create(new, user)
     return violations
 
 
-def _get_label(plan: _Object) -> str | None:
+def _get_phase_label(plan: _Object) -> str | None:
     labels: Mapping[str, str] = plan["metadata"].get("labels") or {}
     return labels.get(PHASE_LABEL)
 
@@ -57,7 +57,7 @@ def _check_approver(spec: _Object, user: str) -> Iterator[Violation]:
 
 
 def _check_create(plan: _Object, user: str) -> Iterator[Violation]:
-    label, approved = _get_label(plan), plan["spec"].get("approved")
+    label, approved = _get_phase_label(plan), plan["spec"].get("approved")
     if label in TERMINAL:
         return  # `clusterctl move` creates finished plans again, with their original approver
     if approved:
@@ -79,6 +79,6 @@ def _check_update(old: _Object, new: _Object, user: str) -> Iterator[Violation]:
         if _get_controller_uid(new) not in (None, _get_controller_uid(old)):
             yield Violation("metadata.ownerReferences", "an approved plan can't get a new owner")
     elif after.get("approved"):
-        if (label := _get_label(old)) in TERMINAL:
+        if (label := _get_phase_label(old)) in TERMINAL:
             yield Violation("spec.approved", f"the plan is {label} and can no longer be approved")
         yield from _check_approver(after, user)

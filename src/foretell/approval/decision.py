@@ -54,7 +54,7 @@ class Situation:
 
     @property
     def approval_hash(self) -> str:
-        """The hash that an approval must name if a pool's apply is guarded, else ""."""
+        """The hash to approve if a machine pool's apply is checked for deletions, else ""."""
         if self.exports and self.guard in (Guard.GUARDED, Guard.UNHELD):
             return self.exports.approval_hash
         return ""
@@ -88,9 +88,9 @@ def decide(situation: Situation) -> Decision:
     if not reason:
         return _schedule_checks(situation, Decision("UpToDate", wait_for=MAX_WAIT))
     if situation.is_manual and situation.state_hash is not None:
-        decision = _gate_manual(situation, reason)
+        decision = _decide_manual_apply(situation, reason)
     else:
-        decision = _gate_automatic(situation, reason)
+        decision = _decide_automatic_apply(situation, reason)
     # A drift check with changed inputs would report the waiting change as drift.
     if decision.operation is None and situation.current_hash == situation.state_hash:
         return _schedule_checks(situation, decision)
@@ -139,7 +139,8 @@ def _decide_before_inputs(situation: Situation) -> Decision | None:
     return next((decision for applies, decision in rules if applies), None)
 
 
-def _gate_manual(situation: Situation, reason: str) -> Decision:
+def _decide_manual_apply(situation: Situation, reason: str) -> Decision:
+    """Decide whether to plan, wait or apply when every change needs an approval."""
     plan = situation.plan
     if situation.history.empty_plan == situation.current_hash:
         return Decision(reason, Operation.APPLY, expect_plan=EMPTY_HASH)
@@ -148,7 +149,8 @@ def _gate_manual(situation: Situation, reason: str) -> Decision:
     return Decision(reason, Operation.PLAN)
 
 
-def _gate_automatic(situation: Situation, reason: str) -> Decision:
+def _decide_automatic_apply(situation: Situation, reason: str) -> Decision:
+    """Decide whether to wait or apply when only destructive changes need an approval."""
     plan = situation.plan
     required = (
         (Reason.EXPORTS_CHANGE, situation.approval_hash)
@@ -204,7 +206,7 @@ def _schedule_checks(situation: Situation, waiting: Decision) -> Decision:
 
 
 def _back_off(situation: Situation, decision: Decision) -> Decision:
-    """Return a wait if the decision's operation failed recently, else the decision."""
+    """Return a decision to wait if the operation failed recently, else `decision` unchanged."""
     if decision.operation and (failures := situation.history.failures.get(decision.operation)):
         retry_at = failures.last_at + compute_retry_delay(failures.count, situation.failed_limit)
         if retry_at > situation.now:

@@ -139,6 +139,7 @@ def record_run(history: History, run: Run) -> History:
 
 
 def _count_failures(history: History, run: Run) -> dict[Operation, Failures]:
+    """Return the consecutive failures of each operation after `run`. A success resets them."""
     failures, operation = dict(history.failures), run.job.operation
     if run.outcome is Outcome.SUCCEEDED:
         failures.pop(operation, None)

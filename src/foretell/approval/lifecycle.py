@@ -34,8 +34,8 @@ def sync_plans(
 
     The Job's new plan comes first. At most one plan is live.
     """
-    synced = [replace(plan, phase_label=_find_phase(plan, run)) for plan in plans]
-    if run and (reason := _find_reason(run, plans, is_manual)):
+    synced = [replace(plan, phase_label=_find_phase_after_run(plan, run)) for plan in plans]
+    if run and (reason := _find_approval_reason(run, plans, is_manual)):
         name = target.make_plan_name(run.job.name, run.plan_hash)
         if all(plan.name != name for plan in plans):
             inputs_hash = run.job.approval_hash or run.job.inputs_hash
@@ -45,13 +45,14 @@ def sync_plans(
     return [plan if plan is live else supersede(plan) for plan in synced]
 
 
-def _find_phase(plan: Plan, run: Run | None) -> Phase:
+def _find_phase_after_run(plan: Plan, run: Run | None) -> Phase:
     if run and run.job.plan == plan.name and plan.phase is Phase.APPROVED:
         return _FINAL_PHASES.get(run.outcome, Phase.APPROVED)
     return plan.phase
 
 
-def _find_reason(run: Run, plans: Sequence[Plan], is_manual: bool) -> Reason | None:
+def _find_approval_reason(run: Run, plans: Sequence[Plan], is_manual: bool) -> Reason | None:
+    """Return why the plan that `run` produced needs an approval, or None if it needs none."""
     if not run.has_plan:
         return None
     match run.job.operation, run.outcome:

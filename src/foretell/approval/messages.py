@@ -76,9 +76,9 @@ def describe_apply(target: Target, situation: Situation, job_names: Container[st
         )
         run = stopped if has_job else None
         if plan.reason is not Reason.MANUAL and not held_apply_failed:
-            return _describe_block(target, situation, plan, run)
+            return _describe_blocked_apply(target, situation, plan, run)
         if situation.is_manual and not situation.is_deleting:
-            return _describe_wait(target, plan, run)
+            return _describe_pending_approval(target, plan, run)
     if not find_apply_reason(situation):
         return _describe_last_apply(history, is_due=False)
     if stopped and is_blocked_without_plan(situation):
@@ -122,14 +122,16 @@ def _describe_failure(run: Run) -> str:
     return f"Job {run.job.name}: {summary or run.error.get('summary', run.outcome)}"
 
 
-def _describe_wait(target: Target, plan: Plan, run: Run | None) -> Condition:
+def _describe_pending_approval(target: Target, plan: Plan, run: Run | None) -> Condition:
     request = _format_approval_request(target, plan, f", for inputs {plan.inputs_hash}")
     if run:
         return Condition(None, "PlanChanged", f"{_describe_failure(run)}. {request}")
     return Condition(None, "PlanAwaitingApproval", request)
 
 
-def _describe_block(target: Target, situation: Situation, plan: Plan, run: Run | None) -> Condition:
+def _describe_blocked_apply(
+    target: Target, situation: Situation, plan: Plan, run: Run | None
+) -> Condition:
     if situation.is_deleting:
         advice = "No apply runs, because the object is being deleted"
     else:
@@ -139,6 +141,7 @@ def _describe_block(target: Target, situation: Situation, plan: Plan, run: Run |
 
 
 def _explain_guard(situation: Situation) -> str:
+    """Explain whether a pool keeps the cluster's previous exports while it awaits approval."""
     history, exports = situation.history, situation.exports
     if situation.guard is not Guard.UNHELD:
         return "Until it's approved, the pool is held at the previous exports"

@@ -51,5 +51,6 @@ class Target(NamedTuple):
         return self._fit_name(pattern, _MAX_JOB_NAME)
 
     def _fit_name(self, pattern: str, limit: int) -> str:
+        """Insert the name into `pattern`, or its hash if the result exceeds `limit` characters."""
         name = pattern.format(self.name)
         return name if len(name) <= limit else pattern.format(short_hash(self.name))

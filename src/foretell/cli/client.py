@@ -102,14 +102,14 @@ class Client:
     ) -> tuple[ResourceChange, ...]:
         """Return the changes of one result with their texts before and after."""
         path = f"{deployment.make_plan_path(plan_id)}/results/{quote(result_id, safe='')}"
-        return read_changes(_read_document(await self._http.request("GET", path)))
+        return read_changes(_read_json_or_raise(await self._http.request("GET", path)))
 
     async def override(
         self, deployment: DeploymentAddress, plan_id: PlanId, body: Mapping[str, str]
     ) -> Mapping[str, Any]:
         """Override a denial. `body` has `rule`, `reason`, `policy` and `target`."""
         path = f"{deployment.make_plan_path(plan_id)}/overrides"
-        return _read_document(await self._http.request("POST", path, body=dict(body)))
+        return _read_json_or_raise(await self._http.request("POST", path, body=dict(body)))
 
     async def read_policy_input(
         self, deployment: DeploymentAddress, plan_id: PlanId, invocation: InvocationId
@@ -117,12 +117,12 @@ class Client:
         """Return the redacted document that rules evaluate for an invocation."""
         plan = deployment.make_plan_path(plan_id)
         path = f"{plan}/invocations/{quote(invocation, safe='')}/policy-input"
-        return _read_document(await self._http.request("GET", path))
+        return _read_json_or_raise(await self._http.request("GET", path))
 
     async def put_workspace(self, slug: str) -> None:
         """Create the workspace. Raises Forbidden unless the token is an instance admin's."""
         path = f"v1/workspaces/{quote(slug, safe='')}"
-        _read_document(await self._http.request("PUT", path, body={"name": slug}))
+        _read_json_or_raise(await self._http.request("PUT", path, body={"name": slug}))
 
     async def put_inventory(
         self, workspace: str, text: str, *, dry_run: bool = False
@@ -135,7 +135,7 @@ class Client:
             headers={"Content-Type": "application/yaml"},
             params={"dryRun": "true" if dry_run else "false"},
         )
-        return _read_document(response)
+        return _read_json_or_raise(response)
 
     async def stream_events(
         self, deployment: DeploymentAddress, plan_id: PlanId
@@ -217,10 +217,10 @@ def _read_plan(response: Response) -> PlanReport:
     page = re.search(
         r'<(https?://[\w.:/%~\[\]-]+)>; rel="alternate"', response.headers.get("link", "")
     )
-    return replace(read_report(_read_document(response)), url=page[1] if page else "")
+    return replace(read_report(_read_json_or_raise(response)), url=page[1] if page else "")
 
 
-def _read_document(response: Response) -> Mapping[str, Any]:
+def _read_json_or_raise(response: Response) -> Mapping[str, Any]:
     if response.status in (200, 201, 202):
         document: Mapping[str, Any] = response.json()
         return document
@@ -257,6 +257,7 @@ def _explain_unknown_response(response: Response) -> str:
 
 
 def _read_problem(response: Response) -> Mapping[str, Any]:
+    """Return the problem document of an error response, or make one from its status and text."""
     try:
         problem = response.json()
     except InvalidRequest:

@@ -91,20 +91,22 @@ class Layout:
         ]
 
     def _find_overlays(self) -> Iterator[Target]:
+        """Yield a target for each kustomization, except bases, components and cluster folders."""
         for folder, text in self._kustomizations.items():
             is_part = folder in self._referenced or re.search(r"(?m)^kind: *Component", text)
             if not is_part and self._clusters.isdisjoint((folder, *folder.parents)):
                 yield _make_folder_target("kustomize", folder)
 
     def _find_manifests(self) -> Iterator[Target]:
-        others = {*self._charts, *self._kustomizations, *self._clusters}
+        """Yield targets for plain Kubernetes YAML outside of charts and kustomizations."""
+        excluded_folders = {*self._charts, *self._kustomizations, *self._clusters}
         files = [
             path
             for path, text in self.texts.items()
             if path.suffix in _YAML
             and _MANIFEST.search(text)
             and re.search(r"(?m)^(metadata|items):", text)
-            and others.isdisjoint(path.parents)
+            and excluded_folders.isdisjoint(path.parents)
             and path not in self._referenced
         ]
         # The top of a repository has all kinds of files, so its manifests are planned one by one.
@@ -119,7 +121,7 @@ class Layout:
             groups[top].append(file)
         for top, group in groups.items():
             target = _make_folder_target("manifests", top)
-            inner = [path for path in sorted({*others, *groups}) if top in path.parents]
+            inner = [path for path in sorted({*excluded_folders, *groups}) if top in path.parents]
             exclude = {"exclude": [str(path.relative_to(top)) for path in inner]} if inner else {}
             yield replace(target, config={**target.config, **exclude}, files=tuple(group))
 
@@ -139,6 +141,7 @@ class Layout:
             yield from _split_by_files(target, "valuesFiles", files, Path())
 
     def _is_values_file(self, file: Path, chart: Path, chart_count: int) -> bool:
+        """Guess whether a file has values for `chart`, one of `chart_count` in the repository."""
         if file.suffix not in _YAML or re.search(r"(?m)^apiVersion:", self.texts[file]):
             return False
         if chart in file.parents:
@@ -205,6 +208,7 @@ def _split_environment(path: Path) -> tuple[str, str]:
 
 
 def _make_folder_target(agent: str, path: Path) -> Target:
+    """Return a target whose name and environment are derived from the folder's path."""
     environment, template = _split_environment(path)
     words = [
         re.sub(r"\.ya?ml$", "", part)

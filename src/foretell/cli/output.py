@@ -214,7 +214,7 @@ def print_missing_lines(console: Console, count: int, full_output: str) -> None:
 
 def _list_target_names(target_names: Sequence[str]) -> str:
     """Return `  in production / eu, us; staging / eu`."""
-    others = len(target_names) - MAX_LISTED_TARGETS
+    omitted = len(target_names) - MAX_LISTED_TARGETS
     environments = groupby(
         target_names[:MAX_LISTED_TARGETS], key=lambda name: "".join(name.rpartition(" / ")[:2])
     )
@@ -223,5 +223,5 @@ def _list_target_names(target_names: Sequence[str]) -> str:
         for prefix, names in environments
     )
     return escape_invisible(
-        f"  in {listing} and {others} more" if others > 0 else f"  in {listing}"
+        f"  in {listing} and {omitted} more" if omitted > 0 else f"  in {listing}"
     )

@@ -84,7 +84,7 @@ class _RunnerCommand(TyperCommand):
 
 
 def _check_guards(flags: dict[str, Any]) -> None:
-    """Raise BadParameter if a run would change resources without the check that it asks for."""
+    """Raise BadParameter if a flag asks for a safety check that the run wouldn't perform."""
     expect_plan, guard_deletes = flags["expect_plan"], flags["guard_deletes"]
     if flags["op"] == Operation.DESTROY and (expect_plan is not None or guard_deletes):
         raise typer.BadParameter(

@@ -240,7 +240,7 @@ def read_rules(
     mask_env: MaskEnvOption, mask: MaskOption, hide: HideOption, schemas: Schemas
 ) -> Rules:
     """Return the masking rules that the options describe."""
-    secrets = tuple(_read_variables(mask_env))
+    secrets = tuple(_read_environment_values(mask_env))
     return Rules(
         secrets=frozenset(secrets),
         patterns=(*mask, *map(_make_word_pattern, secrets)),
@@ -249,7 +249,7 @@ def read_rules(
     )
 
 
-def _read_variables(names: list[str]) -> Iterator[str]:
+def _read_environment_values(names: list[str]) -> Iterator[str]:
     for name in names:
         if value := os.environ.get(name):
             yield value

@@ -49,14 +49,15 @@ class Certificate:
     async def refresh(self) -> None:
         """Renew the certificate if needed. Raises NotFound if the webhook isn't installed."""
         try:
-            data = await self._publish()
+            data = await self._sync_webhook_certificate()
         except Conflict:  # another replica was faster
             return await self.refresh()
         # Serve a new certificate one check later, when every API server trusts it.
         served, self._published = self._published or data, data
         load_key_pair(self.tls, served["tls.crt"].decode(), served["tls.key"].decode())
 
-    async def _publish(self) -> dict[str, bytes]:
+    async def _sync_webhook_certificate(self) -> dict[str, bytes]:
+        """Renew the certificate if due, update `caBundle`, and return the TLS Secret's data."""
         configuration = await self._client.get("ValidatingWebhookConfiguration", "", NAME)
         if configuration is None:
             raise NotFound(
@@ -64,14 +65,15 @@ class Certificate:
                 "`foretell operator manifests`"
             )
         address = configuration["webhooks"][0]["clientConfig"]
-        data = await self._renew(_parse_webhook_host(address))
+        data = await self._renew_if_needed(_parse_webhook_host(address))
         bundle = base64.b64encode(data["ca.crt"]).decode()
         if address.get("caBundle") != bundle:
             address["caBundle"] = bundle
             await self._client.patch(configuration, {"webhooks": configuration["webhooks"]})
         return data
 
-    async def _renew(self, host: x509.GeneralName) -> dict[str, bytes]:
+    async def _renew_if_needed(self, host: x509.GeneralName) -> dict[str, bytes]:
+        """Return the TLS Secret's data, reissued if missing, expiring, or for another host."""
         secret, now = await self._client.get("Secret", self._namespace, NAME), self._clock.now()
         data = decode_data(secret)
         if previous := data.get("tls.crt", b""):

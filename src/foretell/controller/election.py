@@ -65,6 +65,7 @@ class Election:
                     deadline.reschedule(started + self.renew_seconds)
 
     async def _write_lease(self) -> bool:
+        """Take or renew the Lease. Return False if another candidate still holds it."""
         lease, now = await self._client.get("Lease", self._namespace, LEASE), self._clock.now()
         spec = {
             "holderIdentity": self._identity,

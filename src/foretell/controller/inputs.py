@@ -52,6 +52,7 @@ def render_root_module(inputs: Inputs) -> dict[str, bytes]:
 
 
 def _describe_target(scope: Scope) -> dict[str, Any]:
+    """Return the `captf_*` Terraform variables that identify the target and its cluster."""
     identity = scope.target._asdict()
     template = get_field(scope.document, "metadata", "annotations", _TEMPLATE) or ""
     tags = identity | {"cluster": scope.cluster_name, "managed-by": "captf", "template": template}
@@ -63,7 +64,8 @@ def _describe_target(scope: Scope) -> dict[str, Any]:
     }
 
 
-async def _require(scope: Scope, kind: str, name: str) -> Object:
+async def _get_required_object(scope: Scope, kind: str, name: str) -> Object:
+    """Return an object and watch it for changes. Raises InvalidRequest if it doesn't exist."""
     scope.subscribe(kind, name)
     if document := await scope.get(kind, name):
         return document
@@ -76,19 +78,22 @@ async def _read_variables(scope: Scope) -> tuple[dict[str, Any], tuple[str, ...]
     sensitive: set[str] = set()
     for source in scope.get_setting("variablesFrom", ()):
         if name := get_field(source, "secretRef", "name"):
-            data = decode_data(await _require(scope, "Secret", name))
+            data = decode_data(await _get_required_object(scope, "Secret", name))
             try:
                 variables |= {key: value.decode() for key, value in data.items()}
             except UnicodeDecodeError:
                 raise InvalidRequest(f"Secret {name}: expected UTF-8 text in every key") from None
             sensitive.update(data)
         else:
-            config_map = await _require(scope, "ConfigMap", source["configMapRef"]["name"])
+            config_map = await _get_required_object(
+                scope, "ConfigMap", source["configMapRef"]["name"]
+            )
             variables |= config_map.get("data", {})
     return variables | scope.get_setting("variables", {}), tuple(sorted(sensitive))
 
 
 def _get_exports(scope: Scope) -> Any:
+    """Return the outputs that the cluster shares with pools. Raises InvalidRequest if missing."""
     exports = get_field(scope.terraform_cluster, "status", "exports")
     if exports is None:
         label = f"{CLUSTER_LABEL}={scope.cluster_name}"
@@ -101,10 +106,10 @@ async def _read_machine_pool(scope: Scope) -> dict[str, Any]:
     name = next((owner["name"] for owner in owners if owner["kind"] == "MachinePool"), None)
     if name is None:
         raise InvalidRequest("waiting for a MachinePool to become the owner")
-    pool = await _require(scope, "MachinePool", name)
+    pool = await _get_required_object(scope, "MachinePool", name)
     machine = get_field(pool, "spec", "template", "spec")
     secret_name = get_field(machine, "bootstrap", "dataSecretName")
-    secret = await _require(scope, "Secret", secret_name) if secret_name else None
+    secret = await _get_required_object(scope, "Secret", secret_name) if secret_name else None
     if not (bootstrap_data := get_field(secret, "data", "value")):
         raise InvalidRequest(f"waiting for the bootstrap data of MachinePool {name}")
     return {

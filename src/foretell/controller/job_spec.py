@@ -69,8 +69,8 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock: 
         "name": CONTAINER,
         "image": image,
         "command": [f"{_MOUNTS['runner']}/runner", "run"],
-        "args": _list_flags(scope, job, image, stale_lock),
-        "env": _list_variables(scope),
+        "args": _list_runner_flags(scope, job, image, stale_lock),
+        "env": _list_environment_variables(scope),
         "envFrom": [{"secretRef": {"name": identity}}] if identity else [],
         "volumeMounts": [
             {"name": name, "mountPath": _MOUNTS[name], "readOnly": name not in ("work", "tmp")}
@@ -98,7 +98,7 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock: 
     if job.operation is not Operation.PLAN:
         pod_metadata["annotations"] = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
     return {
-        "metadata": metadata | {"annotations": _annotate(job, history)},
+        "metadata": metadata | {"annotations": _make_job_annotations(job, history)},
         "spec": {
             "backoffLimit": 0,
             "activeDeadlineSeconds": get_deadline_seconds(scope),
@@ -122,11 +122,12 @@ def _build_init_container(scope: Scope) -> Object:
 
 
 def _is_guarded(scope: Scope, job: Job) -> bool:
+    """Return whether the runner must check the Terraform plan before it applies it."""
     is_cluster_apply = job.operation is Operation.APPLY and scope.target.kind == CLUSTER
     return is_cluster_apply or bool(job.approval_hash)
 
 
-def _annotate(job: Job, history: History) -> dict[str, str]:
+def _make_job_annotations(job: Job, history: History) -> dict[str, str]:
     is_apply, vanished = job.operation is Operation.APPLY, history.vanished
     return format_annotations(
         {
@@ -143,7 +144,7 @@ def _annotate(job: Job, history: History) -> dict[str, str]:
     )
 
 
-def _list_flags(scope: Scope, job: Job, image: str, stale_lock: str) -> list[str]:
+def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock: str) -> list[str]:
     is_guarded = _is_guarded(scope, job)
     options = {
         "op": job.operation,
@@ -171,7 +172,7 @@ def _list_flags(scope: Scope, job: Job, image: str, stale_lock: str) -> list[str
     ]
 
 
-def _list_variables(scope: Scope) -> list[Object]:
+def _list_environment_variables(scope: Scope) -> list[Object]:
     fixed = {
         "TF_IN_AUTOMATION": "1",
         "TF_INPUT": "0",

@@ -140,6 +140,7 @@ def _parse_job(document: Object) -> Job:
 
 
 def _parse_run(job: Job, end: Object, pod: Object | None) -> Run:
+    """Return a finished Job's result from its final condition and its pod's termination message."""
     statuses = get_field(pod, "status", "containerStatuses") or ()
     container: Object = next((status for status in statuses if status["name"] == CONTAINER), {})
     state, image = container.get("state", {}), container.get("imageID", "")

@@ -68,7 +68,9 @@ class Manager:
         version, failures = "", 0
         while True:
             try:
-                version = await self._client.watch(kind, version, partial(self._notify, kind))
+                version = await self._client.watch(
+                    kind, version, partial(self._enqueue_affected_targets, kind)
+                )
                 failures = 0
             except (ForetellError, ValueError) as error:
                 version, failures = "", failures + 1
@@ -77,7 +79,8 @@ class Manager:
                     _log.warning("watch.failed", kind=kind, error=str(error))
             await asyncio.sleep(_RETRIES.compute_delay(failures))
 
-    def _notify(self, kind: str, metadata: Object) -> None:
+    def _enqueue_affected_targets(self, kind: str, metadata: Object) -> None:
+        """Enqueue the targets that are, own, or depend on the changed object."""
         namespace, name = metadata["namespace"], metadata["name"]
         # Each reconcile subscribes again.
         targets = self._subscribers.pop((kind, namespace, name), set())
@@ -113,6 +116,7 @@ class Manager:
                 self._timers[target] = loop.call_later(delay.total_seconds(), self._enqueue, target)
 
     async def _try_reconcile(self, target: Target) -> timedelta | None:
+        """Reconcile, and return the delay until the next time. On an error, log and back off."""
         try:
             delay = await self.reconcile(target)
         except Conflict as error:

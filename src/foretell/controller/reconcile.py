@@ -69,7 +69,7 @@ class _Reconcile:
         scope = self.scope
         await self._record_results()
         state = await storage.read_state(scope)
-        situation = await self._add_inputs(await self._observe(state))
+        situation = await self._add_inputs(await self._read_situation(state))
         decision = decide(situation)
         metrics.DECISIONS.labels(
             scope.target.kind, decision.operation or "none", decision.reason
@@ -91,25 +91,27 @@ class _Reconcile:
         situation = replace(situation, plan=self.plans.live)
         await self.store.annotate(self.plans.live)
         await write_target_status(scope, situation, self.jobs, self.blocker)
-        await self._mark_last_job()
+        await self._clean_up_last_job()
         return _RETRY_START_AFTER if job and not situation.history.active else decision.wait_for
 
     async def _record_results(self) -> None:
+        """Save a finished Job's result, update the plans, and delete a Job that can't start."""
         active = self.store.record.history.active
         run = await self.jobs.read_run(active) if active else None
         await self.plans.sync(run, is_manual=self.is_manual)
         if run:
-            await self._mark_last_job()  # a crash may have left the previous Job unmarked
-            await self._commit_run(run)
+            await self._clean_up_last_job()  # a crash may have left the previous Job unmarked
+            await self._save_job_result(run)
         if (job := self.jobs.unfinished) and await self.jobs.is_stuck(job):
             await self.store.save(self.store.record.cancel_job(self.jobs.last_attempt))
             await self.jobs.delete(job.name)
 
-    async def _mark_last_job(self) -> None:
+    async def _clean_up_last_job(self) -> None:
+        """Delete the last finished Job's Secret, and annotate the Job with its result."""
         if run := self.store.record.history.last_run:
             await self.jobs.mark_bookkept(run)
 
-    async def _commit_run(self, run: Run) -> None:
+    async def _save_job_result(self, run: Run) -> None:
         scope, job, record = self.scope, run.job, self.store.record.add_run(run)
         event = describe_run(scope.target, run, self.plans.live)
         await scope.emit(event, job.name, self.jobs.documents.get(job.name))
@@ -123,7 +125,8 @@ class _Reconcile:
             metrics.JOB_ERRORS.labels(scope.target.kind, run.error.get("kind", "unknown")).inc()
         _log.info("job.finished", job=job.name, outcome=str(run.outcome))
 
-    async def _observe(self, state: Object | None) -> Situation:
+    async def _read_situation(self, state: Object | None) -> Situation:
+        """Collect the target's settings, state and Job history for `decide`, without inputs."""
         scope, history = self.scope, self.store.record.history
         # After a crash, there can be a Job that the record doesn't have.
         active = history.active or self.jobs.unfinished
@@ -146,6 +149,7 @@ class _Reconcile:
         )
 
     async def _add_inputs(self, situation: Situation) -> Situation:
+        """Return `situation` with hashes of the Terraform inputs. On failure, set `blocker`."""
         record = self.store.record
         try:
             # When a target is deleted, the sources of its inputs are often gone already.
@@ -246,7 +250,8 @@ class _Reconcile:
         _log.info("job.created", job=job.name, plan=job.plan)
 
     async def _finalize(self, situation: Situation) -> None:
-        await self._mark_last_job()
+        """Delete or retain the Terraform state of a deleted target, and remove its finalizer."""
+        await self._clean_up_last_job()
         if situation.should_retain:
             await storage.release_state(self.scope)
         else:
@@ -257,6 +262,7 @@ class _Reconcile:
     async def _update_metadata(
         self, situation: Situation, *, blocks_move: bool, has_finalizer: bool = True
     ) -> None:
+        """Set or remove the finalizer, and the annotation that blocks `clusterctl move`."""
         scope, metadata = self.scope, self.scope.document["metadata"]
         finalizers = current = metadata.get("finalizers")
         if not situation.is_paused:  # `clusterctl move` removes the finalizer to delete the target

@@ -48,6 +48,7 @@ async def write_target_status(
 
 
 async def _load_exports(scope: Scope, should_warn: bool) -> Any:
+    """Return the Terraform output `exports`, or None unless it's an object of at most 64 KiB."""
     exports = await read_exports(scope)
     if isinstance(exports, dict) and len(json.dumps(exports)) <= _MAX_EXPORTS_BYTES:
         return exports

@@ -101,6 +101,7 @@ class Record:
         return {f"captf.io/{name}": value or None for name, value in values.items()}
 
     def _format_pending_exports(self) -> str:
+        """Return JSON about a change of the cluster's exports whose apply was stopped, or ""."""
         run, applied = self.history.stopped, self.history.applied
         if run is None or run.job.exports_hash == (applied.exports_hash if applied else ""):
             return ""
@@ -159,11 +160,11 @@ class RecordStore:
     async def adopt(self, *, is_protected: bool) -> None:
         """Make the target the owner of the Secret, and add or remove the finalizer."""
         if self._secret:
-            self._secret = await _adopt(self._scope, self._secret, is_protected=is_protected)
+            self._secret = await _adopt_secret(self._scope, self._secret, is_protected=is_protected)
 
     async def delete(self) -> None:
         if self._secret:
-            await _delete(self._scope, self._secret)
+            await _remove_finalizer_and_delete(self._scope, self._secret)
 
 
 async def ensure_plan_key(scope: Scope) -> None:
@@ -219,7 +220,7 @@ async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
     used = _count_used_chunks(chunks) if any(map(is_terminating, chunks[1:])) else len(chunks)
     changes = {"annotations": {_INPUTS_HASH: inputs_hash}} if inputs_hash else {}
     for index in reversed(range(len(chunks))):  # `is_adopted` checks only the first chunk
-        await _adopt(scope, chunks[index], is_protected=index < used, **changes)
+        await _adopt_secret(scope, chunks[index], is_protected=index < used, **changes)
 
 
 async def release_state(scope: Scope) -> None:
@@ -231,7 +232,7 @@ async def release_state(scope: Scope) -> None:
 
 async def delete_state(scope: Scope) -> None:
     for chunk in reversed(await _list_chunks(scope)):  # a gap would hide the later chunks
-        await _delete(scope, chunk)
+        await _remove_finalizer_and_delete(scope, chunk)
 
 
 async def read_exports(scope: Scope) -> Any:
@@ -277,14 +278,17 @@ def _count_used_chunks(chunks: list[Object]) -> int:
     return len(chunks)
 
 
-async def _adopt(scope: Scope, secret: Object, *, is_protected: bool, **changes: Any) -> Object:
+async def _adopt_secret(
+    scope: Scope, secret: Object, *, is_protected: bool, **changes: Any
+) -> Object:
+    """Make the target the Secret's owner. It has the finalizer only if `is_protected`."""
     if not scope.owns(secret):
         changes["ownerReferences"] = [make_owner_reference(scope.document)]
     finalizers = make_finalizers(secret, is_protected=is_protected)
     return await _update_metadata(scope, secret, finalizers=finalizers, **changes)
 
 
-async def _delete(scope: Scope, secret: Object) -> None:
+async def _remove_finalizer_and_delete(scope: Scope, secret: Object) -> None:
     await _update_metadata(scope, secret, finalizers=make_finalizers(secret, is_protected=False))
     await scope.client.delete(secret)
 

@@ -78,7 +78,7 @@ def encode_canonically(value: object) -> bytes:
     Raises TypeError for other types, and for a mapping's key that isn't text.
     """
     chunks: list[bytes] = []
-    _append_value(chunks, value)
+    _append_encoded(chunks, value)
     return b"".join(chunks)
 
 
@@ -88,17 +88,17 @@ def _encode_message(scheme: str, parts: tuple[object, ...]) -> bytes:
     return encode_canonically((scheme, *parts))
 
 
-def _append_value(chunks: list[bytes], value: object) -> None:
+def _append_encoded(chunks: list[bytes], value: object) -> None:
     match value:
         case Mapping():
             chunks.append(b"m%d:" % len(value))
             for key, member in sorted(value.items(), key=_encode_key):
-                chunks.append(_add_length(b"s", _encode_utf8(key)))
-                _append_value(chunks, member)
+                chunks.append(_prefix_tag_and_length(b"s", _encode_utf8(key)))
+                _append_encoded(chunks, member)
         case list() | tuple():
             chunks.append(b"l%d:" % len(value))
             for member in value:
-                _append_value(chunks, member)
+                _append_encoded(chunks, member)
         case _:
             chunks.append(_encode_scalar(value))
 
@@ -110,20 +110,20 @@ def _encode_scalar(value: object) -> bytes:
         case bool():  # before int, which it is a subclass of
             return b"t" if value else b"f"
         case str():
-            return _add_length(b"s", _encode_utf8(value))
+            return _prefix_tag_and_length(b"s", _encode_utf8(value))
         case int():
-            return _add_length(b"#", int.__repr__(value).encode())
+            return _prefix_tag_and_length(b"#", int.__repr__(value).encode())
         case float():
-            return _add_length(b"#", float.__repr__(value).encode())
+            return _prefix_tag_and_length(b"#", float.__repr__(value).encode())
         case Decimal():
-            return _add_length(b"#", str(value).encode())
+            return _prefix_tag_and_length(b"#", str(value).encode())
         case bytes():
-            return _add_length(b"b", value)
+            return _prefix_tag_and_length(b"b", value)
         case _:
             raise TypeError(f"cannot encode a value of type {_describe_type(value)}")
 
 
-def _add_length(tag: bytes, payload: bytes) -> bytes:
+def _prefix_tag_and_length(tag: bytes, payload: bytes) -> bytes:
     return b"%b%d:%b" % (tag, len(payload), payload)
 
 

@@ -102,6 +102,7 @@ class SharedChange:
         return header, [(remove_context(hunk), hunk) for hunk in hunks]
 
     def _subtract_hunks(self, other: "SharedChange") -> str:
+        """Return this change's diff without the hunks that `other` also has."""
         header, hunks = self._hunks
         other_hunks = dict(other._hunks[1])
         return header + "".join(hunk for key, hunk in hunks if key not in other_hunks)
@@ -180,9 +181,11 @@ class Edit:
         objects = [pair for pair in differences if rank_danger(pair[0]) < RANKS[Impact.NONE]]
         if not differences:
             return "the common edit" if self.common else describe_changes(row)
-        (change, prefix), *others = objects or differences
-        similar = sum((other.summary, word) == (change.summary, prefix) for other, word in others)
-        count = len(others)
+        (change, prefix), *other_changes = objects or differences
+        similar = sum(
+            (other.summary, word) == (change.summary, prefix) for other, word in other_changes
+        )
+        count = len(other_changes)
         if similar and change.summary and not change.hook_phases:
             change = replace(change, name=f"{change.name} and {similar} more")
             count -= similar
@@ -230,14 +233,14 @@ def describe_edits(edits: Sequence[Edit]) -> str:
         sizes[edit.group] += len(edit.targets)
     changed = [len(edit.targets) for edit in edits if edit.group is Group.CHANGED]
     same = max(changed, default=0)
-    others = "get another one" if len(changed) == 2 else "get other edits"
+    verb_phrase = "get another one" if len(changed) == 2 else "get other edits"
     has_common = same > 1
     parts = (
         (same if has_common else 0, "gets the same edit", "get the same edit"),
         (
             sizes[Group.CHANGED] - (same if has_common else 0),
             "gets another one" if has_common else "changes",
-            others if has_common else "get an edit of their own",
+            verb_phrase if has_common else "get an edit of their own",
         ),
         (sizes[Group.UNCHANGED], "doesn't change", "don't change"),
         (sizes[Group.ERRORED], "has an error", "have errors"),
@@ -266,6 +269,7 @@ def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[Share
 
 
 def _list_changes(row: TargetRollup) -> Iterator[ResourceChange]:
+    """Yield a target's changed objects. A diff that lists no objects counts as one change."""
     for result in row.results:
         yield from result.resources
         # A program may print a text although nothing changes.
@@ -287,6 +291,7 @@ def _list_changes(row: TargetRollup) -> Iterator[ResourceChange]:
 
 
 def _has_unlisted_changes(row: TargetRollup) -> bool:
+    """Return whether a target may have changes that neither a diff nor an object shows."""
     return any(
         result.suppressed or not (result.has_changes is False or result.diff or result.resources)
         for result in row.results
@@ -296,7 +301,7 @@ def _has_unlisted_changes(row: TargetRollup) -> bool:
 def _make_edit(
     rows: Sequence[TargetRollup], changes: list[SharedChange], common: list[SharedChange]
 ) -> Edit:
-    """Compare `changes` with those of the common edit, and set the baselines."""
+    """Return the edit that `rows` share, split into common, special and missing changes."""
     in_both = set() if changes is common else set(changes).intersection(common)
     special = [shared for shared in changes if shared not in in_both]
     absent = [] if changes is common else [shared for shared in common if shared not in in_both]
@@ -318,10 +323,12 @@ def _make_edit(
 
 
 def _rank_difference(shared: SharedChange) -> float:
+    """Rank the part of a change that differs from its baseline. Lower is more dangerous."""
     return rank_danger(shared.difference)
 
 
 def _identify_object(shared: SharedChange) -> Hashable:
+    """Return a key that is equal for the same action on the same object, in any namespace."""
     return shared.change.kind, shared.change.name, shared.change.hook_phases, shared.change.action
 
 

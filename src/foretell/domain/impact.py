@@ -253,6 +253,7 @@ def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ())
 
 
 def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> Impact:
+    """Return the most dangerous impact that the change's tags, kind and fields imply."""
     if KEPT in change.tags or any(tag.startswith(RECREATE) for tag in change.tags):
         return Impact.RECREATION
     if change.kind == "Service" and "\n+  type: LoadBalancer\n" in change.diff:
@@ -300,11 +301,12 @@ def _summarize_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> 
     ranks = [RANKS[_classify_field(field, kind_impact)] for field in fields]
     worst = fields[ranks.index(min(ranks))]
     count = sum(rank < RANKS[Impact.METADATA] for rank in ranks) or len(fields)
-    others = f" and {count - 1} more" if count > 1 else ""
-    return _format_field(worst).replace(f"image {change.name} ", "image ") + others
+    suffix = f" and {count - 1} more" if count > 1 else ""
+    return _describe_field_change(worst).replace(f"image {change.name} ", "image ") + suffix
 
 
-def _format_field(field: FieldChange) -> str:
+def _describe_field_change(field: FieldChange) -> str:
+    """Return a phrase such as `replicas 2 → 3`, or `NAME changes` if values can't be shown."""
     path = _ELEMENT_NAME.sub("", field.path)
     name = _shorten_path(path)
     before, after = _shorten_value(field.before), _shorten_value(field.after)

@@ -514,8 +514,10 @@ def update_commit_history(
     commits: Sequence[PlannedCommit], latest: PlannedCommit
 ) -> tuple[PlannedCommit, ...]:
     """Return the commits to store: `latest`, and the newest other one."""
-    others = [other for other in commits if not _is_same_commit(other.commit, latest.commit)]
-    return (latest, *others[:1])
+    earlier_commits = [
+        other for other in commits if not _is_same_commit(other.commit, latest.commit)
+    ]
+    return (latest, *earlier_commits[:1])
 
 
 def compare_commits(commits: Sequence[PlannedCommit]) -> PushChanges | None:
@@ -538,7 +540,8 @@ def _is_same_commit(left: str, right: str) -> bool:
 
 
 def _digest_target(row: TargetRollup, commit: str) -> str:
-    kinds = [_get_kind_content(result) for result in row.results]
+    """Return a short digest of a target's status, diffs and verdicts, to compare two plans."""
+    kinds = [_make_result_key(result) for result in row.results]
     verdicts = [
         (
             verdict.policy,
@@ -554,7 +557,8 @@ def _digest_target(row: TargetRollup, commit: str) -> str:
     return value.partition(":")[2][:_DIGEST_DIGITS]
 
 
-def _get_kind_content(result: KindState) -> tuple[object, ...]:
+def _make_result_key(result: KindState) -> tuple[object, ...]:
+    """Return the parts of a result that tell whether it changed between two plans."""
     # The hash may be keyed, so it can differ for equal content. Prefer the diff.
     content = result.diff if result.diff is not None else result.content_hash
     return (result.kind, result.has_changes, content)

@@ -126,6 +126,7 @@ def _is_selected(
     request: PlanRequest,
     matches: Matches,
 ) -> bool:
+    """Return whether both the environment's and the request's selector match the resource."""
     scope = {
         "deployment": description,
         "environment": environment.describe(),
@@ -194,6 +195,7 @@ def pair_agents(
 
 
 def _find_counterpart(agent: AgentSpec, others: Sequence[AgentSpec]) -> AgentSpec | None:
+    """Return the agent in `others` with the same type and name, or else type and config."""
     same_name = (other for other in others if (other.name, other.type) == (agent.name, agent.type))
     return next(same_name, None) or next((o for o in others if _has_same_config(agent, o)), None)
 

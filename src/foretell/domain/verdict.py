@@ -166,6 +166,7 @@ def build_rule_input(context: DispatchContext, kinds: Mapping[str, KindDocument]
 
 
 def _describe_kind(document: KindDocument) -> dict[str, Any]:
+    """Return one kind of result, such as the manifests, as policy rules receive it."""
     return {
         "current": document.current,
         "proposed": document.proposed,

@@ -195,6 +195,7 @@ class _TargetBuilder:
         return divided
 
     def _build_target(self, head: Target | None, base: Target | None) -> PlannedTarget:
+        """Combine a target's proposed (`head`) and current (`base`) definition for the plan."""
         target = head or base
         assert target is not None, "a target is in the head or in the base"
         if head is None:
@@ -213,17 +214,18 @@ class _TargetBuilder:
     def _build_invocations(
         self, head: Target | None, base: Target | None
     ) -> tuple[PlannedInvocation, ...]:
+        """Return an invocation for each of the target's agents, or one that says why not."""
         try:
             pairs = self._pair_agents(head, base)
         except InvalidRequest as error:
-            return (self._settle_without_agent(Status.ERRORED, "rejected", error.message),)
+            return (self._make_agentless_invocation(Status.ERRORED, "rejected", error.message),)
         if not pairs:
             message = "no job agent matches"
-            return (self._settle_without_agent(Status.UNSUPPORTED, "", message),)
+            return (self._make_agentless_invocation(Status.UNSUPPORTED, "", message),)
         return tuple(self._build_invocation(pair, head, base) for pair in pairs)
 
     def _pair_agents(self, head: Target | None, base: Target | None) -> tuple[AgentPair, ...]:
-        """Return the target's agents. Between two revisions, their names may change."""
+        """Pair the target's agents in the proposed inventory with those in the current one."""
         before = self._base.select_agents(base) if self._base and base else ()
         if head is None:
             return tuple(AgentPair(None, agent) for agent in before)
@@ -232,7 +234,10 @@ class _TargetBuilder:
             return tuple(AgentPair(agent, agent) for agent in agents)
         return pair_agents(agents, before) if agents else ()
 
-    def _settle_without_agent(self, status: Status, reason: str, message: str) -> PlannedInvocation:
+    def _make_agentless_invocation(
+        self, status: Status, reason: str, message: str
+    ) -> PlannedInvocation:
+        """Return an already finished invocation for a target that no agent can plan."""
         id = InvocationId(self._ids.new())
         return PlannedInvocation(id, NO_AGENT, timedelta(0), None, status, reason, message)
 
@@ -288,6 +293,7 @@ class _TargetBuilder:
         return self._basis.deployment.plan.timeout or (agent.timeout if agent else timedelta(0))
 
     def _build_proposed_side(self, spec: AgentSpec | None, head: Target | None) -> Side | None:
+        """Return the agent's input for the proposed version; None if target or agent is removed."""
         if head is None or spec is None:
             return None
         request = self._plan.request
@@ -299,6 +305,7 @@ class _TargetBuilder:
     def _build_current_side(
         self, spec: AgentSpec | None, head: Target | None, base: Target | None
     ) -> Side | None:
+        """Return the input to compare with: the base revision, or else the deployed version."""
         if spec is None:
             return None
         if self._basis.base is None:
@@ -309,6 +316,7 @@ class _TargetBuilder:
         return self._base.scope.build_side(base, spec, Version(source.revision if source else ""))
 
     def _build_deployed_side(self, spec: AgentSpec, head: Target | None) -> Side | None:
+        """Return the agent's input for the version recorded as deployed, or None."""
         if head is None:
             return None
         deployed = self._basis.deployed.get((head.environment.id, head.resource.id))

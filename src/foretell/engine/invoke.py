@@ -100,7 +100,7 @@ async def ask_agent(agents: Agents, clock: Clock, invocation: Invocation) -> Ans
             f"agent's `type`, or install its plug-in. Installed: {installed}"
         )
         return Settled(Status.UNSUPPORTED, "", message)
-    if ended := _check_ended(invocation, clock.now()):
+    if ended := _fail_if_stopped_or_overdue(invocation, clock.now()):
         await abandon_invocation(agents, invocation)
         return ended
     deadline = asyncio.timeout(_compute_time_left(invocation, clock).total_seconds())
@@ -114,7 +114,7 @@ async def ask_agent(agents: Agents, clock: Clock, invocation: Invocation) -> Ans
     except Exception as error:
         if deadline.expired():
             await abandon_invocation(agents, invocation)
-            return _make_timeout(invocation)
+            return _make_timeout_status(invocation)
         # Report only the type, because the error's text may contain secrets.
         message = f"the agent failed with {type(error).__name__}, which is a bug in the agent"
         return Settled(Status.ERRORED, "internal", message)
@@ -134,7 +134,7 @@ def _make_attempt_context(invocation: Invocation) -> DispatchContext:
     return replace(invocation.context, attempt=invocation.attempts)
 
 
-def _check_ended(invocation: Invocation, now: datetime) -> Settled | None:
+def _fail_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> Settled | None:
     """Return an errored status if the plan was stopped or the deadline has passed, else None."""
     if invocation.plan_status is not PlanStatus.COMPUTING:
         reason = invocation.plan_reason or PlanReason.CANCELED
@@ -142,11 +142,11 @@ def _check_ended(invocation: Invocation, now: datetime) -> Settled | None:
         return Settled(Status.ERRORED, reason, f"the plan was {verb} before the agent answered")
     if now >= invocation.compute_deadline(now):
         # This attempt is counted already, but the agent isn't asked.
-        return _make_timeout(replace(invocation, attempts=invocation.attempts - 1))
+        return _make_timeout_status(replace(invocation, attempts=invocation.attempts - 1))
     return None
 
 
-def _make_timeout(invocation: Invocation) -> Settled:
+def _make_timeout_status(invocation: Invocation) -> Settled:
     seconds = int(invocation.timeout.total_seconds())
     attempts = f"{invocation.attempts} attempt{'' if invocation.attempts == 1 else 's'}"
     last_error = f". Last error: {invocation.message}" if invocation.message else ""
@@ -156,6 +156,7 @@ def _make_timeout(invocation: Invocation) -> Settled:
 
 
 async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Answer:
+    """Call `agent.plan`, and return its results, a final status, or when to poll again."""
     outcome: object = await agent.plan(_make_attempt_context(invocation), invocation.state)
     match outcome:
         case Pending():

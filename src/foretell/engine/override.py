@@ -108,7 +108,7 @@ async def _read_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanRepor
 
 
 def _find_denials(report: PlanReport, request: OverrideRequest) -> list[_TargetVerdict]:
-    """Return the requested denials. There is at least one, and all are of one rule."""
+    """Return the denials that the request overrides: at least one, all of the same rule."""
     rows = _find_targets(report, request.target)
     verdicts = [
         _TargetVerdict(row, verdict)
@@ -119,11 +119,13 @@ def _find_denials(report: PlanReport, request: OverrideRequest) -> list[_TargetV
     if not verdicts:
         rules = sorted({verdict.rule for row in rows for verdict in row.verdicts})
         listed = ", ".join(rules[:20]) or "none"
-        raise _make_error("rule", f"the plan has no rule {request.rule!r}; rules: {listed}")
+        raise _make_field_error("rule", f"the plan has no rule {request.rule!r}; rules: {listed}")
     policies = sorted({entry.verdict.policy for entry in verdicts})
     if len(policies) > 1:
         names = ", ".join(policies)
-        raise _make_error("policy", f"several policies have this rule, select one of them: {names}")
+        raise _make_field_error(
+            "policy", f"several policies have this rule, select one of them: {names}"
+        )
     denials = [entry for entry in verdicts if entry.can_be_overridden]
     if not denials:
         raise Conflict(_explain_no_denial([entry.verdict for entry in verdicts]))
@@ -146,10 +148,10 @@ def _find_targets(report: PlanReport, target: str) -> list[TargetRollup]:
     rows = [row for row in report.targets if not target or row.target.has_name(target)]
     if target and not rows:
         listed = ", ".join(row.target.ref for row in report.targets[:10]) or "none"
-        raise _make_error("target", f"this plan has no target {target!r}; targets: {listed}")
+        raise _make_field_error("target", f"this plan has no target {target!r}; targets: {listed}")
     if target and len(rows) > 1:
         target_ids = ", ".join(row.target.id for row in rows)
-        raise _make_error(
+        raise _make_field_error(
             "target", f"several targets have the name {target!r}, use an id: {target_ids}"
         )
     return rows
@@ -208,5 +210,5 @@ def _summarize_override(
     )
 
 
-def _make_error(field: str, message: str) -> InvalidRequest:
+def _make_field_error(field: str, message: str) -> InvalidRequest:
     return InvalidRequest(message, [Problem("body", field, message)])

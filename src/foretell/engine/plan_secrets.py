@@ -92,6 +92,7 @@ def withhold_values(report: PlanReport) -> PlanReport:
 
 
 def _withhold_target(target: TargetState, write_note: Callable[[str], str]) -> TargetState:
+    """Return the target with a placeholder for each text that may contain a secret."""
     invocations = (
         replace(
             invocation,
@@ -105,6 +106,7 @@ def _withhold_target(target: TargetState, write_note: Callable[[str], str]) -> T
 
 
 def _withhold_result(result: KindState, write_note: Callable[[str], str]) -> KindState:
+    """Return the result with notes in place of its diffs, and random-looking names masked."""
     changes = tuple(
         replace(
             change,
@@ -128,6 +130,7 @@ def _mask_random_words(text: str) -> str:
 
 
 def _withhold_verdict(verdict: Verdict) -> Verdict:
+    """Return the verdict with placeholders for its messages, which may contain secrets."""
     return replace(
         verdict,
         denials=(Denial(WITHHELD),) * len(verdict.denials),

@@ -154,6 +154,7 @@ def find_referring_deployments(
 
 
 def _refers_directly(deployment: Deployment, repository: Repository) -> bool:
+    """Return whether the deployment's own labels or agent config name the repository."""
     owner, repo = (str(deployment.metadata.get(key, "")) for key in (OWNER_LABEL, REPO_LABEL))
     has_labels = (owner.lower(), repo.lower()) == (repository.owner, repository.name)
     return has_labels or refers_to(deployment.job_agent_config, repository)
@@ -250,6 +251,7 @@ class _TemplatedAddresses:
         return False
 
     def _build_sides(self, deployment: Deployment, agents: Sequence[AgentSpec]) -> Iterator[Side]:
+        """Yield the agent's input for each target and agent that may refer to the repository."""
         if not agents:
             return
         scope = Scope(deployment, self.matches)
@@ -258,9 +260,10 @@ class _TemplatedAddresses:
             deployment, environments, resources, _ANY_TARGET, self.matches
         ):
             for agent in select_agents(deployment, target, agents, self.matches):
-                if self._is_candidate(deployment, target) or agent.id in self.candidate_ids:
+                if self._mentions_repository(deployment, target) or agent.id in self.candidate_ids:
                     yield scope.build_side(target, agent, _ANY_VERSION)
 
-    def _is_candidate(self, deployment: Deployment, target: Target) -> bool:
+    def _mentions_repository(self, deployment: Deployment, target: Target) -> bool:
+        """Return whether the deployment, environment or resource contains the repository's name."""
         ids = (deployment.id, target.environment.id, target.resource.id)
         return any(id in self.candidate_ids for id in ids)

@@ -38,7 +38,7 @@ async def reuse_results(
     # If one of them fails this time, the next retry must still repeat it.
     await tx.forbid_reuse([successor.id for successor in repeated.values() if successor])
     jobs = {}
-    for earlier in _select_candidates(earlier_targets, plan.request.retry_target):
+    for earlier in _select_reuse_candidates(earlier_targets, plan.request.retry_target):
         invocation = successors[earlier.id] if earlier.id in reusable_ids else None
         if invocation and (job := await _copy_result(tx, earlier_id, earlier, invocation, now)):
             jobs[invocation.id] = job
@@ -73,7 +73,7 @@ async def _has_same_secrets(
     return stored is None or _digest_input(stored.context) == _digest_input(successor.context)
 
 
-def _select_candidates(
+def _select_reuse_candidates(
     targets: Sequence[TargetState], retry_target: TargetId | None
 ) -> list[InvocationState]:
     """Return the completed invocations, and those whose error differs from `retry_target`'s."""
@@ -115,4 +115,5 @@ async def _copy_result(
 
 
 def _digest_input(context: DispatchContext) -> str:
+    """Return a digest of the agent's input, without the ids that differ in every plan."""
     return digest("input1", asdict(context) | {"invocation_id": "", "plan_id": ""})

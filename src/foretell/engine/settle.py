@@ -55,12 +55,14 @@ async def _save_completed_plan(tx: Tx, plan: Plan) -> bool:
     """Save the completed plan with its JSON, which readers get unchanged."""
     report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
-    push = await _compare_push(tx, plan, report)
+    push = await _compare_with_previous_commit(tx, plan, report)
     final = replace(report, status=plan.status, completed_at=plan.completed_at, push=push)
     return await tx.complete_plan(plan, await asyncio.to_thread(encode_report, final), push)
 
 
-async def _compare_push(tx: Tx, plan: Plan, report: PlanReport) -> PushChanges | None:
+async def _compare_with_previous_commit(
+    tx: Tx, plan: Plan, report: PlanReport
+) -> PushChanges | None:
     """Compare with the previous plan of the pull request, if that planned another commit."""
     key = make_supersede_key(plan.deployment_id, plan.request)
     if key is None or plan.request.github is None:

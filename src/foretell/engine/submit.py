@@ -81,10 +81,12 @@ async def _save_plan(store: Store, limits: PlanLimits, submission: Submission, p
     """Save and return the plan, or return the existing one of the same id or idempotency key."""
     body = _digest_body(plan.request)
     async with store.begin() as tx:
-        if existing := await _find_existing(tx, submission, body) or await tx.get_plan(plan.id):
+        if existing := await _find_by_idempotency_key(tx, submission, body) or await tx.get_plan(
+            plan.id
+        ):
             return existing
-        await _check_usage(tx, plan, limits)
-        await _supersede(tx, plan, limits.retention)
+        await _check_plan_limits(tx, plan, limits)
+        await _supersede_older_plans(tx, plan, limits.retention)
         await tx.insert_plan(plan, idempotency_key=submission.idempotency_key, body_digest=body)
         await tx.enqueue([Job(Step.FAN_OUT, plan.id), *make_first_report_job(plan)])
     return plan
@@ -122,7 +124,8 @@ def _digest_body(request: PlanRequest) -> str:
     return digest("body1", asdict(replace(request, webhook=WebhookContext())))
 
 
-async def _find_existing(tx: Tx, submission: Submission, body_digest: str) -> Plan | None:
+async def _find_by_idempotency_key(tx: Tx, submission: Submission, body_digest: str) -> Plan | None:
+    """Return the plan with the same key, or None. Raises InvalidRequest if its body differs."""
     key = submission.idempotency_key
     if key is None:
         return None
@@ -137,7 +140,8 @@ async def _find_existing(tx: Tx, submission: Submission, body_digest: str) -> Pl
     return plan
 
 
-async def _check_usage(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
+async def _check_plan_limits(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
+    """Raise RateLimited if the deployment or workspace has too many recent or running plans."""
     since = plan.created_at - _WINDOW
     usage = await tx.count_plans(plan.workspace_id, plan.deployment_id, since)
     deployment, workspace = "in this deployment", "in this workspace"
@@ -151,7 +155,8 @@ async def _check_usage(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
             raise RateLimited(f"limit reached: {limit} plans {unit}. Try again later", _RETRY_AFTER)
 
 
-async def _supersede(tx: Tx, plan: Plan, retention: timedelta) -> None:
+async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> None:
+    """Stop earlier plans of the same pull request and selectors, and schedule their expiry."""
     key = make_supersede_key(plan.deployment_id, plan.request)
     if key is None:
         return

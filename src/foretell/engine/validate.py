@@ -92,16 +92,19 @@ async def evaluate_rules(
     Errors of the rule engine propagate.
     """
     valid_rules = [rule for rule in rules if not rule.error]
-    verdicts = iter(await _evaluate(validator, valid_rules, document) if valid_rules else ())
+    verdicts = iter(
+        await _call_rule_engine(validator, valid_rules, document) if valid_rules else ()
+    )
     return tuple(
         make_errored_verdicts([rule], rule.error)[0] if rule.error else next(verdicts)
         for rule in rules
     )
 
 
-async def _evaluate(
+async def _call_rule_engine(
     validator: Validator, rules: Sequence[Rule], document: JsonObject
 ) -> tuple[Verdict, ...]:
+    """Return the engine's verdicts, or errored ones if they don't match `rules` one to one."""
     verdicts = tuple(await validator.evaluate(rules, document))
     evaluated = [(verdict.policy, verdict.rule) for verdict in verdicts]
     if evaluated != [(rule.policy, rule.name) for rule in rules]:

@@ -72,6 +72,7 @@ def _select_fields(value: Any, fields: Collection[str]) -> Any:
 
 
 def _read_addresses(config: JsonObject, fields: Collection[str]) -> set[tuple[str, str]]:
+    """Return the (path, value) pairs of `fields`, with the revision removed from URLs."""
     return {
         (path, str(value).partition(_REVISION)[0] if path.endswith(".url") else str(value))
         for path, value in _flatten(_select_fields(config, fields))
@@ -79,6 +80,7 @@ def _read_addresses(config: JsonObject, fields: Collection[str]) -> set[tuple[st
 
 
 def _flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield each scalar in nested maps and lists with its path, such as `a.b[0]`."""
     if isinstance(value, Mapping):
         for key, item in value.items():
             yield from _flatten(item, f"{path}.{key}" if path else key)

@@ -74,7 +74,8 @@ class ConfigReader(Generic[M]):
             return plain_secrets + [
                 field_error
                 for field_error in describe_field_errors(error, self._model)
-                if field_error.path not in paths and _is_certain(field_error, config, partial)
+                if field_error.path not in paths
+                and _is_definite_error(field_error, config, partial)
             ]
         return plain_secrets
 
@@ -101,6 +102,7 @@ class ConfigReader(Generic[M]):
         return revealed
 
     async def _render(self, side: Side, tools: AgentTools, workspace_id: WorkspaceId) -> Revealed:
+        """Render the config with real secrets in connection keys, and placeholders elsewhere."""
         config = _SideConfig(side, tools, self._version_keys)
         for_connections = Placeholders.make_for_connections(tools.secrets)
         for_renderers = Placeholders.make_for_renderers(tools.secrets, tools.key, workspace_id)
@@ -108,8 +110,10 @@ class ConfigReader(Generic[M]):
         connections = for_connections.restore(
             await config.render(for_connections, lambda key: key in self._connection_keys), restored
         )
-        others = await config.render(for_renderers, lambda key: key not in self._connection_keys)
-        value = config.restore_literals(connections | others)
+        renderer_config = await config.render(
+            for_renderers, lambda key: key not in self._connection_keys
+        )
+        value = config.restore_literals(connections | renderer_config)
         credentials = {_get_value(value, path) for path in self._secrets}
         restored |= {secret for secret in credentials if isinstance(secret, str) and secret}
         return Revealed(value, frozenset(restored), for_renderers.used)
@@ -138,7 +142,7 @@ def is_unresolved(value: Any) -> bool:
     return isinstance(value, str) and any(mark in value for mark in _TEMPLATE_MARKS)
 
 
-def _is_certain(error: FieldError, config: JsonObject, partial: bool) -> bool:
+def _is_definite_error(error: FieldError, config: JsonObject, partial: bool) -> bool:
     """Return whether the error remains however templates render and other layers are merged."""
     if error.unknown:
         return True
@@ -146,6 +150,7 @@ def _is_certain(error: FieldError, config: JsonObject, partial: bool) -> bool:
 
 
 def _find_plain_secrets(config: JsonObject, paths: Sequence[tuple[str, ...]]) -> list[FieldError]:
+    """Return an error for each path that holds a literal secret instead of a reference."""
     return [
         FieldError(path, "expected a reference: {env: NAME} or {file: PATH}")
         for path in paths
@@ -260,6 +265,7 @@ class _SideConfig:
     async def _render_restricted(
         self, config: JsonObject, restricted: JsonObject, variables: JsonObject
     ) -> JsonMap:
+        """Render with `restricted`. The full `variables` are only used to explain a failure."""
         templates = self._tools.templates
         try:
             rendered: JsonMap = await templates.render(config, restricted)

@@ -110,6 +110,7 @@ def _flatten(item: InventoryItem) -> dict[str, Any]:
 
 
 def _index_by_name(value: Any) -> Mapping[str, Any] | None:
+    """Return a map as it is, a tuple as a map by each item's key or name, else None."""
     if isinstance(value, Mapping):
         return value
     if isinstance(value, tuple):

@@ -70,7 +70,7 @@ class IgnoreRules:
         Raises InvalidRequest whose `problems` name file, line and field.
         """
         source = read_source(name, text, empty=[])
-        parts, problems = _read_parts(source)
+        parts, problems = _parse_ignore_entries(source)
         for rule_index, part in parts:
             problems += [
                 source.make_problem((rule_index, *path), message)
@@ -132,6 +132,7 @@ class IgnoreRules:
     def _make_jq_filter(
         self, location: str, expression: str
     ) -> Callable[[dict[str, Any]], dict[str, Any]]:
+        """Return a function that deletes what `expression` selects. Call it in another thread."""
         loop = asyncio.get_running_loop()
 
         def edit(value: dict[str, Any]) -> dict[str, Any]:
@@ -145,21 +146,22 @@ class IgnoreRules:
     async def _select_paths(
         self, location: str, expression: str, value: dict[str, Any]
     ) -> list[list[str | int]]:
+        """Run jq in the sandbox. If it fails on this object, record a warning and return []."""
         try:
             paths: list[list[str | int]] = await self._sandbox.call(
                 {"expression": expression, "value": value}
             )
         except TargetFailed:
             titles = self._unmatched_objects.setdefault(location, [])
-            if _make_title(value) not in titles:
-                titles.append(_make_title(value))
+            if _make_object_title(value) not in titles:
+                titles.append(_make_object_title(value))
             return []
         except ProgramStopped as error:
             time_limit = self._limits.time_limit.total_seconds()
             raise InvalidRequest(
                 f"{location}: this jq expression took more than {time_limit:g} s or "
-                f"{self._limits.memory_bytes:,} bytes of memory on {_make_title(value)}. Check it "
-                "for an endless loop"
+                f"{self._limits.memory_bytes:,} bytes of memory on {_make_object_title(value)}. "
+                "Check it for an endless loop"
             ) from error
         return paths
 
@@ -198,13 +200,14 @@ def choose_names(settings: CompareSettings) -> Names:
     return Names(settings.mask_names, settings.show_names)
 
 
-def _make_title(value: dict[str, Any]) -> str:
+def _make_object_title(value: dict[str, Any]) -> str:
     metadata = value.get("metadata") or {}
     parts = (value.get("kind"), metadata.get("namespace"), metadata.get("name"))
     return format_object_title(*(str(part or "") for part in parts))
 
 
-def _read_parts(source: SourceFile) -> tuple[list[tuple[int, IgnorePart]], list[Problem]]:
+def _parse_ignore_entries(source: SourceFile) -> tuple[list[tuple[int, IgnorePart]], list[Problem]]:
+    """Return the valid entries with their indexes, and the problems of the invalid ones."""
     if not isinstance(source.value, list):
         raise InvalidRequest(
             "the ignore rules have a problem",

@@ -66,7 +66,9 @@ class Placeholders:
                 pattern = "" if self._prefix else str(value.get(PLACEHOLDER, ""))
                 key = (*reference, pattern)
                 if key not in self._by_reference:
-                    self._by_reference[key] = self._add(self._secrets.reveal(value).value, pattern)
+                    self._by_reference[key] = self._register_secret(
+                        self._secrets.reveal(value).value, pattern
+                    )
                 return self._by_reference[key]
             return {key: self.replace_references(item) for key, item in value.items()}
         return (
@@ -91,12 +93,13 @@ class Placeholders:
                     restored.add(plaintext)
         return value
 
-    def _add(self, secret: str, pattern: str) -> str:
-        placeholder, other = (
+    def _register_secret(self, secret: str, pattern: str) -> str:
+        """Return the secret's placeholder, and record in `used` which secret it stands for."""
+        placeholder, alternate = (
             self._prefix + _format_hash(digest_with_key(scheme, self._key, secret), pattern)
             for scheme in ("placeholder", "other-placeholder")
         )
-        self.used[placeholder] = HiddenSecret(secret, other)
+        self.used[placeholder] = HiddenSecret(secret, alternate)
         return placeholder
 
 
@@ -129,19 +132,19 @@ def hide_deployed_secrets(deployed: Any, proposed: Any, hidden: Mapping[str, Hid
     remove a placeholder.
     """
     if isinstance(deployed, Mapping):
-        others = proposed if isinstance(proposed, Mapping) else {}
+        counterparts = proposed if isinstance(proposed, Mapping) else {}
         return {
-            key: hide_deployed_secrets(item, others.get(key), hidden)
+            key: hide_deployed_secrets(item, counterparts.get(key), hidden)
             for key, item in deployed.items()
         }
     if isinstance(deployed, list | tuple):
         items = proposed if isinstance(proposed, list | tuple) else ()
         items_by_name = {item["name"]: item for item in items if _has_name(item)}
-        others = dict(enumerate(items))
+        counterparts = dict(enumerate(items))
         return [
             hide_deployed_secrets(
                 item,
-                items_by_name.get(item["name"]) if _has_name(item) else others.get(index),
+                items_by_name.get(item["name"]) if _has_name(item) else counterparts.get(index),
                 hidden,
             )
             for index, item in enumerate(deployed)
@@ -156,6 +159,7 @@ def _has_name(item: Any) -> bool:
 
 
 def _hide_in_text(text: str, proposed: str, hidden: Mapping[str, HiddenSecret]) -> str:
+    """Replace the secrets in a deployed string with placeholders; see `hide_deployed_secrets`."""
     placeholders = [placeholder for placeholder in hidden if placeholder in proposed]
     for placeholder, secret in sorted(hidden.items(), key=lambda item: -len(item[1].value)):
         is_removed = len(secret.value) >= _MIN_WORD_LENGTH and secret.value not in proposed

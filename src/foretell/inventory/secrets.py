@@ -40,9 +40,10 @@ class References:
         return Revealed(self._resolve(value, secrets), frozenset(secrets))
 
     def _resolve(self, value: Any, secrets: set[str]) -> Any:
+        """Return `value` with secrets in place of references, and add them to `secrets`."""
         if isinstance(value, Mapping):
             if reference := read_secret_reference(value):
-                secret = self._read(*reference)
+                secret = self._read_secret(*reference)
                 secrets.add(secret)
                 return secret
             return {key: self._resolve(item, secrets) for key, item in value.items()}
@@ -50,7 +51,7 @@ class References:
             return [self._resolve(item, secrets) for item in value]
         return value
 
-    def _read(self, kind: str, name: str) -> str:
+    def _read_secret(self, kind: str, name: str) -> str:
         text = self._read_variable(name) if kind == "env" else self._read_file(name)
         if not text:
             raise AgentRejected(f"the secret {{{kind}: {name}}} is empty; set its value")

@@ -106,8 +106,8 @@ def measure_cost(text: str, tokens: Sequence[Token]) -> Cost:
     for index, token in enumerate(tokens):
         macro, call = _is_macro(tokens, index), is_call(tokens, index)
         if depth and (macro or token.text == "+" or (call and token.text == "matches")):
-            _reject(text, token, f"{token.text} inside a comprehension")
-        counts.update(_list_counted_names(token, macro=macro, call=call))
+            _raise_too_expensive(text, token, f"{token.text} inside a comprehension")
+        counts.update(_list_operations(token, macro=macro, call=call))
         _check_counts(text, token, counts)
         cost.iterates |= macro
         cost.iterated += bool(depth) and (call or token.text in _COSTLY_OPERATORS)
@@ -126,11 +126,13 @@ def is_call(tokens: Sequence[Token], index: int) -> bool:
 
 
 def _is_macro(tokens: Sequence[Token], index: int) -> bool:
+    """Return whether the token at `index` calls a CEL macro, as in `list.exists(...)`."""
     is_member = index > 0 and tokens[index - 1].text == "."
     return is_member and tokens[index].text in _MACROS and is_call(tokens, index)
 
 
-def _list_counted_names(token: Token, *, macro: bool, call: bool) -> Iterator[str]:
+def _list_operations(token: Token, *, macro: bool, call: bool) -> Iterator[str]:
+    """Yield the operations that a token counts as: a comprehension, a function, or `+`."""
     if macro:
         yield "comprehension"
     if call or token.text == "+":
@@ -140,10 +142,10 @@ def _list_counted_names(token: Token, *, macro: bool, call: bool) -> Iterator[st
 def _check_counts(text: str, token: Token, counts: Mapping[str, int]) -> None:
     for name, max_count in _MAX_COUNTS.items():
         if counts[name] > max_count:
-            _reject(text, token, f"using {name} more than {max_count} times")
+            _raise_too_expensive(text, token, f"using {name} more than {max_count} times")
 
 
-def _reject(text: str, token: Token, problem: str) -> None:
+def _raise_too_expensive(text: str, token: Token, problem: str) -> None:
     raise InvalidRequest(
         f"{format_position(text, token.offset)}: {problem} is not allowed, because it could "
         "take too long"

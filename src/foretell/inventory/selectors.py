@@ -88,12 +88,12 @@ class Selector:
         if self._program is None:
             return True
         for name in self.references - variables.keys():
-            _fail(self.text, f"{name} is not available here")
+            _raise_invalid_selector(self.text, f"{name} is not available here")
         used = {name: path.select(variables[name]) for name, path in self._paths.items()}
         try:
             check_work(self._cost, used)
         except InvalidRequest as error:
-            _fail(self.text, error.message)
+            _raise_invalid_selector(self.text, error.message)
         result = _evaluate(self.text, self._program, used)
         return absent if result is None else result
 
@@ -143,7 +143,9 @@ class CelSelectors:
             key = (text, *ids)
             if key not in results:
                 if excess_seconds[text] > _SPARE_SECONDS:
-                    _fail(text, "it takes too long: simplify it, or select by metadata")
+                    _raise_invalid_selector(
+                        text, "it takes too long: simplify it, or select by metadata"
+                    )
                 started = thread_time()
                 results[key] = selector(scope, absent=absent)
                 excess_seconds[text] += thread_time() - started - _SECONDS_PER_CALL
@@ -166,28 +168,29 @@ def compile_selector(text: str | None) -> Selector:
     if text is None or not text.strip():
         return Selector("", frozenset(), None, {}, Cost())
     if len(text.encode()) > MAX_TEXT_BYTES and not is_target_list(text):
-        _fail(text, f"longer than {MAX_TEXT_BYTES:,} bytes")
+        _raise_invalid_selector(text, f"longer than {MAX_TEXT_BYTES:,} bytes")
     try:
         tokens = tokenize(text)
         cost = measure_cost(text, tokens)
     except InvalidRequest as error:
-        _fail(text, error.message)
+        _raise_invalid_selector(text, error.message)
     program = _compile(text)
     names = VARIABLES | find_bound_names(tokens) | _TYPES
     for name in sorted(set(program.variables()) - names):
-        _fail(text, f"unknown name {name!r}; {suggest(name, sorted(VARIABLES))}")
+        _raise_invalid_selector(text, f"unknown name {name!r}; {suggest(name, sorted(VARIABLES))}")
     for name in program.functions():
         if name[0].isalpha() and name not in _FUNCTIONS:
-            _fail(text, f"unknown function {name!r}")
+            _raise_invalid_selector(text, f"unknown function {name!r}")
     if "matches" in program.functions():
-        program = _compile(_replace_matches(text, tokens))
+        program = _compile(_redirect_matches_calls(text, tokens))
     paths = find_paths(tokens, VARIABLES)
     selector = Selector(text, frozenset(paths), program, paths, cost)
     _check_result_type(selector)
     return selector
 
 
-def _replace_matches(text: str, tokens: Sequence[Token]) -> str:
+def _redirect_matches_calls(text: str, tokens: Sequence[Token]) -> str:
+    """Rename calls of CEL's `matches` so that they use Foretell's implementation."""
     for index, token in reversed(list(enumerate(tokens))):
         if token.text == "matches" and is_call(tokens, index):
             text = text[: token.offset] + _MATCHES + text[token.offset + len(token.text) :]
@@ -202,7 +205,9 @@ def check_selector(text: str | None) -> None:
     selector = compile_selector(text)
     for name, path in sorted(selector._paths.items()):
         for key in sorted(path.children.keys() - KEYS[name]):
-            _fail(selector.text, f"{name} has no {key!r}; {suggest(key, sorted(KEYS[name]))}")
+            _raise_invalid_selector(
+                selector.text, f"{name} has no {key!r}; {suggest(key, sorted(KEYS[name]))}"
+            )
 
 
 def _check_result_type(selector: Selector) -> None:
@@ -229,10 +234,12 @@ def _compile(text: str) -> "cel.Program":
     except ValueError as error:
         position = _POSITION.search(str(error))
         if position is None:
-            _fail(text, "syntax error", error)
+            _raise_invalid_selector(text, "syntax error", error)
         line, column, reason = position.groups()
         reason = reason.split(" expecting {")[0]
-        _fail(text, f"syntax error in line {line}, column {column}: {reason}", error)
+        _raise_invalid_selector(
+            text, f"syntax error in line {line}, column {column}: {reason}", error
+        )
 
 
 def _evaluate(text: str, program: "cel.Program", variables: Mapping[str, Any]) -> bool | None:
@@ -245,15 +252,17 @@ def _evaluate(text: str, program: "cel.Program", variables: Mapping[str, Any]) -
         return None
     except Exception as error:
         reason = " ".join(str(error).split(". ")[0].split())
-        _fail(text, reason.replace(_MATCHES, "matches"), error)
+        _raise_invalid_selector(text, reason.replace(_MATCHES, "matches"), error)
     except BaseException as error:
         # The engine's panics derive from BaseException. So do cancellations, which must propagate.
         if type(error).__name__ != "PanicException":
             raise
-        _fail(text, "the CEL engine can't evaluate it", error)
+        _raise_invalid_selector(text, "the CEL engine can't evaluate it", error)
     if not isinstance(result, bool):
         kind = type(result).__name__
-        _fail(text, f"the result has the type {_CEL_NAMES.get(kind, kind)}, expected true or false")
+        _raise_invalid_selector(
+            text, f"the result has the type {_CEL_NAMES.get(kind, kind)}, expected true or false"
+        )
     return result
 
 
@@ -270,6 +279,6 @@ def _make_extensions() -> dict[str, Any]:
     }
 
 
-def _fail(text: str, reason: str, cause: BaseException | None = None) -> NoReturn:
+def _raise_invalid_selector(text: str, reason: str, cause: BaseException | None = None) -> NoReturn:
     excerpt = text if len(text) <= 120 else f"{text[:117]}..."
     raise InvalidRequest(f"selector {excerpt!r}: {reason}") from cause

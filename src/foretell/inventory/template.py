@@ -60,10 +60,10 @@ class Templates:
         texts = {_format_path(where, path): text for path, text in _find_templates(value, ())}
         if not texts:
             return value
-        rendered = await self._render(texts, variables)
+        rendered = await self._render_in_sandbox(texts, variables)
         return _replace_templates(value, where, rendered.__getitem__)
 
-    async def _render(
+    async def _render_in_sandbox(
         self, texts: Mapping[str, str], variables: Mapping[str, Any]
     ) -> dict[str, Any]:
         request = {"texts": list(texts.items()), "variables": variables}
@@ -133,6 +133,7 @@ def _format_path(prefix: str, path: Path) -> str:
 
 
 def _replace_templates(value: Any, path: str, rendered: Callable[[str], Any]) -> Any:
+    """Return a copy of `value` with each template replaced by `rendered(its path)`."""
     match value:
         case str() if any(opening in value for opening in _OPENINGS):
             return rendered(path)

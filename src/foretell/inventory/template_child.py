@@ -179,6 +179,7 @@ def _compile_template(text: str) -> Callable[[Mapping[str, Any]], Any]:
 
 
 def _compile(text: str) -> Callable[[Mapping[str, Any]], Any]:
+    """Return a render function. A template that is a single `{{ ... }}` keeps its value's type."""
     tree = _ENVIRONMENT.parse(text)
     if len(tree.body) == 1 and isinstance(output := tree.body[0], nodes.Output):
         node = output.nodes[0]
@@ -235,6 +236,7 @@ def find_absent_keys(text: str, keys: Mapping[str, frozenset[str]]) -> Iterator[
 
 
 def _find_used_keys(tree: nodes.Node) -> Iterator[tuple[str, str]]:
+    """Yield (variable, key) for each `variable.key` in a parsed template."""
     for node in tree.find_all(nodes.Getattr):
         if isinstance(node.node, nodes.Name):
             yield node.node.name, node.attr

@@ -149,14 +149,15 @@ def _list_keys(model: type[BaseModel], path: Sequence[str | int]) -> list[str]:
     """Return the keys that are valid in the map at `path`."""
     for step in path:
         if isinstance(step, str):
-            inner = _find_model(model, step)
+            inner = _find_nested_model(model, step)
             if inner is None:
                 break
             model = inner
     return [field.alias or name for name, field in model.model_fields.items()]
 
 
-def _find_model(model: type[BaseModel], key: str) -> type[BaseModel] | None:
+def _find_nested_model(model: type[BaseModel], key: str) -> type[BaseModel] | None:
+    """Return the pydantic model of the field `key`, or None if it has none."""
     for name, field in model.model_fields.items():
         if key in (name, field.alias):
             annotation = field.annotation

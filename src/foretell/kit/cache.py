@@ -58,6 +58,7 @@ NO_CACHE_LIMIT: Final = CacheLimit(Path(), None)
 
 
 def _evict(cache_dir: Path, max_bytes: int) -> None:
+    """Delete unused entries, oldest first, until the cache fits. Raises AgentRejected if not."""
     entries = sorted(_list_entries(cache_dir))
     total = sum(entry.size_bytes for entry in entries)
     for entry in entries:

@@ -71,7 +71,7 @@ class Response:
 
 
 async def _skip_rate_limit(method: str, path: str) -> None:
-    """Return at once."""
+    """Do nothing. This is the default `throttle`, for clients without a rate limit."""
 
 
 @dataclass(frozen=True, slots=True)

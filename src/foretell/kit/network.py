@@ -162,22 +162,23 @@ class _Proxy:
                 _, methods = await reader.readexactly(2)
                 await reader.readexactly(methods)
                 writer.write(bytes([_SOCKS, 0]))
-                host, port = await _read_request(reader)
-                await self._connect(host, port, reader, writer)
+                host, port = await _read_socks_request(reader)
+                await self._relay_to_server(host, port, reader, writer)
             finally:
                 writer.close()
 
-    async def _connect(
+    async def _relay_to_server(
         self, host: str, port: int, reader: StreamReader, writer: StreamWriter
     ) -> None:
+        """Connect a SOCKS client to `host` if that is allowed, and copy data both ways."""
         try:
             server = await asyncio.open_connection(await self.network.resolve(host), port)
         except (InvalidRequest, Unavailable) as error:
             self.errors.append(error)
-            return _send_reply(writer, _REFUSED)
+            return _send_socks_reply(writer, _REFUSED)
         except OSError:
-            return _send_reply(writer, _FAILED)
-        _send_reply(writer, 0)
+            return _send_socks_reply(writer, _FAILED)
+        _send_socks_reply(writer, 0)
         try:
             await asyncio.gather(_copy(reader, server[1]), _copy(server[0], writer))
         finally:
@@ -186,6 +187,7 @@ class _Proxy:
 
 @asynccontextmanager
 async def _open_proxy(network: Network) -> AsyncIterator[_Proxy]:
+    """Run a SOCKS proxy on loopback that connects only to hosts which `network` allows."""
     tasks = set[asyncio.Task[None]]()
     proxy = _Proxy(network)
 
@@ -204,7 +206,8 @@ async def _open_proxy(network: Network) -> AsyncIterator[_Proxy]:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _read_request(reader: StreamReader) -> tuple[str, int]:
+async def _read_socks_request(reader: StreamReader) -> tuple[str, int]:
+    """Return the host and port of a SOCKS5 request (RFC 1928, section 4)."""
     *_, kind = await reader.readexactly(4)
     if kind == 3:
         (length,) = await reader.readexactly(1)
@@ -214,7 +217,7 @@ async def _read_request(reader: StreamReader) -> tuple[str, int]:
     return host, int.from_bytes(await reader.readexactly(2), "big")
 
 
-def _send_reply(writer: StreamWriter, status: int) -> None:
+def _send_socks_reply(writer: StreamWriter, status: int) -> None:
     writer.write(bytes([_SOCKS, status, 0, 1, 0, 0, 0, 0, 0, 0]))
 
 

@@ -152,6 +152,7 @@ def _find_program(name: str, path: str) -> str:
 
 
 def _add_limits(argv: list[str], limits: Limits) -> list[str]:
+    """Wrap `argv` in the commands that set its resource limits and restrict its network."""
     resources = []
     if not session.can_measure_memory():
         resources.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
@@ -278,6 +279,7 @@ class _Child:
             stop.cancel()
 
     async def _stop_on_request(self, process: asyncio.subprocess.Process) -> None:
+        """When the supervisor stops, signal the process, and kill it after the grace period."""
         if self.supervisor is None:
             return
         await self.supervisor.stopping.wait()
@@ -287,12 +289,14 @@ class _Child:
         session.kill(process.pid)
 
     async def _wait(self, process: asyncio.subprocess.Process) -> int:
+        """Wait for the exit code, kill leftover processes, and let the output pipes drain."""
         returncode = await process.wait()
         session.kill(process.pid)
         await asyncio.wait([output.closed for output in self.outputs], timeout=_CLOSE_SECONDS)
         return returncode
 
     async def _watch_memory(self, leader: int) -> None:
+        """Kill the session of the process `leader` and raise if it exceeds the memory limit."""
         for poll in itertools.count(1):
             await asyncio.sleep(_MEMORY_POLL_SECONDS)
             measure = (

@@ -31,13 +31,13 @@ class SharedRenders:
         """Return the result for `key`. Canceling one caller doesn't cancel the others."""
         task = self._tasks.get(key)
         if task is None:
-            task = asyncio.ensure_future(_call(make))
-            self._add(key, task)
+            task = asyncio.ensure_future(_call_as_coroutine(make))
+            self._cache_task(key, task)
         self._tasks.move_to_end(key, last=True)
         result: T = await asyncio.shield(task)
         return result
 
-    def _add(self, key: str, task: "asyncio.Task[Any]") -> None:
+    def _cache_task(self, key: str, task: "asyncio.Task[Any]") -> None:
         self._tasks[key] = task
         task.add_done_callback(lambda done: self._record_result(key, done))
         while len(self._tasks) > self._max_results:
@@ -70,6 +70,7 @@ class _ByteCounter:
 
 
 def _measure_bytes(result: object) -> int:
+    """Estimate a result's memory by the size of its pickle."""
     counter = _ByteCounter()
     # Objects that can't be pickled, such as locks, are small. Don't count them.
     with suppress(Exception):
@@ -77,7 +78,7 @@ def _measure_bytes(result: object) -> int:
     return counter.size
 
 
-async def _call(make: Callable[[], Awaitable[T]]) -> T:
+async def _call_as_coroutine(make: Callable[[], Awaitable[T]]) -> T:
     return await make()
 
 

@@ -266,6 +266,7 @@ class _Child:
             ) from error
 
     async def _exchange(self, process: asyncio.subprocess.Process, request: bytes) -> bytes:
+        """Send a length-prefixed request to the child process, and return its response."""
         assert process.stdin is not None
         process.stdin.write(len(request).to_bytes(_LENGTH_BYTES, "big") + request)
         with suppress(BrokenPipeError, ConnectionResetError):

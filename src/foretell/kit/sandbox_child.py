@@ -105,6 +105,7 @@ def _limit_size(response: bytes, limit: int) -> bytes:
 
 
 def _receive(stream: BinaryIO) -> bytes | None:
+    """Read one length-prefixed message. Return None at the end of the stream."""
     head = stream.read(_LENGTH_BYTES)
     return stream.read(int.from_bytes(head, "big")) if len(head) == _LENGTH_BYTES else None
 

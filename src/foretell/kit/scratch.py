@@ -82,6 +82,7 @@ def _lock_folder(folder: Path) -> int:
 
 
 def _remove_unlocked(root: Path, pattern: str) -> None:
+    """Delete the folders that match `pattern` if no process holds their lock file."""
     for name in glob(f"{pattern}/{LOCK}", root_dir=root, include_hidden=True):
         lock = root / name
         try:

@@ -145,6 +145,7 @@ def remove_folder(folder: Path) -> None:
 
 
 def _clean_up(variable: str, folder: str) -> None:
+    """Wait until the parent closes stdin, then kill its children and delete its temporary files."""
     sys.stdin.buffer.read()
     drafts: set[Path] = set()
     for _ in range(_SEARCHES):

@@ -27,6 +27,7 @@ class SharedReads:
         return await asyncio.shield(task)
 
     async def _start(self, store: Store, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
+        """Run `read` in a transaction. Callers that arrive from now on start a new read."""
         del self._waiting[key]
         async with store.begin() as tx:
             return await read(tx)

@@ -127,7 +127,7 @@ class Sources:
             if is_source(repository, source):
                 checkouts = self._source_checkouts
             elif repository.is_absolute():
-                repository = self._check_path(repository)
+                repository = self._resolve_allowed_path(repository)
             else:
                 raise AgentRejected(
                     f"repoURL {str(repository)!r} is a relative path: write a URL or an absolute "
@@ -140,11 +140,11 @@ class Sources:
         """Look for a relative path in each of the allowed folders."""
         candidates = [Path(path)] if Path(path).is_absolute() else [r / path for r in self._roots]
         existing = next((candidate for candidate in candidates if candidate.exists()), Path(path))
-        resolved = self._check_path(existing)
+        resolved = self._resolve_allowed_path(existing)
         root = next(r.resolve() for r in self._roots if resolved.is_relative_to(r.resolve()))
         return SourceTree(root, str(resolved.relative_to(root)))
 
-    def _check_path(self, path: Path) -> Path:
+    def _resolve_allowed_path(self, path: Path) -> Path:
         if path.is_absolute() and self._allowed.allows(path):
             return path.resolve()
         raise AgentRejected(

@@ -63,6 +63,7 @@ def _read_denials(rules: Mapping[str, list[Any]]) -> list[Denial]:
 
 
 def _read_values(name: str, values: list[Any]) -> Iterator[Denial]:
+    """Yield the messages of the Rego rule `name`. Raises InvalidAnswer unless it's a set."""
     for entries in values:
         if not isinstance(entries, list):
             raise InvalidAnswer(
@@ -78,6 +79,7 @@ def _read_values(name: str, values: list[Any]) -> Iterator[Denial]:
 
 
 def _read_entry(name: str, entry: Any) -> Denial:
+    """Parse one member of a `deny` or `warn` set: a string, or an object with `msg`."""
     match entry:
         case str():
             message, details = entry, {}

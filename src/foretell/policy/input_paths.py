@@ -31,11 +31,11 @@ def find_undefined_paths(module: Module) -> Iterator[tuple[Reference, str]]:
     if module.replaces_input:
         return
     for reference in module.references:
-        if reference.path[:1] == ("input",) and (reason := _find_reason(reference)):
+        if reference.path[:1] == ("input",) and (reason := _explain_undefined(reference)):
             yield reference, reason
 
 
-def _find_reason(reference: Reference) -> str:
+def _explain_undefined(reference: Reference) -> str:
     """Explain why the reference is never defined.
 
     Returns "" if it may be defined, or if the invalid part is in the definition of its variable.
@@ -43,7 +43,7 @@ def _find_reason(reference: Reference) -> str:
     _, *steps = reference.path
     example = _make_example_input()
     if steps and isinstance(steps[0], str) and steps[0] not in example:
-        if reference.replaced > 2 or _may_be_kind(steps[1:]):
+        if reference.replaced > 2 or _may_be_result_path(steps[1:]):
             return ""
         return (
             f"the input has no `{steps[0]}` (the planned state is in `input.manifest.proposed` or "
@@ -65,12 +65,13 @@ def _find_reason(reference: Reference) -> str:
     return ""
 
 
-def _may_be_kind(steps: Sequence[Step]) -> bool:
-    """Return whether `steps` fit below a result kind. Third-party kinds can have any name."""
+def _may_be_result_path(steps: Sequence[Step]) -> bool:
+    """Return whether `steps` may exist below `input.KIND`. A plug-in's kind can have any name."""
     return not steps or steps[0] is None or steps[0] in _make_example_input()[PLAN_KIND]
 
 
 def _select_children(value: Any, step: Step) -> Sequence[Any]:
+    """Return the members of `value` that a key selects, or all for an index or a variable."""
     match value:
         case dict() if isinstance(step, str):
             return [value[step]] if step in value else []

@@ -83,7 +83,7 @@ class Opa:
         Raises EvaluationFailed with its errors, ProgramStopped, and InvalidRequest if OPA is
         missing.
         """
-        modules = {"module.rego": rego, **_name_files(others)}
+        modules = {"module.rego": rego, **_assign_file_names(others)}
         parse = 'rego.parse_module("module.rego", input)'
         (tree,) = await self._runtime.evaluate(modules, parse, json.dumps(rego))
         try:
@@ -106,7 +106,7 @@ class Opa:
         Raises EvaluationFailed with OPA's error, or if it exceeds a limit.
         """
         try:
-            return await self._runtime.evaluate(_name_files(modules), query, "{}")
+            return await self._runtime.evaluate(_assign_file_names(modules), query, "{}")
         except ProgramStopped as error:
             raise EvaluationFailed(_describe_error(error)) from error
 
@@ -127,7 +127,7 @@ class Opa:
         return tuple(answers[rule.rego].make_verdict(rule) for rule in rules)
 
     async def _evaluate_texts(self, texts: Iterable[str], document: str) -> dict[str, Answer]:
-        """Return the answer of each rule's text."""
+        """Evaluate Rego sources with `document` as input, and return the answers by source."""
         answers: dict[str, Answer] = {}
         together: list[Module] = []
         alone: list[Module] = []
@@ -155,7 +155,7 @@ class Opa:
         moved = modules
         if len(modules) > 1:
             moved = [module.prefix_package(f"rule{n}") for n, module in enumerate(modules)]
-        files = _name_files([module.text for module in moved])
+        files = _assign_file_names([module.text for module in moved])
         query = f"[{', '.join(map(_build_query, moved))}]"
         try:
             (values,) = await self._runtime.evaluate(files, query, document)
@@ -170,6 +170,7 @@ class Opa:
 
 
 def _inspect_module(module: Module) -> Inspection:
+    """Find a module's mistakes: no `deny` or `warn` rule, and references that are undefined."""
     errors = []
     if not module.deny_rules and not module.warn_rules:
         errors.append(RegoError(0, "the module has no `deny` and no `warn` rule"))
@@ -197,7 +198,7 @@ def _make_problem(rule: Rule, error: RegoError) -> Problem:
     return Problem(f"{rule.policy}/{rule.name}:{error.line or 1}", "rego", error.message)
 
 
-def _name_files(texts: Iterable[str]) -> dict[str, str]:
+def _assign_file_names(texts: Iterable[str]) -> dict[str, str]:
     return {f"{number}.rego": text for number, text in enumerate(texts)}
 
 

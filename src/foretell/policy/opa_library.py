@@ -23,7 +23,7 @@ def evaluate(request: Mapping[str, Any]) -> dict[str, Any]:
     key = tuple(part for module in modules.items() for part in module)
     try:
         if key not in _engines:
-            _engines[key] = _compile(opa, modules)
+            _engines[key] = _create_engine(opa, modules)
         engine = _engines[key] = _engines.pop(key)
         return _call(opa, "OpaEvalQuery", engine, request["query"], request["input"], 0, 0)
     except ValueError as error:
@@ -35,7 +35,8 @@ def evaluate(request: Mapping[str, Any]) -> dict[str, Any]:
             opa.OpaDestroy(_engines.pop(next(iter(_engines))))
 
 
-def _compile(opa: Any, modules: Mapping[str, str]) -> int:
+def _create_engine(opa: Any, modules: Mapping[str, str]) -> int:
+    """Return the handle of a new OPA engine with the modules loaded."""
     engine = int(opa.OpaNew())
     try:
         for name, text in modules.items():

@@ -88,6 +88,7 @@ class Module:
 
 
 def _make_step_pattern(step: Step) -> str:
+    """Return a regular expression for one part of a reference: `.key`, `["key"]` or `[...]`."""
     if isinstance(step, str):
         key = re.escape(step)
         return rf"(?:\.{key}|\[[\"`]{key}[\"`]\])"
@@ -123,25 +124,28 @@ def _read_references(node: Any, names: Mapping[str, Path]) -> Iterator[Reference
         yield from _read_body(node, names)
     elif isinstance(node, dict):
         if node.get("type") == "ref" and (path := _read_path(node)):
-            yield _resolve(path, names)
+            yield _resolve_reference(path, names)
         for value in node.values():
             yield from _read_references(value, names)
 
 
 def _read_body(node: Mapping[str, Any], names: Mapping[str, Path]) -> Iterator[Reference]:
-    """Read a rule, a comprehension or an `every`: each has its own variables."""
+    """Yield the references in a rule, comprehension or `every`, which has its own variables."""
     declared: list[tuple[Any, Path]] = [(node.get("head", {}).get("args"), ())]
     if "domain" in node:
         declared.append(([node["key"], node["value"]], ()))
     for expression in node["body"]:
         declared += _read_declarations(expression["terms"])
-    scope = {**names, **{name: () for pattern, _ in declared for name in _read_names(pattern)}}
+    scope = {
+        **names,
+        **{name: () for pattern, _ in declared for name in _find_bound_variables(pattern)},
+    }
     for pattern, path in declared:
         if path and isinstance(pattern, dict) and pattern["type"] == "var":
-            scope[pattern["value"]] = _resolve(path, scope).path
+            scope[pattern["value"]] = _resolve_reference(path, scope).path
         if path[-1:] == (0,):
             # `some x in list` refers to the elements, though only the list is written.
-            yield replace(_resolve(path, scope), written=path[:-1])
+            yield replace(_resolve_reference(path, scope), written=path[:-1])
     for key, value in node.items():
         # These two don't see the variables of the body.
         yield from _read_references(value, names if key in ("domain", "else") else scope)
@@ -161,7 +165,8 @@ def _read_declarations(terms: Any) -> list[tuple[Any, Path]]:
             return []
 
 
-def _read_names(pattern: Any) -> Iterator[str]:
+def _find_bound_variables(pattern: Any) -> Iterator[str]:
+    """Yield the variable names in the syntax tree of a pattern such as `[key, value]`."""
     match pattern:
         case {"type": "var", "value": name}:
             yield name
@@ -169,7 +174,7 @@ def _read_names(pattern: Any) -> Iterator[str]:
             pass
         case {"value": parts} | (list() as parts):
             for part in parts if isinstance(parts, list) else ():
-                yield from _read_names(part)
+                yield from _find_bound_variables(part)
         case _:
             pass
 
@@ -186,6 +191,7 @@ def _read_path(term: Any) -> Path:
 
 
 def _read_step(term: Any) -> Step:
+    """Return one part of a reference: its key, 0 for a number or `_`, or None if unknown."""
     match term:
         case {"type": "string", "value": key}:
             return str(key)
@@ -197,7 +203,8 @@ def _read_step(term: Any) -> Step:
             return None
 
 
-def _resolve(path: Path, names: Mapping[str, Path]) -> Reference:
+def _resolve_reference(path: Path, names: Mapping[str, Path]) -> Reference:
+    """Return the reference, expanding its first variable to the path that `names` gives it."""
     if path[0] not in names:
         return Reference(path, path, 1)
     start = names[str(path[0])]

@@ -138,7 +138,7 @@ class OpaProgram:
         if completed.returncode or "errors" in answer:
             output = _format_errors(answer) or completed.stderr.decode(errors="replace")
             raise EvaluationFailed(output or f"opa ended with status {completed.returncode}")
-        return _read_values(answer)
+        return _read_query_values(answer)
 
     async def _read_capabilities(self) -> str:
         """Return OPA's capabilities without network: annotations can have schemas with URLs."""
@@ -181,13 +181,13 @@ class OpaLibrary:
             raise ProgramStopped(f"cannot use OPA's library: {error.message}") from error
         if "error" in answer:
             raise EvaluationFailed(answer["error"])
-        return _read_values(answer)
+        return _read_query_values(answer)
 
     async def aclose(self) -> None:
         await self._sandbox.aclose()
 
 
-def _read_values(answer: Mapping[str, Any]) -> Sequence[Any]:
+def _read_query_values(answer: Mapping[str, Any]) -> Sequence[Any]:
     return [result["expressions"][0]["value"] for result in answer.get("result") or ()]
 
 

@@ -56,11 +56,12 @@ class CommentWriter:
         one, because an earlier response may have been lost.
         """
         try:
-            return await self._write(comment_id, body(COMMENT_LIMIT))
+            return await self._update_or_create(comment_id, body(COMMENT_LIMIT))
         except InvalidRequest:
-            return await self._write(comment_id, body(SHORT_COMMENT_LIMIT))
+            return await self._update_or_create(comment_id, body(SHORT_COMMENT_LIMIT))
 
-    async def _write(self, comment_id: int | None, body: str) -> int | None:
+    async def _update_or_create(self, comment_id: int | None, body: str) -> int | None:
+        """Write the comment and return its id, or None if it's missing and may not be created."""
         if comment_id is not None and await self._update(comment_id, body):
             return comment_id
         own_ids = await self._find_marked_comments()
@@ -79,6 +80,7 @@ class CommentWriter:
         return True
 
     async def _find_marked_comments(self) -> list[int]:
+        """Return the ids of Foretell's comments whose first line is this deployment's marker."""
         return [
             comment_id
             for comment_id, body in (await self.comments.list_own()).items()

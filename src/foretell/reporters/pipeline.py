@@ -110,6 +110,7 @@ async def publish_reports(
 def _list_writes(
     client: PullRequestClient, reports: Sequence[PlanReport], *, passed: bool
 ) -> Iterator[Callable[[], Awaitable[object]]]:
+    """Yield a function for each comment and check to write, then one for the overall result."""
     names = Counter(report.deployment_name for report in reports)
     for report in reports:
         may_create = (

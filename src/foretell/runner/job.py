@@ -55,6 +55,7 @@ async def run_job(
 
 
 def _prepare(request: Request, pod: Pod, inherited: Mapping[str, str], control: RunControl) -> Run:
+    """Check the module, and set up the working folder, environment and masking for a run."""
     _check_module(pod.module)
     command = _find_runtime(pod.command[0]), *pod.command[1:]
     root = pod.workdir / "root"
@@ -99,8 +100,8 @@ def _copy_config(config: Path, root: Path) -> None:
 
 def _find_sensitive_inputs(root: Path) -> Iterator[str]:
     """Yield the values of all variables, except those that are declared as not sensitive."""
-    declarations = dict(list_members(_read_object(root / _ROOT_MODULE).get("variable")))
-    for name, value in _read_object(root / _VARIABLES).items():
+    declarations = dict(list_members(_read_json_object(root / _ROOT_MODULE).get("variable")))
+    for name, value in _read_json_object(root / _VARIABLES).items():
         if name == "bootstrap_data" and isinstance(value, str):
             yield value
             with suppress(ValueError):
@@ -109,7 +110,7 @@ def _find_sensitive_inputs(root: Path) -> Iterator[str]:
             yield from find_marked_strings(value, True)
 
 
-def _read_object(file: Path) -> Mapping[str, Any]:
+def _read_json_object(file: Path) -> Mapping[str, Any]:
     try:
         return get_member(json.loads(file.read_text("utf-8", "replace"))) if file.exists() else {}
     except json.JSONDecodeError as error:

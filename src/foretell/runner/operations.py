@@ -111,6 +111,7 @@ class Run:
         return replace(self._result, runtime=runtime, steps=tuple(self._terraform.steps))
 
     async def _initialize(self) -> None:
+        """Run `init`, then `force-unlock` if requested, and `validate` before a plan or apply."""
         terraform = self._terraform
         backend = (f"-backend-config={entry}" for entry in self._request.backend_config)
         await terraform.run_step("init", "init", *self._options, *backend)
@@ -145,7 +146,7 @@ class Run:
             self._check_approval(plan, actual_hash)
             self._log("Applying approved plan")
         elif not self._request.allows_deletes:
-            self._check_deletions(plan)
+            self._reject_deletions(plan)
         # A plan in the result is one that waits for approval.
         self._result = replace(self._result, plan=None)
         if actual_hash == EMPTY_HASH and not plan.invocations:
@@ -155,6 +156,7 @@ class Run:
             await self._change_resources("apply", *options, str(self._plan_file))
 
     def _check_approval(self, plan: Plan, actual_hash: str) -> None:
+        """Raise RunFailed unless the plan has the approved hash and no forbidden side effects."""
         if actual_hash != self._request.expect_plan:
             message = f"approved {self._request.expect_plan}, but the plan is now {actual_hash}"
             raise RunFailed(ErrorKind.PLAN_CHANGED, message)
@@ -178,7 +180,7 @@ class Run:
             )
             raise RunFailed(ErrorKind.BLOCKED, "\n".join(lines))
 
-    def _check_deletions(self, plan: Plan) -> None:
+    def _reject_deletions(self, plan: Plan) -> None:
         if deletions := [change for change in plan.changes if "delete" in change.actions]:
             raise RunFailed(ErrorKind.BLOCKED, describe_deletions(deletions, self._mask))
 
@@ -218,6 +220,7 @@ class Run:
         return plan
 
     async def _change_resources(self, command: str, *arguments: str) -> None:
+        """Run `apply` or `destroy`, and add its resource counts to the result."""
         output = await self._write_state(command, command, *arguments)
         self._result = replace(self._result, changes=read_changes(output))
 

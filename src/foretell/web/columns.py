@@ -43,6 +43,7 @@ def list_object_columns() -> list[PageColumn]:
 def _replace_columns(
     columns: Sequence[report.Column[Any]], replacements: Mapping[str, Sequence[str]]
 ) -> list[PageColumn]:
+    """Convert report columns for the page. `replacements` maps a title to its substitutes."""
     page_columns: list[PageColumn] = []
     for column in columns:
         if column.title in replacements:

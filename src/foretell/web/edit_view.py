@@ -88,7 +88,7 @@ class EditView:
 
     def __init__(self, plan: PlanView, target: TargetRow, query: Query) -> None:
         self.target = target
-        self.kinds = {kind: _sum_kind(target, kind) for kind in target.kinds}
+        self.kinds = {kind: _summarize_result_kind(target, kind) for kind in target.kinds}
         self.objects = [
             *list_objects(plan, target, is_special=True),
             *list_objects(plan, target, is_special=False),
@@ -110,7 +110,8 @@ class EditView:
             remaining -= lines if lines <= remaining else 0
 
 
-def _sum_kind(target: TargetRow, kind: str) -> KindOption:
+def _summarize_result_kind(target: TargetRow, kind: str) -> KindOption:
+    """Return the line counts of a target's results of one kind, and whether they have changes."""
     results = [result for result in target.rollup.results if name_kind(result.kind) == kind]
     return KindOption(sum_lines(results), combine_changes(result.has_changes for result in results))
 

@@ -112,8 +112,10 @@ def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> st
     verb = "replace" if worst.action is Action.REPLACE else "delete"
     subject = _pluralize(len(ids), f"target {verb}s", f"targets {verb}")
     article = "an" if worst.kind.lower().startswith(tuple("aeio")) else "a"
-    others = len(deletions) - len(ids)
-    return f"{subject} {article} {worst.kind}" + (f" (+{others:,} more)" if others else "")
+    other_count = len(deletions) - len(ids)
+    return f"{subject} {article} {worst.kind}" + (
+        f" (+{other_count:,} more)" if other_count else ""
+    )
 
 
 def _describe_result(summary: Summary) -> Clause:

@@ -99,7 +99,7 @@ class EditRow:
 
     @cached_property
     def tones(self) -> list[Tone]:
-        """All tones that apply, the worst first."""
+        """All statuses that apply, such as blocked or changed, the worst first."""
         row = self.edit.targets[0]
         applies = {
             Tone.BLOCKED: is_blocked(row),
@@ -111,7 +111,7 @@ class EditRow:
 
     @cached_property
     def symbol(self) -> str:
-        """The worst tone. A harmless common edit is paler, so that the others stand out."""
+        """The status to show as an icon: the worst one, paler for a harmless common edit."""
         is_plain = self.edit.is_common and len(self.targets) > 1 and self.tones == [Tone.CHANGED]
         return "common" if is_plain else self.tones[0]
 
@@ -346,6 +346,7 @@ def _write_notice(section: Section, finding: Finding) -> str:
 
 
 def _count_special_lines(shared: SharedChange) -> LineCounts:
+    """Count a change's added and removed lines, without hunks that the common edit has too."""
     if shared.difference.diff == shared.change.diff:
         return LineCounts(shared.change.additions, shared.change.deletions)
     hunks = remove_header(shared.difference.diff)

@@ -95,7 +95,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         self._charts = Charts(
             sources=self.sources,
             cache=self._cache / "charts",
-            pull=self._pull,
+            pull=self._pull_chart,
             isolation=tools.isolation,
             pulls_dependencies=tools.settings.trusted,
         )
@@ -180,7 +180,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         assert isinstance(proposed, ChartRender | None)
         is_live = current is not None and current.inputs is None
         if is_live and current is not None and proposed is not None:
-            second_render = await self._render_again(current, proposed)
+            second_render = await self._render_with_other_placeholders(current, proposed)
             proposed = _make_release_manifest(replace(proposed, second_render=second_render))
             text = await self.tools.isolation.run(
                 hide_live_secrets, current.text, proposed.text, proposed.hidden
@@ -197,7 +197,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             results = tuple(replace(result, has_changes=True) for result in results)
             warnings.append(mask(renamed))
         if proposed is not None and proposed.folder:
-            results = await self._add_files(results, proposed)
+            results = await self._add_template_files(results, proposed)
         if not is_live:
             values = await self._compare_values(current, proposed, context, placeholders)
             results = (*results, values)
@@ -205,7 +205,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             warnings.append(mask(current.note))
         return TargetDiff(results, (*warnings, *_write_chart_notes(current, proposed, context)))
 
-    async def _render_again(self, live: ChartRender, proposed: ChartRender) -> str | None:
+    async def _render_with_other_placeholders(
+        self, live: ChartRender, proposed: ChartRender
+    ) -> str | None:
         """Return a second render that shows what the chart computes from secrets.
 
         Such values, for example checksums, can't be compared with those of a live release. They
@@ -224,6 +226,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         return await self.tools.isolation.run(restore_placeholders, text, hidden)
 
     async def _find_moves(self, current: ChartRender | None, proposed: ChartRender | None) -> Moves:
+        """Find the objects that move between the release's manifest and hooks or `crds/`."""
         if current is None or proposed is None:
             return Moves()
         return await self.tools.renders.once(
@@ -270,9 +273,10 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             ),
         )
 
-    async def _add_files(
+    async def _add_template_files(
         self, results: tuple[KindResult, ...], proposed: ChartRender
     ) -> tuple[KindResult, ...]:
+        """Add to each changed object the path of the template that renders it."""
         assert proposed.inputs is not None
         chart = proposed.inputs.chart
         files = await self.tools.renders.once(
@@ -283,7 +287,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         )
         return add_files(results, files)
 
-    async def _pull(self, reference: ChartReference) -> Path:
+    async def _pull_chart(self, reference: ChartReference) -> Path:
         program = await self._find_program()
         return await pull_chart(
             program, reference, self._cache / "charts", self._network, self.sources.cache_limit

@@ -19,11 +19,11 @@ def hide_live_secrets(live: str, rendered: str, hidden: Mapping[str, HiddenSecre
     isn't valid YAML.
     """
     try:
-        proposed = {_make_key(value): value for value in _read_objects(rendered)}
+        proposed = {_get_kind_and_name(value): value for value in _read_objects(rendered)}
     except InvalidRequest:
         proposed = {}  # the comparison reports the error
     objects = [
-        hide_deployed_secrets(value, proposed.get(_make_key(value)), hidden)
+        hide_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), hidden)
         for value in _read_objects(live)
     ]
     # Replace the live values that differ. Masking them in the render would confirm a guess.
@@ -31,14 +31,14 @@ def hide_live_secrets(live: str, rendered: str, hidden: Mapping[str, HiddenSecre
         text
         for value in objects
         for key, text in _read_secret_texts(value).items()
-        if text != _read_secret_texts(proposed.get(_make_key(value), {})).get(key)
+        if text != _read_secret_texts(proposed.get(_get_kind_and_name(value), {})).get(key)
     )
     names = {text: f"live-secret-{number}" for number, text in enumerate(changed, 1)}
     copies = {name: HiddenSecret(text, "") for text, name in names.items()}
     return "\n---\n".join(
         dump({**value, "stringData": {key: names.get(text, text) for key, text in texts.items()}})
         if (texts := _read_secret_texts(value))
-        else dump(hide_deployed_secrets(value, proposed.get(_make_key(value)), copies))
+        else dump(hide_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), copies))
         for value in objects
     )
 
@@ -86,7 +86,7 @@ def restore_placeholders(rendered: str, hidden: Mapping[str, HiddenSecret]) -> s
     return text
 
 
-def _make_key(value: dict[str, Any]) -> tuple[str, str]:
+def _get_kind_and_name(value: dict[str, Any]) -> tuple[str, str]:
     metadata = value.get("metadata")
     name = metadata.get("name") if isinstance(metadata, Mapping) else ""
     return str(value.get("kind")), str(name)
@@ -107,16 +107,17 @@ def _read_secret_texts(value: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _decode_secret(value: dict[str, Any]) -> dict[str, Any]:
+    """Move a Secret's text values from `data` to `stringData`. Other objects are unchanged."""
     data, texts = value.get("data"), value.get("stringData") or {}
     if value.get("kind") != "Secret" or not (isinstance(data, dict) and isinstance(texts, dict)):
         return value
-    plain = {key: _decode(item) for key, item in data.items()}
+    plain = {key: _decode_base64_text(item) for key, item in data.items()}
     decoded = {key: item for key, item in plain.items() if item is not None}
     binary = {key: item for key, item in data.items() if key not in decoded}
     return {**value, "data": binary, "stringData": {**decoded, **texts}}
 
 
-def _decode(item: Any) -> str | None:
+def _decode_base64_text(item: Any) -> str | None:
     plain = decode_value(item)
     try:
         return plain.decode() if isinstance(plain, bytes) else None

@@ -104,7 +104,7 @@ def _print_comparison(console: Console, report: TargetReport, shape: DisplayOpti
             if item.change.diff and shape.output is DiffOutput.UNIFIED:
                 _print_unified(console, item.change.diff)
             elif item.change.diff:
-                _print_sides(console, item.change, shape)
+                _print_side_by_side(console, item.change, shape)
             console.print()
     for note in report.list_notes(NOTES_SHOWN):
         style = "bold red" if note.startswith("deletes everything") else "yellow"
@@ -122,7 +122,7 @@ def _print_unified(console: Console, diff: str) -> None:
         console.print(Text(escape_invisible(line), style=style))
 
 
-def _print_sides(console: Console, change: ResourceChange, shape: DisplayOptions) -> None:
+def _print_side_by_side(console: Console, change: ResourceChange, shape: DisplayOptions) -> None:
     layout = Layout(console.width, shape.context, shape.numbered, escape_invisible)
     rows = write_side_by_side(change.before, change.after, layout)
     for row in islice(rows, LINES_SHOWN):
@@ -219,7 +219,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
       foretell diff --base origin/main --head HEAD manifests/ -o markdown
     """
     request = Request(tuple(paths), base, head, (again_before, again_after), ignore)
-    _check(request)
+    _check_arguments(request)
     options = CompareOptions(
         default_namespace=namespace,
         names=Names(tuple(mask_names or ()), tuple(show_names or ())),
@@ -234,7 +234,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     )
 
 
-def _check(request: Request) -> None:
+def _check_arguments(request: Request) -> None:
     if request.head and not request.base:
         raise InvalidRequest("--head needs --base. Pass both revisions, or compare two paths")
     expected = 1 if request.base else 2
@@ -258,7 +258,7 @@ async def _read_and_compare(
     async with IgnoreRules() as rules:
         options = replace(
             options,
-            ignore=await rules.read(request.ignore, _read_text(request.ignore))
+            ignore=await rules.read(request.ignore, _read_ignore_file(request.ignore))
             if request.ignore
             else (),
         )
@@ -296,7 +296,7 @@ def _compare(
     return compare(before.texts, after.texts, options)
 
 
-def _read_text(path: str) -> str:
+def _read_ignore_file(path: str) -> str:
     if path != STDIN and Path(path).is_dir():
         raise InvalidRequest(f"{path} is a folder. --ignore needs a file")
     (part,) = read_side(path).parts

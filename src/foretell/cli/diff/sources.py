@@ -58,7 +58,7 @@ def read_side(path: str) -> Side:
     if path == STDIN:
         content = _read_limited(sys.stdin.buffer, "standard input", MAX_BYTES)
         return Side("standard input", (Part("standard input", content),))
-    return _read(Path(path), mask_credentials(path))
+    return _read_file_or_folder(Path(path), mask_credentials(path))
 
 
 async def read_revision(checkouts: Checkouts, path: Path, revision: str) -> Side:
@@ -82,7 +82,7 @@ def _read_in_checkout(tree: Path, relative: str, revision: str) -> Side:
     checkout = _Checkout(tree, f" at {revision}")
     target = resolve_inside(tree, relative)
     return (
-        _read(target, relative, checkout)
+        _read_file_or_folder(target, relative, checkout)
         if target.exists()
         else _make_empty_side(relative + checkout.name_suffix)
     )
@@ -104,18 +104,20 @@ class _Checkout:
         return resolve_inside(self.tree, str(path.relative_to(self.tree.resolve())))
 
 
-def _read(path: Path, name: str, checkout: _Checkout | None = None) -> Side:
+def _read_file_or_folder(path: Path, name: str, checkout: _Checkout | None = None) -> Side:
     if not os.path.lexists(path):
         raise NotFound(f"{name} not found. To compare a git revision, pass --base REVISION")
     name_suffix = checkout.name_suffix if checkout else ""
     if not path.is_dir():
-        return Side(f"{name}{name_suffix}", (_read_part(path, f"{name}{name_suffix}", MAX_BYTES),))
+        return Side(
+            f"{name}{name_suffix}", (_read_manifest_file(path, f"{name}{name_suffix}", MAX_BYTES),)
+        )
     names, warnings = _list_manifests(path, name)
     remaining = MAX_BYTES
     parts: list[Part] = []
     for relative in names:
         file = checkout.resolve_inside(path / relative) if checkout else path / relative
-        part = _read_part(file, f"{name}/{relative}{name_suffix}", remaining)
+        part = _read_manifest_file(file, f"{name}/{relative}{name_suffix}", remaining)
         remaining -= len(part.content)
         parts.append(part)
     return Side(f"{name}{name_suffix}", tuple(parts), tuple(warnings))
@@ -138,7 +140,9 @@ def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
             files.append(relative)
             _check_file(path, f"{name}/{relative}")
     if not files:
-        raise InvalidRequest(f"{name} contains no manifests: no file ends in {_join_endings()}")
+        raise InvalidRequest(
+            f"{name} contains no manifests: no file ends in {_describe_file_extensions()}"
+        )
     if len(files) > MAX_FILES:
         raise InvalidRequest(
             f"{name} contains {len(files):,} manifests, the limit is {MAX_FILES:,}. Compare its "
@@ -156,7 +160,7 @@ def _check_file(path: Path, name: str) -> None:
         raise InvalidRequest(f"{name} is neither a file nor a folder")
 
 
-def _join_endings() -> str:
+def _describe_file_extensions() -> str:
     return f"{', '.join(ENDINGS[:-1])} or {ENDINGS[-1]}"
 
 
@@ -168,7 +172,8 @@ def _walk(folder: Path) -> Iterator[Path]:
         yield from (Path(parent, name) for name in (*files, *links) if not name.startswith("."))
 
 
-def _read_part(path: Path, name: str, remaining: int) -> Part:
+def _read_manifest_file(path: Path, name: str, remaining: int) -> Part:
+    """Read a text file of at most `remaining` bytes. Raises InvalidRequest with its `name`."""
     try:
         if path.is_file() and path.stat().st_size > remaining:
             raise _make_size_error(name, f"{path.stat().st_size:,} bytes", remaining)

@@ -86,7 +86,7 @@ def write_inventory(deployments: Deployments) -> str:
 
 
 def _list_applications(target: Target) -> list[str]:
-    """Return the applications that get their own row. A single one needs none."""
+    """Return the target's applications, to plan separately. Empty if it has only one."""
     names = [name for name in target.applications if name != _CLUSTER and "{" not in name]
     return names if len(names) > 1 else []
 

@@ -44,7 +44,7 @@ def find_aliases(layout: Layout, root: Path, origin: str) -> list[str]:
     appears most often next to a path of this repository.
     """
     votes = Counter[Url]()
-    for file in _list_owner_files(layout):
+    for file in _list_gitops_files(layout):
         # The templates of an app of apps take the address from the chart's values.
         text = layout.texts[file] + layout.texts.get(file.parent.parent / "values.yaml", "")
         has_own_path = any((root / path).exists() for path in _PATH.findall(text))
@@ -56,7 +56,7 @@ def find_aliases(layout: Layout, root: Path, origin: str) -> list[str]:
     return [*(str(url) for url, count in votes.most_common(1) if count), *origin_urls]
 
 
-def _list_owner_files(layout: Layout) -> list[Path]:
+def _list_gitops_files(layout: Layout) -> list[Path]:
     """Return the files with Flux or Argo CD objects."""
     return [file for file, text in layout.texts.items() if _OWNER.search(text)]
 
@@ -100,7 +100,7 @@ async def select_roots(
 
     Targets with Flux or Argo CD objects get `repository`: the keys `repoAliases` and `branch`.
     """
-    owner_paths = {path for file in _list_owner_files(layout) for path in (file, *file.parents)}
+    owner_paths = {path for file in _list_gitops_files(layout) for path in (file, *file.parents)}
     targets = [
         _make_app_of_apps(target)
         if target.agent == "helm" and target.path / "templates" in owner_paths
@@ -127,7 +127,7 @@ async def select_roots(
             targets = [
                 owner if other is target else other
                 for other in targets
-                if other.path == target.path or not _is_deployed(other, recorder.paths)
+                if other.path == target.path or not _is_deployed_by_others(other, recorder.paths)
             ]
     return targets
 
@@ -149,6 +149,7 @@ def _make_app_of_apps(chart: Target) -> Target:
 
 
 def _make_part(target: Target) -> Part:
+    """Return the Helm release or the folder to render for a target."""
     location = Location(str(target.path))
     if helm := target.config.get("helm"):
         values = tuple(Location(str(file)) for file in target.files)
@@ -156,7 +157,8 @@ def _make_part(target: Target) -> Part:
     return Folder(location, exclude=tuple(target.config.get("exclude", ())))
 
 
-def _is_deployed(target: Target, paths: set[Path]) -> bool:
+def _is_deployed_by_others(target: Target, paths: set[Path]) -> bool:
+    """Return whether the target's files are among `paths`, which other targets deploy."""
     if target.agent == "manifests" and target.files and "helm" not in target.config:
         return paths.issuperset(target.files)
     return target.agent != "terraform" and target.path in paths

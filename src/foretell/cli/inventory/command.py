@@ -104,6 +104,7 @@ def apply(
 def _send_inventory(
     files: list[Path], server: Server, *, dry_run: bool, create: bool = False
 ) -> None:
+    """Validate the files, send them to the server, and print the changes and warnings."""
     loaded = _load_and_check(files)
     text = merge_files(files, loaded.inventory)
     response = asyncio.run(

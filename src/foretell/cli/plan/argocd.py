@@ -235,6 +235,7 @@ def _select_deployments(inventories: Inventories, slug: str) -> list[Deployment]
 
 
 def _make_basis(deployment: Deployment, inventories: Inventories) -> PlanBasis:
+    """Return the two inventories to compare. The proposed one is empty for a removed deployment."""
     proposed = inventories.proposed.inventory
     is_removed = deployment not in proposed.deployments
     return PlanBasis(

@@ -264,6 +264,7 @@ def _select_deployments(
 def _make_basis(
     deployment: Deployment, base: InventoryRevision, head: InventoryRevision
 ) -> PlanBasis:
+    """Return the two revisions to compare. A removed deployment gets an empty head inventory."""
     is_removed = deployment not in head.loaded.inventory.deployments
     return PlanBasis(
         deployment=deployment,

@@ -62,6 +62,7 @@ async def plan_remotely(
 async def _change_context(
     client: Client, deployment: DeploymentAddress, report: PlanReport, context: int | None
 ) -> PlanReport:
+    """Return the report with `context` lines around each change, once it's fully masked."""
     if context is None or not report.is_fully_masked:
         return report
     texts = {

@@ -126,11 +126,12 @@ def _list_unplanned(target: Target, patterns: Collection[str]) -> Iterator[Path]
     for file in () if target.agent == "manifests" else (*target.files, *target.unused):
         names[file] = file.relative_to(target.path) if target.agent == "terraform" else file
     for path, name in names.items():
-        if not any(_matches(name, pattern) for pattern in patterns):
+        if not any(_matches_glob(name, pattern) for pattern in patterns):
             yield path
 
 
-def _matches(path: Path, pattern: str) -> bool:
+def _matches_glob(path: Path, pattern: str) -> bool:
+    """Return whether the path matches the pattern. `*` doesn't match a slash."""
     return str(path).count("/") == pattern.count("/") and fnmatchcase(str(path), pattern)
 
 

@@ -308,8 +308,8 @@ def read_rules(paths: Sequence[Path]) -> list[Policy]:
 
 def read_inventory(paths: Sequence[Path]) -> Inventory:
     """Read the inventory from the paths that aren't rules or folders of rules."""
-    others = [path for path in paths if not _find_rules(path)]
-    return load_inventory(others).inventory if others else Inventory()
+    inventory_paths = [path for path in paths if not _find_rules(path)]
+    return load_inventory(inventory_paths).inventory if inventory_paths else Inventory()
 
 
 def _find_rules(path: Path) -> list[Path]:

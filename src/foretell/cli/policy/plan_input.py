@@ -58,7 +58,7 @@ async def read_plan_inputs(server: Server, plan: PlanAddress) -> AsyncIterator[P
     """
     async with open_client(server.url, server.token) as client:
         report = await client.get(plan.deployment, plan.plan_id, DiffMode.NONE)
-        if not any(_find_completed(report, plan.target)):
+        if not any(_find_completed_invocations(report, plan.target)):
             target = f"target {plan.target!r}" if plan.target else "any target"
             raise InvalidRequest(f"plan {plan.plan_id} has no result for {target}")
         read = partial(client.read_policy_input, plan.deployment, plan.plan_id)
@@ -70,11 +70,11 @@ async def read_report_inputs(
     report: PlanReport, read: ReadInput, target: str = ""
 ) -> AsyncIterator[PlanInput]:
     """Yield one input for each completed invocation; `target` as in `PlanAddress`."""
-    for row, invocation in _find_completed(report, target):
+    for row, invocation in _find_completed_invocations(report, target):
         yield await _read_input(read, row, invocation)
 
 
-def _find_completed(
+def _find_completed_invocations(
     report: PlanReport, target: str
 ) -> Iterator[tuple[TargetRollup, InvocationState]]:
     for row in report.targets:
@@ -85,6 +85,7 @@ def _find_completed(
 
 
 async def _read_input(read: ReadInput, row: TargetRollup, invocation: InvocationState) -> PlanInput:
+    """Fetch one invocation's policy input with `read`. If it's refused, set the `error` field."""
     agent, target = invocation.agent, row.target
     parts = [target.environment_name, target.resource_identifier]
     target_name = name_target(row)

@@ -32,6 +32,7 @@ def remove_context(hunks: str) -> str:
 
 
 def _remove_hunk_context(hunk: str) -> str:
+    """Remove what varies between equal changes: surrounding lines, and most line numbers."""
     header_line, *lines = hunk.split("\n")
     changed = [index for index, line in enumerate(lines) if line.startswith(_SIGNS)]
     if not changed:

@@ -166,6 +166,7 @@ def _match_blocks(old: Sequence[int], new: Sequence[int], block_lines: int) -> I
 
 
 def _join_adjacent(runs: Iterable[Run]) -> list[Run]:
+    """Merge consecutive runs of equal lines. A run is (old index, new index, length)."""
     joined: list[Run] = []
     for i, j, length in runs:
         if joined:
@@ -195,6 +196,7 @@ def _align_changes(runs: list[Run], old: Sequence[str], new: Sequence[str]) -> N
 
 
 def _find_best_shift(lines: Sequence[str], block: range, max_up: int, max_down: int) -> int:
+    """Return how many lines to move a changed block so that it reads best. Negative is up."""
     first, stop = block.start, block.stop
     up = next((k for k in range(max_up) if lines[first - 1 - k] != lines[stop - 1 - k]), max_up)
     down = next((k for k in range(max_down) if lines[first + k] != lines[stop + k]), max_down)

@@ -111,6 +111,7 @@ def group_blocks(blocks: Iterable[Block], context: int) -> Iterator[list[Block]]
 
 
 def _make_blocks(runs: Sequence[Run]) -> Iterator[Block]:
+    """Yield a block for each run of equal lines, and for the changed lines between runs."""
     i, j = 0, 0
     for next_i, next_j, length in runs:
         if (i, j) != (next_i, next_j):
@@ -160,6 +161,7 @@ def _format_hunk(
 
 
 def _format_range(start: int, stop: int) -> str:
+    """Format a zero-based line range for a hunk header: `START,COUNT`, counted from 1."""
     match stop - start:
         case 0:  # names the line before the change
             return f"{start},0"
@@ -174,6 +176,7 @@ def _escape_newlines(name: str) -> str:
 
 
 def _explain_too_large(current: str, proposed: str, limits: DiffLimits) -> str:
+    """Return a notice if the texts exceed the limits for a diff, else ""."""
     size = sum(len(text.encode("utf-8", "surrogatepass")) for text in (current, proposed))
     lines = current.count("\n") + proposed.count("\n")
     if size <= limits.max_bytes and lines <= limits.max_lines:

@@ -31,18 +31,19 @@ class PullRequestUpdate:
 async def apply_event(
     services: Services, update: PullRequestUpdate, event: PullRequestEvent | PlanComment
 ) -> PullRequestUpdate:
-    """Return the update after one more event."""
+    """Return `update` with a pull request event or a comment applied to it."""
     match event:
         case PullRequestEvent():
-            state = await _apply_pull_request(services, update.state, event)
+            state = await _apply_pull_request_event(services, update.state, event)
             return replace(update, state=state)
         case PlanComment():
             return await _apply_comment(services, update, event)
 
 
-async def _apply_pull_request(
+async def _apply_pull_request_event(
     services: Services, state: PullRequestState | None, event: PullRequestEvent
 ) -> PullRequestState:
+    """Return the state after the event. Ignore an old event; ask GitHub if its order is unclear."""
     newer = True if state is None else is_newer(state, event)
     if state is None or newer:
         return await _apply_label(services, update_state(state, event), event)
@@ -69,6 +70,7 @@ async def _apply_label(
 async def _apply_comment(
     services: Services, update: PullRequestUpdate, comment: PlanComment
 ) -> PullRequestUpdate:
+    """Add a comment's plan command to `update` if it's valid and its author has write access."""
     if not await may_write(services, comment.owner, comment.repo, comment.author):
         _log.info("comment.ignored", comment=comment.comment_id)
         return update
@@ -88,14 +90,14 @@ async def _find_state_at_comment(
     """
     current = await fetch_pull_request(services, comment.owner, comment.repo, comment.number)
     stored = state or (PullRequestState(current) if current else None)
-    seen_sha = _find_seen_head(stored, comment) if stored else ""
+    seen_sha = _find_commit_seen_by_commenter(stored, comment) if stored else ""
     if current and (state is None or current.updated_at >= state.pull_request.updated_at):
         state = update_state(state, PullRequestEvent(current))
     return replace(state, asked_sha=seen_sha) if state else None
 
 
-def _find_seen_head(state: PullRequestState, comment: PlanComment) -> str:
-    """Return the head if it's older than the comment, else the head that was allowed before.
+def _find_commit_seen_by_commenter(state: PullRequestState, comment: PlanComment) -> str:
+    """Return the head commit if it predates the comment, else the last one allowed for planning.
 
     The author of a fork can push as soon as the comment appears, and that event can arrive first.
     """

@@ -162,7 +162,11 @@ async def _plan_head(
     repository = make_repository(pull_request.host, pull_request.owner, pull_request.repo)
     deployments = await services.repositories.find(tx, repository)
     files = await find_changed_files(services, pull_request, deployments)
-    due = await _find_due_deployments(services, pull_request, deployments, files) if is_due else []
+    due = (
+        await _find_deployments_to_plan(services, pull_request, deployments, files)
+        if is_due
+        else []
+    )
     named = [find_named_deployments(comment, deployments) for comment in allowed_comments]
     plans = _list_head_plans(
         make_plan_request(pull_request),
@@ -174,7 +178,7 @@ async def _plan_head(
             for pair in group
         ],
         untouched=find_untouched_deployments(deployments, files),
-        neighbors=len(deployments) - 1,
+        other_deployment_count=len(deployments) - 1,
     )
     # Also logged if no deployment refers to the repository.
     _log.info(
@@ -191,7 +195,7 @@ async def _plan_head(
     return replace(state, planned_sha=pull_request.sha) if is_complete else state
 
 
-async def _find_due_deployments(
+async def _find_deployments_to_plan(
     services: Services,
     pull_request: PullRequest,
     deployments: Deployments,
@@ -217,9 +221,9 @@ def _list_head_plans(
     *,
     by_name: Deployments,
     untouched: Deployments,
-    neighbors: int,
+    other_deployment_count: int,
 ) -> Sequence[_PlanToSubmit]:
-    """Return a plan for each deployment, with the untouched ones last.
+    """Return a plan request for each deployment. Those without changed files come last.
 
     If there are several, only plans that were requested by name get a comment without changes.
     """
@@ -227,7 +231,7 @@ def _list_head_plans(
     for workspace, deployment in sorted(deployments, key=untouched.__contains__):
         pair = (workspace, deployment)
         webhook = WebhookContext(
-            neighbors,
+            other_deployment_count,
             len(deployments) > 1 and pair not in by_name,
             is_untouched=pair in untouched,
         )
@@ -277,6 +281,7 @@ async def _list_current_plans(
 async def _end_plan(
     services: Services, tx: Tx, plan: Plan, reason: PlanReason, message: str
 ) -> None:
+    """Fail the plan if it's still computing, and schedule its expiry."""
     now = services.clock.now()
     if plan.status is PlanStatus.COMPUTING:
         await tx.stop_plan(plan.fail(reason, now, message))
@@ -364,12 +369,15 @@ def find_named_deployments(comment: PlanComment, deployments: Deployments) -> De
     if not comment.deployments:
         return deployments
     names = {name.lower() for name in comment.deployments}
-    selected = [pair for pair in deployments if names & _list_names(pair[1])]
-    known_names = {name for _, deployment in selected for name in _list_names(deployment)}
+    selected = [pair for pair in deployments if names & _list_deployment_aliases(pair[1])]
+    known_names = {
+        name for _, deployment in selected for name in _list_deployment_aliases(deployment)
+    }
     return selected if names <= known_names else []
 
 
-def _list_names(deployment: Deployment) -> set[str]:
+def _list_deployment_aliases(deployment: Deployment) -> set[str]:
+    """Return the lowercase id, slug and name, by which a comment can refer to a deployment."""
     return {deployment.id.lower(), deployment.slug.lower(), deployment.name.lower()}
 
 
@@ -378,7 +386,8 @@ async def find_changed_files(
 ) -> frozenset[str] | None:
     """Return the changed files; None if they are unknown or no deployment filters by files."""
     uses_files = any(
-        _get_path_patterns(services.filters, deployment) or _read_list(deployment, READS_LABEL)
+        _get_path_patterns(services.filters, deployment)
+        or _read_metadata_list(deployment, READS_LABEL)
         for _, deployment in deployments
     )
     return await fetch_changed_files(services, pull_request) if uses_files else None
@@ -409,17 +418,17 @@ def find_untouched_deployments(
     return [
         (workspace, deployment)
         for workspace, deployment in deployments
-        if (sources := _read_list(deployment, READS_LABEL))
+        if (sources := _read_metadata_list(deployment, READS_LABEL))
         and not any(PurePosixPath(source.lstrip("/")) in changed for source in sources)
     ]
 
 
 def _get_path_patterns(filters: PullRequestFilters, deployment: Deployment) -> Sequence[str]:
     """Return the deployment's own patterns, or else those of the settings."""
-    return _read_list(deployment, PATHS_LABEL) or filters.paths
+    return _read_metadata_list(deployment, PATHS_LABEL) or filters.paths
 
 
-def _read_list(deployment: Deployment, label: str) -> Sequence[str]:
+def _read_metadata_list(deployment: Deployment, label: str) -> Sequence[str]:
     """Return a metadata value that is a list or a comma-separated string."""
     value = deployment.metadata.get(label)
     items = (

@@ -105,6 +105,7 @@ def _find_config_errors(
 def _find_request_key_errors(
     agent: Agent, spec: AgentSpec, file: str, path: Path
 ) -> Iterator[ConfigProblem]:
+    """Yield a problem for each entry of `requestKeys` that the agent never lets requests set."""
     allowed_keys = agent.request_keys | agent.optional_request_keys
     choices = f"allowed keys: {', '.join(sorted(allowed_keys))}" if allowed_keys else "remove it"
     for index, key in enumerate(spec.request_keys or ()):

@@ -127,11 +127,11 @@ class Parts:
 
     def add(self, source: SourceFile, part: InventoryPart) -> None:
         """Add the items of a file."""
-        self.agents += _add_paths(source, "jobAgents", part.job_agents)
-        self.deployments += _add_paths(source, "deployments", part.deployments)
-        self.environments += _add_paths(source, "environments", part.environments)
-        self.policies += _add_paths(source, "policies", part.policies)
-        self.resources += _add_paths(source, "resources", part.resources)
+        self.agents += _attach_locations(source, "jobAgents", part.job_agents)
+        self.deployments += _attach_locations(source, "deployments", part.deployments)
+        self.environments += _attach_locations(source, "environments", part.environments)
+        self.policies += _attach_locations(source, "policies", part.policies)
+        self.resources += _attach_locations(source, "resources", part.resources)
         self.ignore += [(source, ("ignore", i), entry) for i, entry in enumerate(part.ignore)]
         self.mask_names += part.mask_names
         self.show_names += part.show_names
@@ -153,7 +153,10 @@ class Parts:
         )
 
 
-def _add_paths(source: SourceFile, key: str, parts: list[T]) -> list[tuple[SourceFile, Path, T]]:
+def _attach_locations(
+    source: SourceFile, key: str, parts: list[T]
+) -> list[tuple[SourceFile, Path, T]]:
+    """Return each item of the list at `key` as (file, path in the file, item)."""
     return [(source, (key, i), part) for i, part in enumerate(parts)]
 
 

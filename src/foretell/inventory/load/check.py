@@ -123,6 +123,7 @@ def _find_duplicate_names(parts: Parts) -> Iterator[Problem]:
 
 
 def _list_names(parts: Sequence[tuple[SourceFile, Path, object]], key: str) -> list[_Named]:
+    """Return (file, path in the file, value) for the field `key` of each item."""
     return [
         (source, (*item_path, key), str(getattr(part, key))) for source, item_path, part in parts
     ]
@@ -227,12 +228,17 @@ def _find_unused_policies(
         return
     matches = CelSelectors().make_matcher(absent=True)
     for source, item_path, policy in parts.policies:
-        if policy.selector and not _matches_any(policy.selector, inventory, targets, matches):
+        if policy.selector and not _matches_any_target(
+            policy.selector, inventory, targets, matches
+        ):
             message = "matches no target, so the rules of this policy are never used"
             yield source.make_problem((*item_path, "selector"), message)
 
 
-def _matches_any(selector: str, inventory: Inventory, targets: Targets, matches: Matches) -> bool:
+def _matches_any_target(
+    selector: str, inventory: Inventory, targets: Targets, matches: Matches
+) -> bool:
+    """Return whether a policy's selector matches a target. An error counts as a match."""
     try:
         return any(
             matches(selector, make_policy_scope(deployment, target, agent))

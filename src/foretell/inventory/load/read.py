@@ -62,7 +62,7 @@ def load_inventory(paths: Sequence[Path], *, agents: Agents | None = None) -> Lo
     texts = {str(file): _read_text(file) for file in find_inventory_files(paths)}
     roots = [path if path.is_dir() else path.parent for path in paths]
     return parse_inventory(
-        texts, agents=agents, read_file=lambda name: _read_inside(roots, Path(name))
+        texts, agents=agents, read_file=lambda name: _read_file_within_roots(roots, Path(name))
     )
 
 
@@ -110,6 +110,7 @@ async def parse_untrusted_inventory(
 
 
 def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, AgentConfigs]:
+    """Return the inventory without targets, and the configs that agents still have to check."""
     loaded, configs = _add_targets(*_parse_files(files, None))
     return replace(loaded, targets={}), configs  # there can be too many targets to copy
 
@@ -123,7 +124,7 @@ def _parse_files(
         if name.endswith(_EXTENSIONS)
     ]
     parts, workspace = _validate_schema(sources)
-    rule_files = _RuleFiles(read_file or _read_from(files))
+    rule_files = _RuleFiles(read_file or _make_in_memory_reader(files))
     _raise_if_any(find_problems(parts, rule_files.check))
     inventory = build_inventory(workspace, parts, rule_files.read)
     return LoadedInventory(workspace, inventory, jq=tuple(_list_jq_expressions(parts))), parts
@@ -138,6 +139,7 @@ def _add_targets(loaded: LoadedInventory, parts: Parts) -> tuple[LoadedInventory
 
 
 def _list_jq_expressions(parts: Parts) -> Iterator[tuple[str, Problem]]:
+    """Yield each jq expression with its location, which is a Problem without a message."""
     for source, item_path, part in parts.list_ignore_entries():
         for i, expression in enumerate(part.jq):
             yield expression, source.make_problem((*item_path, "jq", i), "")
@@ -186,6 +188,7 @@ def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> 
 
 
 def _check_workspace(source: SourceFile, name: str, seen: Mapping[str, str]) -> list[Problem]:
+    """Return a problem if this file names a different workspace than the first one in `seen`."""
     first = next(iter(seen))
     if name == first:
         return []
@@ -215,7 +218,7 @@ class _RuleFiles:
         return None if text.strip() else "the file is empty; expected a Rego module"
 
 
-def _read_from(files: Mapping[str, str]) -> ReadFile:
+def _make_in_memory_reader(files: Mapping[str, str]) -> ReadFile:
     def read(name: str) -> str:
         if name not in files:
             raise InvalidRequest(f"{name} not found; write the text of the rule into rego")
@@ -224,7 +227,7 @@ def _read_from(files: Mapping[str, str]) -> ReadFile:
     return read
 
 
-def _read_inside(roots: Sequence[Path], path: Path) -> str:
+def _read_file_within_roots(roots: Sequence[Path], path: Path) -> str:
     if not is_inside_any(path, roots):
         raise InvalidRequest(f"{path} is outside the inventory's folder; move it into the folder")
     return _read_text(path)

@@ -121,7 +121,7 @@ class Checkouts:
     async def is_on_a_branch(self, repository: Address, sha: str) -> bool:
         """Return whether a branch or tag contains the commit. Forks' commits aren't on any."""
         if isinstance(repository, Path):
-            return await self._is_contained(("-C", str(repository)), sha)
+            return await self._is_on_branch_or_tag(("-C", str(repository)), sha)
         async with self._lock_mirror(repository) as mirror:
             refs = await self._call_remote(
                 mirror, repository, "ls-remote", "--heads", "--tags", REMOTE
@@ -129,7 +129,7 @@ class Checkouts:
             if sha in parse_refs(refs.stdout).values():
                 return True
             await self._fetch_all(mirror, repository)
-            return await self._is_contained((f"--git-dir={mirror}",), sha)
+            return await self._is_on_branch_or_tag((f"--git-dir={mirror}",), sha)
 
     async def copy_worktree(self, repository: Path) -> Path:
         """Return a read-only copy of the files as they are now, without ignored ones."""
@@ -165,6 +165,7 @@ class Checkouts:
         return await run_git(*arguments, env={**self._env, **env})
 
     async def _resolve_commit(self, path_options: tuple[str, ...], revision: str) -> str | None:
+        """Return the full commit id, or None. `path_options` point git to the repository."""
         name = f"{revision}^{{commit}}"
         completed = await self._run_git(*path_options, "rev-parse", "--verify", name)
         if b"not a git repository" in completed.stderr:
@@ -172,7 +173,7 @@ class Checkouts:
             raise AgentRejected(f"{path} is not a git repository")
         return completed.stdout.decode().strip() if completed.returncode == 0 else None
 
-    async def _is_contained(self, path_options: tuple[str, ...], sha: str) -> bool:
+    async def _is_on_branch_or_tag(self, path_options: tuple[str, ...], sha: str) -> bool:
         options = ("--contains", sha, "--count=1", "refs/heads", "refs/tags")
         return bool((await self._run_git(*path_options, "for-each-ref", *options)).stdout)
 
@@ -193,6 +194,7 @@ class Checkouts:
             return await self._resolve_commit(path_options, revision)
 
     async def _call_remote(self, mirror: Path, repository: Url, *arguments: str) -> Completed:
+        """Run a git command in the mirror that contacts the remote, within the size limits."""
         if arguments[0] == "fetch":
             await self._limit.make_room()
         remote = Remote(repository, self._network)
@@ -252,6 +254,7 @@ class Checkouts:
             task.exception()  # otherwise asyncio logs an unretrieved exception
 
     async def _extract(self, repository: Address, sha: str, folder: Path) -> Path:
+        """Write a commit's files to `folder`. Fetch the commit first if the mirror lacks it."""
         if isinstance(repository, Path):
             return await self._write_tree(
                 await self._find_objects(repository), repository, sha, folder
@@ -371,7 +374,7 @@ def _make_folder_name(repository: Address) -> str:
 
 
 async def _acquire_lock(file: IO[str]) -> None:
-    """Poll for the lock. Blocking in a thread could take the last one, which the holder needs."""
+    """Poll for the file lock. Blocking could use up the threads that its holder needs."""
     while True:
         try:
             return fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -37,9 +37,11 @@ class Context:
     def make_tls(self) -> ssl.SSLContext:
         """Return the TLS configuration. Raises InvalidRequest for unreadable certificates."""
         try:
-            tls = ssl.create_default_context(cadata=self._read("certificate-authority") or None)
-            if certificate := self._read("client-certificate"):
-                load_key_pair(tls, certificate, self._read("client-key"))
+            tls = ssl.create_default_context(
+                cadata=self._read_inline_or_file("certificate-authority") or None
+            )
+            if certificate := self._read_inline_or_file("client-certificate"):
+                load_key_pair(tls, certificate, self._read_inline_or_file("client-key"))
         except (OSError, ValueError) as error:
             raise InvalidRequest(f"cannot load the kubeconfig's certificates: {error}") from error
         if self.settings.get("insecure-skip-tls-verify"):
@@ -50,9 +52,10 @@ class Context:
         """Return the current bearer token, or "" if the user has none."""
         if plugin := self.settings.get("exec"):
             return await _run_credential_plugin(plugin)
-        return self._read("tokenFile").strip() or str(self.settings.get("token", ""))
+        return self._read_inline_or_file("tokenFile").strip() or str(self.settings.get("token", ""))
 
-    def _read(self, key: str) -> str:
+    def _read_inline_or_file(self, key: str) -> str:
+        """Return a kubeconfig value from `KEY-data` (base64) or the file at `KEY`, else ""."""
         if data := self.settings.get(f"{key}-data"):
             return base64.b64decode(data).decode()
         return Path(self.settings[key]).read_text("utf-8") if self.settings.get(key) else ""

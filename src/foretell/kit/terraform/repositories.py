@@ -79,7 +79,7 @@ class Repositories:
             [version.tag, version.metadata.get(COMMIT)],
         )
         key = digest("terraform-commit", plan, location.url, location.token, revision_inputs)
-        return await self.renders.once(key, lambda: self._find(location, side, head))
+        return await self.renders.once(key, lambda: self._resolve_commit(location, side, head))
 
     async def check_out(self, commit: Commit) -> Path:
         """Return a read-only folder with the commit's files."""
@@ -87,7 +87,7 @@ class Repositories:
             return commit.repository
         return await self.checkouts.check_out(commit.repository, commit.sha)
 
-    async def _find(
+    async def _resolve_commit(
         self, location: RepositoryLocation, side: Side, head: CommitRef | None
     ) -> Commit:
         url, _, revision = location.url.partition(_REVISION)

@@ -103,7 +103,7 @@ class TokenAccess:
             return Author("github-actions[bot]")
         if self._author is None:
             response = await self._http.request("GET", "user", headers=make_headers(self._token))
-            self._author = Author(_read_object(response, "the token's owner")["login"])
+            self._author = Author(_read_json_or_raise(response, "the token's owner")["login"])
         return self._author
 
 
@@ -155,20 +155,22 @@ class AppAccess:
     async def get_author(self) -> Author:
         """Return the App's bot account."""
         if self._author is None:
-            app = await self._request("GET", "app", "the App")
+            app = await self._request_as_app("GET", "app", "the App")
             self._author = Author(f"{app['slug']}[bot]", int(app["id"]))
         return self._author
 
     async def _find_installation(self, repository: Repository) -> _Installation:
         name = f"the App's installation on {repository.owner}/{repository.name}"
         try:
-            installation = await self._request("GET", f"{repository.path}/installation", name)
+            installation = await self._request_as_app(
+                "GET", f"{repository.path}/installation", name
+            )
         except NotFound as error:
             raise NotFound(f"{error.message}; install the App on this repository") from error
         return _Installation(int(installation["id"]))
 
     async def _renew_token(self, installation: _Installation, repository: Repository) -> None:
-        response = await self._request(
+        response = await self._request_as_app(
             "POST",
             f"app/installations/{installation.id}/access_tokens",
             f"a token for {repository.owner}/{repository.name}",
@@ -177,9 +179,10 @@ class AppAccess:
         installation.token = response["token"]
         installation.expires_at = datetime.fromisoformat(response["expires_at"])
 
-    async def _request(
+    async def _request_as_app(
         self, method: str, path: str, name: str, body: Mapping[str, Any] | None = None
     ) -> Any:
+        """Send a request as the GitHub App, trying each private key. `name` is for errors."""
         response = None
         for key in _read_pem_keys(self._keys()):
             response = await self._send_signed(method, path, key, body)
@@ -188,7 +191,7 @@ class AppAccess:
             if response.status != 401:
                 break
         assert response is not None, "there is at least one key"
-        return _read_object(response, name)
+        return _read_json_or_raise(response, name)
 
     async def _send_signed(
         self, method: str, path: str, key: str, body: Mapping[str, Any] | None
@@ -266,7 +269,8 @@ def _read_pem_keys(text: str) -> list[str]:
     return keys
 
 
-def _read_object(response: Response, name: str) -> Any:
+def _read_json_or_raise(response: Response, name: str) -> Any:
+    """Return the JSON of a successful response. `name` describes the requested item in errors."""
     if response.status in (200, 201):
         return response.json()
     message = f"cannot get {name} from GitHub (status {response.status}): {response.text(200)}"

@@ -51,7 +51,7 @@ class CheckRuns:
             check.conclusion is None and _is_in_progress(previous)
         ):
             return previous
-        run = await self._write_run(previous, name, body)
+        run = await self._update_or_create_run(previous, name, body)
         run_id = int(run["id"])
         if check.conclusion is not None:
             await self._add_annotations(run_id, check, int(run["output"]["annotations_count"]))
@@ -75,13 +75,16 @@ class CheckRuns:
             }
             await self.github.add(self.repository, f"check-runs/{run_id}", {"output": output})
 
-    async def _write_run(self, previous: PublishedCheck, name: str, body: Mapping[str, Any]) -> Any:
+    async def _update_or_create_run(
+        self, previous: PublishedCheck, name: str, body: Mapping[str, Any]
+    ) -> Any:
+        """Send `body` to the current check run, or create a run if there is none to update."""
         run_id = previous.check_id
         # A completed run keeps its old annotations, so another result needs a new run.
         is_completed = bool(previous.digest) and not previous.is_open
         if is_completed or (run_id is None and previous.name):
             # It can exist already if the response to its creation was lost.
-            run_id = await self._find_run(previous, name)
+            run_id = await self._find_newer_run_id(previous, name)
         if run_id is not None:
             try:
                 return await self.github.patch(self.repository, f"check-runs/{run_id}", body)
@@ -91,8 +94,8 @@ class CheckRuns:
             self.repository, "check-runs", {**body, "head_sha": previous.commit}
         )
 
-    async def _find_run(self, previous: PublishedCheck, name: str) -> int | None:
-        """Return a run of this check that is newer than the known one."""
+    async def _find_newer_run_id(self, previous: PublishedCheck, name: str) -> int | None:
+        """Return the id of a run of this check that is newer than `previous`, or None."""
         path = f"commits/{previous.commit}/check-runs"
         author = await self.github.get_author()
         async for run in self.github.read_pages(
@@ -122,7 +125,7 @@ class Statuses:
         name = previous.name or name
         body = {
             "context": name,
-            "state": _convert_conclusion(check.conclusion),
+            "state": _convert_to_commit_state(check.conclusion),
             "description": shorten(check.title, DESCRIPTION_LIMIT),
             **({"target_url": check.url} if check.url else {}),
         }
@@ -145,6 +148,7 @@ def make_check_writer(github: Github, repository: Repository) -> CheckWriter:
 
 
 def _is_in_progress(previous: PublishedCheck) -> bool:
+    """Return whether the check was already written to GitHub and hasn't completed."""
     return bool(previous.digest) and previous.is_open
 
 
@@ -175,7 +179,7 @@ def _make_annotation(annotation: Annotation) -> Mapping[str, Any]:
     }
 
 
-def _convert_conclusion(conclusion: Conclusion | None) -> str:
+def _convert_to_commit_state(conclusion: Conclusion | None) -> str:
     match conclusion:
         case None:
             return "pending"

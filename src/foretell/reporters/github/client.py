@@ -88,24 +88,24 @@ class Github:
         self, repository: Repository, path: str, params: Mapping[str, str] | None = None
     ) -> Any:
         """Return the JSON at a path below the repository, such as `pulls/7`."""
-        return (await self._call("GET", repository, path, params=params)).json()
+        return (await self._request("GET", repository, path, params=params)).json()
 
     async def post(self, repository: Repository, path: str, body: Mapping[str, Any]) -> Any:
         """Create an item. The request isn't repeated if the connection breaks."""
-        return (await self._call("POST", repository, path, body=body)).json()
+        return (await self._request("POST", repository, path, body=body)).json()
 
     async def patch(self, repository: Repository, path: str, body: Mapping[str, Any]) -> Any:
         """Update an item. It is repeated if the connection breaks."""
-        return (await self._call("PATCH", repository, path, body=body)).json()
+        return (await self._request("PATCH", repository, path, body=body)).json()
 
     async def add(self, repository: Repository, path: str, body: Mapping[str, Any]) -> Any:
         """Send a PATCH that adds to an item, so it isn't repeated if the connection breaks."""
-        return (await self._call("PATCH", repository, path, body=body, repeatable=False)).json()
+        return (await self._request("PATCH", repository, path, body=body, repeatable=False)).json()
 
     async def delete(self, repository: Repository, path: str) -> None:
         """Delete an item if it exists."""
         try:
-            await self._call("DELETE", repository, path)
+            await self._request("DELETE", repository, path)
         except NotFound:
             return
 
@@ -120,7 +120,7 @@ class Github:
         """Yield the items of all pages. `list_key` is the key of the list if it is in an object."""
         page: Mapping[str, str] = {"per_page": str(PAGE_SIZE), "page": "1", **(params or {})}
         while True:
-            response = await self._call("GET", repository, path, params=page)
+            response = await self._request("GET", repository, path, params=page)
             content = response.json()
             for item in content[list_key] if list_key else content:
                 yield item
@@ -128,7 +128,7 @@ class Github:
                 return
             page = {**page, "page": str(int(page["page"]) + 1)}
 
-    async def _call(
+    async def _request(
         self,
         method: str,
         repository: Repository,
@@ -138,6 +138,7 @@ class Github:
         params: Mapping[str, str] | None = None,
         repeatable: bool = True,
     ) -> Response:
+        """Return a successful response, or raise. If the token is rejected, renew it once."""
         full_path = f"{repository.path}/{path}"
         call = _Call(method, full_path, body, params, repeatable and method != "POST")
         response = await self._send(repository, call)
@@ -155,7 +156,7 @@ class Github:
 
     async def _send(self, repository: Repository, call: _Call) -> Response:
         token = await self._access.get_token(repository)
-        await self._wait_for_limit(repository, writes=call.method != "GET")
+        await self._wait_for_rate_limit(repository, writes=call.method != "GET")
         return await self._http.request(
             call.method,
             call.path,
@@ -165,7 +166,7 @@ class Github:
             idempotent=call.repeatable,
         )
 
-    async def _wait_for_limit(self, repository: Repository, *, writes: bool) -> None:
+    async def _wait_for_rate_limit(self, repository: Repository, *, writes: bool) -> None:
         rate, burst = (WRITES_PER_SECOND, WRITE_BURST) if writes else (READS_PER_SECOND, READ_BURST)
         name = self._get_budget_name(repository, writes=writes)
         try:
@@ -177,12 +178,14 @@ class Github:
             ) from error
 
     def _get_budget_name(self, repository: Repository, *, writes: bool) -> str:
+        """Return the key under which the account's reads or writes are rate-limited."""
         account = self._access.get_account(repository)
         return f"github {self._http.host} {account} {'write' if writes else 'read'}"
 
     async def _make_error(
         self, method: str, repository: Repository, path: str, response: Response
     ) -> ForetellError:
+        """Return the error for a failed response. A rate limit also pauses further requests."""
         reason = _describe_error(response)
         message = f"GitHub refused {method} {path} (status {response.status}): {reason}"
         wait = read_requested_wait(response, self._clock.now())

@@ -95,11 +95,12 @@ class GithubReporter:
                 return
             async with self._store.begin() as tx:
                 reported_sha = await tx.get_reported_commit(plan)
-            head = await _log_refusal(find_head(self._github, ref, reported_sha), "head")
+            head = await _await_or_log_rejection(find_head(self._github, ref, reported_sha), "head")
             if head is not None:
                 await self._publish(plan, report, head)
 
     async def _publish(self, plan: Plan, report: PlanReport, head: Head) -> None:
+        """Write the plan's comment and checks, or cancel its checks if the plan is outdated."""
         repository = head.repository
         thread = Thread(
             plan.deployment_id, repository.owner, repository.name, head.pr_number, head.commit
@@ -119,6 +120,7 @@ class GithubReporter:
 
     @asynccontextmanager
     async def _hold_lease(self, thread: Thread, plan: Plan) -> AsyncIterator[tuple[Lease, str]]:
+        """Keep other workers from reporting on `thread`. Raises RateLimited if one already is."""
         holder = self._ids.new()
         async with self._store.begin() as tx:
             lease = await tx.acquire_lease(thread, plan, holder, LEASE_TIMEOUT)
@@ -168,7 +170,9 @@ class _PlanWriter:
             await self._save_comment(None, _CREATING)
         comments = GithubComments(self.github, self.head.repository, pr_number)
         writer = CommentWriter(comments, marker, may_create)
-        comment_id = await _log_refusal(writer.write(lease.comment_id, format_body), "comment")
+        comment_id = await _await_or_log_rejection(
+            writer.write(lease.comment_id, format_body), "comment"
+        )
         if comment_id is not None:
             await self._save_comment(comment_id, body_digest)
 
@@ -216,12 +220,15 @@ class _PlanWriter:
 
     async def _write_check(self, previous: PublishedCheck, name: str, check: Check) -> None:
         writer = make_check_writer(self.github, self.head.repository)
-        written = await _log_refusal(writer.write(previous, name, check), f"check {name}")
+        written = await _await_or_log_rejection(
+            writer.write(previous, name, check), f"check {name}"
+        )
         if written is not None and written != previous:
             async with self.store.begin() as tx:
                 await tx.save_check(self.thread, written)
 
     def _make_checks(self, report: PlanReport, lease: Lease) -> list[tuple[str, str, Check]]:
+        """Return external id, name and content of each check: one per target, or one for all."""
         request, prefix = self.plan.request, self.options.prefix
         limit = self.options.checks_limit
         deployment = choose_deployment_name(report, has_duplicate_name=lease.has_duplicate_name)
@@ -236,11 +243,12 @@ class _PlanWriter:
         ]
 
     async def _is_still_newest(self) -> bool:
+        """Renew the lease, and return whether this plan is still the newest one to report."""
         async with self.store.begin() as tx:
             return await tx.renew_lease(self.thread, self.plan.id, self.holder, LEASE_TIMEOUT)
 
 
-async def _log_refusal(request: Awaitable[T], name: str) -> T | None:
+async def _await_or_log_rejection(request: Awaitable[T], name: str) -> T | None:
     """Return the result, or log a permanent error and return None."""
     try:
         return await request

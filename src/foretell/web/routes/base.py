@@ -59,7 +59,7 @@ def make_router(prefix: str = "") -> APIRouter:
 
 async def authenticate(request: Request) -> Caller:
     """Return the signed-in caller. Raises SignInRequired."""
-    caller, _ = await _read_context(request)
+    caller, _ = await _authenticate_session(request)
     return caller
 
 
@@ -68,7 +68,7 @@ async def authorize(request: Request, role: Role = Role.VIEWER) -> Access:
 
     Raises SignInRequired, NotFound or Forbidden, in that order.
     """
-    caller, context = await _read_context(request)
+    caller, context = await _authenticate_session(request)
     workspace = check_workspace(caller, context.workspace, request.path_params["workspace"])
     check_role(caller, role)
     return Access(caller, workspace, context.deployment_slug, context.plan)
@@ -107,7 +107,8 @@ def digest_session(request: Request) -> str:
     return digest_token(request.cookies.get(choose_cookie_name(request), ""))
 
 
-async def _read_context(request: Request) -> tuple[Caller, RequestContext]:
+async def _authenticate_session(request: Request) -> tuple[Caller, RequestContext]:
+    """Return the caller, and the records that the URL names. Raises SignInRequired."""
     authentication: Authentication = request.app.state.authentication
     refs = (request.path_params.get(name, "") for name in ("workspace", "deployment", "plan"))
     context = await authentication.read_context(digest_session(request), *refs, is_session=True)

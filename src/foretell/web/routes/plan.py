@@ -72,13 +72,13 @@ async def load_view(request: Request, plan: Plan) -> PlanView:
 @router.get("")
 async def show_plan(request: Request) -> Response:
     """Show the page, with an open dialog if the query names an edit."""
-    return await _show(request, "plan.html")
+    return await _render_plan_template(request, "plan.html")
 
 
 @router.get("/dialog")
 async def show_dialog(request: Request) -> Response:
     """Send only the content of the dialog."""
-    return await _show(request, "plan/dialog.html")
+    return await _render_plan_template(request, "plan/dialog.html")
 
 
 @router.post("/reviews")
@@ -122,7 +122,7 @@ async def plan_again(request: Request) -> Response:
     return redirect(_make_path(access, created))
 
 
-async def _show(request: Request, template: str) -> Response:
+async def _render_plan_template(request: Request, template: str) -> Response:
     services, (access, plan) = get_services(request), await authorize_plan(request)
     caller, path, query = access.caller, _make_path(access, plan), Query.parse(request.query_params)
     reviewed, newer_plan = await _read_review_state(services, plan, identify_person(caller.name))
@@ -135,7 +135,7 @@ async def _show(request: Request, template: str) -> Response:
     has_approvals = template == "plan.html" and bool(hashes)
     waiting = await approvals.find_matching(workspace, hashes) if has_approvals else []
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.targets
-    empty_reason = await _explain_empty(services, plan) if is_empty else ""
+    empty_reason = await _explain_empty_plan(services, plan) if is_empty else ""
 
     def render_page() -> str:
         return render(
@@ -172,7 +172,7 @@ async def _read_review_state(
     return await services.reads.run(services.store, ("review state", plan.id, person), read)
 
 
-async def _explain_empty(services: Services, plan: Plan) -> str:
+async def _explain_empty_plan(services: Services, plan: Plan) -> str:
     async with services.store.begin() as tx:
         basis = await tx.get_basis(plan)
     try:
