@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeVar
 from pydantic import BaseModel
 
 from foretell.domain.context import DispatchContext, Side
-from foretell.domain.digest import Key, derive_named_key, digest
+from foretell.domain.digest import Key, derive_key_with_id, digest
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.inventory import CompareSettings
 from foretell.domain.plan import JsonObject
@@ -120,7 +120,7 @@ async def compare_manifests(
     def compare_in_child() -> Awaitable[ManifestDiff]:
         # Check this here, because a child process gets two separate copies.
         is_same_render = current is proposed
-        key = derive_named_key(tools.key, "content")
+        key = derive_key_with_id(tools.key, "content")
         return tools.isolation.run(
             compare_renders, current, proposed, terms, key, is_same_render=is_same_render
         )

@@ -51,7 +51,7 @@ class Key:
     id: str = ""
 
 
-def name_key(secret: bytes) -> Key:
+def make_key_with_id(secret: bytes) -> Key:
     """Return a `Key` with an id of 16 hex digits, which doesn't reveal the secret.
 
     Raises InvalidRequest for a key of less than 32 bytes.
@@ -59,9 +59,9 @@ def name_key(secret: bytes) -> Key:
     return Key(secret, digest_with_key("key-id", secret).partition(":")[2][:16])
 
 
-def derive_named_key(key: bytes, *purpose: str) -> Key:
+def derive_key_with_id(key: bytes, *purpose: str) -> Key:
     """Derive a key as `derive_key` does, and return it with its id."""
-    return name_key(derive_key(key, *purpose))
+    return make_key_with_id(derive_key(key, *purpose))
 
 
 def derive_key(key: bytes, *purpose: str) -> bytes:

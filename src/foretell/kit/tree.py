@@ -91,7 +91,7 @@ def make_private(folder: Path) -> None:
         folder.chmod(0o700)
 
 
-def seal(draft: Path, folder: Path) -> Path:
+def publish_read_only(draft: Path, folder: Path) -> Path:
     """Move `draft` to `folder`, and let only this user read its content.
 
     If another process has created `folder` meanwhile, it isn't changed.

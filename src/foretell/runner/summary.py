@@ -23,7 +23,7 @@ def summarize_plan(plan: Plan, key: bytes, mask: Mask) -> PlanSummary:
     """Return the hash, the counts, and the first 50 changes by address."""
     counts = count(plan)
     changes = sorted(
-        (change for change in plan.changes if change.acts), key=lambda change: change.address
+        (change for change in plan.changes if change.has_effect), key=lambda change: change.address
     )
     return PlanSummary(
         hash=hash_plan(plan, key),

@@ -138,7 +138,7 @@ def test_parses_the_redacted_form_of_terraform_cloud() -> None:
         }
     )
     parsed = parse(text)
-    assert parsed.partial_form
+    assert parsed.is_hcp_redacted
     assert [c.address for c in parsed.changes] == ["a.b"]
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from foretell.agents.argocd.client import Application
 from foretell.agents.argocd.config import API_VERSION, JsonMap
 from foretell.agents.manifests import CompareTerms, ManifestDiff, Manifests, compare_manifests
-from foretell.domain.digest import derive_named_key, digest_with_key
+from foretell.domain.digest import derive_key_with_id, digest_with_key
 from foretell.domain.result import Kind
 from foretell.formats.argo_inventory.application import normalize_spec
 from foretell.formats.kubernetes import SCHEME
@@ -42,7 +42,7 @@ async def diff_applications(
     )
     diff = await compare_manifests(tools, before, after, replace(terms, kind=CR, is_shared=False))
     # The hash covers masked values too, so it is keyed.
-    key = derive_named_key(tools.key, "content")
+    key = derive_key_with_id(tools.key, "content")
     content_hash = digest_with_key(SCHEME, key.secret, proposed)
     return replace(diff, result=replace(diff.result, content_hash=content_hash))
 

@@ -231,7 +231,9 @@ def _can_share_render(
 def _warn_about_temporary_name(
     before: RenderedApplication | None, after: RenderedApplication | None
 ) -> list[str]:
-    titles = sorted({title for side in (before, after) if side for title in side.leaks})
+    titles = sorted(
+        {title for side in (before, after) if side for title in side.objects_with_temporary_name}
+    )
     if not titles:
         return []
     return [

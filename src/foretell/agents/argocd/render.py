@@ -35,14 +35,16 @@ _COMMIT = re.compile(r"[0-9a-f]{7,64}")
 
 @dataclass(frozen=True, slots=True)
 class RenderedApplication(Manifests):
-    """The manifests of an Application. `leaks` are titles of objects with a temporary name.
+    """The manifests of an Application.
 
     `error` says why it can't be rendered. The manifests then come from its status.
+    `objects_with_temporary_name` has the titles of the objects that still contain the name of the
+    temporary Application.
     """
 
     error: str = ""
     revision: str = ""
-    leaks: tuple[str, ...] = ()
+    objects_with_temporary_name: tuple[str, ...] = ()
 
 
 class Renderer:
@@ -120,10 +122,12 @@ class Renderer:
             raise AgentUnavailable(f"the temporary Application {name} was deleted") from error
         finally:
             await delete(client, name, project, namespace)
-        manifests, leaks = restore_tracking(
+        manifests, objects_with_temporary_name = restore_tracking(
             response.manifests, name, application.original, namespace
         )
-        return _make_rendered_application(manifests, query, response.revision, leaks)
+        return _make_rendered_application(
+            manifests, query, response.revision, objects_with_temporary_name
+        )
 
     @contextmanager
     def _track_task(self, owner: InvocationId | None = None) -> Iterator[None]:
@@ -170,13 +174,16 @@ def list_deleted_objects(original: Application, proposed: RenderedApplication | 
 
 
 def _make_rendered_application(
-    manifests: Sequence[str], query: ManifestQuery, revision: str, leaks: Sequence[str] = ()
+    manifests: Sequence[str],
+    query: ManifestQuery,
+    revision: str,
+    objects_with_temporary_name: Sequence[str] = (),
 ) -> RenderedApplication:
     return RenderedApplication(
         _SEPARATOR.join(manifests),
         namespace=query.namespace,
         revision=revision,
-        leaks=tuple(leaks),
+        objects_with_temporary_name=tuple(objects_with_temporary_name),
     )
 
 

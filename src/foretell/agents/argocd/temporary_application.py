@@ -215,7 +215,7 @@ def restore_tracking(
     Return the manifests, and the titles of objects that contain the temporary name elsewhere. Those
     occurrences don't come from Argo CD, so they can't be replaced safely.
     """
-    texts, leaks = [], []
+    texts, objects_with_temporary_name = [], []
     renames = _Renames.make(temporary, original, namespace)
     recognizable = temporary[:-_TRUNCATED_DIGITS]
     for manifest in manifests:
@@ -225,8 +225,8 @@ def restore_tracking(
         value = _rename_tracking(_parse_manifest(manifest), renames)
         texts.append(json.dumps(value))
         if recognizable in texts[-1]:
-            leaks.append(_make_title(value))
-    return texts, leaks
+            objects_with_temporary_name.append(_make_title(value))
+    return texts, objects_with_temporary_name
 
 
 def _parse_manifest(manifest: str) -> JsonMap:

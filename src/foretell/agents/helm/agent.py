@@ -40,7 +40,7 @@ from foretell.agents.helm.live_secrets import (
 from foretell.agents.helm.values import compare_values
 from foretell.agents.manifests import ConfiguredSide, ManifestAgent, Manifests, TargetDiff
 from foretell.domain.context import DispatchContext, Side
-from foretell.domain.digest import Key, derive_named_key, digest
+from foretell.domain.digest import Key, derive_key_with_id, digest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import KindResult
 from foretell.formats.kubernetes import collect_secrets
@@ -262,7 +262,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         context: DispatchContext,
         placeholders: frozenset[str],
     ) -> KindResult:
-        names, key = choose_names(context.compare), derive_named_key(self.tools.key, "content")
+        names, key = choose_names(context.compare), derive_key_with_id(self.tools.key, "content")
         texts = [side.text for side in (current, proposed) if side]
         sides = _get_values(current), _get_values(proposed)
         keys = [side.key if side else "" for side in (current, proposed)]

@@ -90,5 +90,5 @@ def _share_providers(data: Path, shared_folder: Path) -> bool:
     with make_draft(shared_folder.parent) as draft:
         content = draft / "providers"
         shutil.copytree(providers, content, copy_function=tree.link)
-        tree.seal(content, shared_folder)
+        tree.publish_read_only(content, shared_folder)
     return True

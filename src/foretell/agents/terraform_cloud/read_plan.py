@@ -320,7 +320,7 @@ async def _request_plan(client: Client, plan_id: str, form: str) -> Response:
 
 def _is_unredacted(document: bytes, operation: str) -> bool:
     try:
-        return not parse(document).partial_form
+        return not parse(document).is_hcp_redacted
     except InvalidRequest as error:
         raise AgentRejected(f"{operation}: {error.message}") from error
 

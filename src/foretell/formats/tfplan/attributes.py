@@ -13,7 +13,7 @@ from foretell.formats.tfplan.value_changes import (
     FORMATTING,
     are_equal,
     compare_values,
-    count_hidden,
+    format_hidden_count,
     format_unchanged,
     is_empty,
     is_reformatted,
@@ -48,7 +48,7 @@ class Attribute:
     before: Any
     after: Any
     notes: tuple[str, ...]
-    forced: tuple[Path, ...] = ()
+    replace_paths: tuple[Path, ...] = ()
 
     @property
     def differs(self) -> bool:
@@ -222,7 +222,7 @@ def format_body(attributes: list[Attribute], *, fold: bool) -> Iterator[Line]:
             hidden += 1
     if folded:
         yield make_comment_line(summarize_unknowns(folded))
-    yield from count_hidden(hidden, "unchanged attribute")
+    yield from format_hidden_count(hidden, "unchanged attribute")
 
 
 def summarize_unknowns(names: list[str]) -> str:
@@ -236,7 +236,7 @@ def format_attribute(attribute: Attribute) -> Iterator[Line]:
     """Yield the attribute's lines. Notes that no inner line shows are on the first one."""
     prefix = f"{format_key(attribute.name)} = " if attribute.name else ""
     first, *others = compare_values(
-        prefix, attribute.before, attribute.after, attribute.forced
+        prefix, attribute.before, attribute.after, attribute.replace_paths
     ) or [Line(f"{prefix}{format_scalar_or_size(attribute.after)}", "~")]
     inside = [line.text for line in others]
     notes = (note for note in attribute.notes if not any(text.endswith(note) for text in inside))

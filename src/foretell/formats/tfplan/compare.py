@@ -43,7 +43,7 @@ def compare(first: Plan, second: Plan, rules: Rules = DEFAULT_RULES) -> tuple[Di
     Covers everything in the `p2:` hash, deferred changes, actions, and whether the plans are
     complete. Raises InvalidRequest for redacted plans.
     """
-    if first.redacted or second.redacted or first.partial_form or second.partial_form:
+    if first.redacted or second.redacted or first.is_hcp_redacted or second.is_hcp_redacted:
         raise InvalidRequest("redacted plans cannot be compared, because their values are missing")
     differences = [
         *_compare_changes(first, second),

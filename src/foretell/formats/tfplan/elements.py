@@ -63,11 +63,11 @@ class Element(NamedTuple):
     """An element of a list, with the others."""
 
     siblings: Siblings
-    place: int
+    position: int
 
     def identify(self, members: Collection[str]) -> dict[Path, Any]:
         """Return the fewest values below `members` that only this element has, by path."""
-        return self.siblings.identify(self.place, members)
+        return self.siblings.identify(self.position, members)
 
     @property
     def is_only(self) -> bool:
@@ -124,9 +124,9 @@ def _find_longest_increasing(numbers: list[int]) -> set[int]:
     ends: list[int] = []
     previous: dict[int, int | None] = {}
     for number in numbers:
-        place = bisect_left(ends, number)
-        previous[number] = ends[place - 1] if place else None
-        ends[place : place + 1] = [number]
+        position = bisect_left(ends, number)
+        previous[number] = ends[position - 1] if position else None
+        ends[position : position + 1] = [number]
     longest: set[int] = set()
     last = ends[-1] if ends else None
     while last is not None:

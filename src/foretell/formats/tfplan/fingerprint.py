@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from foretell.domain.digest import digest_with_key, name_key
+from foretell.domain.digest import digest_with_key, make_key_with_id
 from foretell.formats.secrets.marks import cut_path_at_mark, merge_marks, normalize_mark
 from foretell.formats.tfplan.compare import VALUES, Difference, format_path
 from foretell.formats.tfplan.hash import (
@@ -47,7 +47,7 @@ def make_fingerprint(plan: Plan, key: bytes, rules: Rules = DEFAULT_RULES) -> Fi
         _digest(key, change.address, change.deposed): _make_change_fingerprint(change, key, mask)
         for change in select_hashed_changes(plan)
     }
-    return Fingerprint(hash_, name_key(key).id, changes)
+    return Fingerprint(hash_, make_key_with_id(key).id, changes)
 
 
 def compare_fingerprints(approved: Fingerprint, current: Fingerprint) -> list[Difference]:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from foretell.approval.plan import EMPTY_HASH as EMPTY_HASH
 from foretell.domain.context import DispatchContext
-from foretell.domain.digest import MIN_KEY_BYTES, Key, derive_named_key, name_key
+from foretell.domain.digest import MIN_KEY_BYTES, Key, derive_key_with_id, make_key_with_id
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.exact_json import dump_canonical
 from foretell.formats.secrets.marks import normalize_mark
@@ -164,7 +164,7 @@ def hash_plan(plan: Plan, key: bytes) -> str:
     """
     if len(key) < MIN_KEY_BYTES:
         raise InvalidRequest(f"the plan key is shorter than {MIN_KEY_BYTES} bytes")
-    if plan.redacted or plan.partial_form:
+    if plan.redacted or plan.is_hcp_redacted:
         raise InvalidRequest(
             "a redacted plan has no hash: pass the full output of `terraform show -json`"
         )
@@ -174,7 +174,7 @@ def hash_plan(plan: Plan, key: bytes) -> str:
 
 def select_hashed_changes(plan: Plan) -> Iterator[Change]:
     """Yield the changes that the hash covers."""
-    yield from (change for change in plan.changes if change.acts)
+    yield from (change for change in plan.changes if change.has_effect)
     yield from (output for output in plan.outputs if not output.is_no_op)
 
 
@@ -193,7 +193,7 @@ def choose_plan_key(configured: str | None, installation: bytes, context: Dispat
     Raises InvalidRequest if it has under 32 bytes.
     """
     if configured is not None:
-        return name_key(configured.encode())
+        return make_key_with_id(configured.encode())
     side = context.side
     target = [str(part["id"]) for part in (side.deployment, side.environment, side.resource)]
-    return derive_named_key(installation, "plan key", str(context.workspace_id), *target)
+    return derive_key_with_id(installation, "plan key", str(context.workspace_id), *target)

@@ -89,8 +89,8 @@ def _decode_bytes(text: str | bytes) -> str:
 
 def parse_document(document: dict[str, Any], *, redacted: bool = False) -> Plan:
     """Parse JSON that `exact_json.loads` has read."""
-    partial_form = "plan_format_version" in document
-    version = _check_version(document, partial_form)
+    is_hcp_redacted = "plan_format_version" in document
+    version = _check_version(document, is_hcp_redacted)
     return Plan(
         format_version=version,
         program_version=_read_text(document, "terraform_version", ""),
@@ -105,19 +105,19 @@ def parse_document(document: dict[str, Any], *, redacted: bool = False) -> Plan:
         complete=_read_flag(document, "complete"),
         errored=_read_flag(document, "errored"),
         document=document,
-        partial_form=partial_form,
+        is_hcp_redacted=is_hcp_redacted,
         redacted=redacted,
     )
 
 
-def _check_version(document: dict[str, Any], partial_form: bool) -> str:
+def _check_version(document: dict[str, Any], is_hcp_redacted: bool) -> str:
     """Return the format version. Raises InvalidRequest if this isn't a supported plan.
 
-    `partial_form` means the redacted JSON of HCP Terraform.
+    `is_hcp_redacted` means the redacted JSON of HCP Terraform.
     """
-    key = "plan_format_version" if partial_form else "format_version"
+    key = "plan_format_version" if is_hcp_redacted else "format_version"
     kind = next((kind for member, kind in _OTHER_DOCUMENTS.items() if member in document), "")
-    if kind and not partial_form:
+    if kind and not is_hcp_redacted:
         raise InvalidRequest(f"this is {kind}, not a plan; {_USAGE}")
     version = document.get(key)
     if not isinstance(version, str):

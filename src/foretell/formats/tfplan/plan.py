@@ -71,14 +71,14 @@ class Change:
         return self.mode != "data" and "delete" in self.actions
 
     @property
-    def acts(self) -> bool:
+    def has_effect(self) -> bool:
         """Return whether an apply would do anything, including a mere move or import."""
         return not self.is_no_op or self.is_moved or self.is_imported
 
     @property
     def is_shown(self) -> bool:
         """Return whether the change is listed. Data sources that leave the state aren't."""
-        return self.acts and not (self.mode == "data" and "delete" in self.actions)
+        return self.has_effect and not (self.mode == "data" and "delete" in self.actions)
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -113,8 +113,8 @@ class Plan:
     """A plan.
 
     `applyable`, `complete` and `errored` are None if the program doesn't say: older Terraform and
-    OpenTofu. `partial_form` is the redacted form of HCP Terraform, which proves less and can't be
-    hashed.
+    OpenTofu. `is_hcp_redacted` means that the plan is HCP Terraform's redacted JSON, which
+    omits some sections and can't be hashed.
     """
 
     format_version: str
@@ -130,7 +130,7 @@ class Plan:
     complete: bool | None
     errored: bool | None
     document: dict[str, Json]
-    partial_form: bool = False
+    is_hcp_redacted: bool = False
     redacted: bool = False
 
     def __repr__(self) -> str:

@@ -444,7 +444,7 @@ def _format_other_sections(plan: Plan) -> Iterator[Iterable[Line]]:
 
 def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
     """Yield the addresses of drifted objects, with details if the plan has nothing else."""
-    drifted = [change for change in plan.drift if change.acts]
+    drifted = [change for change in plan.drift if change.has_effect]
     if verdict.category is not PlanCategory.DRIFT_ONLY:
         yield _format_titled_list(
             "Changed outside of this plan:", [escape_text(change.address) for change in drifted]

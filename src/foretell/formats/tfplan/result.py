@@ -69,7 +69,7 @@ def make_plan_result(
     rules. Raises InvalidRequest for a key under 32 bytes.
     """
     verdict = classify_plan(plan, run)
-    hashable = key is not None and not plan.partial_form and not plan.redacted
+    hashable = key is not None and not plan.is_hcp_redacted and not plan.redacted
     redacted, secrets = split_secrets(plan, rules)
     resources = tuple(_make_resource_changes(redacted, context))
     texts = _join_sides(resources)

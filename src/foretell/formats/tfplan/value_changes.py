@@ -73,7 +73,7 @@ def make_comment_line(text: str) -> Line:
     return Line(f"# {text}", "")
 
 
-def count_hidden(number: int, noun: str) -> Iterator[Line]:
+def format_hidden_count(number: int, noun: str) -> Iterator[Line]:
     """Yield a comment such as `# (3 unchanged lines hidden)`, unless `number` is 0."""
     if number:
         yield make_comment_line(f"({pluralize(number, noun)} hidden)")
@@ -87,12 +87,12 @@ def compare_values(
     prefix: str,
     before: Any,
     after: Any,
-    forced: tuple[Path, ...],
+    replace_paths: tuple[Path, ...],
     element: Element | None = None,
 ) -> list[Line]:
     """Return the diff lines of two values, or [] if they're equal.
 
-    `prefix` starts the first line, as in `name = `. `forced` has the paths that force a
+    `prefix` starts the first line, as in `name = `. `replace_paths` has the paths that force a
     replacement. `element` is set if the value is in a list.
     """
     if is_empty(before):
@@ -101,9 +101,11 @@ def compare_values(
         return [*format_lines(before, prefix, "-")]
     match before, after:
         case dict(), dict():
-            return _nest_lines(prefix, "{", _compare_members(before, after, forced, element), "}")
+            return _nest_lines(
+                prefix, "{", _compare_members(before, after, replace_paths, element), "}"
+            )
         case list(), list():
-            return _nest_lines(prefix, "[", _compare_elements(before, after, forced), "]")
+            return _nest_lines(prefix, "[", _compare_elements(before, after, replace_paths), "]")
         case str(), str() if before is not UNKNOWN and after is not UNKNOWN:
             return _compare_texts(prefix, before, after)
         case _:
@@ -203,7 +205,7 @@ def _nest_lines(prefix: str, opening: str, inner: list[Line], closing: str) -> l
 def _compare_members(
     before: dict[str, Any],
     after: dict[str, Any],
-    forced: tuple[Path, ...],
+    replace_paths: tuple[Path, ...],
     element: Element | None,
 ) -> list[Line]:
     """Compare the members of an object. For an element of a list, show which one it is."""
@@ -212,7 +214,7 @@ def _compare_members(
     is_renamed = False
     for name in sorted(before.keys() | after.keys()):
         old, new = before.get(name, ABSENT), after.get(name, ABSENT)
-        changes = _compare_member(f"{format_key(name)} = ", old, new, name, forced)
+        changes = _compare_member(f"{format_key(name)} = ", old, new, name, replace_paths)
         changed += changes
         unchanged += [] if changes or is_empty(new) else [name]
         is_renamed |= bool(changes) and name in NAMES
@@ -221,9 +223,9 @@ def _compare_members(
     names = element.identify(unchanged) if element and not is_renamed else {}
     visible_lines = [Line(format_member(path, value), "") for path, value in names.items()]
     if element and not (names or is_renamed or element.is_only):
-        visible_lines = [make_comment_line(f"element [{element.place}]")]
+        visible_lines = [make_comment_line(f"element [{element.position}]")]
     hidden = len(unchanged) - sum(len(path) == 1 for path in names)
-    return [*visible_lines, *changed, *count_hidden(hidden, "unchanged attribute")]
+    return [*visible_lines, *changed, *format_hidden_count(hidden, "unchanged attribute")]
 
 
 def _compare_member(
@@ -248,7 +250,9 @@ def _is_text_reformatted(before: Any, after: Any) -> bool:
     return isinstance(before, str) and isinstance(after, str) and is_reformatted(before, after)
 
 
-def _compare_elements(before: list[Any], after: list[Any], forced: tuple[Path, ...]) -> list[Line]:
+def _compare_elements(
+    before: list[Any], after: list[Any], replace_paths: tuple[Path, ...]
+) -> list[Line]:
     """Compare the elements of a list.
 
     A count replaces consecutive unchanged elements. Those next to an added or removed element are
@@ -259,7 +263,8 @@ def _compare_elements(before: list[Any], after: list[Any], forced: tuple[Path, .
     moves = find_moved_elements(pairs)
     listed_moves = dict(islice(moves.items(), _MAX_MOVES))
     blocks = [
-        _compare_element(before, after, pair, forced, siblings, listed_moves) for pair in pairs
+        _compare_element(before, after, pair, replace_paths, siblings, listed_moves)
+        for pair in pairs
     ]
     if not (any(blocks) or moves):
         return []
@@ -273,9 +278,11 @@ def _compare_elements(before: list[Any], after: list[Any], forced: tuple[Path, .
             and (is_added_or_removed[position] or is_added_or_removed[position + 2])
         ):
             changes = [Line(f"{siblings.describe(j)},", "")]
-        changed += [*count_hidden(unchanged, "unchanged element"), *changes] if changes else []
+        changed += (
+            [*format_hidden_count(unchanged, "unchanged element"), *changes] if changes else []
+        )
         unchanged = 0 if changes else unchanged + 1
-    changed += count_hidden(unchanged, "unchanged element")
+    changed += format_hidden_count(unchanged, "unchanged element")
     if len(moves) > _MAX_MOVES:
         changed.append(make_comment_line(f"{len(moves) - _MAX_MOVES} more elements move"))
     return changed
@@ -285,7 +292,7 @@ def _compare_element(
     before: list[Any],
     after: list[Any],
     pair: tuple[int | None, int | None],
-    forced: tuple[Path, ...],
+    replace_paths: tuple[Path, ...],
     siblings: Siblings,
     moves: dict[int, int],
 ) -> list[Line]:
@@ -293,8 +300,8 @@ def _compare_element(
     i, j = pair
     old = ABSENT if i is None else before[i]
     if j is None:
-        return _compare_member("", old, ABSENT, i, forced)
-    changes = _compare_member("", old, after[j], j, forced, Element(siblings, j))
+        return _compare_member("", old, ABSENT, i, replace_paths)
+    changes = _compare_member("", old, after[j], j, replace_paths, Element(siblings, j))
     if j not in moves:
         return changes
     first, *others = changes or [Line(f"{siblings.describe(j)},", "~")]
@@ -306,13 +313,13 @@ def _compare_text_lines(before: str, after: str) -> Iterator[Line]:
     old, new = (side.removesuffix("\n").split("\n") for side in (before, after))
     shown_until = 0
     for group in group_blocks(compare_lines(old, new), _CONTEXT):
-        yield from count_hidden(group[0].current.start - shown_until, "unchanged line")
+        yield from format_hidden_count(group[0].current.start - shown_until, "unchanged line")
         for block in group:
             sign = "" if block.equal else "-"
             yield from (Line(escape_text(old[i]), sign) for i in block.current)
             yield from (Line(escape_text(new[j]), "+") for j in block.proposed if not block.equal)
         shown_until = group[-1].current.stop
-    yield from count_hidden(len(old) - shown_until, "unchanged line")
+    yield from format_hidden_count(len(old) - shown_until, "unchanged line")
     ends_with_newline = after.endswith("\n")
     if before.endswith("\n") != ends_with_newline:
         yield make_comment_line(

@@ -107,7 +107,7 @@ def is_partial(plan: Plan) -> bool:
     """
     if plan.complete is not None:
         return not plan.complete
-    return not plan.partial_form and (_lacks_resources(plan) or _lacks_outputs(plan))
+    return not plan.is_hcp_redacted and (_lacks_resources(plan) or _lacks_outputs(plan))
 
 
 def _read_version(plan: Plan) -> tuple[int, int]:
@@ -198,7 +198,7 @@ def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
     """Return the verdict of a plan. `run` adds what the JSON doesn't say."""
     counts = count(plan)
     reasons = _explain_incomplete(plan, run)
-    drift = sum(change.acts for change in plan.drift)
+    drift = sum(change.has_effect for change in plan.drift)
     category = _choose_category(plan, run, counts, reasons, drift)
     return PlanVerdict(
         category=category,
@@ -239,7 +239,7 @@ def _proves_no_changes(plan: Plan, run: RunOutcome, drift: int) -> bool:
     if plan.applyable is True or run.exit_code == 2:
         return _has_state_only_changes(plan, drift)
     is_reported = plan.applyable is False or run.exit_code == 0
-    return is_reported or (_has_resource_sections(plan) and not plan.partial_form)
+    return is_reported or (_has_resource_sections(plan) and not plan.is_hcp_redacted)
 
 
 def _has_state_only_changes(plan: Plan, drift: int) -> bool:
@@ -248,7 +248,7 @@ def _has_state_only_changes(plan: Plan, drift: int) -> bool:
     That is drift, or a data source that is read or dropped. If a plan needs an apply and has
     neither, it contains a change that Foretell doesn't recognize.
     """
-    return drift > 0 or any(change.acts for change in plan.changes)
+    return drift > 0 or any(change.has_effect for change in plan.changes)
 
 
 def _has_resource_sections(plan: Plan) -> bool:
@@ -271,7 +271,7 @@ def _write_notes(plan: Plan, category: PlanCategory, counts: Counts) -> Iterator
 
 def _explain_unproven(plan: Plan) -> str:
     """Return why a plan without listed changes doesn't prove that nothing changes."""
-    if plan.partial_form:
+    if plan.is_hcp_redacted:
         return "the redacted form of a plan cannot prove that nothing changes"
     if _has_resource_sections(plan):
         return "the plan needs an apply, but lists no changes"

@@ -146,7 +146,9 @@ class Checkouts:
             content = draft / "tree"
             content.mkdir()
             await asyncio.to_thread(tree.copy_files, source, names, content)
-            return await asyncio.to_thread(tree.seal, content, folder / draft.stem.lstrip("."))
+            return await asyncio.to_thread(
+                tree.publish_read_only, content, folder / draft.stem.lstrip(".")
+            )
 
     async def prune(self, older_than: timedelta, *, max_folders: int = _MAX_FOLDERS) -> int:
         """Delete folders that were unused for `older_than`, and the oldest if there are too many.
@@ -301,7 +303,7 @@ class Checkouts:
                     raise AgentRejected(
                         f"cannot check out commit {sha} of {repository}: {tail(completed.stderr)}"
                     )
-            return await asyncio.to_thread(tree.seal, content, folder)
+            return await asyncio.to_thread(tree.publish_read_only, content, folder)
 
     async def _check_size(self, git_dir: Path, repository: Address, sha: str) -> None:
         completed = await self._run_git(f"--git-dir={git_dir}", "ls-tree", "-r", "-l", "-z", sha)
