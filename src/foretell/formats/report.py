@@ -25,6 +25,7 @@ from foretell.domain.summary import (
     name_target,
 )
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
+from foretell.formats.plural import pluralize
 
 NAMES_SHOWN = 4
 """The maximum number of objects named in one row. The diffs below the table show all."""
@@ -312,7 +313,7 @@ def _limit_parts(parts: list[Part], limit: int) -> list[Part]:
 
 def format_count(count: int, noun: str) -> str:
     """Return `1 target` or `1,200 targets`."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+    return pluralize(count, noun, thousands_separator=",")
 
 
 # Findings

@@ -12,6 +12,7 @@ from foretell.formats.kubernetes.options import CompareOptions, Rendered
 from foretell.formats.kubernetes.pairing import Pair, pair_objects
 from foretell.formats.kubernetes.secret_values import is_hidden_by_server
 from foretell.formats.kubernetes.sides import Sides, read_sides
+from foretell.formats.plural import pluralize
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.secrets.members import is_secret_manifest
 
@@ -205,14 +206,10 @@ def collect_warnings(comparison: Comparison, renderer: str) -> Sequence[str]:
     warnings = list(comparison.warnings)
     if comparison.suppressed:
         warnings.append(
-            f"{_format_count(comparison.suppressed, 'object')} with only suppressed changes"
+            f"{pluralize(comparison.suppressed, 'object')} with only suppressed changes"
         )
     if comparison.empty:
         warnings.append(f"{renderer} renders no objects on either side")
     if comparison.deletes_everything:
         warnings.append(f"{renderer} no longer renders any objects: everything is deleted")
     return warnings
-
-
-def _format_count(number: int, noun: str) -> str:
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"

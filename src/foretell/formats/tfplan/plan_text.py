@@ -10,6 +10,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.domain.impact import RANKS, describe_outliers, determine_impact
 from foretell.domain.result import Action, Impact, ResourceChange
 from foretell.formats.line_endings import unify_line_endings
+from foretell.formats.plural import pluralize
 from foretell.formats.tfplan.attributes import (
     NO_DIFFERENCE,
     SENSITIVITY,
@@ -32,7 +33,6 @@ from foretell.formats.tfplan.values import (
     format_key,
     format_lines,
     format_scalar,
-    pluralize,
 )
 from foretell.formats.tfplan.verdict import PlanCategory, PlanVerdict
 

@@ -6,9 +6,11 @@ from typing import Any, Final
 
 from foretell.domain.diff import compare_lines, group_blocks
 from foretell.formats.align import NAMES, align
+from foretell.formats.diff_lines import find_changed_parts
 from foretell.formats.encoded_text import name_encoding
 from foretell.formats.exact_json import is_same_value, parse_embedded
 from foretell.formats.line_endings import describe_line_endings
+from foretell.formats.plural import pluralize
 from foretell.formats.secrets.masking import HIDDEN_NOTE
 from foretell.formats.tfplan.elements import Element, Siblings, find_moved_elements, format_member
 from foretell.formats.tfplan.values import (
@@ -24,7 +26,6 @@ from foretell.formats.tfplan.values import (
     format_scalar,
     format_scalar_or_size,
     is_multiline,
-    pluralize,
 )
 
 Path = tuple[Any, ...]
@@ -177,14 +178,10 @@ def _shorten_texts(before: str, after: str) -> tuple[str, str]:
     shorter = min(len(before), len(after))
     if shorter < _LONG_TEXT_LENGTH:
         return before, after
-    head = _measure_common_prefix(before, after, shorter)
-    tail = _measure_common_prefix(before[::-1], after[::-1], shorter - head)
+    changed, _ = find_changed_parts(before, after)
+    head, tail = changed.start, len(before) - changed.stop
     first, last = max(head - _CONTEXT_CHARS, 0), max(tail - _CONTEXT_CHARS, 0)
     return _trim_text(before, first, last), _trim_text(after, first, last)
-
-
-def _measure_common_prefix(first: str, second: str, limit: int) -> int:
-    return next((i for i in range(limit) if first[i] != second[i]), limit)
 
 
 def _trim_text(text: str, leading: int, trailing: int) -> str:

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from foretell.formats.encoded_text import decode_for_display, name_encoding
 from foretell.formats.exact_json import dumps, format_number, parse_embedded
+from foretell.formats.plural import pluralize
 from foretell.formats.secrets.masking import HIDDEN_NOTE
 
 ABSENT: Final = object()
@@ -156,7 +157,3 @@ def format_scalar_or_size(value: Any) -> str:
             return f"({pluralize(len(value.splitlines()), 'line')})"
         case _:
             return "null" if value is ABSENT else format_scalar(value)
-
-
-def pluralize(number: int, noun: str) -> str:
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
