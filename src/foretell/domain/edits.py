@@ -131,7 +131,7 @@ class Edit:
 
     @cached_property
     def digest(self) -> str:
-        """Return a digest that is equal in another plan only for the same targets and changes.
+        """Return a digest of the targets and changes, to recognize this edit in another plan.
 
         It covers the content hashes, and so also masked and suppressed values.
         """

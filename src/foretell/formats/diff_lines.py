@@ -31,7 +31,7 @@ class DiffLine:
 def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLine], int]:
     """Return at most `limit` lines of a diff without its header, and the number of omitted lines.
 
-    The first character of each line is its sign.
+    The first character of each line is its diff marker, such as `+` or `-`.
     """
     lines = _remove_header(diff).removesuffix("\n").split("\n")
     visible_lines = lines if limit is None else take_whole_changes(lines, limit)

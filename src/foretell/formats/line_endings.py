@@ -19,9 +19,9 @@ def _name_line_endings(text: str) -> str | None:
 
 
 def unify_line_endings(before: Any, after: Any) -> tuple[Any, Any] | None:
-    """Return both JSON values with LF in the texts whose line endings change.
+    """Convert CRLF to LF in the strings whose line endings differ between two JSON values.
 
-    Returns None if no line endings change, or if nothing else does.
+    Returns None if no line endings differ, or if they are the only difference.
     """
     old, new = _convert_changed_endings_to_lf(before, after)
     return None if (old, new) == (before, after) or old == new else (old, new)

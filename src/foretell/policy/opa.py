@@ -38,7 +38,7 @@ class Opa:
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
         self._inspections: dict[str, Inspection] = {}
-        self._evaluated_alone: set[str] = set()
+        self._rules_excluded_from_batches: set[str] = set()
 
     async def __aenter__(self) -> Self:
         return self
@@ -73,7 +73,7 @@ class Opa:
                 inspection = _inspect_module(module)
             if len(self._inspections) >= _CACHED_RULES:
                 self._inspections.clear()
-                self._evaluated_alone.clear()
+                self._rules_excluded_from_batches.clear()
             self._inspections[rego] = inspection
         return self._inspections[rego]
 
@@ -135,7 +135,7 @@ class Opa:
             inspection = await self.inspect(text)
             if inspection.module is None or inspection.errors:
                 answers[text] = Answer(error="; ".join(map(str, inspection.errors[:5])))
-            elif inspection.module.is_relocatable and text not in self._evaluated_alone:
+            elif inspection.module.is_relocatable and text not in self._rules_excluded_from_batches:
                 together.append(inspection.module)
             else:
                 alone.append(inspection.module)
@@ -161,7 +161,7 @@ class Opa:
             (values,) = await self._runtime.evaluate(files, query, document)
         except (EvaluationFailed, ProgramStopped) as error:
             if len(modules) == 1:
-                self._evaluated_alone.add(modules[0].text)
+                self._rules_excluded_from_batches.add(modules[0].text)
                 return {modules[0].text: Answer(error=_describe_error(error))}
         else:
             answers = [read_answer(value["deny"], value["warn"]) for value in values]

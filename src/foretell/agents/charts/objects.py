@@ -58,7 +58,7 @@ def mark_unmanaged(comparison: Comparison, current: str, proposed: str) -> Compa
         names = _list_crds_folder_names(current) | _list_crds_folder_names(proposed)
         # A CRD that is also a template belongs to the release.
         parts = _split_documents(current, "") + _split_documents(proposed, "")
-        released = _find_released(parts, [], [key for key in crds if key[2] in names])
+        released = _find_managed(parts, [], [key for key in crds if key[2] in names])
         names -= {name for _, _, name in released}
     changes = tuple(
         _mark(change)
@@ -170,11 +170,11 @@ def _join_titles(keys: Collection[ObjectKey]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _Object:
-    """An object in helm's output. `is_released`: it is neither in `crds/` nor a hook."""
+    """An object in helm's output. `is_managed`: it is neither in `crds/` nor a hook."""
 
     key: ObjectKey
     annotations: Mapping[str, Any]
-    is_released: bool
+    is_managed: bool
 
     @property
     def has_keep_policy(self) -> bool:
@@ -222,8 +222,8 @@ class _Document:
         for manifest in render.manifests:
             _, kind, namespace, name, _ = manifest.identity
             annotations = manifest.value["metadata"].get("annotations") or {}
-            is_released = not self.is_in_crds and _HOOK_ANNOTATION not in annotations
-            objects.append(_Object((kind, namespace, name), annotations, is_released))
+            is_managed = not self.is_in_crds and _HOOK_ANNOTATION not in annotations
+            objects.append(_Object((kind, namespace, name), annotations, is_managed))
         return objects
 
 
@@ -238,8 +238,8 @@ def find_moves(
     unmanaged_before, unmanaged_after = _find_changed_unmanaged(before, after)
     # Hooks on both sides are compared with each other, not with a release object of that name.
     shared_keys = {key for key in unmanaged_before.keys() & unmanaged_after if key[0] != _CRD}
-    leaving = _find_released(before, after, unmanaged_after.keys() - shared_keys)
-    entering = _find_released(after, before, unmanaged_before.keys() - shared_keys).keys()
+    leaving = _find_managed(before, after, unmanaged_after.keys() - shared_keys)
+    entering = _find_managed(after, before, unmanaged_before.keys() - shared_keys).keys()
     hooks = {key: unmanaged_after[key] for key in leaving}
     blocked = {key for key, hook in hooks.items() if _is_blocked(leaving[key], hook)}
     remaining = {key for key, hook in hooks.items() if _exists_after_upgrade(hook)}
@@ -306,12 +306,13 @@ def _find_changed_unmanaged(
     has_crd_template = any(_CRD in part.text and not part.is_in_crds for part in changed)
 
     def read_unmanaged(parts: list[_Document]) -> dict[ObjectKey, _Object]:
+        """Return the hooks and objects in `crds/`, which Helm doesn't track in the release."""
         objects = [
             candidate
             for part in parts
             if part.may_be_unmanaged and (part in changed or (part.is_in_crds and has_crd_template))
             for candidate in part.read()
-            if not candidate.is_released
+            if not candidate.is_managed
         ]
         # Of several hooks with one name, the last to run decides what remains.
         objects.sort(key=lambda hook: ("post-upgrade" in hook.phases, bool(hook.phases)))
@@ -320,7 +321,7 @@ def _find_changed_unmanaged(
     return read_unmanaged(before), read_unmanaged(after)
 
 
-def _find_released(
+def _find_managed(
     parts: list[_Document], other_side: list[_Document], keys: Collection[ObjectKey]
 ) -> dict[ObjectKey, _Object]:
     """Return the objects with these keys that are in the release on this side only."""
@@ -331,7 +332,7 @@ def _find_released(
             if not part.is_in_crds
             and any(kind in part.text and name in part.text for kind, _, name in keys)
             for candidate in part.read()
-            if candidate.is_released and candidate.key in keys
+            if candidate.is_managed and candidate.key in keys
         }
         for side in (parts, other_side)
     )
@@ -353,7 +354,7 @@ def _remove_from_render(text: str, keys: Collection[ObjectKey], namespace: str) 
     for part in _split_documents(text, namespace):
         may_match = part.may_be_unmanaged and any(name in part.text for name in names)
         objects = part.read() if may_match else []
-        if objects and all(not item.is_released and item.key in keys for item in objects):
+        if objects and all(not item.is_managed and item.key in keys for item in objects):
             # Keep the name of the file, which may have more documents.
             header = _HEADER.match(part.text)
             texts.append((header[0] if header else "") + _REMOVED)

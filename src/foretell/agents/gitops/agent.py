@@ -287,6 +287,7 @@ def _select_comparable(
 
 
 def _list_gaps(sides: Sequence[TreeRender]) -> Iterator[RenderGap]:
+    """Yield the reasons why the renders are incomplete or can't be compared."""
     for side in sides:
         yield from side.tree.gaps
     if len({side.source_ignore for side in sides}) > 1:

@@ -199,7 +199,7 @@ class _Copier:
         self._folder, self._fetched = chain[-1], fetched
         self._is_remote = not chain[0].is_relative_to(files.root)
         self._name = files.name(self._folder)
-        self._copy = f"k{len(build.folders)}"
+        self._copy_folder = f"k{len(build.folders)}"
 
     def copy(self, kustomization: Fields) -> str:
         """Copy it with everything that it refers to. Return the path for other kustomizations."""
@@ -221,7 +221,7 @@ class _Copier:
             *(key for key in content if not _SUPPORTED_FIELDS.fullmatch(key))
         )
         self._write("kustomization.yaml", dump(content).encode())
-        return f"../{self._copy}"
+        return f"../{self._copy_folder}"
 
     def _rewrite(self, fields: Fields) -> dict[str, Any]:
         """Return a kustomization, one of its entries or a plug-in, with references to copies."""
@@ -281,7 +281,7 @@ class _Copier:
         if may_be_file and resolve_inside(self._files.root, f"{self._name}/{reference}").is_file():
             return self.copy_file(f"./{reference}")
         if remote and isinstance(omission := self._fetched.get(remote), Omission):
-            self._build.omissions += add_inputs([omission], self._copy)
+            self._build.omissions += add_inputs([omission], self._copy_folder)
             return ""
         is_folder = isinstance(remote, Location) if remote else self._find(reference).is_dir()
         return self.copy_folder(reference) if is_folder else self.copy_file(reference)
@@ -321,7 +321,7 @@ class _Copier:
         home = kustomization.map("helmGlobals").text("chartHome") or "charts"
         for number, entry in enumerate(kustomization.maps("helmCharts")):
             file = f"chart-{number}.yaml"
-            self._build.charts[f"{self._copy}/{file}"] = self._read_release(entry, home)
+            self._build.charts[f"{self._copy_folder}/{file}"] = self._read_release(entry, home)
             yield file
 
     def _read_release(self, entry: Fields, home: str) -> Release:
@@ -362,7 +362,7 @@ class _Copier:
         return self._write(f"inline-{len(self._build.files)}.yaml", text.encode())
 
     def _write(self, name: str, content: bytes) -> str:
-        self._build.files[f"{self._copy}/{name}"] = content
+        self._build.files[f"{self._copy_folder}/{name}"] = content
         return name
 
 

@@ -139,8 +139,9 @@ def _escape(match: re.Match[str]) -> str:
 
 
 def _format_quoted_lines(text: str, indent: str) -> str:
-    """Write one line for each line of a text that doesn't fit a block, so that diffs stay small.
+    """Format a text as a double-quoted YAML string that spans several lines.
 
+    This keeps diffs small for texts that can't be written as a block scalar (`|`).
     A backslash at the end of a line joins it with the next one.
     """
     lines = [_quote_with_escapes(line)[1:-1] for line in _LINE.findall(text)]

@@ -72,11 +72,11 @@ class Link(PsycopgDriver):
         )
 
     async def fetch(self, query: str, *args: object) -> list[dict[str, object]]:
-        with self._detect_loss():
+        with self._detect_lost_connection():
             return await super().fetch(query, *args)
 
     async def execute(self, query: str, *args: object) -> str:
-        with self._detect_loss():
+        with self._detect_lost_connection():
             return await super().execute(query, *args)
 
     async def add_listener(self, channel: str, callback: NotifyCallback) -> None:
@@ -91,7 +91,7 @@ class Link(PsycopgDriver):
         self, worker: UUID, job: int | None = None, *, after: timedelta, failures: int
     ) -> None:
         """Requeue one job of `worker`, or all of them, to run `after` a delay."""
-        with self._detect_loss():
+        with self._detect_lost_connection():
             await self._connection.execute(
                 _REQUEUE, {"worker": worker, "job": job, "after": after, "failures": failures}
             )
@@ -99,7 +99,7 @@ class Link(PsycopgDriver):
     async def measure_clock_skew(self) -> timedelta:
         """Return a conservative estimate of how far this clock is ahead of the database's."""
         before = self._machine_time()
-        with self._detect_loss():
+        with self._detect_lost_connection():
             database_time = (await read_time(self._connection)).timestamp()
         max_skew, min_skew = self._machine_time() - database_time, before - database_time
         # The database read its clock at some time between the two.
@@ -129,7 +129,7 @@ class Link(PsycopgDriver):
             self.lost.set()
 
     @contextmanager
-    def _detect_loss(self) -> Iterator[None]:
+    def _detect_lost_connection(self) -> Iterator[None]:
         try:
             yield
         except psycopg.OperationalError:

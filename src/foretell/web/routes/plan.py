@@ -141,7 +141,7 @@ async def _render_plan_template(request: Request, template: str) -> Response:
         return render(
             template,
             visitor=caller,
-            may=read_person(caller).has_role,
+            has_role=read_person(caller).has_role,
             plan=view,
             path=path,
             query=query,
