@@ -80,7 +80,7 @@ class Jobs:
             and all(pod["status"]["phase"] == "Pending" for pod in await self._list_pods(job))
         )
 
-    async def finalize(self, run: Run) -> None:
+    async def record_completion(self, run: Run) -> None:
         """Delete the Secret of a finished Job, and annotate the Job with its result."""
         scope, document = self._scope, self.documents.get(run.job.name)
         if document is None or get_field(document, "metadata", "annotations", "captf.io/bookkept"):

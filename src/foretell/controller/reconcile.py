@@ -109,7 +109,7 @@ class _Reconcile:
     async def _clean_up_last_job(self) -> None:
         """Delete the last finished Job's Secret, and annotate the Job with its result."""
         if run := self.store.record.history.last_run:
-            await self.jobs.finalize(run)
+            await self.jobs.record_completion(run)
 
     async def _save_job_result(self, run: Run) -> None:
         scope, job, record = self.scope, run.job, self.store.record.add_run(run)

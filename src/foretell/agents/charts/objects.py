@@ -58,8 +58,8 @@ def mark_unmanaged(comparison: Comparison, current: str, proposed: str) -> Compa
         names = _list_crds_folder_names(current) | _list_crds_folder_names(proposed)
         # A CRD that is also a template belongs to the release.
         parts = _split_documents(current, "") + _split_documents(proposed, "")
-        released = _find_managed(parts, [], [key for key in crds if key[2] in names])
-        names -= {name for _, _, name in released}
+        managed = _find_managed(parts, [], [key for key in crds if key[2] in names])
+        names -= {name for _, _, name in managed}
     changes = tuple(
         _mark(change)
         if (change.kind == _CRD and change.name in names) or _is_removed_hook(change)
