@@ -76,7 +76,7 @@ def make_agents(repository: Path) -> dict[str, dict[str, Any]]:
         "loop": template(
             "{% for a in range(99999) %}{% for b in range(99999) %}{% endfor %}{% endfor %}"
         ),
-        "huge": template("{{ 'x' * 1000000000 }}"),
+        "huge": template("{{ resource.identifier * 1000000000 }}"),
         "escape": template("{{ ''.__class__.__mro__ }}"),
     }
 

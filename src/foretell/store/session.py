@@ -19,6 +19,8 @@ from foretell.ports import Job
 from foretell.store.codec import escape_text, unescape_text
 from foretell.store.queue import enqueue
 
+MANY_JOBS = 2000
+"""A connection is replaced after it has sent more jobs, about 100 KB, in one statement."""
 _NAME = re.compile(r"^-- name: (\w+)( autocommit)?\n", re.MULTILINE)
 _COLUMNS = re.compile(r"^-- columns: (\w+)\n(.+?)\n\n", re.MULTILINE | re.DOTALL)
 _WRITE_KEYWORDS = re.compile(r"\b(INSERT|UPDATE|DELETE|COPY|pg_advisory_xact_lock)\b")
@@ -139,6 +141,7 @@ class Session:
     async def write_jobs(self) -> None:
         """Insert the enqueued jobs in one statement."""
         jobs, self.jobs = self.jobs, []
+        self.has_large_buffers |= len(jobs) > MANY_JOBS
         if jobs:
             await enqueue(await self.begin_transaction(), jobs)
 

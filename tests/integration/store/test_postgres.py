@@ -206,6 +206,19 @@ async def test_a_connection_is_replaced_after_a_large_document(database: str) ->
     assert used[0] == used[1] != used[2]
 
 
+async def test_a_connection_is_replaced_after_many_jobs(database: str) -> None:
+    store = await open_store(database, size=1)
+    try:
+        used = []
+        for count in (1, 3000, 1):
+            async with store.begin() as tx:
+                used.append(await _backend_pid(tx))
+                await tx.enqueue([Job(Step.INVOKE, str(number)) for number in range(count)])
+    finally:
+        await store.close()
+    assert used[0] == used[1] != used[2]
+
+
 async def _backend_pid(tx: Any) -> int:
     return int((await (await tx._connection.execute("SELECT pg_backend_pid()")).fetchone())[0])
 

@@ -86,7 +86,9 @@ def test_name_must_be_text(field: str, written: str) -> None:
     with pytest.raises(InvalidRequest) as error:
         compare("", [("---\n# nothing\n", "a.yaml"), (text, "b.yaml")])
     message = str(error.value)
-    assert message.startswith(f"document 1 of b.yaml (line 1), a ConfigMap: metadata.{field} is ")
+    assert message.startswith(
+        f"document 1 of b.yaml (line 1), of kind ConfigMap: metadata.{field} is "
+    )
     assert "expected text" in message
     assert ("put it in quotes" in message) == (written[0] not in "[{")
 
