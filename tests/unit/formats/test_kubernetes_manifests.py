@@ -66,8 +66,11 @@ def test_input_for_kustomize_is_left_out_with_a_warning() -> None:
         ("---\n- a\n", "is a list, not an object"),
         ("5", "is a number, not an object"),
         ("apiVersion: v1\nkind: X\nmetadata: {}", "has no metadata.name"),
-        ("apiVersion: v1\nkind: X\n", "a X, has no metadata"),
-        ("apiVersion: v1\nkind: X\nmetadata: []\n", "a X: metadata is a list, expected a mapping"),
+        ("apiVersion: v1\nkind: X\n", "of kind X, has no metadata"),
+        (
+            "apiVersion: v1\nkind: X\nmetadata: []\n",
+            "of kind X: metadata is a list, expected a mapping",
+        ),
         ("apiVersion: v1\nmetadata: {}\n", " has no kind; its fields are apiVersion, metadata"),
         ("apiVersion: v1\nkind: List\nitems: [null]", "is nothing, not an object"),
     ],
