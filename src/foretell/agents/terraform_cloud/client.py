@@ -166,7 +166,10 @@ def _split_address(address: str, operation: str, secure: bool) -> tuple[str, str
         url = parse_url(address)
         if not url.user and (url.scheme == "https" or not secure):
             return str(replace(url, path="")), url.path.lstrip("/")
-    raise AgentRejected(f"{operation}: the server redirected to an address without https")
+    raise AgentRejected(
+        f"{operation}: the server redirected to an address that is malformed, has a user name or "
+        "doesn't use https. Check the server's object storage and proxy settings"
+    )
 
 
 def _append_params(path: str, params: Mapping[str, str] | None) -> str:
