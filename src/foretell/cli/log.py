@@ -1,6 +1,7 @@
 """Set up logging on standard error, as text or as JSON lines."""
 
 import logging
+import re
 import sys
 from functools import lru_cache
 
@@ -10,6 +11,10 @@ from structlog.typing import EventDict, Processor
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.secrets.masking import Secrets
 from foretell.settings import Settings
+
+_REQUEST_ID = "request"
+"""The server generates this field, so it needs no masking."""
+_PLAIN_VALUE = re.compile(r"[^\s='\"]+")
 
 
 def start_log(settings: Settings) -> None:
@@ -21,14 +26,6 @@ def start_log(settings: Settings) -> None:
     logging.basicConfig(stream=sys.stderr, level=max(level, logging.WARNING), format="%(message)s")
     # The pool warns about each connection that the store closes.
     logging.getLogger("psycopg.pool").setLevel(logging.ERROR)
-    formatter = structlog.dev.plain_traceback
-    renderer: Processor = (
-        structlog.processors.JSONRenderer()
-        if settings.log_format == "json"
-        else structlog.dev.ConsoleRenderer(
-            colors=sys.stderr.isatty(), exception_formatter=formatter
-        )
-    )
     secrets = Secrets(values=settings.list_secrets())
 
     @lru_cache(maxsize=256)  # most texts repeat: events, routes and ids
@@ -38,7 +35,7 @@ def start_log(settings: Settings) -> None:
 
     def clean_texts(_logger: object, _level: str, event: EventDict) -> EventDict:
         return {
-            key: clean_text(value) if isinstance(value, str) else value
+            key: clean_text(value) if isinstance(value, str) and key != _REQUEST_ID else value
             for key, value in event.items()
         }
 
@@ -49,9 +46,27 @@ def start_log(settings: Settings) -> None:
             clean_texts,
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
-            renderer,
+            _choose_renderer(settings),
         ],
         wrapper_class=structlog.make_filtering_bound_logger(level),
         # Looked up for each line, because a calling program may replace `sys.stderr`.
-        logger_factory=lambda *_: structlog.PrintLogger(sys.stderr),
+        logger_factory=lambda *_: structlog.WriteLogger(sys.stderr),
     )
+
+
+def _choose_renderer(settings: Settings) -> Processor:
+    if settings.log_format == "json":
+        return structlog.processors.JSONRenderer()
+    if sys.stderr.isatty():
+        return structlog.dev.ConsoleRenderer(exception_formatter=structlog.dev.plain_traceback)
+    return _render_plain_line
+
+
+def _render_plain_line(_logger: object, _level: str, event: EventDict) -> str:
+    """Render an event like ConsoleRenderer without colors, but several times faster."""
+    traceback = event.pop("exception", None)
+    line = f"{event.pop('timestamp')} [{event.pop('level'):9}] {event.pop('event'):30}"
+    for key, value in sorted(event.items()):
+        is_plain = isinstance(value, str) and _PLAIN_VALUE.fullmatch(value)
+        line += f" {key}={value if is_plain else repr(value)}"
+    return f"{line}\n{traceback}" if traceback else line

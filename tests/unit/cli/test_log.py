@@ -53,3 +53,10 @@ def test_logs_have_no_secret_settings_or_credentials(
     output = capsys.readouterr().err
     assert "*** is refused" in output
     assert "canary" not in output
+
+
+def test_a_value_cannot_forge_a_line_or_a_field(capsys: pytest.CaptureFixture[str]) -> None:
+    start_log(Settings())
+    structlog.get_logger().info("request", path="/a\nb status=200", method="GET", status=404)
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.endswith(" method=GET path='/a\\nb status=200' status=404")
