@@ -1,6 +1,7 @@
 """Read a completed plan of 1,000 targets over HTTP, compared with the same bytes from memory."""
 
 import asyncio
+import gc
 import statistics
 import subprocess
 import sys
@@ -265,6 +266,7 @@ def _serve_from_memory(document: bytes) -> Any:
 async def _serve(kind: str, argument: str) -> None:
     start_log(read_settings())
     async with _open_app(kind, argument) as app, serve_app(app, "127.0.0.1", 0) as url:
+        gc.freeze()  # as `foretell serve` does
         print(urlsplit(url).port, flush=True)
         await asyncio.Event().wait()
 

@@ -37,6 +37,11 @@ _BODIES: tuple[type[BaseModel], ...] = (
     *MODELS.values(),
 )
 """The routes read these bodies themselves, so FastAPI doesn't know them."""
+_ACCESS_PARAMETERS = {
+    "workspaceId": "A UUID or a slug.",
+    "deploymentId": "A UUID or a slug.",
+    "planId": "A UUID.",
+}
 
 
 def create_app(
@@ -64,6 +69,8 @@ def describe_app() -> FastAPI:
         description=_DESCRIPTION,
         openapi_url=None,
         redirect_slashes=False,
+        # OpenTelemetry would export URLs and error messages without masking them.
+        telemetry={"tracing": False, "metrics": False, "logs": False},
     )
     add_error_handlers(app)
     for module in (plans, overrides, inventory, webhook, health):
@@ -89,8 +96,29 @@ def _describe_openapi(app: FastAPI) -> dict[str, Any]:
             routes=app.routes,
         )
         schema["components"].setdefault("schemas", {}).update(_collect_schemas())
+        for path, operations in schema["paths"].items():
+            for operation in operations.values():
+                _add_access_parameters(path, operation)
         app.openapi_schema = schema
     return app.openapi_schema
+
+
+def _add_access_parameters(path: str, operation: dict[str, Any]) -> None:
+    """Describe the path parameters that authorization reads from the request itself."""
+    parameters = {
+        name: {
+            "name": name,
+            "in": "path",
+            "required": True,
+            "description": description,
+            "schema": {"type": "string"},
+        }
+        for name, description in _ACCESS_PARAMETERS.items()
+        if f"{{{name}}}" in path
+    }
+    parameters |= {parameter["name"]: parameter for parameter in operation.get("parameters", ())}
+    if parameters:
+        operation["parameters"] = list(parameters.values())
 
 
 def _collect_schemas() -> dict[str, Any]:

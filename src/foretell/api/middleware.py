@@ -3,6 +3,7 @@
 import time
 import traceback
 from collections.abc import Callable
+from functools import lru_cache
 
 import structlog
 from prometheus_client import Counter, Histogram
@@ -59,7 +60,7 @@ class _Response:
 
     async def send(self, message: Message) -> None:
         if message["type"] == "http.response.start":
-            self.status = message["status"]
+            self.status = int(message["status"])
             headers = [*_SECURITY_HEADERS, (b"x-request-id", self.id.encode())]
             message = {**message, "headers": [*message.get("headers", ()), *headers]}
         await self._send(message)
@@ -83,12 +84,18 @@ async def _handle_crash(
     await error_response(scope, receive, response.send)
 
 
+@lru_cache(maxsize=256)
+def _get_metrics(route: str, method: str, status: int) -> tuple[Counter, Histogram]:
+    return _REQUESTS.labels(route, method, status), _SECONDS.labels(route, method)
+
+
 def _record_request(scope: Scope, status: int, seconds: float) -> None:
     # Label metrics with the route: there would be too many paths.
     route = getattr(scope.get("route"), "path", _UNKNOWN)
     method = scope["method"] if route != _UNKNOWN else _UNKNOWN
-    _REQUESTS.labels(route, method, status).inc()
-    _SECONDS.labels(route, method).observe(seconds)
+    requests, durations = _get_metrics(route, method, status)
+    requests.inc()
+    durations.observe(seconds)
     _log.info(
         "request",
         method=scope["method"],

@@ -112,8 +112,9 @@ def require_uuid(text: str, kind: str) -> str:
     return id
 
 
-async def find_deployment(tx: Tx, access: Access, ref: str) -> Deployment:
-    """Return the deployment with this UUID or slug. Raises NotFound."""
+async def find_deployment(tx: Tx, access: Access) -> Deployment:
+    """Return the deployment in the URL. Raises NotFound."""
+    ref = access.refs.deployment
     deployment = await tx.find_deployment(access.workspace.id, ref)
     if deployment is None:
         raise NotFound(f"deployment {ref!r} not found in workspace {access.workspace.slug!r}")
@@ -121,11 +122,13 @@ async def find_deployment(tx: Tx, access: Access, ref: str) -> Deployment:
     return deployment
 
 
-def find_plan(services: Services, access: Access, deployment_ref: str, ref: str) -> Plan:
+def find_plan(services: Services, access: Access) -> Plan:
     """Return the plan in the URL. Raises NotFound if it doesn't exist or has expired."""
-    plan = access.plan
+    plan, refs = access.plan, access.refs
     if plan is None or plan.is_expired(services.clock.now()):
-        raise NotFound(f"plan {ref!r} of deployment {deployment_ref!r} not found, or expired")
+        raise NotFound(
+            f"plan {refs.plan!r} of deployment {refs.deployment!r} not found, or expired"
+        )
     structlog.contextvars.bind_contextvars(deployment=access.deployment_slug, plan=plan.id)
     return plan
 

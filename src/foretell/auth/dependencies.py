@@ -1,12 +1,13 @@
 """FastAPI dependencies that authenticate the caller and check its role."""
 
 from dataclasses import dataclass, field
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import structlog
-from fastapi import HTTPException, Path, Request, Security
-from fastapi.security import HTTPAuthorizationCredentials, HTTPBearer
+from fastapi import HTTPException, Request, Security
+from fastapi.security import HTTPBearer
 from fastapi.security.base import SecurityBase
+from fastapi.security.utils import get_authorization_scheme_param
 
 from foretell.auth.oidc import InvalidToken, Oidc, OidcCaller, is_jwt
 from foretell.auth.tokens import Caller, check_role, check_workspace, digest_token, find_caller
@@ -40,6 +41,14 @@ class Authentication:
         )
 
 
+class PathRefs(NamedTuple):
+    """The UUIDs or slugs in a URL's path, or "" for those that it doesn't have."""
+
+    workspace: str
+    deployment: str
+    plan: str
+
+
 @dataclass(frozen=True, slots=True)
 class Access:
     """A caller with the required role, and the workspace in the URL.
@@ -48,18 +57,16 @@ class Access:
     """
 
     caller: Caller
+    refs: PathRefs
     workspace: Workspace
     deployment_slug: str | None = None
     plan: Plan | None = None
 
 
-WorkspaceRef = Annotated[str, Path(alias="workspaceId", description="A UUID or a slug.")]
-
-
 class _RequireRole(SecurityBase):
     """A dependency that the OpenAPI description shows as bearer authentication.
 
-    It calls `_bearer` itself, because FastAPI resolves each nested dependency on every request.
+    It reads the header and the path itself, because FastAPI is slow to resolve declared parameters.
     """
 
     model = _bearer.model
@@ -72,24 +79,20 @@ class _RequireRole(SecurityBase):
 class _RequireAccess(_RequireRole):
     """The dependency for routes of a workspace. Responds with 401, 404 or 403, in that order."""
 
-    async def __call__(self, request: Request, ref: WorkspaceRef) -> Access:
+    async def __call__(self, request: Request) -> Access:
         authentication: Authentication = request.app.state.authentication
-        credentials, path = await _bearer(request), request.path_params
-        oidc_caller = await _find_oidc_caller(authentication, credentials)
-        context = await authentication.read_context(
-            _digest_credentials(credentials),
-            ref,
-            path.get("deploymentId", ""),
-            path.get("planId", ""),
-        )
+        bearer_token, path = _read_bearer_token(request), request.path_params
+        refs = PathRefs(path["workspaceId"], path.get("deploymentId", ""), path.get("planId", ""))
+        oidc_caller = await _find_oidc_caller(authentication, bearer_token)
+        context = await authentication.read_context(digest_token(bearer_token), *refs)
         if oidc_caller:
-            caller = oidc_caller.in_workspace(context.workspace, ref)
+            caller = oidc_caller.in_workspace(context.workspace, refs.workspace)
         else:
-            caller = _check_token(authentication, credentials, context.token)
-        workspace = check_workspace(caller, context.workspace, ref)
+            caller = _check_token(authentication, bearer_token, context.token)
+        workspace = check_workspace(caller, context.workspace, refs.workspace)
         check_role(caller, self._role)
         structlog.contextvars.bind_contextvars(workspace=workspace.slug)
-        return Access(caller, workspace, context.deployment_slug, context.plan)
+        return Access(caller, refs, workspace, context.deployment_slug, context.plan)
 
 
 class _RequireCaller(_RequireRole):
@@ -97,45 +100,44 @@ class _RequireCaller(_RequireRole):
 
     async def __call__(self, request: Request) -> Caller:
         authentication: Authentication = request.app.state.authentication
-        credentials = await _bearer(request)
-        if oidc_caller := await _find_oidc_caller(authentication, credentials):
+        bearer_token = _read_bearer_token(request)
+        if oidc_caller := await _find_oidc_caller(authentication, bearer_token):
             caller = oidc_caller.outside_workspaces()
         else:
             async with authentication.store.begin() as tx:
-                token = await tx.find_token(_digest_credentials(credentials))
-            caller = _check_token(authentication, credentials, token)
+                token = await tx.find_token(digest_token(bearer_token))
+            caller = _check_token(authentication, bearer_token, token)
         check_role(caller, self._role)
         return caller
 
 
-async def _find_oidc_caller(
-    authentication: Authentication, credentials: HTTPAuthorizationCredentials | None
-) -> OidcCaller | None:
+def _read_bearer_token(request: Request) -> str:
+    scheme, token = get_authorization_scheme_param(request.headers.get("authorization"))
+    return token if scheme.lower() == "bearer" else ""
+
+
+async def _find_oidc_caller(authentication: Authentication, bearer_token: str) -> OidcCaller | None:
     """Return the caller if the token comes from an identity provider.
 
     Call it outside a transaction: the provider may be slow to respond.
     """
     oidc = authentication.oidc
-    if oidc is None or credentials is None or not is_jwt(credentials.credentials):
+    if oidc is None or not is_jwt(bearer_token):
         return None
     try:
-        caller = await oidc.authenticate(credentials.credentials)
+        caller = await oidc.authenticate(bearer_token)
     except InvalidToken as error:
         raise _make_unauthorized(f"invalid token: {error}", _INVALID_TOKEN) from None
     structlog.contextvars.bind_contextvars(token=caller.id)
     return caller
 
 
-def _digest_credentials(credentials: HTTPAuthorizationCredentials | None) -> str:
-    return digest_token(credentials.credentials) if credentials else ""
-
-
 def _check_token(
     authentication: Authentication,
-    credentials: HTTPAuthorizationCredentials | None,
+    bearer_token: str,
     token: Token | None,
 ) -> Caller:
-    if credentials is None:
+    if not bearer_token:
         raise _make_unauthorized(
             "a token is required: Authorization: Bearer ft_…", 'Bearer realm="foretell"'
         )

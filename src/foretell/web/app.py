@@ -1,12 +1,31 @@
-"""Add the pages to the application of the API."""
+"""The URLs of the pages."""
 
 from fastapi import FastAPI
 
 from foretell.web.routes import approvals, assets, lists, live, login, plan
+from foretell.web.routes.base import PageRoute
+
+_PLAN = "/w/{workspace}/{deployment}/plans/{plan}"
+_ROUTES = (
+    PageRoute("GET", _PLAN, plan.show_plan),
+    PageRoute("GET", f"{_PLAN}/dialog", plan.show_dialog),
+    PageRoute("GET", f"{_PLAN}/events", live.follow_plan),
+    PageRoute("POST", f"{_PLAN}/reviews", plan.save_review),
+    PageRoute("POST", f"{_PLAN}/overrides", plan.override_rule),
+    PageRoute("POST", f"{_PLAN}/retries", plan.plan_again),
+    PageRoute("GET", "/", lists.list_workspaces),
+    PageRoute("GET", "/w/{workspace}", lists.list_deployments),
+    PageRoute("GET", "/w/{workspace}/{deployment}", lists.list_plans),
+    PageRoute("GET", "/w/{workspace}/pulls/{owner}/{repo}/{number}", lists.show_pull_request),
+    PageRoute("GET", "/approvals/{workspace}", approvals.list_approvals),
+    PageRoute("GET", "/static/{name}", assets.get_asset),
+    PageRoute("GET", "/login", login.show_login),
+    PageRoute("POST", "/login", login.sign_in),
+    PageRoute("POST", "/logout", login.sign_out),
+)
 
 
 def add_pages(app: FastAPI) -> None:
     """Serve the pages with the services of an application from `create_app`."""
     app.state.plan_views = plan.PlanViews(app.state.services.store)
-    for module in (plan, live, assets, login, lists, approvals):
-        app.router.routes.extend(module.router.routes)
+    app.router.routes[:0] = _ROUTES

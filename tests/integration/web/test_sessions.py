@@ -85,6 +85,7 @@ async def test_a_code_starts_one_session_and_expires(fleet: Fleet) -> None:
         code, late = [await create_code(tx, token_id, site.clock.now()) for _ in range(2)]
     client = site.client("")
     assert (await client.get("/", headers={"Cookie": f"foretell_session={code}"})).is_redirect
+    assert (await client.head(f"/login?code={code}")).status_code == 405
     assert "Workspaces" in (await client.get(f"/login?code={code}", follow_redirects=True)).text
     for used in (code, client.cookies["foretell_session"]):
         assert (await site.client("").get(f"/login?code={used}")).status_code == 403
@@ -107,3 +108,9 @@ async def test_cross_site_forms_are_rejected(fleet: Fleet) -> None:
         for action in ("/login", "/logout", f"{path}/overrides"):
             assert "another site" in (await client.post(action, headers=headers)).text
     assert (await client.post("/logout", headers=own)).is_redirect
+
+
+async def test_metrics_name_the_route_of_a_page(fleet: Fleet) -> None:
+    await (await fleet.sign_in()).get("/w/shop")
+    metrics = await fleet.site.client("admin").get("/metrics")
+    assert 'route="/w/{workspace}",status="200"' in metrics.text

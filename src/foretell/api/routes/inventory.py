@@ -25,9 +25,8 @@ from foretell.api.responses import (
     describe_success,
     make_json_response,
 )
-from foretell.api.routes.plans import DeploymentRef
 from foretell.api.services import find_deployment, get_services
-from foretell.auth.dependencies import Admin, AnyAdmin, Planner, Viewer, WorkspaceRef
+from foretell.auth.dependencies import Admin, AnyAdmin, Planner, Viewer
 from foretell.auth.tokens import Caller, check_workspace
 from foretell.domain.errors import Conflict, Forbidden, InvalidRequest, Problem
 from foretell.domain.plan import EnvironmentId, ResourceId, WorkspaceId
@@ -52,6 +51,7 @@ _TYPES = {
     *_YAML_TYPES,
 }
 
+WorkspaceRef = Annotated[str, Path(alias="workspaceId", description="A UUID or a slug.")]
 ItemRef = Annotated[
     str, Path(alias="itemId", description="A UUID, or the slug, identifier or name.")
 ]
@@ -174,7 +174,6 @@ async def delete_inventory(request: Request, access: Admin) -> Response:
 )
 async def put_current(
     request: Request,
-    deployment_ref: DeploymentRef,
     environment_ref: Annotated[str, Path(alias="environment", description="A UUID or a name.")],
     resource_ref: Annotated[str, Path(alias="resource", description="A UUID or an identifier.")],
     access: Planner,
@@ -184,7 +183,7 @@ async def put_current(
     body = await read_model(request, CurrentBody)
     refuse_references({"config": body.config, "variables": body.variables})
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access, deployment_ref)
+        deployment = await find_deployment(tx, access)
         inventory = await tx.get_inventory(access.workspace.id)
         environment = ItemAddress(InventoryKind.ENVIRONMENT, environment_ref).get(inventory)
         resource = ItemAddress(InventoryKind.RESOURCE, resource_ref).get(inventory)

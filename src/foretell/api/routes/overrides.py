@@ -19,9 +19,7 @@ from foretell.api.responses import (
 from foretell.api.routes.plans import (
     DEFAULT_PAGE_SIZE,
     Cursor,
-    DeploymentRef,
     PageSize,
-    PlanRef,
 )
 from foretell.api.services import find_plan, get_services, require_uuid
 from foretell.auth.dependencies import Admin, Viewer
@@ -44,9 +42,7 @@ router = APIRouter(prefix="/v1/workspaces/{workspaceId}", tags=["plans"])
     },
     openapi_extra=describe_body(OverrideBody),
 )
-async def override_rule(
-    request: Request, deployment_ref: DeploymentRef, ref: PlanRef, access: Viewer
-) -> Response:
+async def override_rule(request: Request, access: Viewer) -> Response:
     """Needs the role that the policy names. The name of the token is recorded.
 
     The denial stays visible, with the override and its reason. It stops blocking after as many
@@ -55,7 +51,7 @@ async def override_rule(
     """
     services, person = get_services(request), read_person(access.caller)
     body = await read_model(request, OverrideBody)
-    plan = find_plan(services, access, deployment_ref, ref)
+    plan = find_plan(services, access)
     override_request = OverrideRequest(plan.id, body.rule, body.reason, body.policy, body.target)
     overridden = await override(
         services.store, services.clock, services.ids, person, override_request

@@ -84,8 +84,6 @@ STREAM_HEADERS = {
     "X-Accel-Buffering": "no",  # nginx would hold events back
 }
 
-DeploymentRef = Annotated[str, Path(alias="deploymentId", description="A UUID or a slug.")]
-PlanRef = Annotated[str, Path(alias="planId")]
 IdempotencyKey = Annotated[
     str | None,
     Header(
@@ -110,9 +108,7 @@ _log = structlog.get_logger()
     },
     openapi_extra=describe_body(PlanBody, NestedPlanBody),
 )
-async def create_plan(
-    request: Request, deployment_ref: DeploymentRef, access: Planner, key: IdempotencyKey = None
-) -> Response:
+async def create_plan(request: Request, access: Planner, key: IdempotencyKey = None) -> Response:
     """Waits for the plan: 5 seconds, or `Prefer: wait=N` with up to 30 seconds.
 
     The body is read as JSON, whatever its content type is.
@@ -120,7 +116,7 @@ async def create_plan(
     services = get_services(request)
     plan_request = parse_plan_request(await read_object(request, any_type=True))
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access, deployment_ref)
+        deployment = await find_deployment(tx, access)
         if services.github_host is not None:
             plan_request = await services.repositories.check_request(
                 tx, services.github_host, plan_request, access.workspace.id, deployment.id
@@ -141,9 +137,7 @@ async def create_plan(
     if plan.status is not PlanStatus.COMPUTING:
         document = await link_terraform_plans(request, access.workspace.slug, document)
         return _add_page_link(services, access, plan, make_etag_response(request, document))
-    workspace, slug = (
-        quote(ref, safe="") for ref in (request.path_params["workspaceId"], deployment_ref)
-    )
+    workspace, slug = quote(access.refs.workspace, safe=""), quote(access.refs.deployment, safe="")
     headers = {
         "Location": f"/v1/workspaces/{workspace}/deployments/{slug}/plan/{plan.id}",
         "Retry-After": str(POLL_SECONDS),
@@ -219,14 +213,12 @@ async def _check_config(
 )
 async def get_plan(
     request: Request,
-    deployment_ref: DeploymentRef,
-    ref: PlanRef,
     access: Viewer,
     diff: Diff = DiffMode.FULL,
 ) -> Response:
     """Returns 404 once the plan has expired: after an hour, or with its pull request."""
     services = get_services(request)
-    plan = find_plan(services, access, deployment_ref, ref)
+    plan = find_plan(services, access)
     document = await read_plan_document(services, plan, diff)
     document = await link_terraform_plans(request, access.workspace.slug, document)
     return _add_page_link(services, access, plan, make_etag_response(request, document))
@@ -243,14 +235,12 @@ async def get_plan(
         **describe_problems(*READ_ERRORS),
     },
 )
-async def cancel_plan(
-    request: Request, deployment_ref: DeploymentRef, ref: PlanRef, access: Planner
-) -> Response:
+async def cancel_plan(request: Request, access: Planner) -> Response:
     """Remote runs are stopped and temporary objects deleted after the response."""
     services = get_services(request)
-    plan = find_plan(services, access, deployment_ref, ref)
+    plan = find_plan(services, access)
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access, deployment_ref)
+        deployment = await find_deployment(tx, access)
     plan = await cancel(services.store, services.clock, plan.id) or plan
     try:
         document = await read_plan_document(services, plan, DiffMode.NONE)
@@ -272,7 +262,6 @@ async def cancel_plan(
 )
 async def list_plans(
     request: Request,
-    deployment_ref: DeploymentRef,
     access: Viewer,
     cursor: Cursor = "",
     limit: PageSize = DEFAULT_PAGE_SIZE,
@@ -280,7 +269,7 @@ async def list_plans(
     """Omits expired plans, and the targets of each plan."""
     services = get_services(request)
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access, deployment_ref)
+        deployment = await find_deployment(tx, access)
         if cursor:
             await _check_cursor(tx, deployment, cursor)
         plans = await tx.list_plans(access.workspace.id, deployment.id, cursor, limit + 1)
@@ -317,15 +306,13 @@ async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
 )
 async def follow_plan(
     request: Request,
-    deployment_ref: DeploymentRef,
-    ref: PlanRef,
     access: Viewer,
     diff: Diff = DiffMode.FULL,
     last_event_id: Annotated[str | None, Header(alias="Last-Event-ID")] = None,
 ) -> Response:
     """Continues after `Last-Event-ID`. A comment every 15 seconds keeps the connection open."""
     services = get_services(request)
-    plan = find_plan(services, access, deployment_ref, ref)
+    plan = find_plan(services, access)
     if last_event_id == END:
         return Response(status_code=204)
     events = stream_plan_events(services, plan, diff, last_event_id)
@@ -344,8 +331,6 @@ async def follow_plan(
 )
 async def get_policy_input(
     request: Request,
-    deployment_ref: DeploymentRef,
-    ref: PlanRef,
     invocation_ref: Annotated[
         str,
         Path(alias="invocationId", description="`agents[].id` of a target, or a result's id."),
@@ -354,13 +339,15 @@ async def get_policy_input(
 ) -> Response:
     """See docs/reference/policy-input.md. Returns 409 if the texts are withheld or malformed."""
     services = get_services(request)
-    plan = find_plan(services, access, deployment_ref, ref)
+    plan = find_plan(services, access)
     async with services.store.begin() as tx:
         invocation_id = require_uuid(invocation_ref, "invocation")
         await check_texts_are_masked(tx, plan)
         invocation = await tx.get_answered_invocation(plan.id, invocation_id)
     if invocation is None:
-        raise NotFound(f"invocation {invocation_ref!r} of plan {ref!r} not found, or not finished")
+        raise NotFound(
+            f"invocation {invocation_ref!r} of plan {plan.id!r} not found, or not finished"
+        )
     try:
         document = await services.isolation.run(
             make_policy_input, invocation.context, invocation.results
@@ -382,18 +369,16 @@ async def get_policy_input(
 )
 async def get_result(
     request: Request,
-    deployment_ref: DeploymentRef,
-    ref: PlanRef,
     result_ref: Annotated[str, Path(alias="resultId")],
     access: Viewer,
 ) -> Response:
     """`current` and `proposed` are redacted. Returns 409 while the texts are withheld."""
     services = get_services(request)
-    plan = find_plan(services, access, deployment_ref, ref)
+    plan = find_plan(services, access)
     async with services.store.begin() as tx:
         await check_texts_are_masked(tx, plan)
         result = await tx.get_result(plan.id, ResultId(require_uuid(result_ref, "result")))
     if result is None:
-        raise NotFound(f"result {result_ref!r} of plan {ref!r} not found")
+        raise NotFound(f"result {result_ref!r} of plan {plan.id!r} not found")
     document = make_result_document(ResultId(result_ref), *result)
     return make_etag_response(request, add_etag(encode(document)))

@@ -5,12 +5,9 @@ from http import HTTPStatus
 from fastapi import Request, Response
 
 from foretell.api.approvals import get_approvals
-from foretell.web.routes.base import authorize, make_router, show_page
-
-router = make_router()
+from foretell.web.routes.base import authorize, show_page
 
 
-@router.get("/approvals/{workspace}")
 async def list_approvals(request: Request) -> Response:
     """Show each plan with its command. The server can't approve on behalf of a person."""
     workspace = (await authorize(request)).workspace

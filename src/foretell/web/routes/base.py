@@ -1,65 +1,67 @@
 """Shared by all pages: sessions, CSRF protection, security headers and error pages."""
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from http import HTTPStatus
-from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
 import structlog
-from fastapi import APIRouter, Request, Response
+from fastapi import Request, Response
 from fastapi.responses import HTMLResponse, RedirectResponse
-from fastapi.routing import APIRoute
+from starlette.routing import Route
+from starlette.types import Receive, Scope, Send
 
 from foretell.api.requests import read_chunks
 from foretell.api.responses import handle_foretell_error
 from foretell.api.services import get_services
-from foretell.auth.dependencies import Access, Authentication
+from foretell.auth.dependencies import Access, Authentication, PathRefs
 from foretell.auth.tokens import Caller, check_role, check_workspace, digest_token, find_caller
 from foretell.domain.errors import Forbidden, ForetellError
 from foretell.ports import RequestContext, Role
 from foretell.web.render import render
 
 _MAX_FORM_BYTES = 64 * 1024
-_HEADERS = {
-    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
-    "img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; "
-    "frame-ancestors 'none'",
-    "Referrer-Policy": "same-origin",
-    "Cache-Control": "no-store",
-}
+_SECURITY_HEADERS = (
+    (
+        b"content-security-policy",
+        b"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+        b"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    (b"referrer-policy", b"same-origin"),
+)
 
 
 class SignInRequired(Exception):
     """The request has no valid session."""
 
 
-class _PageRoute(APIRoute):
-    def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        handle = super().get_route_handler()
+class PageRoute(Route):
+    """A route that rejects cross-site forms, calls `view`, and shows errors as pages."""
 
-        async def handle_page(request: Request) -> Response:
-            try:
-                _check_origin(request)
-                response = await handle(request)
-            except SignInRequired:
-                response = _ask_to_sign_in(request)
-            except ForetellError as error:
-                response = await _show_error(request, error)
-            for name, value in _HEADERS.items():
-                response.headers.setdefault(name, value)
-            return response
+    def __init__(
+        self, method: str, path: str, view: Callable[[Request], Awaitable[Response]]
+    ) -> None:
+        super().__init__(path, view)
+        self.methods = {method}  # without HEAD, or a link checker would use up a one-time code
+        self.app = self._respond
 
-        return handle_page
-
-
-def make_router(prefix: str = "") -> APIRouter:
-    """Return a router that rejects cross-site forms, and shows errors as pages."""
-    return APIRouter(prefix=prefix, route_class=_PageRoute, include_in_schema=False)
+    async def _respond(self, scope: Scope, receive: Receive, send: Send) -> None:
+        scope["route"] = self  # for the metrics
+        request = Request(scope, receive)
+        try:
+            _check_origin(request)
+            response = await self.endpoint(request)
+        except SignInRequired:
+            response = _ask_to_sign_in(request)
+        except ForetellError as error:
+            response = await _show_error(request, error)
+        response.headers.setdefault("Cache-Control", "no-store")
+        response.raw_headers += _SECURITY_HEADERS
+        await response(scope, receive, send)
 
 
 async def authenticate(request: Request) -> Caller:
     """Return the signed-in caller. Raises SignInRequired."""
-    caller, _ = await _authenticate_session(request)
+    caller, _ = await _authenticate_session(request, PathRefs("", "", ""))
     return caller
 
 
@@ -68,10 +70,12 @@ async def authorize(request: Request, role: Role = Role.VIEWER) -> Access:
 
     Raises SignInRequired, NotFound or Forbidden, in that order.
     """
-    caller, context = await _authenticate_session(request)
-    workspace = check_workspace(caller, context.workspace, request.path_params["workspace"])
+    path = request.path_params
+    refs = PathRefs(path["workspace"], path.get("deployment", ""), path.get("plan", ""))
+    caller, context = await _authenticate_session(request, refs)
+    workspace = check_workspace(caller, context.workspace, refs.workspace)
     check_role(caller, role)
-    return Access(caller, workspace, context.deployment_slug, context.plan)
+    return Access(caller, refs, workspace, context.deployment_slug, context.plan)
 
 
 def show_page(request: Request, template: str, status: int = 200, **values: object) -> Response:
@@ -107,10 +111,9 @@ def digest_session(request: Request) -> str:
     return digest_token(request.cookies.get(choose_cookie_name(request), ""))
 
 
-async def _authenticate_session(request: Request) -> tuple[Caller, RequestContext]:
+async def _authenticate_session(request: Request, refs: PathRefs) -> tuple[Caller, RequestContext]:
     """Return the caller, and the records that the URL names. Raises SignInRequired."""
     authentication: Authentication = request.app.state.authentication
-    refs = (request.path_params.get(name, "") for name in ("workspace", "deployment", "plan"))
     context = await authentication.read_context(digest_session(request), *refs, is_session=True)
     caller = find_caller(context.token, authentication.clock.now())
     if caller is None:

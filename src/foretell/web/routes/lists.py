@@ -1,20 +1,22 @@
 """Lists of workspaces, of deployments, and of the plans of a deployment or a pull request."""
 
+import re
 from collections.abc import Sequence
 from datetime import datetime
+from operator import itemgetter
 from typing import NamedTuple
 
 from fastapi import Request, Response
 
 from foretell.api.approvals import get_approvals
 from foretell.api.services import find_deployment, get_services, require_uuid
+from foretell.domain.errors import InvalidRequest
 from foretell.domain.summary import Summary
 from foretell.ports import Tx
 from foretell.ports.pages import DeploymentPlan
 from foretell.web.headline import Clause, Tone, write_headline
-from foretell.web.routes.base import authenticate, authorize, make_router, show_page
+from foretell.web.routes.base import authenticate, authorize, show_page
 
-router = make_router()
 PAGE_SIZE = 50
 
 
@@ -25,7 +27,6 @@ class _Row(NamedTuple):
     has_page: bool = False
 
 
-@router.get("/")
 async def list_workspaces(request: Request) -> Response:
     """Show the workspaces that the visitor may see."""
     caller = await authenticate(request)
@@ -35,7 +36,6 @@ async def list_workspaces(request: Request) -> Response:
     return show_page(request, "workspaces.html", workspaces=visible)
 
 
-@router.get("/w/{workspace}")
 async def list_deployments(request: Request) -> Response:
     """Show each deployment with its newest plan."""
     services, workspace = get_services(request), (await authorize(request)).workspace
@@ -47,13 +47,13 @@ async def list_deployments(request: Request) -> Response:
     )
 
 
-@router.get("/w/{workspace}/{deployment}")
-async def list_plans(request: Request, before: str = "") -> Response:
+async def list_plans(request: Request) -> Response:
     """Show the plans of a deployment, newest first. `before` is the pagination cursor."""
     services, access = get_services(request), await authorize(request)
+    before = request.query_params.get("before", "")
     cursor = before and require_uuid(before, "plan")
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access, request.path_params["deployment"])
+        deployment = await find_deployment(tx, access)
         plans = await tx.list_plan_history(deployment.id, cursor, PAGE_SIZE + 1)
         page = [
             DeploymentPlan(deployment.slug, deployment.name, plan) for plan in plans[:PAGE_SIZE]
@@ -70,12 +70,14 @@ async def list_plans(request: Request, before: str = "") -> Response:
     )
 
 
-@router.get("/w/{workspace}/pulls/{owner}/{repo}/{number}")
-async def show_pull_request(request: Request, owner: str, repo: str, number: int) -> Response:
+async def show_pull_request(request: Request) -> Response:
     """Show the newest plan of each deployment in a pull request, the worst first."""
+    owner, repo, number = itemgetter("owner", "repo", "number")(request.path_params)
+    if not re.fullmatch(r"[0-9]{1,18}", number):
+        raise InvalidRequest("the URL must end with the number of a pull request")
     services, workspace = get_services(request), (await authorize(request)).workspace
     async with services.store.begin() as tx:
-        plans = await tx.list_newest_plans_of_pull_request(workspace.id, owner, repo, number)
+        plans = await tx.list_newest_plans_of_pull_request(workspace.id, owner, repo, int(number))
         rows = await _make_rows(tx, plans, services.clock.now())
     host = services.github_host
     return show_page(

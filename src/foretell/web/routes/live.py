@@ -19,21 +19,18 @@ from foretell.domain.plan import PlanId
 from foretell.web.plan_view import PlanView, Query
 from foretell.web.render import render
 from foretell.web.routes import plan
-from foretell.web.routes.base import SignInRequired, make_router
+from foretell.web.routes.base import SignInRequired
 
-router = make_router(plan.router.prefix)
 _RELOAD, _END, _HEARTBEAT = "event: reload\n\nevent: end\n\n", "event: end\n\n", ": computing\n\n"
 _PAUSE_FACTOR = 4
 """The pause after an update, as a multiple of its duration. Large plans update less often."""
 
 
-@router.get("/events")
-async def follow_plan(request: Request, is_empty: bool = False) -> Response:
+async def follow_plan(request: Request) -> Response:
     """Stream updates. A page that `is_empty` is reloaded as soon as the targets are known."""
     _, stored_plan = await plan.authorize_plan(request)
-    events = _stream_events(
-        request, stored_plan.id, _Page(Query.parse(request.query_params), is_empty)
-    )
+    page = _Page(Query.parse(request.query_params), "is_empty" in request.query_params)
+    events = _stream_events(request, stored_plan.id, page)
     return StreamingResponse(events, media_type=EVENT_STREAM, headers=STREAM_HEADERS)
 
 

@@ -16,38 +16,33 @@ from foretell.web.routes.base import (
     authenticate,
     choose_cookie_name,
     digest_session,
-    make_router,
     read_form,
     redirect,
     show_page,
     uses_https,
 )
 
-router = make_router()
 _LOCAL_PATH = re.compile(r"/[a-z][!-~]*")
 """Browsers read `//host` and `/\\host` as another site."""
 
 
-@router.get("/login")
-async def show_login(request: Request, code: str = "") -> Response:
+async def show_login(request: Request) -> Response:
     """Show the form, or sign in with a one-time code."""
     with suppress(SignInRequired):
         await authenticate(request)
         return redirect(_read_next_path(request))
-    if code:
+    if code := request.query_params.get("code"):
         return await _start_session(request, exchange_code, code)
     has_ended = choose_cookie_name(request) in request.cookies
     return _show_form(request, 200, "Your session has ended. Sign in again." if has_ended else "")
 
 
-@router.post("/login")
 async def sign_in(request: Request) -> Response:
     """Exchange a token for a session cookie."""
     form = await read_form(request)
     return await _start_session(request, exchange_token, form.get("token", "").strip())
 
 
-@router.post("/logout")
 async def sign_out(request: Request) -> Response:
     """End the session on the server too, so that a copy of the cookie is useless."""
     async with get_services(request).store.begin() as tx:

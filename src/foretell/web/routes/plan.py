@@ -25,9 +25,8 @@ from foretell.web.edit_view import EditView
 from foretell.web.headline import Tone
 from foretell.web.plan_view import PlanView, Query, TargetRow
 from foretell.web.render import render
-from foretell.web.routes.base import authorize, make_router, read_form, redirect
+from foretell.web.routes.base import authorize, read_form, redirect
 
-router = make_router("/w/{workspace}/{deployment}/plans/{plan}")
 _CACHED_VIEWS = 4
 _CACHE_SECONDS = 300
 
@@ -59,8 +58,8 @@ class PlanViews:
 
 async def authorize_plan(request: Request, role: Role = Role.VIEWER) -> tuple[Access, Plan]:
     """Return the plan that the URL names. Raises the same errors as `authorize`."""
-    access, path = await authorize(request, role), request.path_params
-    return access, find_plan(get_services(request), access, path["deployment"], path["plan"])
+    access = await authorize(request, role)
+    return access, find_plan(get_services(request), access)
 
 
 async def load_view(request: Request, plan: Plan) -> PlanView:
@@ -69,19 +68,16 @@ async def load_view(request: Request, plan: Plan) -> PlanView:
     return await views.load(plan)
 
 
-@router.get("")
 async def show_plan(request: Request) -> Response:
     """Show the page, with an open dialog if the query names an edit."""
     return await _render_plan_template(request, "plan.html")
 
 
-@router.get("/dialog")
 async def show_dialog(request: Request) -> Response:
     """Send only the content of the dialog."""
     return await _render_plan_template(request, "plan/dialog.html")
 
 
-@router.post("/reviews")
 async def save_review(request: Request) -> Response:
     """Mark the edit with this `digest` as `reviewed` by the visitor, or remove the mark."""
     access, plan = await authorize_plan(request)
@@ -94,7 +90,6 @@ async def save_review(request: Request) -> Response:
     return Response(status_code=204)
 
 
-@router.post("/overrides")
 async def override_rule(request: Request) -> Response:
     """Override a denial as the API does, and return to the dialog."""
     services, (access, plan) = get_services(request), await authorize_plan(request)
@@ -106,7 +101,6 @@ async def override_rule(request: Request) -> Response:
     return redirect(f"{_make_path(access, plan)}?{request.query_params}")
 
 
-@router.post("/retries")
 async def plan_again(request: Request) -> Response:
     """Plan the errored targets again: those of the form's `edit`, or all of them."""
     services, (access, plan) = get_services(request), await authorize_plan(request, Role.PLANNER)
