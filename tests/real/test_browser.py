@@ -9,7 +9,7 @@ from axe_playwright_python.async_playwright import Axe  # type: ignore[import-un
 from playwright.async_api import Page, async_playwright, expect
 
 from foretell.api.approvals import Approvals
-from foretell.auth.sessions import SESSION_VALID_FOR
+from foretell.auth.sessions import SESSION_TTL
 from foretell.domain.diff import diff_texts
 from foretell.domain.result import Action, Done, Kind, KindResult, ResourceChange
 from foretell.domain.summary import PlanReport
@@ -18,7 +18,7 @@ from foretell.formats.kubernetes import compare
 from foretell.formats.terraformplan import StoredPlan, parse_plan
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.verdict import classify_plan
-from foretell.web.files import write_comparison_file, write_plan_file, write_terraform_file
+from foretell.web.files import render_comparison_file, render_plan_file, render_terraform_file
 from tests import admission_cases
 from tests.fleet import CLUSTERS, PULL_REQUEST, Fleet, locate, make_results, open_fleet
 from tests.integration.api.installation import served
@@ -75,7 +75,7 @@ def make_change(name: str, before: str, after: str) -> ResourceChange:
 class FixedApprovals(Approvals):
     """A pending and an approved plan. test_operator_pages.py reads them from a real cluster."""
 
-    async def list_live(self, workspace: str) -> list[StoredPlan]:
+    async def list_unfinished(self, workspace: str) -> list[StoredPlan]:
         summary = {"delete": 2, "resources": ["aws_vpc.main (delete)"], "truncated": True}
         documents = {
             "pending": admission_cases.plan(summary=summary, planHash=f"p2:{'a' * 64}"),
@@ -93,9 +93,9 @@ def write_html_files(folder: Path, report: PlanReport) -> list[str]:
     manifests, terraform = make_results("no volume")[0], plan_samples.real("replace")
     comparison = make_target_report(compare(manifests.current, manifests.proposed))
     files = {
-        folder / "plan.html": write_plan_file([report]),
-        folder / "diff.html": write_comparison_file(comparison, "before", "after"),
-        folder / "tfplan.html": write_terraform_file(redact(terraform), classify_plan(terraform)),
+        folder / "plan.html": render_plan_file([report]),
+        folder / "diff.html": render_comparison_file(comparison, "before", "after"),
+        folder / "tfplan.html": render_terraform_file(redact(terraform), classify_plan(terraform)),
     }
     for file, content in files.items():
         file.write_text(content)
@@ -211,7 +211,7 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
     await expect(page.get_by_text("Cannot save the mark")).to_be_visible()
     await expect(dialog.get_by_label("Reviewed")).not_to_be_checked()
 
-    fleet.site.clock.ahead = SESSION_VALID_FOR
+    fleet.site.clock.ahead = SESSION_TTL
     await dialog.get_by_label("Next edit").click()
     await page.get_by_label("Token").fill(fleet.site.tokens["viewer"])
     await page.get_by_role("button", name="Sign in").click()
@@ -222,7 +222,7 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
     await page.goto(f"{locate(computing)}?view=edits")
     await fleet.advance(computing, 1)
     await expect(page.locator("h1")).to_have_text("1 of 9 planned")
-    fleet.site.clock.ahead += SESSION_VALID_FOR
+    fleet.site.clock.ahead += SESSION_TTL
     await expect(page.get_by_text("Your session has ended")).to_be_visible()
 
 

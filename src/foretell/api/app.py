@@ -53,7 +53,7 @@ def create_app(
     """
     if services.webhook_secret is not None and not services.webhook_secret.strip():
         raise InvalidRequest("the webhook secret is empty; set a secret, or remove the setting")
-    app = describe_app()
+    app = create_bare_app()
     app.state.services = services
     app.state.approvals = approvals or Approvals()
     app.state.authentication = Authentication(services.store, services.clock, oidc)
@@ -61,7 +61,7 @@ def create_app(
     return app
 
 
-def describe_app() -> FastAPI:
+def create_bare_app() -> FastAPI:
     """Return the API without ports, which is enough for its OpenAPI description."""
     app = FastAPI(
         title="Foretell",
@@ -83,7 +83,7 @@ def describe_app() -> FastAPI:
 def make_openapi_document() -> bytes:
     """Return the OpenAPI description for docs/reference, sorted, so that diffs are small."""
     options = orjson.OPT_INDENT_2 | orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE
-    return orjson.dumps(describe_app().openapi(), option=options)
+    return orjson.dumps(create_bare_app().openapi(), option=options)
 
 
 def _describe_openapi(app: FastAPI) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from typing import Final
 import structlog
 from fastapi import Request
 
-from foretell.api.responses import TaggedDocument, add_etag
+from foretell.api.responses import ETaggedDocument, add_etag
 from foretell.api.services import get_services
 from foretell.domain.errors import ForetellError, NotFound
 from foretell.domain.summary import PlanReport
@@ -33,7 +33,7 @@ class Approvals:
     client: Client | None = None
     namespaces: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
-    async def list_live(self, workspace: str) -> list[StoredPlan] | None:
+    async def list_unfinished(self, workspace: str) -> list[StoredPlan] | None:
         """Return the unfinished plans, or None if the cluster can't be read.
 
         Raises NotFound if the workspace has no namespaces.
@@ -55,7 +55,7 @@ class Approvals:
 
         Pass the workspace's current slug. The slug in a stored plan may be outdated.
         """
-        plans = await self.list_live(workspace)
+        plans = await self.list_unfinished(workspace)
         return plans and [stored for stored in plans if stored.plan.plan_hash in hashes]
 
 
@@ -66,8 +66,8 @@ def get_approvals(request: Request) -> Approvals:
 
 
 async def link_terraform_plans(
-    request: Request, workspace: str, document: TaggedDocument
-) -> TaggedDocument:
+    request: Request, workspace: str, document: ETaggedDocument
+) -> ETaggedDocument:
     """Add the current `terraformPlans` to a plan with Terraform results, and update its ETag."""
     approvals = get_approvals(request)
     if workspace not in approvals.namespaces:

@@ -26,13 +26,13 @@ RECONNECT_MILLISECONDS = 1000
 
 _MAX_ID_LENGTH = 100_000
 _HEX = re.compile(r"[0-9a-f]+\Z")
-_PAUSE_PER_SECOND = 4
+_PAUSE_FACTOR = 4
 _MAX_PAUSE_SECONDS = 1.0
 _HEARTBEAT = b": still computing\n\n"
 
 
 def parse_event_id(last_event_id: str | None) -> int:
-    """Return the set of targets in a `Last-Event-ID`. An unknown id is the empty set."""
+    """Return the bitmap of sent targets in a `Last-Event-ID`, or 0 for an invalid id."""
     if not last_event_id or len(last_event_id) > _MAX_ID_LENGTH or not _HEX.match(last_event_id):
         return 0
     return int(last_event_id, 16)
@@ -47,18 +47,18 @@ def stream_plan_events(
 
 @dataclass(slots=True)
 class _Stream:
-    """The state of one client. `sent` is the set of targets that it has received."""
+    """The state of one client. `sent_bitmap` has a bit for each target that it has received."""
 
     services: Services
     plan_id: PlanId
     mode: DiffMode
-    sent: int
+    sent_bitmap: int
     last_state: tuple[object, ...] = ()
-    last_written: float = 0.0
+    last_write_time: float = 0.0
 
     async def stream_events(self) -> AsyncIterator[bytes]:
         yield f"retry: {RECONNECT_MILLISECONDS}\n\n".encode()
-        self.last_written = time.monotonic()
+        self.last_write_time = time.monotonic()
         async with self.services.store.watch(self.plan_id) as updates:
             async for _ in updates:
                 started = time.monotonic()
@@ -69,7 +69,7 @@ class _Stream:
                     return
                 # A large plan is slow to read and changes often, so read it less often.
                 seconds = time.monotonic() - started
-                await asyncio.sleep(min(_PAUSE_PER_SECOND * seconds, _MAX_PAUSE_SECONDS))
+                await asyncio.sleep(min(_PAUSE_FACTOR * seconds, _MAX_PAUSE_SECONDS))
 
     async def _read_next_events(self) -> tuple[list[bytes], bool]:
         """Return the events to send now, and whether the plan has ended."""
@@ -78,11 +78,11 @@ class _Stream:
         except Unavailable:
             report, has_ended = None, False  # the next update tries again
         events = self._make_new_events(report, has_ended=has_ended) if report else []
-        is_idle = time.monotonic() - self.last_written >= HEARTBEAT_SECONDS
+        is_idle = time.monotonic() - self.last_write_time >= HEARTBEAT_SECONDS
         if not events and not has_ended and is_idle:
             events = [_HEARTBEAT]
         if events:
-            self.last_written = time.monotonic()
+            self.last_write_time = time.monotonic()
         return events, has_ended
 
     async def _read_report(self) -> tuple[PlanReport | None, bool]:
@@ -102,10 +102,10 @@ class _Stream:
         events = []
         report = withhold_values(report)
         for index, row in enumerate(report.targets):
-            if row.settled and not self.sent >> index & 1:
-                self.sent |= 1 << index
+            if row.settled and not self.sent_bitmap >> index & 1:
+                self.sent_bitmap |= 1 << index
                 document = encode(make_target_document(row, self.mode))
-                events.append(_format_event("target", f"{self.sent:x}", document))
+                events.append(_format_event("target", f"{self.sent_bitmap:x}", document))
         if has_ended:
             events.append(_format_event("summary", END, encode(make_end_document(report))))
         return events

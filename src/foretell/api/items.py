@@ -9,7 +9,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from foretell.api.requests import make_field_errors
+from foretell.api.requests import make_validation_error
 from foretell.api.services import Services
 from foretell.domain.errors import Conflict, InvalidRequest, NotFound, Problem
 from foretell.domain.inventory import (
@@ -51,15 +51,15 @@ _FILE_KEYS = {
     InventoryKind.AGENT: "jobAgents",
     InventoryKind.POLICY: "policies",
 }
-# The names of the two texts that are parsed together: the body, and the workspace in the URL.
-_BODY = "body.yaml"
-_ADDRESS = "address.yaml"
+# The names of the two files that are parsed together: the body, and the workspace in the URL.
+_BODY_FILE = "body.yaml"
+_URL_FILE = "url.yaml"
 _UNSAFE_IN_YAML = re.compile("[\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
 """Characters that JSON allows, and YAML only if they are escaped."""
 
 
 @dataclass(frozen=True, slots=True)
-class ItemAddress:
+class ItemLookup:
     """A reference to an item: its kind, and its UUID, slug, identifier or name."""
 
     kind: InventoryKind
@@ -92,14 +92,14 @@ class ItemAddress:
 
 
 async def save_item(
-    services: Services, workspace: Workspace, address: ItemAddress, body: dict[str, Any]
+    services: Services, workspace: Workspace, lookup: ItemLookup, body: dict[str, Any]
 ) -> tuple[InventoryItem, bool]:
     """Save the item, and return it and whether it is new. Raises InvalidRequest and Conflict."""
-    item = await _parse_item(services, workspace.slug, address, body)
+    item = await _parse_item(services, workspace.slug, lookup, body)
     if isinstance(item, Policy):
         await _check_rules(services, [item])
-    async with _explain_conflict(), services.store.begin() as tx:
-        old = address.find(await tx.get_inventory(workspace.id))
+    async with _translate_conflict(), services.store.begin() as tx:
+        old = lookup.find(await tx.get_inventory(workspace.id))
         if old is not None:
             item = _copy_with_id(item, old.id)
         await tx.put_items(workspace.id, [item])
@@ -116,23 +116,24 @@ async def save_inventory(
     """
     loaded = await _parse_inventory(services, workspace.slug, text)
     if loaded.inventory.is_empty:
-        message = "The inventory is empty. To delete everything, send DELETE to this address."
+        message = "The inventory is empty. To delete everything, send DELETE to this URL."
         raise InvalidRequest(message, [Problem("body", "", message)])
     rule_warnings = await _check_rules(services, loaded.inventory.policies)
-    async with _explain_conflict(), services.store.begin() as tx:
+    async with _translate_conflict(), services.store.begin() as tx:
         old = await tx.get_inventory(workspace.id)
         if old.deployments and not loaded.inventory.deployments:
             # Most likely, the file was truncated.
             message = (
                 "The inventory has no deployments, so all existing ones would be deleted with their"
-                " plans. To do this, delete them one by one, or send DELETE to this address."
+                " plans. To do this, delete them one by one, or send DELETE to this URL."
             )
             raise InvalidRequest(message, [Problem("body", "deployments", message)])
         changes = compare_inventories(old, loaded.inventory)
         if not dry_run:
             await _replace_inventory(tx, workspace, old, loaded.inventory, changes)
     warnings = [
-        replace(warning, where=warning.where.replace(_BODY, "body")) for warning in loaded.warnings
+        replace(warning, where=warning.where.replace(_BODY_FILE, "body"))
+        for warning in loaded.warnings
     ]
     return changes, [*warnings, *rule_warnings]
 
@@ -170,7 +171,7 @@ async def _check_rules(services: Services, policies: Iterable[Policy]) -> list[P
 
 
 @asynccontextmanager
-async def _explain_conflict() -> AsyncIterator[None]:
+async def _translate_conflict() -> AsyncIterator[None]:
     """Replace the database's message, which names tables."""
     try:
         yield
@@ -181,24 +182,24 @@ async def _explain_conflict() -> AsyncIterator[None]:
 
 
 async def _parse_item(
-    services: Services, workspace: str, address: ItemAddress, body: Mapping[str, Any]
+    services: Services, workspace: str, lookup: ItemLookup, body: Mapping[str, Any]
 ) -> InventoryItem:
-    """Return the item in `body`, with the id or name of its address.
+    """Return the item in `body`, with the id or name of its URL.
 
     Raises InvalidRequest whose problems name the fields of the body.
     """
-    key, id = _FILE_KEYS[address.kind], parse_uuid(address.ref)
-    value = {**({address.ref_field: address.ref} if id is None else {}), **body}
+    key, id = _FILE_KEYS[lookup.kind], parse_uuid(lookup.ref)
+    value = {**({lookup.ref_field: lookup.ref} if id is None else {}), **body}
     text = json.dumps({key: [value]}, ensure_ascii=False)
     text = _UNSAFE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
     try:
         loaded = await _parse_inventory(services, workspace, text)
     except InvalidRequest as error:
         raise _convert_to_item_error(error, f"{key}[0]") from error
-    ((ref, item),) = index_items(loaded.inventory, address.kind).items()
-    if id is None and ref != address.ref:
-        message = f"{ref!r} differs from {address.ref!r} in the address; to rename, use the UUID"
-        raise make_field_errors([Problem("body", address.ref_field, message)])
+    ((ref, item),) = index_items(loaded.inventory, lookup.kind).items()
+    if id is None and ref != lookup.ref:
+        message = f"{ref!r} differs from {lookup.ref!r} in the URL; to rename, use the UUID"
+        raise make_validation_error([Problem("body", lookup.ref_field, message)])
     return item if id is None else _copy_with_id(item, id)
 
 
@@ -206,7 +207,7 @@ def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest
     """Make the error's field paths relative to the item instead of the inventory file."""
     if not error.problems:
         return error
-    return make_field_errors(
+    return make_validation_error(
         [
             Problem("body", problem.field.removeprefix(prefix).removeprefix("."), problem.message)
             for problem in error.problems
@@ -215,20 +216,20 @@ def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest
 
 
 async def _parse_inventory(services: Services, workspace: str, text: str) -> LoadedInventory:
-    """Return the inventory in `text`, which must be that of the workspace in the address."""
-    files = {_ADDRESS: f"workspace: {json.dumps(workspace)}\n", _BODY: text}
+    """Return the inventory in `text`, which must be that of the workspace in the URL."""
+    files = {_URL_FILE: f"workspace: {json.dumps(workspace)}\n", _BODY_FILE: text}
     try:
         return await parse_untrusted_inventory(files, services.agents, services.isolation)
     except InvalidRequest as error:
         problems = [
             replace(
                 problem,
-                where=problem.where.replace(_BODY, "body"),
-                message=problem.message.replace(_ADDRESS, "the address"),
+                where=problem.where.replace(_BODY_FILE, "body"),
+                message=problem.message.replace(_URL_FILE, "the URL"),
             )
             for problem in error.problems
         ]
-        raise InvalidRequest(error.message.replace(_BODY, "the body"), problems) from error
+        raise InvalidRequest(error.message.replace(_BODY_FILE, "the body"), problems) from error
 
 
 def _copy_with_id(item: InventoryItem, id: str) -> InventoryItem:
@@ -241,25 +242,25 @@ def make_item_document(item: InventoryItem) -> dict[str, Any]:
     """Return the item in the format of inventory files, with its id and without empty fields."""
     match item:
         case Deployment():
-            fields = _list_deployment_fields(item)
+            fields = _serialize_deployment(item)
         case Environment():
             fields = {"name": item.name, "resourceSelector": item.resource_selector}
             fields |= {"metadata": dict(item.metadata)}
         case Resource():
-            fields = _list_resource_fields(item)
+            fields = _serialize_resource(item)
         case AgentSpec():
             fields = {"name": item.name, "type": item.type, "config": dict(item.config)}
             if item.request_keys is not None:
                 fields["requestKeys"] = item.request_keys  # an empty tuple isn't left out below
         case Policy():
-            fields = _list_policy_fields(item)
+            fields = _serialize_policy(item)
     return {
         "id": item.id,
         **{key: value for key, value in fields.items() if value not in ("", {}, [])},
     }
 
 
-def _list_resource_fields(item: Resource) -> dict[str, Any]:
+def _serialize_resource(item: Resource) -> dict[str, Any]:
     return {
         "identifier": item.identifier,
         "name": item.name,
@@ -271,11 +272,11 @@ def _list_resource_fields(item: Resource) -> dict[str, Any]:
     }
 
 
-def _list_deployment_fields(item: Deployment) -> dict[str, Any]:
+def _serialize_deployment(item: Deployment) -> dict[str, Any]:
     plan = {
         "enabled": item.plan.enabled,
         "timeout": item.plan.timeout and format_duration(item.plan.timeout),
-        "ignore": [_list_ignore_fields(entry) for entry in item.plan.compare.ignore] or None,
+        "ignore": [_serialize_ignore_entry(entry) for entry in item.plan.compare.ignore] or None,
         "maskNames": list(item.plan.compare.mask_names) or None,
         "showNames": list(item.plan.compare.show_names) or None,
     }
@@ -285,13 +286,13 @@ def _list_deployment_fields(item: Deployment) -> dict[str, Any]:
         "resourceSelector": item.resource_selector,
         "jobAgentSelector": item.job_agent_selector,
         "jobAgentConfig": dict(item.job_agent_config),
-        "variables": _list_variable_fields(item.variables),
+        "variables": _serialize_variables(item.variables),
         "metadata": dict(item.metadata),
         "plan": {key: value for key, value in plan.items() if value is not None},
     }
 
 
-def _list_ignore_fields(entry: IgnoreEntry) -> dict[str, Any]:
+def _serialize_ignore_entry(entry: IgnoreEntry) -> dict[str, Any]:
     ignored = {"pointers": entry.pointers, "names": entry.names, "jq": entry.jq}
     globs = {name: getattr(entry, name) for name in ("group", "kind", "namespace", "name")}
     return {
@@ -300,7 +301,7 @@ def _list_ignore_fields(entry: IgnoreEntry) -> dict[str, Any]:
     }
 
 
-def _list_variable_fields(variables: Sequence[Variable]) -> list[dict[str, Any]]:
+def _serialize_variables(variables: Sequence[Variable]) -> list[dict[str, Any]]:
     return [
         {
             "key": variable.key,
@@ -318,17 +319,17 @@ def _list_variable_fields(variables: Sequence[Variable]) -> list[dict[str, Any]]
     ]
 
 
-def _list_policy_fields(item: Policy) -> dict[str, Any]:
+def _serialize_policy(item: Policy) -> dict[str, Any]:
     overrides = {"role": item.overrides_role, "count": item.overrides_count}
     return {
         "name": item.name,
         "selector": item.selector,
         "overrides": overrides if item.overrides_role else {},
-        "rules": [{"planValidationOpa": _list_rule_fields(rule)} for rule in item.rules],
+        "rules": [{"planValidationOpa": _serialize_rule(rule)} for rule in item.rules],
     }
 
 
-def _list_rule_fields(rule: PolicyRule) -> dict[str, Any]:
+def _serialize_rule(rule: PolicyRule) -> dict[str, Any]:
     return {
         "name": rule.name,
         "description": rule.description,

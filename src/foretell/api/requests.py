@@ -69,15 +69,21 @@ def read_media_type(request: Request) -> str:
 
 async def read_model(request: Request, model: type[M]) -> M:
     """Return the JSON body as `model`. Raises InvalidRequest with each invalid field."""
-    return validate(await read_object(request), model)
+    return validate(await read_json_object(request), model)
 
 
-async def read_object(request: Request, *, any_type: bool = False) -> dict[str, Any]:
-    """Return the JSON object in the body. If `any_type`, the content type is ignored."""
-    kind = read_media_type(request)
-    if not any_type and kind not in _JSON_TYPES and not kind.endswith("+json"):
-        raise HTTPException(415, f"expected the content type application/json, found {kind}")
-    return parse_object(await read_body(request))
+async def read_json_object(
+    request: Request, *, ignore_content_type: bool = False
+) -> dict[str, Any]:
+    """Return the JSON object in the body. Raises 415 for another content type."""
+    media_type = read_media_type(request)
+    if (
+        not ignore_content_type
+        and media_type not in _JSON_TYPES
+        and not media_type.endswith("+json")
+    ):
+        raise HTTPException(415, f"expected the content type application/json, found {media_type}")
+    return parse_json_object(await read_body(request))
 
 
 def decode_text(body: bytes) -> str:
@@ -88,12 +94,12 @@ def decode_text(body: bytes) -> str:
         raise _make_body_error(f"is not UTF-8 text (byte {error.start})") from error
 
 
-def parse_object(body: bytes, max_values: int = MAX_VALUES) -> dict[str, Any]:
+def parse_json_object(body: bytes, max_values: int = MAX_VALUES) -> dict[str, Any]:
     """Return the JSON object. Raises InvalidRequest, with line and column, for anything else."""
     text = decode_text(body)
     try:
         value = json.loads(
-            text, object_pairs_hook=_refuse_duplicates, parse_constant=_refuse_constant
+            text, object_pairs_hook=_reject_duplicate_keys, parse_constant=_reject_nan_and_infinity
         )
     except json.JSONDecodeError as error:
         raise _make_body_error(
@@ -107,11 +113,11 @@ def parse_object(body: bytes, max_values: int = MAX_VALUES) -> dict[str, Any]:
         raise _make_body_error("is not a JSON object")
     _check_structure(value, max_values)
     if _SURROGATE.search(body):
-        _check_characters(value)
+        _reject_lone_surrogates(value)
     return value
 
 
-def _refuse_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     value = dict(pairs)
     if len(value) < len(pairs):
         ((duplicate, _),) = Counter(key for key, _ in pairs).most_common(1)
@@ -119,7 +125,7 @@ def _refuse_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return value
 
 
-def _refuse_constant(name: str) -> None:
+def _reject_nan_and_infinity(name: str) -> None:
     raise ValueError(f"{name} is not a JSON number")
 
 
@@ -141,7 +147,7 @@ def _check_structure(body: dict[str, Any], max_values: int) -> None:
         pending += [(item, depth + 1, path_length + len(key)) for key, item in items]
 
 
-def _check_characters(value: dict[str, Any]) -> None:
+def _reject_lone_surrogates(value: dict[str, Any]) -> None:
     """Raise InvalidRequest for a lone surrogate, which UTF-8 can't encode."""
     try:
         json.dumps(value, ensure_ascii=False).encode()
@@ -161,7 +167,7 @@ def validate(value: Mapping[str, Any], model: type[M]) -> M:
     try:
         return model.model_validate(value)
     except ValidationError as error:
-        raise make_field_errors(
+        raise make_validation_error(
             [
                 Problem("body", field_error.field, field_error.message)
                 for field_error in describe_field_errors(error, model)
@@ -169,7 +175,7 @@ def validate(value: Mapping[str, Any], model: type[M]) -> M:
         ) from error
 
 
-def make_field_errors(problems: list[Problem]) -> InvalidRequest:
+def make_validation_error(problems: list[Problem]) -> InvalidRequest:
     """Return the error for these problems of a body."""
     fields = ", ".join(problem.field for problem in problems if problem.field)
     return InvalidRequest(f"the body has invalid fields: {fields or 'see errors'}", problems)
@@ -240,13 +246,13 @@ class VersionBody(Part):
     metadata: Map = Field(default_factory=dict)
 
 
-class _Scope(Part):
+class _PlanOptions(Part):
     github: GithubBody | None = None
     environment_selector: str = ""
     resource_selector: str = ""
 
 
-class PlanBody(VersionBody, _Scope):
+class PlanBody(VersionBody, _PlanOptions):
     """A request for a plan. The fields describe the version to plan."""
 
     def to_domain(self) -> PlanRequest:
@@ -254,7 +260,7 @@ class PlanBody(VersionBody, _Scope):
         return _make_plan_request(self, self.metadata, self)
 
 
-class NestedPlanBody(_Scope):
+class NestedPlanBody(_PlanOptions):
     """A request for a plan with the version in its own object. The outer `metadata` wins."""
 
     version: VersionBody
@@ -272,16 +278,18 @@ def parse_plan_request(body: JsonObject) -> PlanRequest:
     return validate(body, PlanBody).to_domain()
 
 
-def _make_plan_request(version: VersionBody, metadata: JsonObject, scope: _Scope) -> PlanRequest:
+def _make_plan_request(
+    version: VersionBody, metadata: JsonObject, options: _PlanOptions
+) -> PlanRequest:
     return PlanRequest(
         tag=version.tag,
         name=version.name,
         config=version.config,
         job_agent_config=version.job_agent_config,
         metadata=metadata,
-        github=scope.github.to_domain() if scope.github else _read_github_ref(metadata),
-        environment_selector=scope.environment_selector,
-        resource_selector=scope.resource_selector,
+        github=options.github.to_domain() if options.github else _read_github_ref(metadata),
+        environment_selector=options.environment_selector,
+        resource_selector=options.resource_selector,
     )
 
 
@@ -294,12 +302,12 @@ def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
     if None in values.values():
         return None
     number = metadata.get(_PULL_REQUEST_LABEL)
-    is_text = isinstance(number, str) and _NUMBER.match(number)
-    values["prNumber"] = int(number) if is_text and number else number
+    is_numeric_string = isinstance(number, str) and _NUMBER.match(number)
+    values["prNumber"] = int(number) if is_numeric_string and number else number
     try:
         return GithubBody.model_validate(values).to_domain()
     except ValidationError as error:
-        raise make_field_errors(
+        raise make_validation_error(
             [
                 Problem(
                     "body",

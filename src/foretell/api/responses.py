@@ -48,16 +48,16 @@ _PRIVATE = "private, no-cache"
 
 
 @dataclass(frozen=True, slots=True)
-class TaggedDocument:
+class ETaggedDocument:
     """An encoded document with its ETag."""
 
     body: bytes
     etag: str
 
 
-def add_etag(body: bytes) -> TaggedDocument:
+def add_etag(body: bytes) -> ETaggedDocument:
     """Return the document with a digest of its bytes as ETag."""
-    return TaggedDocument(body, f'"{blake2b(body, digest_size=16).hexdigest()}"')
+    return ETaggedDocument(body, f'"{blake2b(body, digest_size=16).hexdigest()}"')
 
 
 def make_json_response(
@@ -68,7 +68,7 @@ def make_json_response(
     return Response(body, status, headers, media_type="application/json")
 
 
-def make_etag_response(request: Request, document: TaggedDocument) -> Response:
+def make_etag_response(request: Request, document: ETaggedDocument) -> Response:
     """Return the document, or 304 if the request has its ETag in `If-None-Match`."""
     headers = {"ETag": document.etag, "Cache-Control": _PRIVATE}
     header = request.headers.get("if-none-match", "")
@@ -257,7 +257,7 @@ async def _handle_http_error(request: Request, error: Exception) -> Response:
 
 
 def _list_allowed_methods(request: Request) -> list[str]:
-    """Return the methods of all routes at this address. Starlette only names those of the first."""
+    """Return the methods of all routes at this path. Starlette only names those of the first."""
     return [
         method
         for method in ("DELETE", "GET", "POST", "PUT")

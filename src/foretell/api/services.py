@@ -9,7 +9,7 @@ from datetime import datetime
 import structlog
 from fastapi import Request
 
-from foretell.api.responses import TaggedDocument, add_etag
+from foretell.api.responses import ETaggedDocument, add_etag
 from foretell.auth.dependencies import Access
 from foretell.domain.errors import NotFound
 from foretell.domain.inventory import Deployment
@@ -43,16 +43,16 @@ class DocumentCache:
     def __init__(self, max_bytes: int = MAX_CACHE_BYTES) -> None:
         self._max_bytes = max_bytes
         self._size = 0
-        self._documents: OrderedDict[str, tuple[TaggedDocument, datetime]] = OrderedDict()
+        self._documents: OrderedDict[str, tuple[ETaggedDocument, datetime]] = OrderedDict()
 
-    def get(self, key: str) -> TaggedDocument | None:
+    def get(self, key: str) -> ETaggedDocument | None:
         """Return the document, or None if it isn't cached."""
         if key not in self._documents:
             return None
         self._documents.move_to_end(key)
         return self._documents[key][0]
 
-    def add(self, key: str, document: TaggedDocument, now: datetime, expires_at: datetime) -> None:
+    def add(self, key: str, document: ETaggedDocument, now: datetime, expires_at: datetime) -> None:
         """Add a document. Expired and the least recently used ones are removed to make room."""
         for expired in [key for key, (_, expiry) in self._documents.items() if expiry <= now]:
             self._remove(expired)
@@ -133,7 +133,7 @@ def find_plan(services: Services, access: Access) -> Plan:
     return plan
 
 
-async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> TaggedDocument:
+async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> ETaggedDocument:
     """Return the encoded plan. A completed plan is stored in this form, and cached."""
     is_stored = mode is DiffMode.FULL and plan.status is PlanStatus.COMPLETED
     key = f"{plan.id} {plan.overrides}"  # only an override changes a completed plan

@@ -15,7 +15,7 @@ from typing import Annotated
 from fastapi import APIRouter, Header, HTTPException, Request, Response, Security
 from fastapi.security import APIKeyHeader
 
-from foretell.api.requests import parse_object, read_chunks, read_media_type
+from foretell.api.requests import parse_json_object, read_chunks, read_media_type
 from foretell.api.responses import describe_problems
 from foretell.api.services import get_services
 from foretell.domain.errors import InvalidRequest, Problem
@@ -121,7 +121,7 @@ def _read_delivery(id: str, name: str, body: bytes, now: datetime) -> Delivery |
         if not _HEADER_VALUE.match(value):
             message = f"expected the header {header}, as GitHub sends it"
             raise InvalidRequest(message, [Problem("header", header, message)])
-    event = read_event(name, parse_object(body, max_values=MAX_BYTES))
+    event = read_event(name, parse_json_object(body, max_values=MAX_BYTES))
     if event is None or _read_event_time(event, now) < now - DELIVERY_RETENTION:
         return None
     return Delivery(id, hashlib.sha256(body).hexdigest(), get_subject(event), event, now)

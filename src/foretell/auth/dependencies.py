@@ -10,7 +10,7 @@ from fastapi.security.base import SecurityBase
 from fastapi.security.utils import get_authorization_scheme_param
 
 from foretell.auth.oidc import InvalidToken, Oidc, OidcCaller, is_jwt
-from foretell.auth.tokens import Caller, check_role, check_workspace, digest_token, find_caller
+from foretell.auth.tokens import Caller, check_role, check_workspace, find_caller, hash_token
 from foretell.domain.plan import Plan
 from foretell.kit.shared_reads import SharedReads
 from foretell.ports import Clock, RequestContext, Role, Store, Token, Workspace
@@ -84,7 +84,7 @@ class _RequireAccess(_RequireRole):
         bearer_token, path = _read_bearer_token(request), request.path_params
         refs = PathRefs(path["workspaceId"], path.get("deploymentId", ""), path.get("planId", ""))
         oidc_caller = await _find_oidc_caller(authentication, bearer_token)
-        context = await authentication.read_context(digest_token(bearer_token), *refs)
+        context = await authentication.read_context(hash_token(bearer_token), *refs)
         if oidc_caller:
             caller = oidc_caller.in_workspace(context.workspace, refs.workspace)
         else:
@@ -105,7 +105,7 @@ class _RequireCaller(_RequireRole):
             caller = oidc_caller.outside_workspaces()
         else:
             async with authentication.store.begin() as tx:
-                token = await tx.find_token(digest_token(bearer_token))
+                token = await tx.find_token(hash_token(bearer_token))
             caller = _check_token(authentication, bearer_token, token)
         check_role(caller, self._role)
         return caller

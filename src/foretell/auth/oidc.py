@@ -29,14 +29,14 @@ from foretell.settings import OidcGrant
 
 ALGORITHM = "RS256"
 MIN_KEY_BITS = 2048
-KEYS_FRESH_FOR = timedelta(hours=1)
-KEYS_USABLE_FOR = timedelta(hours=24)
-"""How long the keys are used if the provider doesn't answer."""
+KEYS_TTL = timedelta(hours=1)
+STALE_KEYS_TTL = timedelta(hours=24)
+"""How long the keys are used if the provider doesn't respond."""
 MIN_FETCH_INTERVAL = timedelta(seconds=10)
 """A token with an unknown key causes a request to the provider, and anybody can send one."""
 MAX_CLOCK_SKEW = timedelta(seconds=60)
 _MAX_TOKEN_LENGTH = 16_384
-_MAX_QUOTE = 100
+_MAX_QUOTED_LENGTH = 100
 _MAX_RESPONSE_BYTES = 1_000_000
 _RETRY_POLICY = RetryPolicy(
     connect_for=timedelta(seconds=5), read_for=timedelta(seconds=5), attempts=2
@@ -46,11 +46,11 @@ _NO_WORKSPACE = WorkspaceId("")
 _log = structlog.get_logger()
 
 Connect = Callable[[str, Network], Http]
-"""Returns a client for the server at an address. The caller closes it."""
+"""Returns a client for the server at a URL. The caller closes it."""
 
 
 class InvalidToken(Exception):
-    """The token isn't valid. The text says why, and contains no part of the signature."""
+    """The token isn't valid. The message says why, and contains no part of the signature."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,10 +86,10 @@ def _find_highest_role(roles: Iterable[Role]) -> Role:
     return highest
 
 
-def connect(address: str, network: Network) -> Http:
+def connect(url: str, network: Network) -> Http:
     """Return a client with short timeouts, because a request waits for it."""
     return Http(
-        address, Options(retry_policy=_RETRY_POLICY, max_bytes=_MAX_RESPONSE_BYTES, network=network)
+        url, Options(retry_policy=_RETRY_POLICY, max_bytes=_MAX_RESPONSE_BYTES, network=network)
     )
 
 
@@ -165,14 +165,14 @@ def _verify_signature(token: str, key: RSAPublicKey) -> Mapping[str, Any]:
 
 def _check_times(claims: Mapping[str, Any], now: datetime) -> None:
     now_seconds, skew = now.timestamp(), MAX_CLOCK_SKEW.total_seconds()
-    if _read_seconds(claims, "exp") <= now_seconds - skew:
+    if _read_timestamp(claims, "exp") <= now_seconds - skew:
         raise InvalidToken("it has expired (`exp`); request a new one")
     for name in ("iat", "nbf"):
-        if (name == "iat" or name in claims) and _read_seconds(claims, name) > now_seconds + skew:
+        if (name == "iat" or name in claims) and _read_timestamp(claims, name) > now_seconds + skew:
             raise InvalidToken(f"its `{name}` is in the future; check the clocks")
 
 
-def _read_seconds(claims: Mapping[str, Any], name: str) -> float:
+def _read_timestamp(claims: Mapping[str, Any], name: str) -> float:
     value = claims.get(name)
     if isinstance(value, int) and not isinstance(value, bool):
         return value
@@ -209,7 +209,7 @@ def _find_mismatched_claims(claims: Mapping[str, Any], grant: OidcGrant) -> list
 
 
 def matches_pattern(pattern: str, value: Any) -> bool:
-    """Return whether `value` is text that matches; `*` stands for any characters."""
+    """Return whether `value` is a string that matches; `*` stands for any characters."""
     if not isinstance(value, str):
         return False
     first, *others = pattern.split("*")
@@ -227,7 +227,7 @@ def matches_pattern(pattern: str, value: Any) -> bool:
 
 def _quote(value: Any) -> str:
     text = ascii(value)
-    return text if len(text) <= _MAX_QUOTE else f"{text[:_MAX_QUOTE]}…"
+    return text if len(text) <= _MAX_QUOTED_LENGTH else f"{text[:_MAX_QUOTED_LENGTH]}…"
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,11 +259,11 @@ class IssuerKeys:
             return self._find_fresh(key_id) or (await self._refresh()).get(key_id)
 
     def _find_fresh(self, key_id: str) -> RSAPublicKey | None:
-        keys = self._get_recent_keys(KEYS_FRESH_FOR)
+        keys = self._get_recent_keys(KEYS_TTL)
         return keys.get(key_id) if keys is not None else None
 
-    def _get_recent_keys(self, age: timedelta) -> Mapping[str, RSAPublicKey] | None:
-        if self._fetched is None or self._clock.now() - self._fetched.at >= age:
+    def _get_recent_keys(self, max_age: timedelta) -> Mapping[str, RSAPublicKey] | None:
+        if self._fetched is None or self._clock.now() - self._fetched.at >= max_age:
             return None
         return self._fetched.keys
 
@@ -275,7 +275,7 @@ class IssuerKeys:
                 self._fetched = _FetchedKeys(await self._fetch(), now)
             except ForetellError as error:
                 _log.warning("oidc.no_keys", issuer=self._issuer, error=error.message)
-        keys = self._get_recent_keys(KEYS_USABLE_FOR)
+        keys = self._get_recent_keys(STALE_KEYS_TTL)
         if keys is None:
             raise Unavailable(f"cannot fetch the keys of {self._issuer}")
         return keys
@@ -284,26 +284,26 @@ class IssuerKeys:
         configuration = await self._get(
             f"{self._issuer.rstrip('/')}/.well-known/openid-configuration"
         )
-        address = configuration.get("jwks_uri")
+        url = configuration.get("jwks_uri")
         if configuration.get("issuer") != self._issuer:
             raise Unavailable(f"the configuration of {self._issuer} names another issuer")
-        if not isinstance(address, str) or not address.startswith("https://"):
+        if not isinstance(url, str) or not url.startswith("https://"):
             raise Unavailable(f"the configuration of {self._issuer} has no jwks_uri with https://")
-        keys = (await self._get(address)).get("keys")
+        keys = (await self._get(url)).get("keys")
         return select_usable_keys(keys if isinstance(keys, list) else [])
 
-    async def _get(self, address: str) -> Mapping[str, Any]:
-        url = parse_url(address)
+    async def _get(self, url: str) -> Mapping[str, Any]:
+        parts = parse_url(url)
         # The URL of the keys comes from a response, so any other host must be public.
-        is_same_host = url.host == parse_url(self._issuer).host
+        is_same_host = parts.host == parse_url(self._issuer).host
         network = EVERYWHERE if is_same_host else Network(())
-        async with self._connect(str(replace(url, path="")), network) as http:
-            response = await http.request("GET", url.path)
+        async with self._connect(str(replace(parts, path="")), network) as http:
+            response = await http.request("GET", parts.path)
         if response.status != 200:
-            raise Unavailable(f"GET {address}: status {response.status}")
+            raise Unavailable(f"GET {url}: status {response.status}")
         value = response.json()
         if not isinstance(value, dict):
-            raise Unavailable(f"GET {address}: expected a JSON object")
+            raise Unavailable(f"GET {url}: expected a JSON object")
         return value
 
 

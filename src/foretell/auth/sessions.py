@@ -3,41 +3,41 @@
 import secrets
 from datetime import datetime, timedelta
 
-from foretell.auth.tokens import digest_token
+from foretell.auth.tokens import hash_token
 from foretell.domain.errors import Forbidden
 from foretell.ports import Tx
 from foretell.ports.pages import BrowserSession
 
-SESSION_VALID_FOR = timedelta(hours=12)
-CODE_VALID_FOR = timedelta(minutes=30)
+SESSION_TTL = timedelta(hours=12)
+LOGIN_CODE_TTL = timedelta(minutes=30)
 
 
-async def exchange_token(tx: Tx, text: str, now: datetime) -> str:
+async def exchange_token(tx: Tx, secret: str, now: datetime) -> str:
     """Start a session and return its secret. Raises Forbidden with the reason."""
-    token = await tx.find_token(digest_token(text))
+    token = await tx.find_token(hash_token(secret))
     if token is None:
         raise Forbidden("This token is unknown. Check that you copied all of it.")
     if token.revoked_at:
         raise Forbidden("This token was revoked. Ask an admin for a new one.")
     if token.expires_at and token.expires_at <= now:
         raise Forbidden("This token has expired. Ask an admin for a new one.")
-    return await _create_secret(tx, token.id, now + SESSION_VALID_FOR, is_code=False)
+    return await _create_session(tx, token.id, now + SESSION_TTL, is_code=False)
 
 
-async def create_code(tx: Tx, token_id: str, now: datetime) -> str:
+async def create_login_code(tx: Tx, token_id: str, now: datetime) -> str:
     """Return a one-time code for a sign-in link."""
-    return await _create_secret(tx, token_id, now + CODE_VALID_FOR, is_code=True)
+    return await _create_session(tx, token_id, now + LOGIN_CODE_TTL, is_code=True)
 
 
-async def exchange_code(tx: Tx, text: str, now: datetime) -> str:
+async def exchange_login_code(tx: Tx, secret: str, now: datetime) -> str:
     """Redeem a code, start a session and return its secret. Raises Forbidden."""
-    code = await tx.delete_session(digest_token(text), is_code=True)
+    code = await tx.delete_session(hash_token(secret), is_code=True)
     if code is None or code.expires_at <= now:
         raise Forbidden("This link was already used, or has expired. Sign in with a token.")
-    return await _create_secret(tx, code.token_id, now + SESSION_VALID_FOR, is_code=False)
+    return await _create_session(tx, code.token_id, now + SESSION_TTL, is_code=False)
 
 
-async def _create_secret(tx: Tx, token_id: str, expires_at: datetime, *, is_code: bool) -> str:
+async def _create_session(tx: Tx, token_id: str, expires_at: datetime, *, is_code: bool) -> str:
     secret = secrets.token_urlsafe(32)
-    await tx.insert_session(BrowserSession(digest_token(secret), token_id, expires_at, is_code))
+    await tx.insert_session(BrowserSession(hash_token(secret), token_id, expires_at, is_code))
     return secret

@@ -68,46 +68,46 @@ class Grant:
     expires_at: datetime | None = None
 
 
-def digest_token(text: str) -> str:
+def hash_token(plaintext: str) -> str:
     """Return the SHA-256 of a token in hex."""
-    return hashlib.sha256(text.encode("utf-8", "surrogateescape")).hexdigest()
+    return hashlib.sha256(plaintext.encode("utf-8", "surrogateescape")).hexdigest()
 
 
-def make_token(grant: Grant, id: str, at: datetime) -> tuple[str, Token]:
-    """Return the text to show once, and the row to store."""
-    text = f"{PREFIX}{UUID(id).hex}_{secrets.token_urlsafe(_SECRET_BYTES)}"
+def make_token(grant: Grant, id: str, now: datetime) -> tuple[str, Token]:
+    """Return the plaintext to show once, and the row to store."""
+    plaintext = f"{PREFIX}{UUID(id).hex}_{secrets.token_urlsafe(_SECRET_BYTES)}"
     token = Token(
         id=id,
         name=grant.name,
         role=grant.role,
-        digest=digest_token(text),
+        digest=hash_token(plaintext),
         workspace_id=grant.workspace_id,
-        created_at=at,
+        created_at=now,
         expires_at=grant.expires_at,
     )
-    return text, token
+    return plaintext, token
 
 
 async def create_token(store: Store, clock: Clock, ids: Ids, grant: Grant) -> tuple[str, Token]:
-    """Store a new token, and return it with its text, which is never stored."""
-    text, token = make_token(grant, ids.new(), clock.now())
+    """Store a new token, and return it with its plaintext, which is never stored."""
+    plaintext, token = make_token(grant, ids.new(), clock.now())
     async with store.begin() as tx:
         await tx.insert_token(token)
-    return text, token
+    return plaintext, token
 
 
 async def ensure_first_token(store: Store, clock: Clock) -> str | None:
-    """Create the first admin token and return its text, or None if any token was ever created."""
+    """Create the first admin token and return its plaintext, or None if any token exists."""
     async with store.begin() as tx:
         if await tx.list_tokens(None):
             return None
-    text, token = make_token(Grant("first", Role.ADMIN, None), _FIRST_TOKEN_ID, clock.now())
+    plaintext, token = make_token(Grant("first", Role.ADMIN, None), _FIRST_TOKEN_ID, clock.now())
     try:
         async with store.begin() as tx:
             await tx.insert_token(token)
     except Conflict:
         return None
-    return text
+    return plaintext
 
 
 def find_caller(token: Token | None, now: datetime) -> Caller | None:

@@ -73,9 +73,9 @@ def write_reports(reports: Sequence[PlanReport], output: Output) -> None:
 
             write("\n".join(write_comment(report) for report in reports).rstrip("\n"))
         case Output.HTML:
-            from foretell.web.files import write_plan_file
+            from foretell.web.files import render_plan_file
 
-            write(write_plan_file(reports))
+            write(render_plan_file(reports))
         case Output.TABLE:
             _print_reports(make_console(), reports)
 

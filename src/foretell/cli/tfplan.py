@@ -273,9 +273,9 @@ def format_plan(plan: Plan, verdict: PlanVerdict, output: Output) -> str:
         case Output.MARKDOWN:
             return write_markdown(plan, verdict)
         case Output.HTML:
-            from foretell.web.files import write_terraform_file  # Jinja is slow to import
+            from foretell.web.files import render_terraform_file  # Jinja is slow to import
 
-            return write_terraform_file(plan, verdict) + "\n"
+            return render_terraform_file(plan, verdict) + "\n"
         case Output.JSON:
             return (
                 orjson.dumps(make_summary(plan, verdict), option=orjson.OPT_INDENT_2).decode()

@@ -38,7 +38,7 @@ def render_diff(diff: str, is_split: bool = False, limit: int | None = None) -> 
     """Return the markup of a diff. With a `limit` of lines, long lines are shortened too."""
     lines, omitted = format_diff_lines(diff, limit) if limit else (list_diff_lines(diff), 0)
     numbered = _number_lines(lines)
-    rows = list(_write_side_by_side(numbered) if is_split else map(_write_line, numbered))
+    rows = list(_render_side_by_side(numbered) if is_split else map(_render_line, numbered))
     if omitted:
         rows.append(f'<div class="hunk">… {omitted:,} more lines: see --output json</div>')
     blocks = (rows[start : start + _BLOCK_LINES] for start in range(0, len(rows), _BLOCK_LINES))
@@ -61,29 +61,29 @@ def _number_lines(lines: Iterable[DiffLine]) -> Iterator[_Line]:
         yield _Line(line, next(old) if sign in " -" else "", next(new) if sign in " +" else "")
 
 
-def _write_side_by_side(lines: Iterable[_Line]) -> Iterator[str]:
+def _render_side_by_side(lines: Iterable[_Line]) -> Iterator[str]:
     """Yield the HTML rows of a split diff, with removed lines next to their replacements."""
     for is_changed, group in groupby(lines, key=lambda line: line.sign in ("-", "+")):
         run = list(group)
         if not is_changed:
-            yield from map(_write_context_row, run)
+            yield from map(_render_context_row, run)
             continue
         sides = [[row for row in run if row.sign == sign] for sign in "-+"]
         for pair in pair_changed_lines(*([row.line.text[1:] for row in side] for side in sides)):
             yield "".join(
-                '<div class="gap"></div>' if index is None else _write_line(side[index])
+                '<div class="gap"></div>' if index is None else _render_line(side[index])
                 for side, index in zip(sides, pair, strict=True)
             )
 
 
-def _write_context_row(row: _Line) -> str:
+def _render_context_row(row: _Line) -> str:
     """Return the HTML of an unchanged line for both columns, or of a hunk header once."""
     if _HUNK.match(row.line.text):
-        return _write_line(row)
-    return _write_line(row._replace(new="")) + _write_line(row._replace(old=""))
+        return _render_line(row)
+    return _render_line(row._replace(new="")) + _render_line(row._replace(old=""))
 
 
-def _write_line(row: _Line) -> str:
+def _render_line(row: _Line) -> str:
     text, changed = row.line.text, row.line.changed
     if hunk := _HUNK.match(text):
         return f'<div class="hunk">{_escape(hunk[3].strip("@ "))}</div>'

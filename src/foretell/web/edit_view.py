@@ -14,7 +14,7 @@ from foretell.domain.summary import LineCounts
 from foretell.domain.versions import VersionSwap, describe_swaps, fold_versions
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.report import format_count
-from foretell.web.plan_view import PlanView, Query, TargetRow, name_kind, sum_lines
+from foretell.web.plan_view import PlanView, Query, TargetRow, get_kind_label, sum_lines
 
 MAX_PRELOADED_LINES = 5_000
 """Diffs above this total load on demand. The first and the selected object always load."""
@@ -26,8 +26,8 @@ class Hunks(NamedTuple):
     `only_swaps` has the swapped versions if nothing else changes.
     """
 
-    shown: str
-    folds: dict[str, str]
+    visible: str
+    collapsed: dict[str, str]
     only_swaps: list[VersionSwap]
 
 
@@ -63,17 +63,17 @@ class ObjectDiff:
         )
         can_fold = rank_danger(change) > DENIAL_RANK
         folded = fold_versions(header + "".join(special), self.swaps if can_fold else frozenset())
-        shown = set(split_hunks(folded.diff)[1])
-        swapped = [hunk for hunk in special if hunk not in shown]
+        visible = set(split_hunks(folded.diff)[1])
+        swapped = [hunk for hunk in special if hunk not in visible]
         common = [hunk for hunk in hunks if hunk not in special]
-        folds = {
+        collapsed = {
             " ".join(describe_swaps(folded.folded_lines)): swapped,
             f"{format_count(len(common), 'more hunk')} shared with the common edit.": common,
         }
         has_only_swaps = folded.has_only_swaps and not common
         return Hunks(
             sort_hunks(replace(change, diff=folded.diff)),
-            {caption: "".join(part) for caption, part in folds.items() if part},
+            {caption: "".join(part) for caption, part in collapsed.items() if part},
             [*(folded.shown_lines + folded.folded_lines)] if has_only_swaps else [],
         )
 
@@ -112,7 +112,7 @@ class EditView:
 
 def _summarize_result_kind(target: TargetRow, kind: str) -> KindOption:
     """Return the line counts of a target's results of one kind, and whether they have changes."""
-    results = [result for result in target.rollup.results if name_kind(result.kind) == kind]
+    results = [result for result in target.rollup.results if get_kind_label(result.kind) == kind]
     return KindOption(sum_lines(results), combine_changes(result.has_changes for result in results))
 
 
@@ -125,6 +125,6 @@ def list_objects(plan: PlanView, target: TargetRow, *, is_special: bool) -> list
     for shared in edit.special if is_special else edit.common:
         variants = zip(shared.targets, shared.variants, strict=True)
         change = next(variant for row, variant in variants if row is rollup)
-        kind = name_kind(kinds.get(id(change), change.result_kind))
+        kind = get_kind_label(kinds.get(id(change), change.result_kind))
         objects.append(ObjectDiff(shared, change, kind, is_special, plan.swaps))
     return sorted(objects, key=lambda item: item.is_minor)

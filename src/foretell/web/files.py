@@ -35,13 +35,13 @@ class _PlanSection:
         return list_objects(self.plan, row.targets[0], is_special=True)
 
 
-def write_plan_file(reports: Sequence[PlanReport]) -> str:
+def render_plan_file(reports: Sequence[PlanReport]) -> str:
     """Return an HTML document with all reports."""
     sections = [_PlanSection(report, number) for number, report in enumerate(reports, 1)]
     return _render_file("plans.html", sections=sections, query=Query())
 
 
-def write_comparison_file(report: TargetReport, before: str, after: str) -> str:
+def render_comparison_file(report: TargetReport, before: str, after: str) -> str:
     """Return the result of `foretell diff` as HTML. `before` and `after` name its inputs."""
     return _render_file(
         "comparison.html",
@@ -53,7 +53,7 @@ def write_comparison_file(report: TargetReport, before: str, after: str) -> str:
     )
 
 
-def write_terraform_file(plan: Plan, verdict: PlanVerdict) -> str:
+def render_terraform_file(plan: Plan, verdict: PlanVerdict) -> str:
     """Return a masked Terraform plan as an HTML document."""
     replaced = [Part(address, note=reason) for address, reason in list_replacements(plan)]
     return _render_file(

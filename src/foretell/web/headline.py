@@ -13,8 +13,8 @@ from foretell.domain.verdict import VerdictStatus
 from foretell.formats.report import format_count
 
 
-class Tone(StrEnum):
-    """The state of a target or a plan, the worst first. Each has a symbol and a filter."""
+class DisplayStatus(StrEnum):
+    """The state of a target or a plan, the worst first. Each has an icon and a filter."""
 
     BLOCKED = "blocked"
     DELETES = "deletes"
@@ -28,21 +28,21 @@ class Tone(StrEnum):
 
 
 class Clause(NamedTuple):
-    """A part of the headline. If it `is_problem`, it links to the targets with its tone."""
+    """A part of the headline. If it `is_problem`, it links to the targets with its status."""
 
     text: str
-    tone: Tone
+    status: DisplayStatus
     is_problem: bool = False
 
 
 _FAILURES: dict[PlanReason | None, Clause] = {
-    PlanReason.SUPERSEDED: Clause("A newer plan superseded this one", Tone.UNKNOWN),
-    PlanReason.CANCELED: Clause("This plan was canceled", Tone.UNKNOWN),
-    PlanReason.DEADLINE: Clause("This plan missed its deadline", Tone.ERRORED),
+    PlanReason.SUPERSEDED: Clause("A newer plan superseded this one", DisplayStatus.UNKNOWN),
+    PlanReason.CANCELED: Clause("This plan was canceled", DisplayStatus.UNKNOWN),
+    PlanReason.DEADLINE: Clause("This plan missed its deadline", DisplayStatus.ERRORED),
 }
 
 
-def write_headline(
+def build_headline(
     status: PlanStatus,
     reason: PlanReason | None,
     summary: Summary | None,
@@ -50,13 +50,16 @@ def write_headline(
 ) -> list[Clause]:
     """Return at least one clause, the worst first. `targets` adds rules and kinds."""
     if status is PlanStatus.FAILED:
-        return [_FAILURES.get(reason, Clause("This plan failed", Tone.ERRORED))]
+        return [_FAILURES.get(reason, Clause("This plan failed", DisplayStatus.ERRORED))]
     if summary is None:
-        return [Clause("Computing", Tone.COMPUTING)]
+        return [Clause("Computing", DisplayStatus.COMPUTING)]
     if status is PlanStatus.COMPUTING:
         planned = summary.total - summary.computing
-        return [Clause(f"{planned:,} of {summary.total:,} planned", Tone.COMPUTING)]
-    problems = [Clause(text, tone, True) for text, tone in _list_problems(summary, targets)]
+        return [Clause(f"{planned:,} of {summary.total:,} planned", DisplayStatus.COMPUTING)]
+    problems = [
+        Clause(text, display_status, True)
+        for text, display_status in _list_problems(summary, targets)
+    ]
     return problems or [_describe_result(summary)]
 
 
@@ -65,22 +68,30 @@ def changes_immutable_field(row: TargetRollup) -> bool:
     return any(tag.startswith(RECREATE) for change in row.resources for tag in change.tags)
 
 
-def _list_problems(summary: Summary, targets: Sequence[TargetRollup]) -> Iterator[tuple[str, Tone]]:
+def _list_problems(
+    summary: Summary, targets: Sequence[TargetRollup]
+) -> Iterator[tuple[str, DisplayStatus]]:
     if summary.blocking:
-        yield _describe_denials(summary, targets), Tone.BLOCKED
+        yield _describe_denials(summary, targets), DisplayStatus.BLOCKED
     if summary.validation_errors:
-        yield f"{format_count(summary.validation_errors, 'rule evaluation')} failed", Tone.BLOCKED
+        yield (
+            f"{format_count(summary.validation_errors, 'rule evaluation')} failed",
+            DisplayStatus.BLOCKED,
+        )
     if summary.resource_changes.delete and (deletions := _describe_deletions(summary, targets)):
-        yield deletions, Tone.DELETES
+        yield deletions, DisplayStatus.DELETES
     if summary.errored:
         yield (
             _pluralize(summary.errored, "target has an error", "targets have errors"),
-            Tone.ERRORED,
+            DisplayStatus.ERRORED,
         )
     if count := sum(map(changes_immutable_field, targets)):
-        yield f"{format_count(count, 'target')} can't be updated in place", Tone.IMMUTABLE
+        yield f"{format_count(count, 'target')} can't be updated in place", DisplayStatus.IMMUTABLE
     if summary.unknown:
-        yield _pluralize(summary.unknown, "target is unknown", "targets are unknown"), Tone.UNKNOWN
+        yield (
+            _pluralize(summary.unknown, "target is unknown", "targets are unknown"),
+            DisplayStatus.UNKNOWN,
+        )
 
 
 def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
@@ -120,15 +131,17 @@ def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> st
 
 def _describe_result(summary: Summary) -> Clause:
     if not summary.total:
-        return Clause("No target is selected", Tone.UNKNOWN)
+        return Clause("No target is selected", DisplayStatus.UNKNOWN)
     of_total = f"of {format_count(summary.total, 'target')}"
     if summary.changed:
         text = _pluralize(summary.changed, f"{of_total} changes", f"{of_total} change")
-        return Clause(text, Tone.CHANGED)
+        return Clause(text, DisplayStatus.CHANGED)
     if summary.unchanged < summary.total:
-        return Clause(f"{summary.unsupported:,} {of_total} can't be planned", Tone.UNSUPPORTED)
+        return Clause(
+            f"{summary.unsupported:,} {of_total} can't be planned", DisplayStatus.UNSUPPORTED
+        )
     suppressed = f" ({summary.suppressed:,} suppressed)" if summary.suppressed else ""
-    return Clause(f"No changes{suppressed}", Tone.UNCHANGED)
+    return Clause(f"No changes{suppressed}", DisplayStatus.UNCHANGED)
 
 
 def _pluralize(number: int, singular: str, plural: str) -> str:

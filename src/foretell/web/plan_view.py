@@ -41,7 +41,7 @@ from foretell.formats.report import (
     describe_action,
     list_highlights,
 )
-from foretell.web.headline import Tone, changes_immutable_field, write_headline
+from foretell.web.headline import DisplayStatus, build_headline, changes_immutable_field
 
 NEW = "new"
 """The filter for targets whose result differs from that of the last push."""
@@ -51,7 +51,7 @@ _HEADER_DENIALS = 3
 class Query(NamedTuple):
     """The query string of a plan's page.
 
-    `show` is a tone or `new`, and `q` a search. `edit` is the id of the target whose edit the
+    `show` is a status or `new`, and `q` a search. `edit` is the id of the target whose edit the
     dialog shows, `object` the title of a change in it, and `layout` is "" or `split`.
     """
 
@@ -81,7 +81,7 @@ class Notice(NamedTuple):
 
     text: str
     finding: Finding
-    places: tuple[str, ...]
+    target_names: tuple[str, ...]
     is_denial: bool
 
 
@@ -98,30 +98,36 @@ class EditRow:
         return self.edit.title
 
     @cached_property
-    def tones(self) -> list[Tone]:
+    def statuses(self) -> list[DisplayStatus]:
         """All statuses that apply, such as blocked or changed, the worst first."""
         row = self.edit.targets[0]
         applies = {
-            Tone.BLOCKED: is_blocked(row),
-            Tone.DELETES: any(map(is_destructive, row.resources)),
-            Tone.IMMUTABLE: changes_immutable_field(row),
-            Tone(self.edit.group): True,
+            DisplayStatus.BLOCKED: is_blocked(row),
+            DisplayStatus.DELETES: any(map(is_destructive, row.resources)),
+            DisplayStatus.IMMUTABLE: changes_immutable_field(row),
+            DisplayStatus(self.edit.group): True,
         }
-        return [tone for tone in Tone if applies.get(tone)]
+        return [status for status in DisplayStatus if applies.get(status)]
 
     @cached_property
-    def symbol(self) -> str:
+    def icon(self) -> str:
         """The status to show as an icon: the worst one, paler for a harmless common edit."""
-        is_plain = self.edit.is_common and len(self.targets) > 1 and self.tones == [Tone.CHANGED]
-        return "common" if is_plain else self.tones[0]
+        is_plain = (
+            self.edit.is_common
+            and len(self.targets) > 1
+            and self.statuses == [DisplayStatus.CHANGED]
+        )
+        return "common" if is_plain else self.statuses[0]
 
     @cached_property
     def notices(self) -> list[Notice]:
         """The deletions, denials, errors and warnings of its targets, the worst first."""
         return [
-            Notice(_write_notice(section, finding), finding, places, section.title == VIOLATIONS)
+            Notice(
+                _format_notice(section, finding), finding, target_names, section.title == VIOLATIONS
+            )
             for section in collect_findings(self.edit.targets)
-            for finding, places in section.findings.items()
+            for finding, target_names in section.findings.items()
         ]
 
     @cached_property
@@ -165,8 +171,10 @@ class TargetRow:
         self.environment = self.rollup.target.environment_name
         self.resource = self.name.removeprefix(f"{self.environment} / ")
         self.lines = sum_lines(self.rollup.results)
-        self.kinds = list(dict.fromkeys(name_kind(result.kind) for result in self.rollup.results))
-        self.filters = [*self.edit_row.tones, *([NEW] if self.is_new else [])]
+        self.kinds = list(
+            dict.fromkeys(get_kind_label(result.kind) for result in self.rollup.results)
+        )
+        self.filters = [*self.edit_row.statuses, *([NEW] if self.is_new else [])]
 
     @property
     def seconds(self) -> float:
@@ -210,17 +218,17 @@ class ObjectRow(NamedTuple):
 
 
 class PlanView:
-    """Everything on a plan's page that is the same for all visitors."""
+    """Everything on a plan's page that is the same for all users."""
 
     def __init__(self, report: PlanReport) -> None:
         edits = group_edits(report.targets)
         self.report = report
         self.is_computing = report.status is PlanStatus.COMPUTING
-        self.headline = write_headline(report.status, report.reason, report.summary, report.targets)
+        self.headline = build_headline(report.status, report.reason, report.summary, report.targets)
         self.description = describe_edits(edits)
         self.highlights = list_highlights(edits)
         self.changes = list_shared_changes(edits)
-        self.edits = sorted(map(EditRow, edits), key=lambda row: _SECTIONS.index(row.edit.group))
+        self.edits = sorted(map(EditRow, edits), key=lambda row: _GROUP_ORDER.index(row.edit.group))
         self.edit_count = sum(edit.group is Group.CHANGED for edit in edits)
         self.targets = _make_target_rows(report, self.edits)
         self.filters = Counter(name for row in self.targets.values() for name in row.filters)
@@ -240,18 +248,23 @@ class PlanView:
     @cached_property
     def object_count(self) -> int:
         """The number of rows in the table of objects without filters."""
-        return len({_identify_object(shared.change) for shared in self.changes})
+        return len({_make_object_key(shared.change) for shared in self.changes})
 
     @property
     def header_denials(self) -> list[str]:
         """The first denials of a small plan. Its default view shows only the names of rules."""
         rows = self.edits if len(self.targets) <= MANY_TARGETS else []
-        notices = (notice for row in rows if Tone.BLOCKED in row.tones for notice in row.notices)
+        notices = (
+            notice
+            for row in rows
+            if DisplayStatus.BLOCKED in row.statuses
+            for notice in row.notices
+        )
         denials = list(dict.fromkeys(notice.text for notice in notices if notice.is_denial))
         omitted = len(denials[_HEADER_DENIALS:])
         return denials[:_HEADER_DENIALS] + ([f"and {omitted:,} more"] if omitted else [])
 
-    def split_objects(self, edit: Edit) -> tuple[list[str], int]:
+    def summarize_objects(self, edit: Edit) -> tuple[list[str], int]:
         """Name an edit's special objects, but only count those in which just a version changes."""
         # Helm values only repeat the changes of the rendered objects.
         changes = [
@@ -281,7 +294,7 @@ class PlanView:
         if self.is_computing:
             return rows
         ranks = {
-            row: ([*Tone].index(row.tones[0]), row.symbol == "common", row.edit.rank)
+            row: ([*DisplayStatus].index(row.statuses[0]), row.icon == "common", row.edit.rank)
             for row in self.edits
         }
         return sorted(rows, key=lambda row: ranks[row.edit_row])
@@ -296,7 +309,7 @@ class PlanView:
         objects: dict[tuple[str, str], ObjectRow] = {}
         targets_by_object: dict[tuple[str, str], set[TargetRow]] = {}
         for shared in sorted(self.changes, key=lambda shared: rank_danger(shared.change)):
-            key = _identify_object(shared.change)
+            key = _make_object_key(shared.change)
             rows = (self.targets[rollup.target.id] for rollup in shared.targets)
             variants = {
                 row: change
@@ -320,7 +333,7 @@ class PlanView:
         )
 
 
-_SECTIONS = (
+_GROUP_ORDER = (
     Group.CHANGED,
     Group.ERRORED,
     Group.UNKNOWN,
@@ -330,7 +343,7 @@ _SECTIONS = (
 )
 
 
-def name_kind(kind: str) -> str:
+def get_kind_label(kind: str) -> str:
     """Return the name of a kind. Legacy results have no kind."""
     return kind or "Manifest"
 
@@ -340,7 +353,7 @@ def sum_lines(parts: Sequence[KindChanges | LineCounts]) -> LineCounts:
     return LineCounts(sum(part.additions for part in parts), sum(part.deletions for part in parts))
 
 
-def _write_notice(section: Section, finding: Finding) -> str:
+def _format_notice(section: Section, finding: Finding) -> str:
     sentence = section.write_sentence(finding)
     return f"{section.title.lower()}: {sentence}" if finding.is_object else sentence
 
@@ -353,7 +366,7 @@ def _count_special_lines(shared: SharedChange) -> LineCounts:
     return LineCounts(hunks.count("\n+"), hunks.count("\n-"))
 
 
-def _identify_object(change: ResourceChange) -> tuple[str, str]:
+def _make_object_key(change: ResourceChange) -> tuple[str, str]:
     return change.short_title, describe_action(change)
 
 

@@ -34,12 +34,12 @@ def load_assets() -> dict[str, str]:
 
 
 @cache
-def _link_asset(name: str) -> str:
+def _get_asset_url(name: str) -> str:
     """Return a URL that changes with the content, so that browsers can cache it forever."""
     return f"/static/{name}?v={sha256(load_assets()[name].encode()).hexdigest()[:12]}"
 
 
-def _reveal_invisible(value: object) -> object:
+def _escape_invisible_in_output(value: object) -> object:
     is_text = isinstance(value, str) and not isinstance(value, Markup)
     return escape_invisible(str(value)) if is_text else value
 
@@ -50,7 +50,7 @@ def _make_environment() -> Environment:
         loader=PackageLoader("foretell.web"),
         autoescape=True,
         auto_reload=False,
-        finalize=_reveal_invisible,
+        finalize=_escape_invisible_in_output,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
@@ -62,7 +62,7 @@ def _make_environment() -> Environment:
         format_approve_command=format_approve_command,
         is_file=False,
         line_limit=None,
-        link_asset=_link_asset,
+        get_asset_url=_get_asset_url,
         list_edit_columns=list_edit_columns,
         list_object_columns=list_object_columns,
         list_target_columns=list_target_columns,

@@ -8,8 +8,8 @@ from typing import Any
 
 from structlog.testing import capture_logs
 
-from foretell.api.app import describe_app
-from foretell.auth.tokens import Grant, create_token, digest_token, ensure_first_token
+from foretell.api.app import create_bare_app
+from foretell.auth.tokens import Grant, create_token, ensure_first_token, hash_token
 from foretell.kit.clock import SystemClock
 from foretell.ports import Role
 from foretell.store.postgres import PostgresStore
@@ -23,7 +23,7 @@ PLAN_BODY = {"tag": "v2"}
 
 def calls() -> Iterator[tuple[str, str]]:
     """Every call that OpenAPI names, with a value for each part of its path."""
-    for path, methods in describe_app().openapi()["paths"].items():
+    for path, methods in create_bare_app().openapi()["paths"].items():
         for method in methods:
             yield method.upper(), path
 
@@ -125,7 +125,7 @@ async def test_the_first_token_is_created_once_and_stored_as_a_digest(
         for token in await tx.list_tokens(None):
             assert token.digest != ""
             assert quiet_site.tokens["root"] not in repr(token)
-        assert await tx.find_token(digest_token(quiet_site.tokens["root"])) is not None
+        assert await tx.find_token(hash_token(quiet_site.tokens["root"])) is not None
 
 
 async def test_two_servers_that_start_together_create_one_first_token(
@@ -139,7 +139,7 @@ async def test_two_servers_that_start_together_create_one_first_token(
     async with store.begin() as tx:
         (token,) = await tx.list_tokens(None)
     assert (token.role, token.workspace_id) == (Role.ADMIN, None)
-    assert token.digest == digest_token(texts[0])
+    assert token.digest == hash_token(texts[0])
 
 
 async def test_only_an_instance_admin_creates_workspaces(quiet_site: Site) -> None:

@@ -284,7 +284,7 @@ async def test_plans_compare_with_the_recorded_version(site: Site) -> None:
 async def test_the_targets_of_a_deployment_share_a_limit_for_records(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("foretell.api.routes.inventory.MAX_RECORDED_BYTES", 100_000)
+    monkeypatch.setattr("foretell.api.routes.inventory.MAX_DEPLOYED_VERSIONS_BYTES", 100_000)
     path = PLAN.replace("/plan", "/targets/prod/eu-1/current")
     async with site.client() as client:
         for size, status in ((16_000, 204), (60_000, 413)):

@@ -12,7 +12,7 @@ from foretell.formats.markdown import write_comment
 from foretell.inventory.secrets import References
 from foretell.store.queue.link import QueueDatabase
 from foretell.testing.scripted import ScriptedAgent
-from foretell.web.files import write_plan_file
+from foretell.web.files import render_plan_file
 from foretell.worker.queue import Queue
 from tests.fakes import FakeAgents
 from tests.integration.engine.engine_world import MINUTE, World, a_policy
@@ -72,7 +72,7 @@ async def test_a_secret_in_an_agents_error_is_never_stored(
         stored,
         encode_report(report).decode(),
         write_comment(report),
-        write_plan_file([report]),
+        render_plan_file([report]),
     ]
     assert CANARY not in "".join([*outputs, *capfd.readouterr()])
 

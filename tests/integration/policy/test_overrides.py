@@ -23,7 +23,7 @@ from foretell.formats.markdown import write_comment
 from foretell.inventory.selectors import CelSelectors
 from foretell.ports import Role
 from foretell.testing.scripted import ScriptedAgent
-from foretell.web.files import write_plan_file
+from foretell.web.files import render_plan_file
 from tests.integration.policy.gate import LIMITS, WORKSPACE, Gate, OneAgent, policy
 
 DENIES = PolicyRule("freeze", 'package main\ndeny contains "it is friday"')
@@ -117,7 +117,7 @@ async def test_an_override_unblocks_and_is_shown_in_every_report(
     assert (after.summary.violations, after.summary.blocking, after.summary.overridden) == (1, 0, 1)
     message = "it is friday (overridden by kim: the fix for the outage)"
     assert message in write_comment(after).replace("\\", "")
-    assert "(overridden by kim: the fix for the outage)" in write_plan_file([after])
+    assert "(overridden by kim: the fix for the outage)" in render_plan_file([after])
     assert "1 violation, 1 overridden" in write_comment(after)
 
 

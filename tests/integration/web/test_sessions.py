@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from structlog.testing import capture_logs
 
-from foretell.auth.sessions import CODE_VALID_FOR, SESSION_VALID_FOR, create_code
+from foretell.auth.sessions import LOGIN_CODE_TTL, SESSION_TTL, create_login_code
 from foretell.auth.tokens import Grant, create_token
 from foretell.ports import Role
 from tests.fleet import SAME_ORIGIN, Fleet, locate
@@ -75,21 +75,21 @@ async def test_a_session_ends_on_sign_out_or_expiry(fleet: Fleet) -> None:
     await leaving.post("/logout")
     assert (await leaving.get("/", headers=copy)).is_redirect
     assert (await staying.get("/")).is_success
-    fleet.site.clock.ahead = SESSION_VALID_FOR
+    fleet.site.clock.ahead = SESSION_TTL
     assert (await staying.get("/")).is_redirect
 
 
 async def test_a_code_starts_one_session_and_expires(fleet: Fleet) -> None:
     site, token_id = fleet.site, await add_token(fleet, "demo")
     async with site.store.begin() as tx:
-        code, late = [await create_code(tx, token_id, site.clock.now()) for _ in range(2)]
+        code, late = [await create_login_code(tx, token_id, site.clock.now()) for _ in range(2)]
     client = site.client("")
     assert (await client.get("/", headers={"Cookie": f"foretell_session={code}"})).is_redirect
     assert (await client.head(f"/login?code={code}")).status_code == 405
     assert "Workspaces" in (await client.get(f"/login?code={code}", follow_redirects=True)).text
     for used in (code, client.cookies["foretell_session"]):
         assert (await site.client("").get(f"/login?code={used}")).status_code == 403
-    site.clock.ahead = CODE_VALID_FOR
+    site.clock.ahead = LOGIN_CODE_TTL
     assert (await site.client("").get(f"/login?code={late}")).status_code == 403
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.api.requests import parse_object
+from foretell.api.requests import parse_json_object
 from foretell.domain.errors import InvalidRequest
 
 
@@ -20,11 +20,11 @@ from foretell.domain.errors import InvalidRequest
 )
 def test_many_values_and_long_keys_are_refused(body: dict[str, Any], message: str) -> None:
     with pytest.raises(InvalidRequest, match=message):
-        parse_object(json.dumps(body).encode())
+        parse_json_object(json.dumps(body).encode())
 
 
 def test_a_duplicate_is_found_among_many_keys() -> None:
     """Comparing each key with all others would take an hour."""
     keys = "".join(f'"{number}":0,' for number in range(400_000))
     with pytest.raises(InvalidRequest, match="has the key 'last' twice"):
-        parse_object(f'{{{keys}"last":0,"last":0}}'.encode())
+        parse_json_object(f'{{{keys}"last":0,"last":0}}'.encode())

@@ -20,9 +20,9 @@ from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
 from foretell.auth.oidc import (
-    KEYS_FRESH_FOR,
-    KEYS_USABLE_FOR,
+    KEYS_TTL,
     MIN_FETCH_INTERVAL,
+    STALE_KEYS_TTL,
     InvalidToken,
     Oidc,
     is_jwt,
@@ -351,7 +351,7 @@ async def test_keys_are_fetched_once_an_hour() -> None:
     gate = gate_of()
     await asyncio.gather(*(gate.oidc.authenticate(gate.token()) for _ in range(20)))
     assert gate.provider.requests == 1
-    gate.clock.advance(KEYS_FRESH_FOR - timedelta(seconds=1))
+    gate.clock.advance(KEYS_TTL - timedelta(seconds=1))
     await gate.oidc.authenticate(gate.token())
     assert gate.provider.requests == 1
     gate.clock.advance(timedelta(seconds=1))
@@ -381,7 +381,7 @@ async def test_old_keys_are_used_while_the_provider_is_down() -> None:
     await gate.oidc.authenticate(gate.token())
     gate.provider.is_away = True
     with capture_logs():
-        gate.clock.advance(KEYS_USABLE_FOR - timedelta(seconds=1))
+        gate.clock.advance(STALE_KEYS_TTL - timedelta(seconds=1))
         assert await gate.oidc.authenticate(gate.token())
         gate.clock.advance(timedelta(hours=1))
         with pytest.raises(Unavailable):

@@ -32,7 +32,7 @@ from foretell.formats.markdown.truncation import fence_truncated_diff
 from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.verdict import classify_plan
-from foretell.web.files import write_plan_file
+from foretell.web.files import render_plan_file
 from tests.random_reports import HOSTILE, RandomValues
 from tests.unit.formats.plan_samples import change, plan
 
@@ -253,13 +253,13 @@ def test_a_cut_text_fits_and_has_a_note(text: str, limit: int) -> None:
 
 def test_a_page_names_changed_objects_denials_and_failed_rules() -> None:
     report = a_large_report(2)
-    assert write_plan_file([report]).count(">Deployment/web modified</td>") == 2
+    assert render_plan_file([report]).count(">Deployment/web modified</td>") == 2
     no = Verdict("guard", "no-latest", VerdictStatus.DENIED, denials=(Denial("<b>: pin it"),))
     silent = Verdict("guard", "broken", VerdictStatus.ERRORED, message="too slow")
     targets = [row.target for row in report.targets]
     judged = replace(targets[0].invocations[0], verdicts=(no, silent))
     rows = aggregate_targets([replace(targets[0], invocations=(judged,)), targets[1]])
-    html = write_plan_file([replace(report, targets=rows, summary=summarize(rows))])
+    html = render_plan_file([replace(report, targets=rows, summary=summarize(rows))])
     row = next(row for row in html.split("<tr>") if "<b>cluster-0000</b>" in row)
     assert "denied by no-latest: &lt;b&gt;: pin it" in row
     assert "broken failed to evaluate: too slow" in row
@@ -277,7 +277,7 @@ def test_warnings_and_advisory_denials_are_marked() -> None:
     assert ": please (advisory)" in text
     assert text.index("**Violations**") < text.index("**Warnings**")
     assert "&lt;look&gt; at \\*it\\*" in text
-    html = write_plan_file([changed_report])
+    html = render_plan_file([changed_report])
     assert "denied by soft: please (advisory)" in html
     assert ">soft, warns</td>" in html
     assert "warning from warns: &lt;look&gt; at *it*" in html

@@ -17,7 +17,7 @@ from foretell.formats.tfplan.redaction import Rules, redact
 from foretell.formats.tfplan.report import make_summary, write_markdown
 from foretell.formats.tfplan.result import make_plan_result
 from foretell.formats.tfplan.verdict import classify_plan
-from foretell.web.files import write_terraform_file
+from foretell.web.files import render_terraform_file
 from tests.apply_diff import apply_diff
 from tests.unit.formats.plan_samples import KEY, SECRET, change, document, output, plan, real
 
@@ -576,7 +576,7 @@ def test_markdown_is_colored_and_html_links_to_changes() -> None:
     assert "!       t = <<-EOT" in rows
     assert "            - a" in rows
     assert "-           b" in rows
-    page = write_terraform_file(redacted, verdict)
+    page = render_terraform_file(redacted, verdict)
     for place, address in enumerate(("x.b", "x.a", "x.c")):
         assert f'<a href="#change-{place}">{address}</a>' in page
         assert f'<strong id="change-{place}">  # {address} ' in page
@@ -786,7 +786,7 @@ def test_a_few_tags_with_different_values_are_all_shown() -> None:
 def test_replacements_are_listed_above_the_table() -> None:
     replaced = change("x.a", "delete+create", {"zone": 1}, {"zone": 2}, replace_paths=[["zone"]])
     given = plan(replaced, change("x.b", "delete", {"v": 1}))
-    for write in (write_markdown, write_terraform_file):
+    for write in (write_markdown, render_terraform_file):
         text = write(redact(given), classify_plan(given))
         assert text.index("forced by zone") < text.index("Object")
 

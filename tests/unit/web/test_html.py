@@ -19,8 +19,8 @@ from foretell.formats.invisible import INVISIBLE
 from foretell.formats.kubernetes import Comparison
 from foretell.formats.report import Cell, Column, Part
 from foretell.web.diff import render_diff
-from foretell.web.files import write_plan_file
-from foretell.web.headline import write_headline
+from foretell.web.files import render_plan_file
+from foretell.web.headline import build_headline
 from tests.random_reports import RandomValues
 
 OWN_TAG = re.compile(
@@ -34,7 +34,7 @@ OWN_TAG = re.compile(
 @settings(max_examples=50)
 @given(st.integers(0, 2**32))
 def test_a_file_has_only_our_own_tags_and_links_that_work(seed: int) -> None:
-    page = write_plan_file([RandomValues(seed).report()])
+    page = render_plan_file([RandomValues(seed).report()])
     body = page[page.index("<article>") : page.rindex("</main>")]
     tags = re.findall("<([^>]*)", body)
     assert [tag for tag in tags if not OWN_TAG.fullmatch(tag)] == []
@@ -68,7 +68,7 @@ def test_a_page_shows_long_lines_in_full() -> None:
     ],
 )
 def test_the_headline_says_no_changes_only_if_proven(summary: Summary, text: str) -> None:
-    assert [clause.text for clause in write_headline(PlanStatus.COMPLETED, None, summary)] == [text]
+    assert [clause.text for clause in build_headline(PlanStatus.COMPLETED, None, summary)] == [text]
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_the_headline_says_no_changes_only_if_proven(summary: Summary, text: str
 def test_the_headline_names_the_risk(action: Action, tags: tuple[str, ...], text: str) -> None:
     changes = (ResourceChange("Ingress", "web", action, tags=tags),)
     targets = [make_target_report(Comparison("", "", changes)).target]
-    assert write_headline(PlanStatus.COMPLETED, None, summarize(targets), targets)[0].text == text
+    assert build_headline(PlanStatus.COMPLETED, None, summarize(targets), targets)[0].text == text
 
 
 @pytest.mark.parametrize(
@@ -100,7 +100,7 @@ def test_a_new_report_column_appears_in_the_html_table(
     monkeypatch.setattr(report, columns, (*getattr(report, columns), column))
     changes = (ResourceChange("Ingress", "web", Action.ADD),)
     target = make_target_report(Comparison("", "", changes)).target
-    page = write_plan_file([replace(RandomValues(0).report(), targets=(target,))])
+    page = render_plan_file([replace(RandomValues(0).report(), targets=(target,))])
     (table,) = re.findall(rf'<table class="[^"]*{view}.*?</table>', page, re.DOTALL)
     titles = re.findall(r"<th\b[^>]*>(.*?)</th>", table.partition("</thead>")[0])
     cells = re.findall("<td[^>]*>(.*?)</td>", table, re.DOTALL)

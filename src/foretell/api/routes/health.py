@@ -18,7 +18,7 @@ from foretell.formats.document import encode
 
 router = APIRouter(tags=["service"])
 
-READY_SECONDS = 2
+READINESS_TIMEOUT_SECONDS = 2
 _OK = encode(HealthDocument(status="ok"))
 
 
@@ -45,10 +45,15 @@ async def check_health() -> Response:
 async def check_readiness(request: Request) -> Response:
     """Needs no token. Returns 503 if the database doesn't respond within 2 seconds."""
     try:
-        async with asyncio.timeout(READY_SECONDS), get_services(request).store.begin() as tx:
+        async with (
+            asyncio.timeout(READINESS_TIMEOUT_SECONDS),
+            get_services(request).store.begin() as tx,
+        ):
             await tx.find_workspace("")
     except TimeoutError as error:
-        raise Unavailable(f"the database did not answer within {READY_SECONDS} s") from error
+        raise Unavailable(
+            f"the database did not answer within {READINESS_TIMEOUT_SECONDS} s"
+        ) from error
     return make_json_response(_OK)
 
 

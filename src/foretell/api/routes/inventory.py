@@ -5,15 +5,15 @@ from typing import Annotated, Any
 from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 
 from foretell.api.approvals import get_approvals
-from foretell.api.items import MODELS, ItemAddress, make_item_document, save_inventory, save_item
+from foretell.api.items import MODELS, ItemLookup, make_item_document, save_inventory, save_item
 from foretell.api.requests import (
     CurrentBody,
     WorkspaceBody,
     decode_text,
     read_body,
+    read_json_object,
     read_media_type,
     read_model,
-    read_object,
 )
 from foretell.api.responses import (
     READ_ERRORS,
@@ -39,11 +39,11 @@ from foretell.ports import InventoryKind, Tx, Workspace
 
 router = APIRouter(prefix="/v1/workspaces")
 
-MAX_RECORDED_BYTES = 128 * 1024**2
+MAX_DEPLOYED_VERSIONS_BYTES = 128 * 1024**2
 """The total for all targets of a deployment, because each plan loads all their records."""
-_MIN_BYTES_PER_RECORD = 16 * 1024
+_MIN_BYTES_PER_TARGET = 16 * 1024
 _YAML_TYPES = ("application/yaml", "application/x-yaml", "text/yaml", "text/x-yaml")
-_TYPES = {
+_INVENTORY_MEDIA_TYPES = {
     "",
     "application/json",
     "application/x-www-form-urlencoded",  # sent by `curl --data-binary @file`
@@ -75,7 +75,7 @@ async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -
     try:
         async with get_services(request).store.begin() as tx:
             old = await _find_workspace(tx, ref, caller)
-            workspace = _change_workspace(old, ref, body)
+            workspace = _build_workspace(old, ref, body)
             if old and old.slug != workspace.slug:
                 _check_new_slug(request, caller, workspace.slug)
             await tx.put_workspace(workspace)
@@ -100,7 +100,7 @@ def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
         )
 
 
-def _change_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> Workspace:
+def _build_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> Workspace:
     if old is not None:
         return Workspace(old.id, body.slug or old.slug, body.name or old.name)
     slug = body.slug or ref
@@ -131,7 +131,7 @@ async def put_inventory(
     Rules must be in the body as text (`rego`). An empty inventory returns 422: use DELETE instead.
     """
     kind = read_media_type(request)
-    if kind not in _TYPES:
+    if kind not in _INVENTORY_MEDIA_TYPES:
         raise HTTPException(415, f"expected the content type application/yaml, found {kind}")
     text = decode_text(await read_body(request))
     changes, warnings = await save_inventory(
@@ -185,9 +185,9 @@ async def put_current(
     async with services.store.begin() as tx:
         deployment = await find_deployment(tx, access)
         inventory = await tx.get_inventory(access.workspace.id)
-        environment = ItemAddress(InventoryKind.ENVIRONMENT, environment_ref).get(inventory)
-        resource = ItemAddress(InventoryKind.RESOURCE, resource_ref).get(inventory)
-        _check_record_size(body, len(inventory.environments) * len(inventory.resources))
+        environment = ItemLookup(InventoryKind.ENVIRONMENT, environment_ref).get(inventory)
+        resource = ItemLookup(InventoryKind.RESOURCE, resource_ref).get(inventory)
+        _check_deployed_version_size(body, len(inventory.environments) * len(inventory.resources))
         await tx.record_deployed(
             deployment.id,
             EnvironmentId(environment.id),
@@ -198,8 +198,8 @@ async def put_current(
     return Response(status_code=204)
 
 
-def _check_record_size(body: CurrentBody, possible_targets: int) -> None:
-    limit = max(MAX_RECORDED_BYTES // possible_targets, _MIN_BYTES_PER_RECORD)
+def _check_deployed_version_size(body: CurrentBody, possible_targets: int) -> None:
+    limit = max(MAX_DEPLOYED_VERSIONS_BYTES // possible_targets, _MIN_BYTES_PER_TARGET)
     if len(body.model_dump_json().encode()) > limit:
         raise HTTPException(
             413,
@@ -223,19 +223,19 @@ def _add_item_routes(kind: InventoryKind) -> None:
 
     async def get_item(request: Request, ref: ItemRef, access: Reader) -> Response:
         async with get_services(request).store.begin() as tx:
-            item = ItemAddress(kind, ref).get(await tx.get_inventory(access.workspace.id))
+            item = ItemLookup(kind, ref).get(await tx.get_inventory(access.workspace.id))
         return make_json_response(encode(make_item_document(item)))
 
     async def put_item(request: Request, ref: ItemRef, access: Admin) -> Response:
-        body = await read_object(request)
+        body = await read_json_object(request)
         body.pop("id", None)
-        address = ItemAddress(kind, ref)
-        item, is_new = await save_item(get_services(request), access.workspace, address, body)
+        lookup = ItemLookup(kind, ref)
+        item, is_new = await save_item(get_services(request), access.workspace, lookup, body)
         return make_json_response(encode(make_item_document(item)), 201 if is_new else 200)
 
     async def delete_item(request: Request, ref: ItemRef, access: Admin) -> Response:
         async with get_services(request).store.begin() as tx:
-            item = ItemAddress(kind, ref).get(await tx.get_inventory(access.workspace.id))
+            item = ItemLookup(kind, ref).get(await tx.get_inventory(access.workspace.id))
             await tx.delete_items(access.workspace.id, kind, [item.id])
         return Response(status_code=204)
 

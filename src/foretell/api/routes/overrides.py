@@ -49,17 +49,17 @@ async def override_rule(request: Request, access: Viewer) -> Response:
     people as `overrides.count` of the policy have overridden it. `target` is the id of a target or
     `environment/resource`. Without it, all denials of the rule in this plan are overridden.
     """
-    services, person = get_services(request), read_person(access.caller)
+    services, person = get_services(request), require_person(access.caller)
     body = await read_model(request, OverrideBody)
     plan = find_plan(services, access)
     override_request = OverrideRequest(plan.id, body.rule, body.reason, body.policy, body.target)
     overridden = await override(
         services.store, services.clock, services.ids, person, override_request
     )
-    return make_json_response(encode(_make_overridden_document(overridden)), 201)
+    return make_json_response(encode(_make_override_response(overridden)), 201)
 
 
-def read_person(caller: Caller) -> Person:
+def require_person(caller: Caller) -> Person:
     """Return the caller as a person who can override denials.
 
     Raises Forbidden for a pipeline, because each of its branches would count as another person.
@@ -73,17 +73,17 @@ def read_person(caller: Caller) -> Person:
     return Person(caller.name, caller.token_id, has_role)
 
 
-def _make_overridden_document(overridden: Overridden) -> OverriddenDocument:
+def _make_override_response(overridden: Overridden) -> OverriddenDocument:
     return OverriddenDocument(
         id=overridden.record.id,
-        **_list_override_fields(overridden.record),
+        **_serialize_override(overridden.record),
         given=overridden.given,
         needed=overridden.needed,
         blocks=overridden.blocks,
     )
 
 
-def _list_override_fields(record: OverrideRecord) -> dict[str, Any]:
+def _serialize_override(record: OverrideRecord) -> dict[str, Any]:
     overridden = record.plan_override
     return {
         "policy": overridden.policy,
@@ -128,7 +128,7 @@ def _make_entry_document(record: OverrideRecord) -> OverrideEntryDocument:
         id=record.id,
         deployment_id=record.deployment_id,
         plan_id=record.plan_id,
-        **_list_override_fields(record),
+        **_serialize_override(record),
         token_id=record.token_id,
         subject=dict(record.subject),
     )

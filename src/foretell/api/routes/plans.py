@@ -14,16 +14,16 @@ from foretell.api.events import END, stream_plan_events
 from foretell.api.requests import (
     NestedPlanBody,
     PlanBody,
-    make_field_errors,
+    make_validation_error,
     parse_plan_request,
-    read_object,
+    read_json_object,
     read_wait_seconds,
 )
 from foretell.api.responses import (
     READ_ERRORS,
     WRITE_ERRORS,
+    ETaggedDocument,
     PolicyInputDocument,
-    TaggedDocument,
     add_etag,
     describe_body,
     describe_problems,
@@ -114,7 +114,7 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
     The body is read as JSON, whatever its content type is.
     """
     services = get_services(request)
-    plan_request = parse_plan_request(await read_object(request, any_type=True))
+    plan_request = parse_plan_request(await read_json_object(request, ignore_content_type=True))
     async with services.store.begin() as tx:
         deployment = await find_deployment(tx, access)
         if services.github_host is not None:
@@ -154,7 +154,7 @@ def _add_page_link(services: Services, access: Access, plan: Plan, response: Res
     return response
 
 
-def _make_document(access: Access, deployment: Deployment, plan: Plan) -> TaggedDocument:
+def _make_document(access: Access, deployment: Deployment, plan: Plan) -> ETaggedDocument:
     """Return the plan's document without targets, for a response that can't fail."""
     names = (deployment.slug, deployment.name)
     plan = replace(plan, fanned_out_at=None)
@@ -163,7 +163,7 @@ def _make_document(access: Access, deployment: Deployment, plan: Plan) -> Tagged
 
 async def _wait_for_document(
     services: Services, plan: Plan, seconds: int
-) -> tuple[Plan, TaggedDocument]:
+) -> tuple[Plan, ETaggedDocument]:
     """Return the plan when it has ended, or after `seconds`. Raises Unavailable."""
     try:
         async with asyncio.timeout(seconds + READ_SECONDS):
@@ -198,7 +198,7 @@ async def _check_config(
                 Problem("body", f"jobAgentConfig.{error.field}", error.message) for error in errors
             ]
             if problems:
-                raise make_field_errors(problems)
+                raise make_validation_error(problems)
 
 
 @router.get(

@@ -48,16 +48,16 @@ async def create_example(backend: "Backend") -> Path:
 
 async def start_demo_plan(backend: "Backend") -> str:
     """Request the example's plan. Returns a path that signs in to its workspace, and opens it."""
-    from foretell.auth.sessions import SESSION_VALID_FOR, create_code
+    from foretell.auth.sessions import SESSION_TTL, create_login_code
     from foretell.auth.tokens import Grant, create_token
     from foretell.engine.submit import Submission, submit
 
     store, clock, ids, tasks = backend.store, backend.clock, backend.ids, backend.tasks
     workspace_id = WorkspaceId(make_workspace_id("demo"))
-    grant = Grant("demo", Role.ADMIN, workspace_id, clock.now() + SESSION_VALID_FOR)
+    grant = Grant("demo", Role.ADMIN, workspace_id, clock.now() + SESSION_TTL)
     _, token = await create_token(store, clock, ids, grant)
     async with store.begin() as tx:
-        code = await create_code(tx, token.id, clock.now())
+        code = await create_login_code(tx, token.id, clock.now())
         deployment = await tx.find_deployment(workspace_id, "storefront")
     assert deployment is not None, "`create_example` has saved it"
     submission = Submission(workspace_id, deployment.id, PlanRequest(HEAD_TAG))

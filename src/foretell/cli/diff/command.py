@@ -84,9 +84,9 @@ def write_comparison(report: TargetReport, names: tuple[str, str], shape: Displa
         case DiffOutput.MARKDOWN:
             write(write_comparison_comment(report).removesuffix("\n"))
         case DiffOutput.HTML:
-            from foretell.web.files import write_comparison_file  # Jinja is slow to import
+            from foretell.web.files import render_comparison_file  # Jinja is slow to import
 
-            write(write_comparison_file(report, *names))
+            write(render_comparison_file(report, *names))
         case _:
             _print_comparison(make_console(), report, shape)
 

@@ -5,12 +5,12 @@ from http import HTTPStatus
 from fastapi import Request, Response
 
 from foretell.api.approvals import get_approvals
-from foretell.web.routes.base import authorize, show_page
+from foretell.web.routes.base import authorize, render_response
 
 
 async def list_approvals(request: Request) -> Response:
     """Show each plan with its command. The server can't approve on behalf of a person."""
     workspace = (await authorize(request)).workspace
-    plans = await get_approvals(request).list_live(workspace.slug)
+    plans = await get_approvals(request).list_unfinished(workspace.slug)
     status = HTTPStatus.BAD_GATEWAY if plans is None else HTTPStatus.OK
-    return show_page(request, "approvals.html", status, workspace=workspace, plans=plans)
+    return render_response(request, "approvals.html", status, workspace=workspace, plans=plans)

@@ -14,7 +14,7 @@ from foretell.api.requests import read_chunks
 from foretell.api.responses import handle_foretell_error
 from foretell.api.services import get_services
 from foretell.auth.dependencies import Access, Authentication, PathRefs
-from foretell.auth.tokens import Caller, check_role, check_workspace, digest_token, find_caller
+from foretell.auth.tokens import Caller, check_role, check_workspace, find_caller, hash_token
 from foretell.domain.errors import Forbidden, ForetellError
 from foretell.ports import RequestContext, Role
 from foretell.web.render import render
@@ -51,9 +51,9 @@ class PageRoute(Route):
             _check_origin(request)
             response = await self.endpoint(request)
         except SignInRequired:
-            response = _ask_to_sign_in(request)
+            response = _redirect_to_login(request)
         except ForetellError as error:
-            response = await _show_error(request, error)
+            response = await _render_error(request, error)
         response.headers.setdefault("Cache-Control", "no-store")
         response.raw_headers += _SECURITY_HEADERS
         await response(scope, receive, send)
@@ -78,10 +78,12 @@ async def authorize(request: Request, role: Role = Role.VIEWER) -> Access:
     return Access(caller, refs, workspace, context.deployment_slug, context.plan)
 
 
-def show_page(request: Request, template: str, status: int = 200, **values: object) -> Response:
-    """Render a page. Its template also gets `visitor`: the signed-in caller, or None."""
+def render_response(
+    request: Request, template: str, status: int = 200, **values: object
+) -> Response:
+    """Render a page. Its template also gets `user`: the signed-in caller, or None."""
     caller = getattr(request.state, "caller", None)
-    return HTMLResponse(render(template, visitor=caller, **values), status)
+    return HTMLResponse(render(template, user=caller, **values), status)
 
 
 def redirect(path: str) -> Response:
@@ -106,15 +108,17 @@ def choose_cookie_name(request: Request) -> str:
     return "__Host-foretell_session" if uses_https(request) else "foretell_session"
 
 
-def digest_session(request: Request) -> str:
+def hash_session_cookie(request: Request) -> str:
     """Return the digest by which the request's session is stored."""
-    return digest_token(request.cookies.get(choose_cookie_name(request), ""))
+    return hash_token(request.cookies.get(choose_cookie_name(request), ""))
 
 
 async def _authenticate_session(request: Request, refs: PathRefs) -> tuple[Caller, RequestContext]:
     """Return the caller, and the records that the URL names. Raises SignInRequired."""
     authentication: Authentication = request.app.state.authentication
-    context = await authentication.read_context(digest_session(request), *refs, is_session=True)
+    context = await authentication.read_context(
+        hash_session_cookie(request), *refs, is_session=True
+    )
     caller = find_caller(context.token, authentication.clock.now())
     if caller is None:
         raise SignInRequired
@@ -139,20 +143,20 @@ def _check_origin(request: Request) -> None:
         )
 
 
-def _ask_to_sign_in(request: Request) -> Response:
+def _redirect_to_login(request: Request) -> Response:
     if "hx-request" in request.headers:
         return Response(status_code=HTTPStatus.UNAUTHORIZED, headers={"HX-Refresh": "true"})
     path = quote(request.scope["path"])
-    # Forms are sent to an address directly below their page.
+    # Forms are sent to a URL directly below their page.
     page = path if request.method == "GET" else path.rpartition("/")[0]
     return redirect(f"/login?{urlencode({'next': f'{page}?{request.query_params}'.rstrip('?')})}")
 
 
-async def _show_error(request: Request, error: ForetellError) -> Response:
+async def _render_error(request: Request, error: ForetellError) -> Response:
     status = HTTPStatus((await handle_foretell_error(request, error)).status_code)
     is_internal = status >= HTTPStatus.INTERNAL_SERVER_ERROR
     message = "the database is unavailable. Reload the page" if is_internal else error.message
-    return show_page(
+    return render_response(
         request,
         "error.html",
         status,

@@ -14,8 +14,8 @@ from foretell.domain.errors import InvalidRequest
 from foretell.domain.summary import Summary
 from foretell.ports import Tx
 from foretell.ports.pages import DeploymentPlan
-from foretell.web.headline import Clause, Tone, write_headline
-from foretell.web.routes.base import authenticate, authorize, show_page
+from foretell.web.headline import Clause, DisplayStatus, build_headline
+from foretell.web.routes.base import authenticate, authorize, render_response
 
 PAGE_SIZE = 50
 
@@ -28,12 +28,12 @@ class _Row(NamedTuple):
 
 
 async def list_workspaces(request: Request) -> Response:
-    """Show the workspaces that the visitor may see."""
+    """Show the workspaces that the user may see."""
     caller = await authenticate(request)
     async with get_services(request).store.begin() as tx:
         workspaces = await tx.list_workspaces()
     visible = [workspace for workspace in workspaces if caller.workspace_id in (None, workspace.id)]
-    return show_page(request, "workspaces.html", workspaces=visible)
+    return render_response(request, "workspaces.html", workspaces=visible)
 
 
 async def list_deployments(request: Request) -> Response:
@@ -42,7 +42,7 @@ async def list_deployments(request: Request) -> Response:
     async with services.store.begin() as tx:
         rows = await _make_rows(tx, await tx.list_newest_plans(workspace.id), services.clock.now())
     has_approvals = workspace.slug in get_approvals(request).namespaces
-    return show_page(
+    return render_response(
         request, "deployments.html", workspace=workspace, rows=rows, has_approvals=has_approvals
     )
 
@@ -59,7 +59,7 @@ async def list_plans(request: Request) -> Response:
             DeploymentPlan(deployment.slug, deployment.name, plan) for plan in plans[:PAGE_SIZE]
         ]
         rows = await _make_rows(tx, page, services.clock.now())
-    return show_page(
+    return render_response(
         request,
         "plans.html",
         workspace=access.workspace,
@@ -80,11 +80,11 @@ async def show_pull_request(request: Request) -> Response:
         plans = await tx.list_newest_plans_of_pull_request(workspace.id, owner, repo, int(number))
         rows = await _make_rows(tx, plans, services.clock.now())
     host = services.github_host
-    return show_page(
+    return render_response(
         request,
         "pull_request.html",
         workspace=workspace,
-        rows=sorted(rows, key=lambda row: [*Tone].index(row.headline[0].tone)),
+        rows=sorted(rows, key=lambda row: [*DisplayStatus].index(row.headline[0].status)),
         name=f"{owner}/{repo}#{number}",
         github_url=host and f"https://{host}/{owner}/{repo}/pull/{number}",
     )
@@ -96,8 +96,10 @@ async def _make_rows(tx: Tx, deployments: Sequence[DeploymentPlan], now: datetim
     def make_row(entry: DeploymentPlan) -> _Row:
         plan = entry.plan
         if plan is None or plan.is_expired(now):
-            return _Row(entry, [Clause("Expired" if plan else "No recent plan", Tone.UNSUPPORTED)])
+            return _Row(
+                entry, [Clause("Expired" if plan else "No recent plan", DisplayStatus.UNSUPPORTED)]
+            )
         summary = summaries.get(plan.id)
-        return _Row(entry, write_headline(plan.status, plan.reason, summary), summary, True)
+        return _Row(entry, build_headline(plan.status, plan.reason, summary), summary, True)
 
     return [make_row(entry) for entry in deployments]

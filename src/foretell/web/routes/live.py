@@ -42,13 +42,13 @@ class _Page:
         self._is_empty = is_empty
         self._rows: set[tuple[str, str, str]] = set()
 
-    def write_update(self, view: PlanView) -> str:
+    def render_update(self, view: PlanView) -> str:
         """Return the events that bring the page up to date."""
         if self._is_empty:
             return _HEARTBEAT if view.is_computing and not view.targets else _RELOAD
-        # Title and symbol of a settled target change if another edit becomes the common one.
+        # Title and icon of a settled target change if another edit becomes the common one.
         rows = {
-            (id, row.edit_row.title, row.edit_row.symbol): row
+            (id, row.edit_row.title, row.edit_row.icon): row
             for id, row in view.targets.items()
             if row.rollup.settled
         }
@@ -71,7 +71,7 @@ async def _stream_events(request: Request, plan_id: PlanId, page: _Page) -> Asyn
                     state = current, await tx.count_open_invocations(plan_id)
                 if state != last_state:
                     view = await plan.load_view(request, current)
-                    events, last_state = await asyncio.to_thread(page.write_update, view), state
+                    events, last_state = await asyncio.to_thread(page.render_update, view), state
                 seconds = time.monotonic() - started
                 yield events
                 if events.endswith(_END):

@@ -8,17 +8,17 @@ from datetime import datetime
 from fastapi import Request, Response
 
 from foretell.api.services import get_services
-from foretell.auth.sessions import exchange_code, exchange_token
+from foretell.auth.sessions import exchange_login_code, exchange_token
 from foretell.domain.errors import Forbidden
 from foretell.ports import Tx
 from foretell.web.routes.base import (
     SignInRequired,
     authenticate,
     choose_cookie_name,
-    digest_session,
+    hash_session_cookie,
     read_form,
     redirect,
-    show_page,
+    render_response,
     uses_https,
 )
 
@@ -32,9 +32,9 @@ async def show_login(request: Request) -> Response:
         await authenticate(request)
         return redirect(_read_next_path(request))
     if code := request.query_params.get("code"):
-        return await _start_session(request, exchange_code, code)
+        return await _start_session(request, exchange_login_code, code)
     has_ended = choose_cookie_name(request) in request.cookies
-    return _show_form(request, 200, "Your session has ended. Sign in again." if has_ended else "")
+    return _render_form(request, 200, "Your session has ended. Sign in again." if has_ended else "")
 
 
 async def sign_in(request: Request) -> Response:
@@ -46,7 +46,7 @@ async def sign_in(request: Request) -> Response:
 async def sign_out(request: Request) -> Response:
     """End the session on the server too, so that a copy of the cookie is useless."""
     async with get_services(request).store.begin() as tx:
-        await tx.delete_session(digest_session(request), is_code=False)
+        await tx.delete_session(hash_session_cookie(request), is_code=False)
     response = redirect("/login")
     response.delete_cookie(choose_cookie_name(request), secure=uses_https(request))
     return response
@@ -61,7 +61,7 @@ async def _start_session(
         async with services.store.begin() as tx:
             secret = await exchange(tx, credential, services.clock.now())
     except Forbidden as error:
-        return _show_form(request, 403, error.message)
+        return _render_form(request, 403, error.message)
     response = redirect(_read_next_path(request))
     # With `strict`, each link from a pull request would lead to the sign-in page.
     response.set_cookie(
@@ -74,8 +74,10 @@ async def _start_session(
     return response
 
 
-def _show_form(request: Request, status: int, problem: str) -> Response:
-    return show_page(request, "login.html", status, problem=problem, next=_read_next_path(request))
+def _render_form(request: Request, status: int, problem: str) -> Response:
+    return render_response(
+        request, "login.html", status, problem=problem, next=_read_next_path(request)
+    )
 
 
 def _read_next_path(request: Request) -> str:

@@ -9,7 +9,7 @@ from fastapi.responses import HTMLResponse
 from foretell.api.approvals import get_approvals, list_plan_hashes
 from foretell.api.requests import OverrideBody, validate
 from foretell.api.responses import add_etag
-from foretell.api.routes.overrides import read_person
+from foretell.api.routes.overrides import require_person
 from foretell.api.services import Services, find_plan, get_services
 from foretell.auth.dependencies import Access
 from foretell.domain.errors import Conflict, InvalidRequest, NotFound
@@ -22,7 +22,7 @@ from foretell.engine.retry import make_retry_key
 from foretell.engine.submit import Submission
 from foretell.ports import Role, Store, Tx
 from foretell.web.edit_view import EditView
-from foretell.web.headline import Tone
+from foretell.web.headline import DisplayStatus
 from foretell.web.plan_view import PlanView, Query, TargetRow
 from foretell.web.render import render
 from foretell.web.routes.base import authorize, read_form, redirect
@@ -79,7 +79,7 @@ async def show_dialog(request: Request) -> Response:
 
 
 async def save_review(request: Request) -> Response:
-    """Mark the edit with this `digest` as `reviewed` by the visitor, or remove the mark."""
+    """Mark the edit with this `digest` as `reviewed` by the user, or remove the mark."""
     access, plan = await authorize_plan(request)
     form = await read_form(request)
     if form.get("digest") not in (await load_view(request, plan)).reviewable:
@@ -96,7 +96,7 @@ async def override_rule(request: Request) -> Response:
     body = validate(await read_form(request), OverrideBody)
     denials = OverrideRequest(plan.id, body.rule, body.reason, body.policy, body.target)
     await override(
-        services.store, services.clock, services.ids, read_person(access.caller), denials
+        services.store, services.clock, services.ids, require_person(access.caller), denials
     )
     return redirect(f"{_make_path(access, plan)}?{request.query_params}")
 
@@ -106,7 +106,10 @@ async def plan_again(request: Request) -> Response:
     services, (access, plan) = get_services(request), await authorize_plan(request, Role.PLANNER)
     view, edit = await load_view(request, plan), (await read_form(request)).get("edit")
     target = _find_target(view, edit) if edit else None
-    if plan.status is not PlanStatus.COMPLETED or Tone.ERRORED not in (target or view).filters:
+    if (
+        plan.status is not PlanStatus.COMPLETED
+        or DisplayStatus.ERRORED not in (target or view).filters
+    ):
         raise Conflict("only the errored targets of a completed plan can be planned again")
     retry = replace(plan.request, retry_of=plan.id, retry_target=target.id if target else None)
     async with services.store.begin() as tx:
@@ -134,8 +137,8 @@ async def _render_plan_template(request: Request, template: str) -> Response:
     def render_page() -> str:
         return render(
             template,
-            visitor=caller,
-            has_role=read_person(caller).has_role,
+            user=caller,
+            has_role=require_person(caller).has_role,
             plan=view,
             path=path,
             query=query,
