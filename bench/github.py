@@ -36,14 +36,14 @@ from foretell.domain.plan import (
     WebhookContext,
 )
 from foretell.domain.result import Action, Kind, ResourceChange, Status
-from foretell.domain.rollup import InvocationState, KindState, TargetState, aggregate_targets
+from foretell.domain.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport, summarize
 from foretell.engine.progress import make_first_report_job, make_progress_job
 from foretell.formats.diff_groups import group_diffs
-from foretell.formats.markdown import COMMENT_LIMIT, write_comment
+from foretell.formats.markdown import COMMENT_LIMIT, format_comment
 from foretell.kit.clock import RandomIds
 from foretell.kit.http import Http, Options
-from foretell.reporters.github.auth import AppAccess
+from foretell.reporters.github.auth import AppAuth
 from foretell.reporters.github.client import Github
 from foretell.reporters.github.reporter import GithubReporter, ReporterOptions
 from foretell.settings import Settings
@@ -81,7 +81,7 @@ def _measure_best(function: Callable[[PlanReport], None]) -> float:
 
 
 def _write_comment(report: PlanReport) -> None:
-    assert len(write_comment(report)) <= COMMENT_LIMIT
+    assert len(format_comment(report)) <= COMMENT_LIMIT
 
 
 def _group_and_hash(report: PlanReport) -> None:
@@ -97,7 +97,9 @@ def _make_large_report(seed: int) -> PlanReport:
 
 def _make_target(number: int, diff: str, status: Status = Status.COMPLETED) -> TargetState:
     change = ResourceChange("Deployment", "web", Action.MODIFY, diff=diff)
-    kind = KindState(ResultId("r"), Kind("manifest"), status, True, diff=diff, resources=(change,))
+    kind = ResultState(
+        ResultId("r"), Kind("manifest"), status, True, diff=diff, resources=(change,)
+    )
     agent = AgentRef(AgentId("a"), "argo", "argo-cd")
     settled = status is not Status.COMPUTING
     state = InvocationState(InvocationId("i"), agent, status, results=(kind,) if settled else ())
@@ -229,7 +231,7 @@ async def _make_github() -> AsyncIterator[tuple[FakeGithub, GithubReporter, Worl
             open_database(Settings(data_dir=Path(folder))) as (_, store),
             Http("https://api.github.com", Options(transport=_make_transport(fake))) as http,
         ):
-            access = AppAccess(http, "7", app_key, fake.clock)
+            access = AppAuth(http, "7", app_key, fake.clock)
             github = Github(http, access, _SimulatedBudget(fake.clock), fake.clock)
             rows = await World(store).write()
             yield (

@@ -8,7 +8,7 @@ import httpx
 
 from foretell.kit.http import Http, Options
 from foretell.ports import Clock
-from foretell.reporters.github.auth import Access, AppAccess, Repository, TokenAccess
+from foretell.reporters.github.auth import AppAuth, Auth, Repository, TokenAuth
 from foretell.reporters.github.client import Github
 from foretell.testing.agents import UnlimitedBudget
 from tests.services.github import FakeGithub, app_key
@@ -51,8 +51,8 @@ def make_fake_github(clock: Clock | None = None) -> FakeGithub:
     return fake
 
 
-def make_app_access(fake: FakeGithub, http: Http) -> AppAccess:
-    return AppAccess(http, "77", app_key, fake.clock)
+def make_app_access(fake: FakeGithub, http: Http) -> AppAuth:
+    return AppAuth(http, "77", app_key, fake.clock)
 
 
 @asynccontextmanager
@@ -60,7 +60,7 @@ async def open_client(
     fake: FakeGithub, token: str = "", budget: UnlimitedBudget | None = None
 ) -> AsyncIterator[Github]:
     async with make_http(fake) as http:
-        access: Access = TokenAccess(http, token) if token else make_app_access(fake, http)
+        access: Auth = TokenAuth(http, token) if token else make_app_access(fake, http)
         yield Github(
             http, access, budget or UnlimitedBudget(), fake.clock, max_wait=timedelta(seconds=5)
         )

@@ -24,8 +24,8 @@ from foretell.domain.plan import (
     ResultId,
     TargetId,
 )
-from foretell.domain.result import KEPT, Action, Kind, Phase, ResourceChange, Status
-from foretell.domain.rollup import InvocationState, KindState, TargetState, aggregate_targets
+from foretell.domain.result import KEPT_TAG, Action, Kind, Phase, ResourceChange, Status
+from foretell.domain.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport, PushChanges, summarize
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 
@@ -122,12 +122,12 @@ class RandomValues:
             diff=self.diff() or "",
             additions=self.count(),
             deletions=self.count(),
-            tags=self.repeat(lambda: self.choose((KEPT, "reordered", self.text())), 2),
+            tags=self.repeat(lambda: self.choose((KEPT_TAG, "reordered", self.text())), 2),
             result_kind=self.word(),
         )
 
-    def kind(self) -> KindState:
-        return KindState(
+    def kind(self) -> ResultState:
+        return ResultState(
             id=ResultId(self.uuid()),
             kind=Kind(self.word()),
             status=self.choose((Status.COMPLETED, Status.COMPLETED, *Status)),

@@ -10,7 +10,7 @@ import pytest
 from foretell.agents.argocd.agent import ArgoCdAgent
 from foretell.agents.argocd.client import connect
 from foretell.domain.errors import AgentError
-from foretell.testing.agents import agent_tools, ask, make_context, make_side
+from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from tests.openapi_answers import Answers, load_published_schema
 from tests.services.argocd import ADMIN, Chart, FakeArgoCD, an_application
 
@@ -63,11 +63,13 @@ async def _calls(argocd: FakeArgoCD) -> Heard:
         wanted += [an_application("new", heads[0])]
         for template in wanted:
             side = make_side({**config, "template": template})
-            await ask(agent, make_context("argo-cd", current=None, proposed=side))
+            await plan_until_done(agent, make_context("argo-cd", current=None, proposed=side))
         wrong = an_application("web", {**heads[0], "path": "nowhere"})
         side = make_side({**config, "template": wrong})
         with pytest.raises(AgentError):
-            await ask(agent, make_context("argo-cd", current=None, proposed=side, plan="p-2"))
+            await plan_until_done(
+                agent, make_context("argo-cd", current=None, proposed=side, plan="p-2")
+            )
         await agent.sweep({**config, "apiKey": TOKEN}, agent.timeout, frozenset())
         await agent.close()
     return heard

@@ -47,8 +47,8 @@ def test_every_error_is_documented(undocumented: Undocumented) -> None:
 
 def test_every_reserved_policy_key_is_documented(undocumented: Undocumented) -> None:
     verdict = module_or_skip("foretell.domain.verdict")
-    assert verdict.RESERVED
-    assert undocumented(sorted(verdict.RESERVED), below="docs/reference") == []
+    assert verdict.RESERVED_INPUT_KEYS
+    assert undocumented(sorted(verdict.RESERVED_INPUT_KEYS), below="docs/reference") == []
 
 
 def test_every_setting_is_documented(undocumented: Undocumented) -> None:

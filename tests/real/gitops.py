@@ -12,7 +12,7 @@ from foretell.agents.gitops.agent import KustomizeAgent, ManifestsAgent
 from foretell.domain.context import DispatchContext, Source
 from foretell.domain.result import Done
 from foretell.ports import AgentTools
-from foretell.testing.agents import ask, make_context, make_side
+from foretell.testing.agents import make_context, make_side, plan_until_done
 
 CANARY = "canary-51c7-secret"
 URL = "https://git.example.test/acme/fleet.git"
@@ -103,8 +103,16 @@ class Planner:
 
     async def kustomize(self, files: Files, edits: Files, **config: Any) -> Done:
         config = {"path": "overlays/{{ environment.name }}", **config}
-        return (await ask(KustomizeAgent(self.tools), self.make_context(files, edits, **config)))[0]
+        return (
+            await plan_until_done(
+                KustomizeAgent(self.tools), self.make_context(files, edits, **config)
+            )
+        )[0]
 
     async def manifests(self, files: Files, edits: Files, **config: Any) -> Done:
         config = {"path": "cluster", "repoAliases": [URL], **config}
-        return (await ask(ManifestsAgent(self.tools), self.make_context(files, edits, **config)))[0]
+        return (
+            await plan_until_done(
+                ManifestsAgent(self.tools), self.make_context(files, edits, **config)
+            )
+        )[0]

@@ -9,7 +9,7 @@ import pytest
 
 from foretell.agents.argocd.agent import ArgoCdAgent
 from foretell.domain.result import KindResult
-from foretell.testing.agents import agent_tools, ask, make_context, make_side
+from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from tests.services.argocd import ADMIN, FakeArgoCD, HelmFolder, an_application
 
 URL = "https://git.example.test/shop.git"
@@ -50,7 +50,9 @@ async def planned(helm: Path, folder: Path, name: str, *colors: str) -> KindResu
         agent = ArgoCdAgent(tools, transport=httpx.ASGITransport(app=argocd.app))
         config = {"serverUrl": "http://argo.test", "apiKey": {"env": "TOKEN"}, "template": template}
         side = make_side(config, tag="head")
-        outcome, _ = await ask(agent, make_context("argo-cd", current=None, proposed=side))
+        outcome, _ = await plan_until_done(
+            agent, make_context("argo-cd", current=None, proposed=side)
+        )
         await agent.close()
     return outcome.results[0]
 

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.agents.helm.agent import HelmAgent
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, DemoRepository, make_repository
-from foretell.domain.context import Scope, Side, Source, Version
+from foretell.domain.context import Side, SideBuilder, Source, Version
 from foretell.domain.inventory import Inventory
 from foretell.domain.plan import PlanRequest
 from foretell.domain.result import Done
@@ -36,7 +36,7 @@ async def sides(repository: DemoRepository, revision: str, cache: Path) -> dict[
     folder = await checkouts.check_out(repository.path, sha)
     inventory: Inventory = load_inventory([folder / "inventory.yaml"]).inventory
     (deployment,) = inventory.deployments
-    scope = Scope(deployment, MATCHES, Source(str(repository.path), revision))
+    scope = SideBuilder(deployment, MATCHES, Source(str(repository.path), revision))
     targets = select_targets(
         deployment, inventory.environments, inventory.resources, PlanRequest(""), MATCHES
     )

@@ -17,9 +17,9 @@ from foretell.testing.agents import (
     AgentCase,
     AgentContract,
     agent_tools,
-    ask,
     make_context,
     make_side,
+    plan_until_done,
 )
 from tests.real.git_server import git_server
 from tests.real.gitops import (
@@ -127,7 +127,7 @@ async def test_the_config_sets_values_for_each_target(planner: Planner) -> None:
 async def test_ignored_differences_are_no_changes(planner: Planner) -> None:
     settings = CompareSettings(ignore=(IgnoreEntry(pointers=("/spec/replicas",)),))
     context = replace(planner.make_context(OVERLAY, SCALED, path="base"), compare=settings)
-    (result,) = (await ask(KustomizeAgent(planner.tools), context))[0].results
+    (result,) = (await plan_until_done(KustomizeAgent(planner.tools), context))[0].results
     assert (result.has_changes, result.suppressed) == (False, 1)
 
 
@@ -245,5 +245,5 @@ async def test_a_server_plans_two_versions_from_git(planner: Planner, repository
         current, proposed = (make_side(config, tag=tag) for tag in ("v1", "v2"))
         context = make_context("kustomize", current=current, proposed=proposed)
         head = CommitRef(owner="acme", repo=repository, sha="a" * 40)
-        done, _ = await ask(KustomizeAgent(planner.tools), replace(context, head=head))
+        done, _ = await plan_until_done(KustomizeAgent(planner.tools), replace(context, head=head))
     assert [change.file for change in done.results[0].resources] == [file]

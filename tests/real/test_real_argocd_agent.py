@@ -22,9 +22,9 @@ from foretell.testing.agents import (
     AgentCase,
     AgentContract,
     agent_tools,
-    ask,
     make_context,
     make_side,
+    plan_until_done,
 )
 from foretell.testing.clock import ManualClock
 from tests.real.argo_repository import (
@@ -75,7 +75,7 @@ class Asker:
     ) -> Done:
         config = self.config(template, account) | more
         context = make_context("argo-cd", current=None, proposed=make_side(config))
-        outcome, _ = await ask(self.agent, context)
+        outcome, _ = await plan_until_done(self.agent, context)
         return outcome
 
     async def refused(self, template: Mapping[str, Any], account: str = "FORETELL") -> AgentError:
@@ -406,12 +406,12 @@ async def test_a_wrong_token_is_an_error_that_does_not_show_it(
 CHILD = """
 import asyncio, json, sys
 from foretell.agents.argocd.agent import ArgoCdAgent
-from foretell.testing.agents import agent_tools, ask, make_context, make_side
+from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 
 async def main(world):
     async with agent_tools(environ=world["environ"]) as tools:
         context = make_context("argo-cd", current=None, proposed=make_side(world["config"]))
-        await ask(ArgoCdAgent(tools), context)
+        await plan_until_done(ArgoCdAgent(tools), context)
 
 asyncio.run(main(json.load(sys.stdin)))
 """

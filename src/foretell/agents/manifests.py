@@ -17,7 +17,7 @@ from foretell.domain.digest import Key, derive_key_with_id, digest
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.inventory import CompareSettings
 from foretell.domain.plan import JsonObject
-from foretell.domain.result import KEPT, Action, Done, Kind, KindResult, Outcome, join_notes
+from foretell.domain.result import KEPT_TAG, Action, Done, Kind, KindResult, Outcome, join_notes
 from foretell.formats.kubernetes import (
     CompareOptions,
     Comparison,
@@ -213,7 +213,7 @@ def _describe_deleted_crds(result: KindResult) -> list[str]:
         for change in result.resources
         if change.kind == "CustomResourceDefinition"
         and change.action is Action.DELETE
-        and KEPT not in change.tags
+        and KEPT_TAG not in change.tags
     ]
     return [f"deleting {name} also deletes all its custom resources" for name in deleted]
 
@@ -353,5 +353,6 @@ class ManifestAgent(Agent, Generic[C]):
 
 def _deletes_objects(result: KindResult) -> bool:
     return any(
-        change.action is Action.DELETE and KEPT not in change.tags for change in result.resources
+        change.action is Action.DELETE and KEPT_TAG not in change.tags
+        for change in result.resources
     )

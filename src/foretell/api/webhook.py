@@ -25,7 +25,7 @@ from foretell.formats.pull_request.event import (
     PlanComment,
     PullRequestEvent,
     get_subject,
-    read_event,
+    parse_event,
 )
 from foretell.ports import Delivery, Job, Step
 
@@ -121,7 +121,7 @@ def _read_delivery(id: str, name: str, body: bytes, now: datetime) -> Delivery |
         if not _HEADER_VALUE.match(value):
             message = f"expected the header {header}, as GitHub sends it"
             raise InvalidRequest(message, [Problem("header", header, message)])
-    event = read_event(name, parse_json_object(body, max_values=MAX_BYTES))
+    event = parse_event(name, parse_json_object(body, max_values=MAX_BYTES))
     if event is None or _read_event_time(event, now) < now - DELIVERY_RETENTION:
         return None
     return Delivery(id, hashlib.sha256(body).hexdigest(), get_subject(event), event, now)

@@ -13,7 +13,7 @@ from rich.text import Text
 from foretell.cli.options import Output
 from foretell.domain.edits import MANY_TARGETS, Edit, describe_edits, group_edits
 from foretell.domain.plan import PlanStatus
-from foretell.domain.summary import PlanReport, write_summary_line
+from foretell.domain.summary import PlanReport, format_summary_line
 from foretell.formats.diff_groups import DiffGroup, group_diffs
 from foretell.formats.diff_lines import DiffLine, format_diff_lines
 from foretell.formats.invisible import escape_invisible
@@ -69,9 +69,9 @@ def write_reports(reports: Sequence[PlanReport], output: Output) -> None:
             documents = [make_report_document(report) for report in reports]
             write_json(documents[0] if len(documents) == 1 else documents)
         case Output.MARKDOWN:
-            from foretell.formats.markdown import write_comment
+            from foretell.formats.markdown import format_comment
 
-            write("\n".join(write_comment(report) for report in reports).rstrip("\n"))
+            write("\n".join(format_comment(report) for report in reports).rstrip("\n"))
         case Output.HTML:
             from foretell.web.files import render_plan_file
 
@@ -120,7 +120,7 @@ def _print_section(console: Console, section: Section, omitted: Container[Findin
     if findings:
         console.print(Text(f"\n{section.title}", style="bold"))
     for finding in findings:
-        text = Text(escape_invisible(section.write_sentence(finding)), style=_TONES[finding.tone])
+        text = Text(escape_invisible(section.format_finding(finding)), style=_TONES[finding.tone])
         console.print(text + Text(_list_target_names(section.findings[finding]), style="dim"))
 
 
@@ -145,7 +145,7 @@ def _print_report(
         _print_section(console, section, omitted)
     print_diffs(console, group_diffs(edits), "json")
     if report.summary is not None:
-        line = write_summary_line(report.targets, report.summary)
+        line = format_summary_line(report.targets, report.summary)
         console.print(Text(f"\nSummary: {escape_invisible(line)}", style="bold"))
     if report.url:
         console.print(Text(f"In a browser: {report.url}"))

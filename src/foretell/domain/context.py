@@ -27,7 +27,7 @@ from foretell.domain.plan import (
     PlanRequest,
     WorkspaceId,
 )
-from foretell.domain.target import Matches, Target
+from foretell.domain.target import SelectorMatcher, Target
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,7 +166,7 @@ def merge_config(*layers: JsonObject) -> dict[str, Any]:
 
 
 def resolve_variables(
-    definitions: Sequence[Variable], resource: Resource, matches: Matches
+    definitions: Sequence[Variable], resource: Resource, matches: SelectorMatcher
 ) -> dict[str, Any]:
     """Return the value of each variable for one resource.
 
@@ -181,7 +181,7 @@ def resolve_variables(
     }
 
 
-def _resolve_variable(definition: Variable, resource: Resource, matches: Matches) -> Any:
+def _resolve_variable(definition: Variable, resource: Resource, matches: SelectorMatcher) -> Any:
     scope = {"resource": resource.describe()}
     matching = [value for value in definition.values if matches(value.resource_selector, scope)]
     if matching:
@@ -209,11 +209,11 @@ def _pick_highest_priority(
 
 
 @dataclass(frozen=True, slots=True)
-class Scope:
+class SideBuilder:
     """A deployment and the commit that it's read from."""
 
     deployment: Deployment
-    matches: Matches
+    matches: SelectorMatcher
     source: Source | None = None
 
     def build_side(

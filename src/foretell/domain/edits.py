@@ -15,17 +15,17 @@ from foretell.domain.impact import (
     is_destructive,
     list_changed_fields,
     list_new_images,
-    rank_danger,
+    rank_by_risk,
 )
 from foretell.domain.result import Action, Impact, ResourceChange
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import (
     ChangeKey,
-    Group,
+    TargetCategory,
     classify_target,
     describe_changes,
     explain_missing_result,
-    identify_changes,
+    iter_keyed_changes,
 )
 from foretell.domain.verdict import VerdictStatus
 
@@ -86,14 +86,16 @@ class SharedChange:
             return replace(self.change, diff=diff) if diff != self._hunks[0] else self.change
         fields, common = list_changed_fields(diff), list_changed_fields(common_diff)
         shared = set(fields).intersection(common)
-        special = [item for item in fields if item not in shared]
+        specific = [item for item in fields if item not in shared]
         paths = {item.path for item in fields}
         missing = [item for item in common if item.path not in paths]
-        change = assess_fields(replace(self.change, diff=diff), special) if special else self.change
+        change = (
+            assess_fields(replace(self.change, diff=diff), specific) if specific else self.change
+        )
         if not missing:
             return change
         without = f"without {assess_fields(self.change, missing).summary}"
-        return replace(change, summary=f"{change.summary}, {without}" if special else without)
+        return replace(change, summary=f"{change.summary}, {without}" if specific else without)
 
     @cached_property
     def _hunks(self) -> tuple[str, list[tuple[str, str]]]:
@@ -113,19 +115,19 @@ class Edit:
     """All changes of a group of targets, compared with the common edit.
 
     The common edit is the one that changes the most targets.
-    `special` are the changes that the common edit doesn't have, and `common` those that it has too.
+    `specific` are the changes that the common edit lacks, and `common` those that it has too.
     `missing` are its changes of objects that this edit doesn't update. Each is sorted, most
-    dangerous first. In the common edit itself, all changes are `special`.
+    dangerous first. In the common edit itself, all changes are `specific`.
     """
 
     targets: tuple[TargetRollup, ...]
     is_common: bool
-    special: tuple[SharedChange, ...]
+    specific: tuple[SharedChange, ...]
     common: tuple[SharedChange, ...]
     missing: tuple[SharedChange, ...]
 
     @property
-    def group(self) -> Group:
+    def group(self) -> TargetCategory:
         """Return the group of the summary that all its targets are in."""
         return classify_target(self.targets[0])
 
@@ -135,7 +137,7 @@ class Edit:
 
         It covers the content hashes, and so also masked and suppressed values.
         """
-        keys = sorted(shared.key for shared in (*self.special, *self.common))
+        keys = sorted(shared.key for shared in (*self.specific, *self.common))
         contents = sorted(map(_identify_content, self.targets))
         return digest("edit2", _identify_outcome(self.targets[0]), keys, contents)
 
@@ -146,7 +148,7 @@ class Edit:
         A deletion is reviewed for its exact targets. If the diffs hide content, such as a secret,
         the digest covers the distinct contents of each environment.
         """
-        changes, first = (*self.special, *self.common), self.targets[0]
+        changes, first = (*self.specific, *self.common), self.targets[0]
         contents = set(map(_identify_content, self.targets))
         if any(map(is_destructive, first.resources)):
             scope = contents
@@ -166,19 +168,19 @@ class Edit:
     @property
     def rank(self) -> float:
         """Return the rank of its most dangerous special change. Lower is more dangerous."""
-        rank = _rank_difference(self.special[0]) if self.special else len(RANKS)
-        has_failed = self.group is Group.ERRORED or is_blocked(self.targets[0])
+        rank = _rank_difference(self.specific[0]) if self.specific else len(RANKS)
+        has_failed = self.group is TargetCategory.ERRORED or is_blocked(self.targets[0])
         return min(rank, DENIAL_RANK) if has_failed else rank
 
     @property
     def title(self) -> str:
         """Name the most dangerous difference, such as `checkout: maxReplicas 24 → 40`."""
         row = self.targets[0]
-        if self.group is not Group.CHANGED:
+        if self.group is not TargetCategory.CHANGED:
             return explain_missing_result(row).partition("\n")[0] or describe_changes(row)
-        differences = [(shared.difference, "") for shared in self.special]
+        differences = [(shared.difference, "") for shared in self.specific]
         differences += [(shared.change, "without ") for shared in self.missing]
-        objects = [pair for pair in differences if rank_danger(pair[0]) < RANKS[Impact.NONE]]
+        objects = [pair for pair in differences if rank_by_risk(pair[0]) < RANKS[Impact.NONE]]
         if not differences:
             return "the common edit" if self.common else describe_changes(row)
         (change, prefix), *other_changes = objects or differences
@@ -200,7 +202,9 @@ def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
         key = _identify_outcome(row), frozenset(changes)
         groups.setdefault(key, (changes, []))[1].append(row)
     by_size = sorted(groups.values(), key=lambda group: -len(group[1]))
-    changed = (changes for changes, rows in by_size if classify_target(rows[0]) is Group.CHANGED)
+    changed = (
+        changes for changes, rows in by_size if classify_target(rows[0]) is TargetCategory.CHANGED
+    )
     common = next(changed, [])
     edits = [_make_edit(rows, changes, common) for changes, rows in by_size]
     return tuple(sorted(edits, key=lambda edit: (not edit.is_common, edit.rank)))
@@ -208,7 +212,7 @@ def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
 
 def list_shared_changes(edits: Sequence[Edit]) -> list[SharedChange]:
     """Return each distinct change of the edits once."""
-    return list(dict.fromkeys(shared for edit in edits for shared in edit.special))
+    return list(dict.fromkeys(shared for edit in edits for shared in edit.specific))
 
 
 def count_images(edits: Sequence[Edit]) -> Counter[str]:
@@ -216,7 +220,7 @@ def count_images(edits: Sequence[Edit]) -> Counter[str]:
     images = {shared: [*list_new_images(shared.change)] for shared in list_shared_changes(edits)}
     counts = Counter[str]()
     for edit in edits:
-        changes = (*edit.common, *edit.special)
+        changes = (*edit.common, *edit.specific)
         counts.update({image: len(edit.targets) for shared in changes for image in images[shared]})
     return counts
 
@@ -228,25 +232,25 @@ def is_blocked(row: TargetRollup) -> bool:
 
 def describe_edits(edits: Sequence[Edit]) -> str:
     """Return `Of 197 targets, 181 get the same edit, 13 get other edits, 3 have errors`."""
-    sizes = Counter[Group]()
+    sizes = Counter[TargetCategory]()
     for edit in edits:
         sizes[edit.group] += len(edit.targets)
-    changed = [len(edit.targets) for edit in edits if edit.group is Group.CHANGED]
+    changed = [len(edit.targets) for edit in edits if edit.group is TargetCategory.CHANGED]
     same = max(changed, default=0)
     verb_phrase = "get another one" if len(changed) == 2 else "get other edits"
     has_common = same > 1
     parts = (
         (same if has_common else 0, "gets the same edit", "get the same edit"),
         (
-            sizes[Group.CHANGED] - (same if has_common else 0),
+            sizes[TargetCategory.CHANGED] - (same if has_common else 0),
             "gets another one" if has_common else "changes",
             verb_phrase if has_common else "get an edit of their own",
         ),
-        (sizes[Group.UNCHANGED], "doesn't change", "don't change"),
-        (sizes[Group.ERRORED], "has an error", "have errors"),
-        (sizes[Group.UNKNOWN], "is unknown", "are unknown"),
-        (sizes[Group.UNSUPPORTED], "isn't supported", "aren't supported"),
-        (sizes[Group.COMPUTING], "is computing", "are computing"),
+        (sizes[TargetCategory.UNCHANGED], "doesn't change", "don't change"),
+        (sizes[TargetCategory.ERRORED], "has an error", "have errors"),
+        (sizes[TargetCategory.UNKNOWN], "is unknown", "are unknown"),
+        (sizes[TargetCategory.UNSUPPORTED], "isn't supported", "aren't supported"),
+        (sizes[TargetCategory.COMPUTING], "is computing", "are computing"),
     )
     described = [
         f"{size} {singular if size == 1 else plural}" for size, singular, plural in parts if size
@@ -260,7 +264,7 @@ def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[Share
     normalize = cache(remove_context)
     for row in targets:
         changes = []
-        for key, change in identify_changes(_list_changes(row), normalize):
+        for key, change in iter_keyed_changes(_list_changes(row), normalize):
             shared = by_key.get(key) or by_key.setdefault(key, SharedChange(key))
             shared.targets.append(row)
             shared.variants.append(change)
@@ -303,20 +307,20 @@ def _make_edit(
 ) -> Edit:
     """Return the edit that `rows` share, split into common, special and missing changes."""
     in_both = set() if changes is common else set(changes).intersection(common)
-    special = [shared for shared in changes if shared not in in_both]
+    specific = [shared for shared in changes if shared not in in_both]
     absent = [] if changes is common else [shared for shared in common if shared not in in_both]
     updates = {_identify_object(shared): shared for shared in absent}
-    for shared in special:
+    for shared in specific:
         if shared.change.action is Action.MODIFY and shared.change.kind:
             shared.baseline = shared.baseline or updates.get(_identify_object(shared))
-    touched = set(map(_identify_object, special))
+    touched = set(map(_identify_object, specific))
     missing = [shared for shared in absent if _identify_object(shared) not in touched]
     # Without a complete result, it's unknown whether a change is missing.
-    is_complete = classify_target(rows[0]) in (Group.CHANGED, Group.UNCHANGED)
+    is_complete = classify_target(rows[0]) in (TargetCategory.CHANGED, TargetCategory.UNCHANGED)
     return Edit(
         targets=tuple(rows),
         is_common=changes is common,
-        special=tuple(sorted(special, key=_rank_difference)),
+        specific=tuple(sorted(specific, key=_rank_difference)),
         common=tuple(sorted(filter(in_both.__contains__, changes), key=_rank_difference)),
         missing=tuple(sorted(missing, key=_rank_difference)) if is_complete else (),
     )
@@ -324,7 +328,7 @@ def _make_edit(
 
 def _rank_difference(shared: SharedChange) -> float:
     """Rank the part of a change that differs from its baseline. Lower is more dangerous."""
-    return rank_danger(shared.difference)
+    return rank_by_risk(shared.difference)
 
 
 def _identify_object(shared: SharedChange) -> Hashable:

@@ -11,7 +11,7 @@ from itertools import islice
 
 from foretell.domain.diff import split_hunks
 from foretell.domain.diff.outline import FieldChange, find_changed_fields
-from foretell.domain.result import KEPT, RECREATE, Action, Impact, ResourceChange
+from foretell.domain.result import KEPT_TAG, RECREATE_TAG_PREFIX, Action, Impact, ResourceChange
 
 _KINDS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(rf"(?:^|_)(?:{words})(?:_|$)"))
@@ -108,14 +108,14 @@ MINOR_RANK = RANKS[Impact.SCHEMA]
 """Reports fold changes from this rank on, and cut them first."""
 
 
-def classify_impact(change: ResourceChange) -> Impact:
+def get_impact(change: ResourceChange) -> Impact:
     """Return the impact of a change, even if it isn't assessed yet."""
     return change.impact or determine_impact(change)
 
 
-def rank_danger(change: ResourceChange) -> float:
+def rank_by_risk(change: ResourceChange) -> float:
     """Return the sort key of a change. Lower is more dangerous."""
-    return RANKS[classify_impact(change)] + (0.5 if change.action is Action.ADD else 0)
+    return RANKS[get_impact(change)] + (0.5 if change.action is Action.ADD else 0)
 
 
 def describe_change(change: ResourceChange) -> str:
@@ -124,7 +124,9 @@ def describe_change(change: ResourceChange) -> str:
     if change.summary:
         return f"{change.name}{hook}: {change.summary}"
     action = (
-        "no longer managed" if KEPT in change.tags else PAST_TENSE.get(change.action, "unchanged")
+        "no longer managed"
+        if KEPT_TAG in change.tags
+        else PAST_TENSE.get(change.action, "unchanged")
     )
     return f"{change.short_title}{hook} {action}"
 
@@ -132,7 +134,7 @@ def describe_change(change: ResourceChange) -> str:
 def is_destructive(change: ResourceChange) -> bool:
     """Return whether an object is deleted or replaced, and is neither kept nor regenerated."""
     is_removed = change.action in (Action.DELETE, Action.REPLACE)
-    return is_removed and KEPT not in change.tags and not change.is_regenerated
+    return is_removed and KEPT_TAG not in change.tags and not change.is_regenerated
 
 
 def assess_change(change: ResourceChange) -> ResourceChange:
@@ -167,11 +169,15 @@ def sort_hunks(change: ResourceChange) -> str:
 
 def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
     """Return the hunks of a change with their ranks, the most dangerous first."""
-    hunks, rank = split_hunks(change.diff)[1], rank_danger(change)
+    hunks, rank = split_hunks(change.diff)[1], rank_by_risk(change)
     if len(hunks) < 2 or rank >= MINOR_RANK:
         return [(rank, hunk) for hunk in hunks]
     kind_impact = _classify_kind(_to_snake_case(change.kind))
-    immutable = tuple(tag.removeprefix(RECREATE) for tag in change.tags if tag.startswith(RECREATE))
+    immutable = tuple(
+        tag.removeprefix(RECREATE_TAG_PREFIX)
+        for tag in change.tags
+        if tag.startswith(RECREATE_TAG_PREFIX)
+    )
 
     def rank_hunk(hunk: str) -> int:
         fields = list_changed_fields(hunk)
@@ -254,7 +260,7 @@ def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ())
 
 def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> Impact:
     """Return the most dangerous impact that the change's tags, kind and fields imply."""
-    if KEPT in change.tags or any(tag.startswith(RECREATE) for tag in change.tags):
+    if KEPT_TAG in change.tags or any(tag.startswith(RECREATE_TAG_PREFIX) for tag in change.tags):
         return Impact.RECREATION
     if change.kind == "Service" and "\n+  type: LoadBalancer\n" in change.diff:
         return Impact.ACCESS

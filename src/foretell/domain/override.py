@@ -19,7 +19,7 @@ class OverrideTerms:
     count: int = 1
 
 
-NOBODY = OverrideTerms()
+NOT_OVERRIDABLE = OverrideTerms()
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,22 +45,22 @@ class PlanOverride:
         return (policy, rule) == (self.policy, self.rule) and self.target_id in (None, target_id)
 
 
-def identify_person(token_name: str) -> str:
+def normalize_token_name(token_name: str) -> str:
     """Return a key that is equal for all tokens of one person."""
     return token_name.strip().casefold()
 
 
-def list_people(overrides: Iterable[Override]) -> tuple[str, ...]:
+def list_overriders(overrides: Iterable[Override]) -> tuple[str, ...]:
     """Return each person once, in the order of their first override.
 
     Tokens with the same name count as one person, so that nobody can be their own second reviewer.
     """
     names: dict[str, str] = {}
     for override in overrides:
-        names.setdefault(identify_person(override.by), override.by)
+        names.setdefault(normalize_token_name(override.by), override.by)
     return tuple(names.values())
 
 
 def is_overridden(terms: OverrideTerms, overrides: Iterable[Override]) -> bool:
     """Return whether enough people overrode the denial."""
-    return bool(terms.role) and len(list_people(overrides)) >= max(terms.count, 1)
+    return bool(terms.role) and len(list_overriders(overrides)) >= max(terms.count, 1)

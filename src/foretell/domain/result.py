@@ -55,11 +55,11 @@ class Impact(StrEnum):
     NONE = "none"
 
 
-KEPT = "kept"
+KEPT_TAG = "kept"
 """Tag of a delete that leaves the object in the cluster: counted under `kept`, not `delete`."""
-RECREATE = "recreate: "
+RECREATE_TAG_PREFIX = "recreate: "
 """Prefix of a tag with the name of a field that can't be updated in place."""
-HOOK = "hook: "
+HOOK_TAG_PREFIX = "hook: "
 """Prefix of a tag with a phase in which a hook runs."""
 KUSTOMIZE_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
 """The content hash that kustomize appends to the name of a generated ConfigMap or Secret."""
@@ -114,7 +114,11 @@ class ResourceChange:
     @property
     def hook_phases(self) -> str:
         """The phases of a hook, such as `pre-install, pre-upgrade`. Empty for other objects."""
-        return ", ".join(tag.removeprefix(HOOK) for tag in self.tags if tag.startswith(HOOK))
+        return ", ".join(
+            tag.removeprefix(HOOK_TAG_PREFIX)
+            for tag in self.tags
+            if tag.startswith(HOOK_TAG_PREFIX)
+        )
 
     @property
     def is_regenerated(self) -> bool:

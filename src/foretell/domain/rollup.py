@@ -38,7 +38,7 @@ def are_settled(statuses: Iterable[Status]) -> bool:
     return all(status is not Status.COMPUTING for status in statuses)
 
 
-def combine_changes(flags: Iterable[bool | None]) -> bool | None:
+def aggregate_has_changes(flags: Iterable[bool | None]) -> bool | None:
     """Return True if any flag is True, else None if any is None, else False."""
     seen = set(flags)
     if True in seen:
@@ -47,7 +47,7 @@ def combine_changes(flags: Iterable[bool | None]) -> bool | None:
 
 
 @dataclass(frozen=True, slots=True)
-class KindState(KindChanges):
+class ResultState(KindChanges):
     """One result without its texts, which are read one at a time."""
 
     id: ResultId
@@ -56,7 +56,7 @@ class KindState(KindChanges):
     has_changes: bool | None
 
     @classmethod
-    def of(cls, id: ResultId, result: KindResult) -> "KindState":
+    def from_result(cls, id: ResultId, result: KindResult) -> "ResultState":
         """Return the state of a completed result."""
         return cls(
             id=id,
@@ -68,12 +68,12 @@ class KindState(KindChanges):
             diff=result.diff,
             additions=result.additions,
             deletions=result.deletions,
-            resources=remove_texts(result.resources),
+            resources=strip_before_after(result.resources),
             suppressed=result.suppressed,
         )
 
 
-def remove_texts(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
+def strip_before_after(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
     """Return the changes without the texts before and after, which are read one kind at a time."""
     return tuple(replace(change, before="", after="") for change in changes)
 
@@ -91,7 +91,7 @@ class InvocationState:
     reason: str = ""
     message: str = ""
     phases: tuple[Phase, ...] = ()
-    results: tuple[KindState, ...] = ()
+    results: tuple[ResultState, ...] = ()
     verdicts: tuple[Verdict, ...] = ()
     seconds: float | None = field(default=None, compare=False)
 
@@ -142,7 +142,7 @@ class TargetRollup:
     message: str = ""
 
     @property
-    def results(self) -> tuple[KindState, ...]:
+    def results(self) -> tuple[ResultState, ...]:
         """Return the results of all agents."""
         return tuple(result for agent in self.agents for result in agent.invocation.results)
 
@@ -171,7 +171,7 @@ def aggregate_agent(invocation: InvocationState) -> AgentRollup:
     )
     if status is not Status.COMPLETED or not flags:
         flags.append(None)
-    return AgentRollup(invocation, status, combine_changes(flags))
+    return AgentRollup(invocation, status, aggregate_has_changes(flags))
 
 
 def aggregate_target(target: TargetState) -> TargetRollup:
@@ -184,7 +184,9 @@ def aggregate_target(target: TargetState) -> TargetRollup:
         agents=agents,
         status=status,
         settled=are_settled(agent.status for agent in agents),
-        has_changes=combine_changes(agent.has_changes for agent in agents) if agents else None,
+        has_changes=aggregate_has_changes(agent.has_changes for agent in agents)
+        if agents
+        else None,
         reason=worst_invocation.reason if worst_invocation else "",
         message=worst_invocation.message if worst_invocation else "",
     )

@@ -21,7 +21,7 @@ def read_secret_reference(value: Mapping[str, Any]) -> tuple[str, str] | None:
     return (kind, name) if kind in _REFERENCE_KINDS and isinstance(name, str) else None
 
 
-def refuse_references(fields: Mapping[str, Any]) -> None:
+def reject_secret_references(fields: Mapping[str, Any]) -> None:
     """Raise InvalidRequest if a field of a request contains a secret reference.
 
     Otherwise, any caller who can request a plan could print any secret with a chart.

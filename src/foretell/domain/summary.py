@@ -11,10 +11,10 @@ from itertools import groupby
 
 from foretell.domain.diff import remove_context, remove_header
 from foretell.domain.digest import digest
-from foretell.domain.override import list_people
+from foretell.domain.override import list_overriders
 from foretell.domain.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
-from foretell.domain.result import KEPT, Action, ResourceChange, Status
-from foretell.domain.rollup import KindState, TargetRollup
+from foretell.domain.result import KEPT_TAG, Action, ResourceChange, Status
+from foretell.domain.rollup import ResultState, TargetRollup
 from foretell.domain.target import is_target_list
 from foretell.domain.verdict import Verdict, VerdictStatus
 
@@ -23,7 +23,7 @@ SELECTOR_LIMIT = 4096
 _DIGEST_DIGITS = 32
 
 
-class Group(StrEnum):
+class TargetCategory(StrEnum):
     """The category in which the summary counts a target. Each target is in exactly one."""
 
     COMPUTING = "computing"
@@ -199,12 +199,12 @@ def summarize(targets: Sequence[TargetRollup]) -> Summary:
     results = [result for target in targets for result in target.results]
     return Summary(
         total=len(targets),
-        changed=groups[Group.CHANGED],
-        unchanged=groups[Group.UNCHANGED],
-        unknown=groups[Group.UNKNOWN],
-        errored=groups[Group.ERRORED],
-        unsupported=groups[Group.UNSUPPORTED],
-        computing=groups[Group.COMPUTING],
+        changed=groups[TargetCategory.CHANGED],
+        unchanged=groups[TargetCategory.UNCHANGED],
+        unknown=groups[TargetCategory.UNKNOWN],
+        errored=groups[TargetCategory.ERRORED],
+        unsupported=groups[TargetCategory.UNSUPPORTED],
+        computing=groups[TargetCategory.COMPUTING],
         resource_changes=count_changes(change for target in targets for change in target.resources),
         line_changes=LineCounts(
             sum(result.additions for result in results),
@@ -219,16 +219,16 @@ def summarize(targets: Sequence[TargetRollup]) -> Summary:
     )
 
 
-def classify_target(target: TargetRollup) -> Group:
+def classify_target(target: TargetRollup) -> TargetCategory:
     """Return the group of a target: computing until it's settled, then the worst that applies."""
     if not target.settled:
-        return Group.COMPUTING
+        return TargetCategory.COMPUTING
     if target.status is Status.ERRORED:
-        return Group.ERRORED
+        return TargetCategory.ERRORED
     if target.has_changes is not None:
-        return Group.CHANGED if target.has_changes else Group.UNCHANGED
+        return TargetCategory.CHANGED if target.has_changes else TargetCategory.UNCHANGED
     unknown = {agent.status for agent in target.agents if agent.has_changes is None}
-    return Group.UNSUPPORTED if unknown == {Status.UNSUPPORTED} else Group.UNKNOWN
+    return TargetCategory.UNSUPPORTED if unknown == {Status.UNSUPPORTED} else TargetCategory.UNKNOWN
 
 
 def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
@@ -236,7 +236,9 @@ def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
     total = ResourceCounts()
     for change in changes:
         total += (
-            _COUNTS_BY_ACTION[change.action] if KEPT not in change.tags else ResourceCounts(kept=1)
+            _COUNTS_BY_ACTION[change.action]
+            if KEPT_TAG not in change.tags
+            else ResourceCounts(kept=1)
         )
     return total
 
@@ -253,7 +255,7 @@ _COUNTS_BY_ACTION = {
 def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
     """Count the same change on several targets once, because it's reviewed once."""
     normalize = cache(remove_context)
-    changes = dict(pair for row in targets for pair in identify_changes(row.resources, normalize))
+    changes = dict(pair for row in targets for pair in iter_keyed_changes(row.resources, normalize))
     return count_changes(changes.values())
 
 
@@ -261,7 +263,7 @@ ChangeKey = tuple[str, str, Action, tuple[str, ...], str, int]
 """Kind, name, action, tags and changed lines, and a number if a target has the change twice."""
 
 
-def identify_changes(
+def iter_keyed_changes(
     changes: Iterable[ResourceChange], normalize: Callable[[str], str]
 ) -> Iterator[tuple[ChangeKey, ResourceChange]]:
     """Yield each change of a target with a key that the same change has on every target.
@@ -347,7 +349,7 @@ def choose_conclusion(
     return Conclusion.SUCCESS if proven else Conclusion.NEUTRAL
 
 
-def is_noteworthy(
+def needs_comment(
     status: PlanStatus,
     reason: PlanReason | None,
     summary: Summary | None,
@@ -403,20 +405,20 @@ def choose_exit_code(
 def describe_changes(target: TargetRollup) -> str:
     """Return the text of the Changes column, such as `1 added, 2 modified` or `No changes`."""
     group = classify_target(target)
-    if group is Group.CHANGED:
+    if group is TargetCategory.CHANGED:
         return describe_counts(count_changes(target.resources)) or "Changed"
     suppressed = sum(result.suppressed for result in target.results)
-    if suppressed and group is Group.UNCHANGED:
+    if suppressed and group is TargetCategory.UNCHANGED:
         return f"{_GROUP_LABELS[group]} ({suppressed} suppressed)"
     return _GROUP_LABELS[group]
 
 
 _GROUP_LABELS = {
-    Group.COMPUTING: "Computing",
-    Group.ERRORED: "Error",
-    Group.UNKNOWN: "Unknown",
-    Group.UNSUPPORTED: "Not supported",
-    Group.UNCHANGED: "No changes",
+    TargetCategory.COMPUTING: "Computing",
+    TargetCategory.ERRORED: "Error",
+    TargetCategory.UNKNOWN: "Unknown",
+    TargetCategory.UNSUPPORTED: "Not supported",
+    TargetCategory.UNCHANGED: "No changes",
 }
 
 
@@ -436,7 +438,7 @@ def describe_counts(counts: ResourceCounts) -> str:
     return ", ".join(f"{number} {word}" for number, word in parts if number)
 
 
-def write_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> str:
+def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> str:
     """Return `2 of 4 targets affected (1 resource modified), 1 errored`."""
     if not summary.total:
         return "no target selected"
@@ -467,7 +469,7 @@ def _describe_resource_counts(counts: ResourceCounts) -> str:
     return f"{number} {'resource' if number == '1' else 'resources'} {verbs}" if verbs else ""
 
 
-def annotate_denial(verdict: Verdict) -> str:
+def format_denial_note(verdict: Verdict) -> str:
     """Return the note for a denial: `advisory`, a description of its overrides, or ""."""
     if not verdict.mandatory:
         return "advisory"
@@ -479,18 +481,18 @@ def describe_overrides(verdict: Verdict) -> str:
     reasons = "; ".join(f"{override.by}: {override.reason}" for override in verdict.overrides)
     if verdict.overridden_by or not verdict.overrides:
         return f"overridden by {reasons}"
-    number = len(list_people(verdict.overrides))
+    number = len(list_overriders(verdict.overrides))
     return f"override by {number} of {verdict.terms.count}, still in force: {reasons}"
 
 
-def name_target(row: TargetRollup) -> str:
+def format_target_name(row: TargetRollup) -> str:
     """Return the name of a target in reports, such as `production / us-east-1`, not escaped."""
     return f"{row.target.environment_name} / {row.target.resource_name}"
 
 
-def name_targets(targets: Sequence[TargetRollup]) -> list[str]:
+def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
     """Return the name of each target. Equal names get the identifier of the resource."""
-    names = [name_target(row) for row in targets]
+    names = [format_target_name(row) for row in targets]
     count = Counter(names)
     return [
         f"{name} ({row.target.resource_identifier})" if count[name] > 1 else name
@@ -501,9 +503,9 @@ def name_targets(targets: Sequence[TargetRollup]) -> list[str]:
 # Pushes to a pull request
 
 
-def digest_plan(commit: str, targets: Sequence[TargetRollup]) -> PlannedCommit:
+def compute_target_digests(commit: str, targets: Sequence[TargetRollup]) -> PlannedCommit:
     """Digest each target of a completed plan. Equal digests mean that a reviewer sees no change."""
-    names = name_targets(targets)
+    names = format_target_names(targets)
     return PlannedCommit(
         commit.lower(),
         {name: _digest_target(row, commit) for name, row in zip(names, targets, strict=True)},
@@ -557,7 +559,7 @@ def _digest_target(row: TargetRollup, commit: str) -> str:
     return value.partition(":")[2][:_DIGEST_DIGITS]
 
 
-def _make_result_key(result: KindState) -> tuple[object, ...]:
+def _make_result_key(result: ResultState) -> tuple[object, ...]:
     """Return the parts of a result that tell whether it changed between two plans."""
     # The hash may be keyed, so it can differ for equal content. Prefer the diff.
     content = result.diff if result.diff is not None else result.content_hash

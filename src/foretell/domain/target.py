@@ -12,10 +12,10 @@ from typing import Any, TypeVar
 from foretell.domain.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
 from foretell.domain.plan import PlanRequest
 
-Matches = Callable[[str, Mapping[str, Any]], bool]
+SelectorMatcher = Callable[[str, Mapping[str, Any]], bool]
 """A function of a selector and its variables (`deployment`, `environment`, …). "" matches all."""
 T = TypeVar("T")
-Selection = Callable[[Deployment, Inventory, PlanRequest, Matches], T]
+Selection = Callable[[Deployment, Inventory, PlanRequest, SelectorMatcher], T]
 """A function that evaluates the selectors of a request."""
 PART_OF = "foretell/part-of"
 """The key of a resource's metadata that makes it a part of the resource with that identifier."""
@@ -61,7 +61,7 @@ def select_targets(
     environments: Iterable[Environment],
     resources: Sequence[Resource],
     request: PlanRequest,
-    matches: Matches,
+    matches: SelectorMatcher,
 ) -> tuple[Target, ...]:
     """Return all targets of the request, sorted by environment name and resource identifier."""
     description = deployment.describe()
@@ -88,14 +88,14 @@ def select_targets(
 
 
 def select_from_inventory(
-    deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: Matches
+    deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: SelectorMatcher
 ) -> tuple[Target, ...]:
     """Return the targets of the request among all environments and resources."""
     return select_targets(deployment, inventory.environments, inventory.resources, request, matches)
 
 
 def explain_no_targets(
-    deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: Matches
+    deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: SelectorMatcher
 ) -> str:
     """Explain why a plan has no targets: name the first selector that excludes all of them."""
     unscoped = PlanRequest(request.tag)
@@ -124,7 +124,7 @@ def _is_selected(
     environment: Environment,
     resource: Resource,
     request: PlanRequest,
-    matches: Matches,
+    matches: SelectorMatcher,
 ) -> bool:
     """Return whether both the environment's and the request's selector match the resource."""
     scope = {
@@ -138,7 +138,7 @@ def _is_selected(
 
 
 def select_agents(
-    deployment: Deployment, target: Target, agents: Iterable[AgentSpec], matches: Matches
+    deployment: Deployment, target: Target, agents: Iterable[AgentSpec], matches: SelectorMatcher
 ) -> tuple[AgentSpec, ...]:
     """Return the agents that plan this target, sorted by name. There may be none."""
     scope = {

@@ -12,11 +12,17 @@ from typing import Any
 from foretell.domain.context import DispatchContext, Side
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import Policy
-from foretell.domain.override import NOBODY, Override, OverrideTerms, is_overridden, list_people
+from foretell.domain.override import (
+    NOT_OVERRIDABLE,
+    Override,
+    OverrideTerms,
+    is_overridden,
+    list_overriders,
+)
 from foretell.domain.plan import JsonObject
-from foretell.domain.target import Matches
+from foretell.domain.target import SelectorMatcher
 
-RESERVED = frozenset(
+RESERVED_INPUT_KEYS = frozenset(
     {
         "agent_type",
         "deployment",
@@ -49,7 +55,7 @@ class Rule:
     rego: str
     description: str = ""
     mandatory: bool = True
-    terms: OverrideTerms = NOBODY
+    terms: OverrideTerms = NOT_OVERRIDABLE
     error: str = ""
 
 
@@ -75,7 +81,7 @@ class Verdict:
     denials: tuple[Denial, ...] = ()
     warnings: tuple[str, ...] = ()
     message: str = ""
-    terms: OverrideTerms = NOBODY
+    terms: OverrideTerms = NOT_OVERRIDABLE
     overrides: tuple[Override, ...] = ()
 
     @property
@@ -83,7 +89,7 @@ class Verdict:
         """The people who overrode this denial, each once; empty while there are too few."""
         if self.status is not VerdictStatus.DENIED or not is_overridden(self.terms, self.overrides):
             return ()
-        return list_people(self.overrides)
+        return list_overriders(self.overrides)
 
     @property
     def blocks(self) -> bool:
@@ -105,7 +111,7 @@ def make_selector_scope(context: DispatchContext) -> dict[str, Any]:
 
 
 def find_rules(
-    policies: Iterable[Policy], scope: Mapping[str, Any], matches: Matches
+    policies: Iterable[Policy], scope: Mapping[str, Any], matches: SelectorMatcher
 ) -> tuple[Rule, ...]:
     """Return the rules whose policy selects this scope, sorted by policy and rule name.
 
@@ -117,7 +123,7 @@ def find_rules(
 
 
 def _find_policy_rules(
-    policy: Policy, scope: Mapping[str, Any], matches: Matches
+    policy: Policy, scope: Mapping[str, Any], matches: SelectorMatcher
 ) -> tuple[Rule, ...]:
     try:
         return list_rules(policy) if matches(policy.selector, scope) else ()

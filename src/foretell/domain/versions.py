@@ -16,29 +16,29 @@ _VERSION_FIELD = re.compile(
 _CHANGED_LINES = re.compile(r"(?:\n[-+].*)+")
 
 
-class VersionSwap(NamedTuple):
+class VersionBump(NamedTuple):
     """An old version and the one that replaces it."""
 
     old: str
     new: str
 
 
-class FoldedDiff(NamedTuple):
+class CollapsedDiff(NamedTuple):
     """A diff without the hunks that only swap versions.
 
-    `folded_lines` counts the lines of the removed hunks, `shown_lines` those of such hunks that
-    stay. If `has_only_swaps`, nothing else changes, and `diff` has the images or the first hunk.
+    `collapsed_lines` counts the lines of the removed hunks, `shown_lines` those of such hunks that
+    stay. If `has_only_bumps`, nothing else changes, and `diff` has the images or the first hunk.
     """
 
     diff: str
-    folded_lines: Counter[VersionSwap]
-    shown_lines: Counter[VersionSwap]
-    has_only_swaps: bool
+    collapsed_lines: Counter[VersionBump]
+    shown_lines: Counter[VersionBump]
+    has_only_bumps: bool
 
 
-def find_version_swaps(diffs: Iterable[str]) -> frozenset[VersionSwap]:
+def find_version_bumps(diffs: Iterable[str]) -> frozenset[VersionBump]:
     """Return the versions that change in images, chart labels and version labels."""
-    swaps: set[VersionSwap | None] = set()
+    swaps: set[VersionBump | None] = set()
     for diff in diffs:
         fields = _VERSION_FIELD.findall(diff)
         old, new = ([value for sign, value in fields if sign == side] for side in "-+")
@@ -46,23 +46,23 @@ def find_version_swaps(diffs: Iterable[str]) -> frozenset[VersionSwap]:
     return frozenset(filter(None, swaps))
 
 
-def fold_versions(diff: str, swaps: Set[VersionSwap]) -> FoldedDiff:
+def collapse_version_bumps(diff: str, swaps: Set[VersionBump]) -> CollapsedDiff:
     """Remove and count the hunks that only swap versions. Images and selectors stay visible."""
     header, hunks = split_hunks(diff) if swaps else (diff, [])
     counts = [_count_swaps(hunk, swaps) for hunk in hunks]
     unfolded = [
         index for index, hunk in enumerate(hunks) if not counts[index] or _changes_image(hunk)
     ] or range(len(hunks[:1]))
-    shown_lines = sum((counts[index] for index in unfolded), Counter[VersionSwap]())
-    return FoldedDiff(
+    shown_lines = sum((counts[index] for index in unfolded), Counter[VersionBump]())
+    return CollapsedDiff(
         header + "".join(hunks[index] for index in unfolded),
-        sum(counts, Counter[VersionSwap]()) - shown_lines,
+        sum(counts, Counter[VersionBump]()) - shown_lines,
         shown_lines,
-        has_only_swaps=bool(counts) and all(counts),
+        has_only_bumps=bool(counts) and all(counts),
     )
 
 
-def describe_swaps(lines: Mapping[VersionSwap, int]) -> Iterator[str]:
+def describe_version_bumps(lines: Mapping[VersionBump, int]) -> Iterator[str]:
     """Yield `39 more lines only swap 2.30.4 for 2.31.0.`, or nothing if there are no lines."""
     if count := sum(lines.values()):
         verb = "line only swaps" if count == 1 else "lines only swap"
@@ -73,9 +73,9 @@ def _changes_image(hunk: str) -> bool:
     return any(line.startswith("+") and "image: " in line for line in hunk.split("\n"))
 
 
-def _count_swaps(hunk: str, swaps: Set[VersionSwap]) -> Counter[VersionSwap]:
+def _count_swaps(hunk: str, swaps: Set[VersionBump]) -> Counter[VersionBump]:
     """Count the lines of each swap. The result is empty if the hunk changes anything else."""
-    counts = Counter[VersionSwap]()
+    counts = Counter[VersionBump]()
     for block in _CHANGED_LINES.finditer(hunk):
         lines = block[0].split("\n")
         old, new = ([line[1:] for line in lines if line.startswith(sign)] for sign in "-+")
@@ -94,10 +94,10 @@ def _changes_selector(hunk: str) -> bool:
     )
 
 
-def _read_swap(old_line: str, new_line: str) -> VersionSwap | None:
+def _read_swap(old_line: str, new_line: str) -> VersionBump | None:
     """Return the version swap between two lines, or None if it isn't their only difference."""
     old, new = _VERSION.split(old_line), _VERSION.split(new_line)
     if old[::2] != new[::2]:
         return None
-    swaps = {swap for swap in map(VersionSwap, old[1::2], new[1::2]) if swap.old != swap.new}
+    swaps = {swap for swap in map(VersionBump, old[1::2], new[1::2]) if swap.old != swap.new}
     return swaps.pop() if len(swaps) == 1 else None

@@ -11,8 +11,8 @@ import structlog
 from foretell.domain.context import (
     AgentRef,
     DispatchContext,
-    Scope,
     Side,
+    SideBuilder,
     Version,
     make_version,
 )
@@ -32,7 +32,7 @@ from foretell.domain.result import Status
 from foretell.domain.target import (
     PART_OF,
     AgentPair,
-    Matches,
+    SelectorMatcher,
     Target,
     pair_agents,
     select_agents,
@@ -108,7 +108,7 @@ def _check_size(request: PlanRequest, invocations: int) -> None:
 
 
 def build_targets(
-    plan: Plan, basis: PlanBasis, agents: Agents, matches: Matches, ids: Ids
+    plan: Plan, basis: PlanBasis, agents: Agents, matches: SelectorMatcher, ids: Ids
 ) -> tuple[PlannedTarget, ...]:
     """Return the plan's targets with the frozen context of each invocation.
 
@@ -123,7 +123,7 @@ def build_targets(
 class _Revision:
     """A deployment and its inventory at one revision."""
 
-    scope: Scope
+    scope: SideBuilder
     inventory: Inventory
 
     def select_targets(self, request: PlanRequest) -> Mapping[tuple[str, str], Target]:
@@ -148,13 +148,15 @@ class _TargetBuilder:
     """
 
     def __init__(
-        self, plan: Plan, basis: PlanBasis, agents: Agents, matches: Matches, ids: Ids
+        self, plan: Plan, basis: PlanBasis, agents: Agents, matches: SelectorMatcher, ids: Ids
     ) -> None:
         self._plan = plan
         self._basis = basis
         self._agents = agents
         self._ids = ids
-        self._head = _Revision(Scope(basis.deployment, matches, basis.source), basis.inventory)
+        self._head = _Revision(
+            SideBuilder(basis.deployment, matches, basis.source), basis.inventory
+        )
         self._base = _find_base_revision(basis, matches)
 
     def build(self, selected: Sequence[Target]) -> tuple[PlannedTarget, ...]:
@@ -352,11 +354,11 @@ def _narrow_target(parent: PlannedTarget, target: Target, parts: tuple[str, ...]
     return replace(parent, target=target, invocations=tuple(invocations))
 
 
-def _find_base_revision(basis: PlanBasis, matches: Matches) -> _Revision | None:
+def _find_base_revision(basis: PlanBasis, matches: SelectorMatcher) -> _Revision | None:
     """Return the revision to compare with, None if there is none or it lacks the deployment."""
     if basis.base is None:
         return None
     for deployment in basis.base.deployments:
         if deployment.slug == basis.deployment.slug:
-            return _Revision(Scope(deployment, matches, basis.base_source), basis.base)
+            return _Revision(SideBuilder(deployment, matches, basis.base_source), basis.base)
     return None

@@ -15,7 +15,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import AgentSpec, Policy
 from foretell.domain.plan import InvocationId, Plan, PlanId, PlanReason, PlanRequest, ResultId
 from foretell.domain.result import Done, Invocation, KindResult
-from foretell.domain.rollup import InvocationState, KindState, TargetState, aggregate_targets
+from foretell.domain.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport, make_report
 from foretell.domain.verdict import Verdict, make_errored_verdicts
 from foretell.engine.fan_out import build_targets
@@ -226,7 +226,7 @@ class _Run:
         for index, result in enumerate(answer.results):
             id = ResultId(self._runner.ids.new() if index else invocation.id)
             self.results[id] = result
-            kinds.append(KindState.of(id, result))
+            kinds.append(ResultState.from_result(id, result))
         return replace(state, phases=answer.phases, results=tuple(kinds), verdicts=verdicts)
 
     async def _evaluate_rules(self, invocation: Invocation) -> tuple[Verdict, ...]:

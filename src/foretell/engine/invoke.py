@@ -9,7 +9,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.plan import InvocationId, PlanReason, PlanStatus
 from foretell.domain.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
-from foretell.domain.verdict import RESERVED
+from foretell.domain.verdict import RESERVED_INPUT_KEYS
 from foretell.engine.plan_secrets import derive_plan_key, replace_secrets
 from foretell.ports import Agent, Agents, Clock, Job, Settled, Step, Store
 
@@ -165,7 +165,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Ans
         case Unsupported():
             return Settled(Status.UNSUPPORTED, "", outcome.message)
         case Done():
-            if problem := find_kind_problem(outcome.results, RESERVED):
+            if problem := find_kind_problem(outcome.results, RESERVED_INPUT_KEYS):
                 return Settled(Status.ERRORED, "rejected", problem)
             return outcome
         case _:  # a plug-in's author may not use a type checker

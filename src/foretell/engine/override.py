@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from foretell.domain.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem
-from foretell.domain.override import Override, PlanOverride, list_people
+from foretell.domain.override import Override, PlanOverride, list_overriders
 from foretell.domain.plan import Plan, PlanId, PlanStatus, TargetId
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import PlanReport
@@ -200,11 +200,11 @@ def _summarize_override(
         if _TargetVerdict(row, verdict).can_be_overridden
     ]
     least_overridden = max(
-        verdicts, key=lambda verdict: verdict.terms.count - len(list_people(verdict.overrides))
+        verdicts, key=lambda verdict: verdict.terms.count - len(list_overriders(verdict.overrides))
     )
     return Overridden(
         record=record,
-        given=len(list_people(least_overridden.overrides)),
+        given=len(list_overriders(least_overridden.overrides)),
         needed=least_overridden.terms.count,
         blocks=any(verdict.blocks for verdict in verdicts),
     )

@@ -11,7 +11,7 @@ from foretell.domain.digest import derive_key
 from foretell.domain.errors import Conflict
 from foretell.domain.plan import Plan, PlanId, PlanStatus
 from foretell.domain.result import Done
-from foretell.domain.rollup import KindState, TargetState, aggregate_targets
+from foretell.domain.rollup import ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import Denial, Verdict
 from foretell.formats.secrets.across_targets import PlanSecrets
@@ -105,7 +105,7 @@ def _withhold_target(target: TargetState, write_note: Callable[[str], str]) -> T
     return replace(target, invocations=tuple(invocations))
 
 
-def _withhold_result(result: KindState, write_note: Callable[[str], str]) -> KindState:
+def _withhold_result(result: ResultState, write_note: Callable[[str], str]) -> ResultState:
     """Return the result with notes in place of its diffs, and random-looking names masked."""
     changes = tuple(
         replace(

@@ -9,7 +9,7 @@ from typing import Any
 
 import structlog
 
-from foretell.domain.context import Scope, Side, Version, merge_config
+from foretell.domain.context import Side, SideBuilder, Version, merge_config
 from foretell.domain.errors import AgentRejected, InvalidRequest, Problem
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory
 from foretell.domain.plan import (
@@ -18,12 +18,12 @@ from foretell.domain.plan import (
     WebhookContext,
     WorkspaceId,
 )
-from foretell.domain.target import Matches, Target, select_agents, select_targets
+from foretell.domain.target import SelectorMatcher, Target, select_agents, select_targets
 from foretell.formats.pull_request.repository import (
     OWNER_LABEL,
     REPO_LABEL,
     Repository,
-    find_templated_addresses,
+    find_url_templates,
     make_repository,
     refers_to,
 )
@@ -128,7 +128,10 @@ class RepositoryDeployments:
 
 
 def find_referring_deployments(
-    inventory: Inventory, candidate_ids: Container[str], repository: Repository, matches: Matches
+    inventory: Inventory,
+    candidate_ids: Container[str],
+    repository: Repository,
+    matches: SelectorMatcher,
 ) -> Iterator[Deployment]:
     """Yield the deployments of an inventory that refer to the repository without templates.
 
@@ -174,7 +177,10 @@ def _merge_shared_config(agent: AgentSpec, deployment: Deployment) -> dict[str, 
 
 
 def _uses_any_agent(
-    deployment: Deployment, agents: Sequence[AgentSpec], inventory: Inventory, matches: Matches
+    deployment: Deployment,
+    agents: Sequence[AgentSpec],
+    inventory: Inventory,
+    matches: SelectorMatcher,
 ) -> bool:
     """Return whether one of the agents plans the deployment or one of its targets."""
     try:
@@ -184,13 +190,16 @@ def _uses_any_agent(
         return _has_plannable_target(deployment, agents, inventory, matches)
 
 
-def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: Matches) -> bool:
+def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: SelectorMatcher) -> bool:
     scope = {"deployment": deployment.describe(), "jobAgent": agent.describe()}
     return matches(deployment.job_agent_selector, scope)
 
 
 def _has_plannable_target(
-    deployment: Deployment, agents: Sequence[AgentSpec], inventory: Inventory, matches: Matches
+    deployment: Deployment,
+    agents: Sequence[AgentSpec],
+    inventory: Inventory,
+    matches: SelectorMatcher,
 ) -> bool:
     environments, resources = inventory.environments, inventory.resources
     try:
@@ -214,7 +223,7 @@ class _TemplatedAddresses:
     templates: Templates | None
     inventory: Inventory
     candidate_ids: Container[str]
-    matches: Matches
+    matches: SelectorMatcher
 
     async def refers_to(self, deployment: Deployment, repository: Repository) -> bool:
         """Return whether a URL of one of the deployment's targets renders to the repository.
@@ -227,7 +236,7 @@ class _TemplatedAddresses:
         agents = [
             agent
             for agent in self.inventory.agents
-            if find_templated_addresses(merge_config(agent.config, deployment_config))
+            if find_url_templates(merge_config(agent.config, deployment_config))
         ]
         try:
             for side in self._build_sides(deployment, agents):
@@ -240,7 +249,7 @@ class _TemplatedAddresses:
     async def _template_refers_to(
         self, templates: Templates, side: Side, repository: Repository
     ) -> bool:
-        for address in find_templated_addresses(side.agent_config):
+        for address in find_url_templates(side.agent_config):
             try:
                 if refers_to(
                     await templates.render(address, side.build_template_variables()), repository
@@ -254,7 +263,7 @@ class _TemplatedAddresses:
         """Yield the agent's input for each target and agent that may refer to the repository."""
         if not agents:
             return
-        scope = Scope(deployment, self.matches)
+        scope = SideBuilder(deployment, self.matches)
         environments, resources = self.inventory.environments, self.inventory.resources
         for target in select_targets(
             deployment, environments, resources, _ANY_TARGET, self.matches

@@ -3,7 +3,7 @@
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory
 from foretell.domain.plan import JsonObject, PlanRequest
-from foretell.domain.target import Matches, select_agents, select_from_inventory
+from foretell.domain.target import SelectorMatcher, select_agents, select_from_inventory
 from foretell.ports import Agents
 
 
@@ -39,7 +39,7 @@ def _explain_refusal(key: str, is_supported: bool, spec: AgentSpec) -> str:
 
 
 def find_agents(
-    deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: Matches
+    deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: SelectorMatcher
 ) -> list[AgentSpec]:
     """Return every job agent that plans a target of the request, sorted by name.
 

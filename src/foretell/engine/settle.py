@@ -13,7 +13,7 @@ from foretell.domain.summary import (
     PlanReport,
     PushChanges,
     compare_commits,
-    digest_plan,
+    compute_target_digests,
     update_commit_history,
 )
 from foretell.engine.plan_secrets import derive_plan_key, mask_saved_results
@@ -67,7 +67,7 @@ async def _compare_with_previous_commit(
     key = make_supersede_key(plan.deployment_id, plan.request)
     if key is None or plan.request.github is None:
         return None
-    commit = digest_plan(plan.request.github.sha, report.targets)
+    commit = compute_target_digests(plan.request.github.sha, report.targets)
     commits = update_commit_history(await tx.list_planned_commits(key), commit)
     await tx.save_planned_commits(key, plan.deployment_id, commits)
     return compare_commits(commits)

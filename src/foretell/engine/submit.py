@@ -23,7 +23,7 @@ from foretell.domain.plan import (
     WorkspaceId,
     make_supersede_key,
 )
-from foretell.domain.secret_reference import refuse_references
+from foretell.domain.secret_reference import reject_secret_references
 from foretell.engine.progress import make_first_report_job
 from foretell.ports import Clock, Ids, Job, PlanLimits, Selectors, Step, Store, Tx
 
@@ -59,7 +59,7 @@ async def submit(
     """
     request = submission.request
     await _check_selectors(selectors, request)
-    refuse_references({"jobAgentConfig": request.job_agent_config, "config": request.config})
+    reject_secret_references({"jobAgentConfig": request.job_agent_config, "config": request.config})
     plan = make_plan(submission, PlanId(ids.new()), clock.now(), limits)
     unknown: OutcomeUnknown | None = None
     for attempt in range(_ATTEMPTS):

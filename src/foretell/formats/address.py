@@ -13,8 +13,8 @@ from urllib.parse import unquote
 
 from foretell.domain.errors import InvalidRequest
 
-WEB: Final = frozenset({"http", "https"})
-PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 9418}
+HTTP_SCHEMES: Final = frozenset({"http", "https"})
+DEFAULT_PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 9418}
 """The supported schemes and their default ports. A `file://` URL is parsed as a path."""
 _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{0,20}")
 _TRANSPORT: Final = re.compile(r"[\w+.-]{1,100}::")
@@ -56,7 +56,9 @@ class Url:
     def server(self) -> str:
         """Return the host, and the port if it isn't the default."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        return host if self.port in (None, PORTS.get(self.scheme)) else f"{host}:{self.port}"
+        return (
+            host if self.port in (None, DEFAULT_PORTS.get(self.scheme)) else f"{host}:{self.port}"
+        )
 
     @property
     def repository(self) -> str:
@@ -90,12 +92,12 @@ def parse_url(text: str) -> Url:
     """Return an http(s) address. Raises InvalidRequest."""
     with suppress(InvalidRequest):
         address = parse_address(text)
-        if isinstance(address, Url) and address.scheme in WEB:
+        if isinstance(address, Url) and address.scheme in HTTP_SCHEMES:
             return address
     raise InvalidRequest(_EXPECTED_URL)
 
 
-def parse_server(text: str) -> Url:
+def parse_base_url(text: str) -> Url:
     """Parse the base URL of an API. Reject a user or a query, and strip trailing slashes."""
     url = parse_url(text)
     if url.user or url.password or "?" in url.path or "#" in url.path:
@@ -111,7 +113,7 @@ def _parse_url(scheme: str, remainder: str) -> Address:
             raise InvalidRequest(_EXPECTED)
         return Path(path)
     scheme = scheme.removeprefix("git+")
-    if scheme not in PORTS:
+    if scheme not in DEFAULT_PORTS:
         raise InvalidRequest(_EXPECTED)
     server, slash, path = remainder.partition("/")
     return _make_url(scheme, server, slash + path)
@@ -138,7 +140,7 @@ def _make_url(scheme: str, server: str, path: str) -> Url:
         or _INVALID_IN_PATH.search(user + password)
         or set(userinfo) & set("\\?#")
         or not 0 < int(match["port"] or 1) < 65_536
-        or (scheme not in WEB and not re.fullmatch(r"(?:\w[\w.-]*)?", user, re.ASCII))
+        or (scheme not in HTTP_SCHEMES and not re.fullmatch(r"(?:\w[\w.-]*)?", user, re.ASCII))
     ):
         raise InvalidRequest(_EXPECTED)
     return Url(

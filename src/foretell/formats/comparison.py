@@ -17,7 +17,7 @@ from foretell.domain.plan import (
 from foretell.domain.result import Kind, ResourceChange, Status
 from foretell.domain.rollup import (
     InvocationState,
-    KindState,
+    ResultState,
     TargetRollup,
     TargetState,
     aggregate_target,
@@ -26,7 +26,7 @@ from foretell.domain.summary import Summary, describe_changes, summarize
 from foretell.formats.diff_groups import DiffGroup, group_diffs
 from foretell.formats.document import make_change_document
 from foretell.formats.kubernetes import Comparison
-from foretell.formats.report import NamedChange, format_count, list_table_rows
+from foretell.formats.report import ChangeRow, format_count, list_table_rows
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ class TargetReport:
         suffix = f" (+{lines.additions} -{lines.deletions} lines)" if self.summary.changed else ""
         return describe_changes(self.target) + suffix
 
-    def list_rows(self) -> list[NamedChange]:
+    def list_rows(self) -> list[ChangeRow]:
         """Return the rows for `CHANGE_COLUMNS`."""
         return list_table_rows(self.target.resources)
 
@@ -117,7 +117,7 @@ def list_object_diffs(changes: tuple[ResourceChange, ...]) -> list[DiffGroup]:
 
 def _make_target(comparison: Comparison) -> TargetRollup:
     """Wrap a comparison in an unnamed target, so that the code for plan reports can show it."""
-    kind = KindState(
+    kind = ResultState(
         id=ResultId(""),
         kind=Kind("manifest"),
         status=Status.COMPLETED,

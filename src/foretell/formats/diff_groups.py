@@ -12,15 +12,20 @@ from foretell.domain.impact import (
     DENIAL_RANK,
     MINOR_RANK,
     PAST_TENSE,
-    classify_impact,
     describe_outliers,
+    get_impact,
     list_changed_fields,
-    rank_danger,
+    rank_by_risk,
     rank_hunks,
 )
-from foretell.domain.result import KEPT, Action, Impact, ResourceChange
-from foretell.domain.summary import Group, name_target
-from foretell.domain.versions import FoldedDiff, describe_swaps, find_version_swaps, fold_versions
+from foretell.domain.result import KEPT_TAG, Action, Impact, ResourceChange
+from foretell.domain.summary import TargetCategory, format_target_name
+from foretell.domain.versions import (
+    CollapsedDiff,
+    collapse_version_bumps,
+    describe_version_bumps,
+    find_version_bumps,
+)
 from foretell.formats.report import format_count
 
 _SIMILAR_DIFFS = 3
@@ -59,7 +64,7 @@ class _Entry:
 
     shared: SharedChange
     change: ResourceChange
-    folded: FoldedDiff
+    folded: CollapsedDiff
     target_names: tuple[str, ...]
     rank: float
 
@@ -83,7 +88,7 @@ def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
         api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
     groups: list[list[_Entry]] = []
     for entries in sorted(similar.values(), key=_rank_group):
-        has_only_labels = classify_impact(entries[0].change) is Impact.METADATA
+        has_only_labels = get_impact(entries[0].change) is Impact.METADATA
         is_merged = has_only_labels or len(entries) > _SIMILAR_DIFFS
         groups += [entries] if is_merged else [[entry] for entry in entries]
     ambiguous = {title for title, versions in api_versions.items() if len(versions) > 1}
@@ -107,19 +112,19 @@ def _rank_group(entries: Sequence[_Entry]) -> tuple[float, bool]:
 def _list_entries(edits: Sequence[Edit]) -> Iterator[_Entry]:
     """Yield each distinct change with its danger rank, and repeated version bumps collapsed."""
     changes = [shared for shared in list_shared_changes(edits) if shared.change.diff]
-    version_changes = find_version_swaps(shared.change.diff for shared in changes)
+    version_changes = find_version_bumps(shared.change.diff for shared in changes)
     has_many_targets = sum(len(edit.targets) for edit in edits) > MANY_TARGETS
     unblocked_changes = {
         shared
         for edit in edits
-        if edit.group is Group.CHANGED and not is_blocked(edit.targets[0])
-        for shared in (*edit.special, *edit.common)
+        if edit.group is TargetCategory.CHANGED and not is_blocked(edit.targets[0])
+        for shared in (*edit.specific, *edit.common)
     }
     for shared in changes:
         change = shared.difference if has_many_targets else shared.change
-        rank = rank_danger(change)
+        rank = rank_by_risk(change)
         can_fold = change.kind and change.action is Action.MODIFY and rank > DENIAL_RANK
-        folded = fold_versions(change.diff, version_changes if can_fold else frozenset())
+        folded = collapse_version_bumps(change.diff, version_changes if can_fold else frozenset())
         # A change that only blocked targets get is probably the reason for the denial.
         if (
             rank < MINOR_RANK
@@ -128,16 +133,16 @@ def _list_entries(edits: Sequence[Edit]) -> Iterator[_Entry]:
             and is_blocked(shared.targets[0])
         ):
             rank = min(rank, DENIAL_RANK)
-        yield _Entry(shared, change, folded, tuple(map(name_target, shared.targets)), rank)
+        yield _Entry(shared, change, folded, tuple(map(format_target_name, shared.targets)), rank)
 
 
 def _make_similarity_key(entry: _Entry) -> Hashable:
     """Return a key that is equal for objects that change in the same way."""
     change, folded = entry.change, entry.folded
-    impact = classify_impact(change)
+    impact = get_impact(change)
     if change.action is not Action.MODIFY or not change.kind or "\n@@ " not in change.diff:
         return entry.shared
-    if folded.has_only_swaps:
+    if folded.has_only_bumps:
         is_minor = entry.rank >= MINOR_RANK
         return change.tags, frozenset(() if is_minor else folded.shown_lines)
     if impact is Impact.SCHEMA:
@@ -161,7 +166,7 @@ def _make_group(
     """
     first = entries[0]
     change = replace(first.change, diff=first.folded.diff)
-    impact = classify_impact(change)
+    impact = get_impact(change)
     is_input = not change.kind and impact is Impact.NONE
     hunks = rank_hunks(change) if sort and change.kind else []
     return DiffGroup(
@@ -184,7 +189,7 @@ def _write_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
     parts = (
         change.title if has_one_namespace else change.short_title,
         f"({change.api_version})" if change.title in ambiguous_titles else "",
-        PAST_TENSE.get(change.action) if change.kind and KEPT not in change.tags else "",
+        PAST_TENSE.get(change.action) if change.kind and KEPT_TAG not in change.tags else "",
         f"({', '.join(change.tags)})" if change.tags else "",
         "(context of the first)" if any(v.diff != change.diff for v in shared.variants) else "",
     )
@@ -194,17 +199,17 @@ def _write_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
 def _write_notes(entries: Sequence[_Entry], ungrouped: Sequence[_Entry]) -> Iterator[str]:
     """Yield sentences about what a group's diff omits: similar objects, versions and hunks."""
     first, *others = entries
-    lines = Counter(first.folded.folded_lines)
+    lines = Counter(first.folded.collapsed_lines)
     for entry in others:
-        lines.update(entry.folded.folded_lines)
-        lines.update(entry.folded.shown_lines if entry.folded.has_only_swaps else ())
+        lines.update(entry.folded.collapsed_lines)
+        lines.update(entry.folded.shown_lines if entry.folded.has_only_bumps else ())
     if others:
         names = ", ".join(entry.change.short_title for entry in others[:_NAMES_SHOWN])
         ending = ", …" if len(others) > _NAMES_SHOWN else "."
         count = format_count(len(others), "more object")
         yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
         yield from _name_outliers(first, ungrouped)
-    yield from describe_swaps(lines)
+    yield from describe_version_bumps(lines)
     full_diff, shown_diff = first.shared.change.diff, first.change.diff
     if full_diff != shown_diff:
         hunks = full_diff.count("\n@@ ") - shown_diff.count("\n@@ ")
@@ -213,7 +218,7 @@ def _write_notes(entries: Sequence[_Entry], ungrouped: Sequence[_Entry]) -> Iter
 
 def _name_outliers(common: _Entry, ungrouped: Sequence[_Entry]) -> Iterator[str]:
     """Name the objects of the same kind and targets that change additional fields."""
-    if common.folded.has_only_swaps or classify_impact(common.change) is Impact.SCHEMA:
+    if common.folded.has_only_bumps or get_impact(common.change) is Impact.SCHEMA:
         return
     key = common.change.kind, Action.MODIFY, common.target_names
     fields = {
@@ -227,10 +232,10 @@ def _name_outliers(common: _Entry, ungrouped: Sequence[_Entry]) -> Iterator[str]
 
 def _describe_similarity(entries: Sequence[_Entry]) -> str:
     """Return the start of a sentence that says what the grouped changes have in common."""
-    if entries[0].folded.has_only_swaps:
+    if entries[0].folded.has_only_bumps:
         return "Only versions change"
     if len(set(map(_list_changed_lines, entries))) == 1:
         return "The same"
-    if classify_impact(entries[0].change) is Impact.SCHEMA:
+    if get_impact(entries[0].change) is Impact.SCHEMA:
         return "Other schema changes"
     return "The same fields, with different values,"

@@ -34,7 +34,7 @@ def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLin
     The first character of each line is its diff marker, such as `+` or `-`.
     """
     lines = _remove_header(diff).removesuffix("\n").split("\n")
-    visible_lines = lines if limit is None else take_whole_changes(lines, limit)
+    visible_lines = lines if limit is None else truncate_diff_lines(lines, limit)
     return [_shorten_line(line) for line in _mark_changes(visible_lines)], len(lines) - len(
         visible_lines
     )
@@ -45,7 +45,7 @@ def list_diff_lines(diff: str) -> list[DiffLine]:
     return list(_mark_changes(_remove_header(diff).removesuffix("\n").split("\n")))
 
 
-def take_whole_changes(lines: list[str], limit: int) -> list[str]:
+def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
     """Return at most `limit` lines of a diff: the first hunks that fit completely.
 
     If the first hunk is too long, it's cut, but removed lines never lose all the added lines that
@@ -75,11 +75,11 @@ def _remove_header(diff: str) -> str:
     return (
         diff.split("\n", _HEADER_LINES)[_HEADER_LINES]
         if diff.startswith("--- ")
-        else put_signs_first(diff)
+        else move_signs_to_first_column(diff)
     )
 
 
-def put_signs_first(text: str) -> str:
+def move_signs_to_first_column(text: str) -> str:
     """Return a diff with every sign in the first column, where GitHub looks for it to color lines.
 
     A unified diff already has them there. Terraform writes them after the indentation, and its `~`
@@ -147,7 +147,7 @@ def _find_changed_parts(removed: Sequence[str], added: Sequence[str]) -> Iterato
         ):
             if i is not None and j is not None:
                 # A space replaces the sign, so that the offsets match the original lines.
-                old[i], new[j] = find_changed_parts(f" {removed[i][1:]}", f" {added[j][1:]}")
+                old[i], new[j] = find_changed_ranges(f" {removed[i][1:]}", f" {added[j][1:]}")
     yield from map(DiffLine, removed, old)
     yield from map(DiffLine, added, new)
 
@@ -186,7 +186,7 @@ def _read_line_key(line: str) -> str:
     return head if colon else line
 
 
-def find_changed_parts(left: str, right: str) -> tuple[range, range]:
+def find_changed_ranges(left: str, right: str) -> tuple[range, range]:
     """Return the ranges in which two lines differ, excluding their common prefix and suffix."""
     start = _measure_common_prefix(left, right)
     end = _measure_common_prefix(left[start:][::-1], right[start:][::-1])

@@ -14,8 +14,8 @@ import msgspec
 from foretell.domain.context import AgentRef
 from foretell.domain.edits import Edit, SharedChange, count_images, group_edits
 from foretell.domain.errors import InvalidRequest
-from foretell.domain.impact import classify_impact, describe_change
-from foretell.domain.override import NOBODY, Override, OverrideTerms
+from foretell.domain.impact import describe_change, get_impact
+from foretell.domain.override import NOT_OVERRIDABLE, Override, OverrideTerms
 from foretell.domain.plan import (
     CommitRef,
     EnvironmentId,
@@ -40,7 +40,7 @@ from foretell.domain.result import (
 from foretell.domain.rollup import (
     AgentRollup,
     InvocationState,
-    KindState,
+    ResultState,
     TargetRollup,
     TargetState,
     aggregate_targets,
@@ -390,7 +390,7 @@ def _make_edit_document(edit: Edit) -> EditDocument:
         digest=edit.digest,
         title=edit.title,
         is_common=edit.is_common,
-        special=tuple(map(_make_edit_change_document, edit.special)),
+        special=tuple(map(_make_edit_change_document, edit.specific)),
         missing=tuple(map(_make_edit_change_document, edit.missing)),
         targets=tuple(row.target.id for row in edit.targets),
     )
@@ -403,7 +403,7 @@ def _make_edit_change_document(shared: SharedChange) -> EditChangeDocument:
         kind=change.kind,
         name=change.name,
         title=describe_change(change),
-        impact=classify_impact(change),
+        impact=get_impact(change),
     )
 
 
@@ -507,7 +507,7 @@ def _get_change_fields(change: ResourceChange) -> dict[str, Any]:
         "tags": change.tags,
         "result_kind": change.result_kind,
         "file": change.file or None,
-        "impact": classify_impact(change),
+        "impact": get_impact(change),
         "summary": change.summary,
     }
 
@@ -527,7 +527,7 @@ def _make_agent_document(row: AgentRollup, mode: DiffMode) -> AgentDocument:
     )
 
 
-def _make_result_document(result: KindState, mode: DiffMode) -> ResultDocument:
+def _make_result_document(result: ResultState, mode: DiffMode) -> ResultDocument:
     return ResultDocument(
         id=result.id,
         kind=result.kind,
@@ -698,8 +698,8 @@ def _read_agent(
     )
 
 
-def _read_result(document: ResultDocument, changes: tuple[ResourceChange, ...]) -> KindState:
-    return KindState(
+def _read_result(document: ResultDocument, changes: tuple[ResourceChange, ...]) -> ResultState:
+    return ResultState(
         id=ResultId(document.id),
         kind=Kind(document.kind),
         status=document.status,
@@ -723,6 +723,6 @@ def _read_verdict(document: VerdictDocument) -> Verdict:
         denials=document.denials,
         warnings=document.warnings,
         message=document.message or "",
-        terms=document.overridable or NOBODY,
+        terms=document.overridable or NOT_OVERRIDABLE,
         overrides=document.overrides,
     )

@@ -9,17 +9,17 @@ from dataclasses import replace
 from foretell.domain.diff import diff_texts
 from foretell.domain.plan import ResultId
 from foretell.domain.result import ResourceChange
-from foretell.domain.rollup import KindState, TargetState, aggregate_targets
+from foretell.domain.rollup import ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
 
-Texts = Mapping[ResultId, tuple[ResourceChange, ...]]
+ChangesByResult = Mapping[ResultId, tuple[ResourceChange, ...]]
 """The changes of a result with their texts before and after."""
 
 NewDiffs = Mapping[tuple[str, ...], tuple[str, ...]]
 """Maps the old diffs of a result to its new diffs."""
 
 
-def find_results_to_read(report: PlanReport) -> Iterator[ResultId]:
+def find_results_to_fetch(report: PlanReport) -> Iterator[ResultId]:
     """Yield the results whose texts are needed, skipping those that repeat earlier diffs."""
     seen: set[tuple[str, ...]] = set()
     for target in report.targets:
@@ -30,8 +30,8 @@ def find_results_to_read(report: PlanReport) -> Iterator[ResultId]:
                 yield result.id
 
 
-def change_context(report: PlanReport, texts: Texts, context: int) -> PlanReport:
-    """Return the report with new diffs, made from the `texts` of `find_results_to_read`."""
+def with_context_lines(report: PlanReport, texts: ChangesByResult, context: int) -> PlanReport:
+    """Return the report with new diffs, made from the `texts` of `find_results_to_fetch`."""
     new_diffs = {
         _get_diffs(result): tuple(_make_diff(change, context) for change in texts[result.id])
         for target in report.targets
@@ -42,7 +42,7 @@ def change_context(report: PlanReport, texts: Texts, context: int) -> PlanReport
     return replace(report, targets=aggregate_targets(targets))
 
 
-def _get_diffs(result: KindState) -> tuple[str, ...]:
+def _get_diffs(result: ResultState) -> tuple[str, ...]:
     return tuple(change.diff for change in result.resources)
 
 
@@ -59,7 +59,7 @@ def _replace_diffs(target: TargetState, new_diffs: NewDiffs) -> TargetState:
     return replace(target, invocations=invocations)
 
 
-def _replace_result_diffs(result: KindState, new_diffs: NewDiffs) -> KindState:
+def _replace_result_diffs(result: ResultState, new_diffs: NewDiffs) -> ResultState:
     """Replace the diffs of the changes, and the combined diff if it's their concatenation."""
     before = _get_diffs(result)
     after = new_diffs.get(before, before)

@@ -12,17 +12,24 @@ from typing import Generic, NamedTuple, TypeVar
 
 from foretell.domain.diff import remove_context, remove_header
 from foretell.domain.edits import Edit, count_images, list_shared_changes
-from foretell.domain.impact import PAST_TENSE, classify_impact, is_destructive, rank_danger
-from foretell.domain.result import KEPT, RECREATE, Action, Impact, ResourceChange, Status
+from foretell.domain.impact import PAST_TENSE, get_impact, is_destructive, rank_by_risk
+from foretell.domain.result import (
+    KEPT_TAG,
+    RECREATE_TAG_PREFIX,
+    Action,
+    Impact,
+    ResourceChange,
+    Status,
+)
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import (
-    Group,
-    annotate_denial,
+    TargetCategory,
     classify_target,
     count_denials,
     describe_changes,
     explain_missing_result,
-    name_target,
+    format_denial_note,
+    format_target_name,
 )
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.formats.plural import pluralize
@@ -127,14 +134,18 @@ TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
 def _describe_edit(edit: Edit) -> Cell:
     """Return the table cell with the title and violations of changes that targets share."""
     note = "common edit" if edit.is_common and len(edit.targets) > 1 else ""
-    is_repeated = edit.group is not Group.CHANGED and not explain_missing_result(edit.targets[0])
+    is_repeated = edit.group is not TargetCategory.CHANGED and not explain_missing_result(
+        edit.targets[0]
+    )
     title = [] if is_repeated else [Part(_shorten_message(edit.title), note=note)]
     return Cell([*title, *_list_violations(edit.targets[0])])
 
 
 def _list_edit_targets(edit: Edit) -> Cell:
     others = len(edit.targets) - 1
-    return Cell([Part(name_target(edit.targets[0]), note=f"and {others} more" if others else "")])
+    return Cell(
+        [Part(format_target_name(edit.targets[0]), note=f"and {others} more" if others else "")]
+    )
 
 
 EDIT_COLUMNS: tuple[Column[Edit], ...] = (
@@ -148,7 +159,7 @@ EDIT_COLUMNS: tuple[Column[Edit], ...] = (
 """The columns of the table that has a row for each edit."""
 
 
-class NamedChange(NamedTuple):
+class ChangeRow(NamedTuple):
     """A change with a name that is unique in the report.
 
     `others` is the number of other objects with a similar change that share this table row.
@@ -162,25 +173,25 @@ class NamedChange(NamedTuple):
     anchor: str = ""
 
 
-def _list_change_notes(item: NamedChange) -> Cell:
+def _list_change_notes(item: ChangeRow) -> Cell:
     """List the most important field, and the tags that no other column shows."""
     change = item.change
-    shown_elsewhere = (KEPT, "suppressed") if change.action is Action.NO_OP else (KEPT,)
+    shown_elsewhere = (KEPT_TAG, "suppressed") if change.action is Action.NO_OP else (KEPT_TAG,)
     notes = [change.summary] if change.summary else []
     return Cell([Part(note) for note in (*notes, *change.tags) if note not in shown_elsewhere])
 
 
-def _make_name_cell(item: NamedChange) -> Cell:
+def _make_name_cell(item: ChangeRow) -> Cell:
     return Cell([Part(item.name, Style.NAME, f"and {item.others} more" if item.others else "")])
 
 
-CHANGE_COLUMNS: tuple[Column[NamedChange], ...] = (
+CHANGE_COLUMNS: tuple[Column[ChangeRow], ...] = (
     Column("Object", _make_name_cell),
     Column(
         "Change",
         lambda item: Cell(
             [Part(item.action or describe_action(item.change))],
-            KEPT if KEPT in item.change.tags else item.change.action,
+            KEPT_TAG if KEPT_TAG in item.change.tags else item.change.action,
         ),
     ),
     Column(
@@ -194,7 +205,7 @@ CHANGE_COLUMNS: tuple[Column[NamedChange], ...] = (
 """The table of a report on one target: a row for each object."""
 
 
-def write_change_title(item: NamedChange) -> str:
+def format_change_title(item: ChangeRow) -> str:
     """Return a row on one line: `Deployment/shop/web: modified (labels)`."""
     notes = ", ".join(part.text for part in _list_change_notes(item).parts)
     return f"{item.name}: {describe_action(item.change)}" + (f" ({notes})" if notes else "")
@@ -202,7 +213,7 @@ def write_change_title(item: NamedChange) -> str:
 
 def describe_action(change: ResourceChange) -> str:
     """Return the action as a phrase, such as `deleted`."""
-    if change.action is Action.DELETE and KEPT in change.tags:
+    if change.action is Action.DELETE and KEPT_TAG in change.tags:
         return "removed, kept in the cluster"
     if change.action is Action.NO_OP:
         return "only suppressed changes" if "suppressed" in change.tags else "no change"
@@ -224,16 +235,16 @@ def list_named_changes(row: TargetRollup) -> list[ResourceChange]:
         return []
     real_changes = [change for change in row.resources if change.action is not Action.NO_OP]
     if real_changes or not row.has_changes:
-        return sorted(real_changes, key=rank_danger)
+        return sorted(real_changes, key=rank_by_risk)
     return [change for change in row.resources if change.diff]
 
 
-def rank_changes(changes: Iterable[ResourceChange]) -> list[NamedChange]:
+def rank_changes(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
     """Return all changes with distinct names, the most dangerous first."""
-    ordered = sorted(changes, key=rank_danger)
+    ordered = sorted(changes, key=rank_by_risk)
     count = Counter(change.title for change in ordered)
     return [
-        NamedChange(
+        ChangeRow(
             f"{change.title} ({change.hook_phases or change.api_version})"
             if count[change.title] > 1
             else change.title,
@@ -252,14 +263,14 @@ _MINOR_SUMMARIES = {
 }
 
 
-def list_table_rows(changes: Iterable[ResourceChange]) -> list[NamedChange]:
+def list_table_rows(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
     """Return the rows of the table of objects, the most dangerous first.
 
     Many equal updates share one row. So do many updates of schemas, of hooks and of labels.
     """
-    rows: dict[Hashable, list[NamedChange]] = {}
+    rows: dict[Hashable, list[ChangeRow]] = {}
     for item in rank_changes(changes):
-        change, impact = item.change, classify_impact(item.change)
+        change, impact = item.change, get_impact(item.change)
         key: Hashable = item.name
         if change.action is Action.MODIFY and impact in _MINOR_SUMMARIES:
             key = (impact,)
@@ -273,10 +284,10 @@ def list_table_rows(changes: Iterable[ResourceChange]) -> list[NamedChange]:
     ]
 
 
-def _merge_rows(items: Sequence[NamedChange]) -> NamedChange:
+def _merge_rows(items: Sequence[ChangeRow]) -> ChangeRow:
     """Return one row for similar changes, with the first one's name and the total line counts."""
     first = items[0]
-    minor_summary = _MINOR_SUMMARIES.get(classify_impact(first.change))
+    minor_summary = _MINOR_SUMMARIES.get(get_impact(first.change))
     change = replace(
         first.change,
         additions=sum(item.change.additions for item in items),
@@ -284,7 +295,7 @@ def _merge_rows(items: Sequence[NamedChange]) -> NamedChange:
         summary=minor_summary or first.change.summary,
         tags=() if minor_summary else first.change.tags,
     )
-    return NamedChange(first.name, change, len(items) - 1)
+    return ChangeRow(first.name, change, len(items) - 1)
 
 
 # Highlights
@@ -294,7 +305,7 @@ def list_highlights(edits: Sequence[Edit]) -> dict[str, list[Part]]:
     """Return the short lists at the top of a report by their titles: replacements and images."""
     replaced = (
         Part(change.title, Style.NAME, ", ".join(change.tags))
-        for change in sorted((item.change for item in list_shared_changes(edits)), key=rank_danger)
+        for change in sorted((item.change for item in list_shared_changes(edits)), key=rank_by_risk)
         if change.action is Action.REPLACE
     )
     is_single = sum(len(edit.targets) for edit in edits) == 1
@@ -339,7 +350,7 @@ class Section(NamedTuple):
     phrase: str
     findings: dict[Finding, tuple[str, ...]]
 
-    def write_sentence(self, finding: Finding) -> str:
+    def format_finding(self, finding: Finding) -> str:
         """Return `denied by two-replicas: storefront may be scaled down to 1`."""
         note = f" ({finding.note})" if finding.note else ""
         subject = self.phrase.replace("*", finding.subject) + note if finding.subject else ""
@@ -372,7 +383,7 @@ def _collect_target_names(
     target_names: dict[Finding, dict[str, None]] = {}
     for row in targets:
         for finding in find(row):
-            target_names.setdefault(finding, {})[name_target(row)] = None
+            target_names.setdefault(finding, {})[format_target_name(row)] = None
     return {finding: tuple(names) for finding, names in target_names.items()}
 
 
@@ -386,7 +397,7 @@ def _find_denials(row: TargetRollup) -> Iterator[Finding]:
 
 
 def _format_note(verdict: Verdict) -> str:
-    note = annotate_denial(verdict)
+    note = format_denial_note(verdict)
     return f" ({note})" if note else ""
 
 
@@ -408,7 +419,7 @@ def _find_warnings(row: TargetRollup) -> Iterator[Finding]:
 
 
 def _find_destroyed(row: TargetRollup) -> Iterator[Finding]:
-    for change in sorted(row.resources, key=rank_danger):
+    for change in sorted(row.resources, key=rank_by_risk):
         if is_destructive(change):
             replaced = ("replaced",) if change.action is Action.REPLACE else ()
             yield Finding(
@@ -419,7 +430,11 @@ def _find_destroyed(row: TargetRollup) -> Iterator[Finding]:
 def _find_refused_updates(row: TargetRollup) -> Iterator[Finding]:
     """Yield updates that an API server rejects. The objects must be deleted first."""
     for change in row.resources:
-        fields = [tag.removeprefix(RECREATE) for tag in change.tags if tag.startswith(RECREATE)]
+        fields = [
+            tag.removeprefix(RECREATE_TAG_PREFIX)
+            for tag in change.tags
+            if tag.startswith(RECREATE_TAG_PREFIX)
+        ]
         if fields:
             yield Finding(change.title, "", "denied", ", ".join(fields), is_object=True)
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import zip_longest
 
 from foretell.domain.diff import Block, compare_lines, split_lines
-from foretell.formats.diff_lines import find_changed_parts, pair_changed_lines
+from foretell.formats.diff_lines import find_changed_ranges, pair_changed_lines
 
 MIN_WIDTH = 24
 """The minimum readable width. A narrower terminal wraps the lines itself."""
@@ -63,7 +63,7 @@ class _Line:
 _Pair = tuple[_Line | None, _Line | None]
 
 
-def write_side_by_side(before: str, after: str, layout: Layout) -> Iterator[Row]:
+def format_side_by_side(before: str, after: str, layout: Layout) -> Iterator[Row]:
     """Yield the changed lines with their context, and a row with `⋯` for lines left out.
 
     The changes are those of `diff_texts`.
@@ -129,7 +129,7 @@ class _Column:
         left, right = pair
         texts = [self._prepare_text(left), self._prepare_text(right)]
         mark = " " if equal else "<" if right is None else ">" if left is None else "|"
-        spans = find_changed_parts(*texts) if mark == "|" else (range(0), range(0))
+        spans = find_changed_ranges(*texts) if mark == "|" else (range(0), range(0))
         left_cells = self._make_cells(left, texts[0], spans[0])
         right_cells = self._make_cells(right, texts[1], spans[1])
         empty = Cell(self._pad("", ""))
@@ -152,14 +152,14 @@ class _Column:
     def _pad(self, number: str, text: str) -> str:
         """Return the line number and `text`, padded to the column's width."""
         prefix = f"{number:>{self._digits}} " if self._digits else ""
-        return prefix + text + " " * (self._width - measure_columns(text))
+        return prefix + text + " " * (self._width - measure_display_width(text))
 
 
 def _wrap_text(text: str, width: int) -> Iterator[str]:
     """Yield pieces of at most `width` columns, at least one."""
     start, used = 0, 0
     for index, character in enumerate(text):
-        needed = measure_columns(character)
+        needed = measure_display_width(character)
         if used + needed > width and index > start:
             yield text[start:index]
             start, used = index, 0
@@ -167,7 +167,7 @@ def _wrap_text(text: str, width: int) -> Iterator[str]:
     yield text[start:]
 
 
-def measure_columns(text: str) -> int:
+def measure_display_width(text: str) -> int:
     """Return how many columns a terminal needs for `text`.
 
     Wide characters need two (Unicode Standard Annex #11), combining characters none.

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import Deployment, Inventory
 from foretell.domain.plan import PlanRequest
-from foretell.domain.target import Matches, Selection, is_target_list
+from foretell.domain.target import Selection, SelectorMatcher, is_target_list
 from foretell.formats.patterns import has_match
 from foretell.inventory.selector_cost import (
     MAX_TEXT_BYTES,
@@ -123,7 +123,7 @@ class CelSelectors:
         with reject_expensive_input("the selector"):
             return await isolation.run(_call_with_matcher, function, deployment, inventory, request)
 
-    def make_matcher(self, *, absent: bool = False) -> Matches:
+    def make_matcher(self, *, absent: bool = False) -> SelectorMatcher:
         """Return a function that matches selectors and caches its results.
 
         Use it for one version of an inventory only. A selector that uses only the resource is

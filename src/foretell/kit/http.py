@@ -17,7 +17,7 @@ import httpx
 import orjson
 
 from foretell.domain.errors import InvalidRequest, Unavailable
-from foretell.formats.address import parse_server
+from foretell.formats.address import parse_base_url
 from foretell.formats.secrets.masking import MASK, mask_credentials
 from foretell.kit.network import EVERYWHERE, Network
 from foretell.kit.output import tail
@@ -105,7 +105,7 @@ class Http:
     ) -> None:
         self._options = options or Options()
         try:
-            self._url = parse_server(address)
+            self._url = parse_base_url(address)
         except InvalidRequest as error:
             raise InvalidRequest(f"{error.message}, got {mask_credentials(address)!r}") from None
         self._sleep = sleep

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Any
 
-from foretell.domain.context import AgentRef, DispatchContext, Scope, Version
+from foretell.domain.context import AgentRef, DispatchContext, SideBuilder, Version
 from foretell.domain.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.domain.plan import (
     AgentId,
@@ -103,7 +103,7 @@ def _make_example_input() -> dict[str, Any]:
     deployment = Deployment(DeploymentId("d"), "d", "d")
     target = Target(Environment(EnvironmentId("e"), "e"), Resource(ResourceId("r"), "r", "r"))
     agent = AgentSpec(AgentId("a"), "a", "a")
-    side = Scope(deployment, lambda *_: True).build_side(target, agent, Version("v"))
+    side = SideBuilder(deployment, lambda *_: True).build_side(target, agent, Version("v"))
     context = DispatchContext(
         InvocationId("i"),
         PlanId("p"),

@@ -7,7 +7,7 @@ from typing import Protocol, TypeVar
 from foretell.domain.errors import Problem
 from foretell.domain.inventory import Deployment, Inventory
 from foretell.domain.plan import JsonObject, PlanRequest
-from foretell.domain.target import Matches, Selection
+from foretell.domain.target import Selection, SelectorMatcher
 from foretell.domain.verdict import Rule, Verdict
 
 T = TypeVar("T")
@@ -58,7 +58,7 @@ class Selectors(Protocol):
         fails or exceeds a limit.
         """
 
-    def make_matcher(self, *, absent: bool = False) -> Matches:
+    def make_matcher(self, *, absent: bool = False) -> SelectorMatcher:
         """Return a function that evaluates selectors and raises as `check` does.
 
         It returns `absent` if the result depends on a key that the scope doesn't have.

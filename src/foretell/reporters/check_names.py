@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from foretell.domain.digest import digest
 from foretell.domain.plan import PlanRequest
 from foretell.domain.rollup import TargetRollup
-from foretell.domain.summary import PlanReport, name_targets
-from foretell.formats.markdown import NAME_LIMIT, shorten
+from foretell.domain.summary import PlanReport, format_target_names
+from foretell.formats.markdown import NAME_LIMIT, truncate_with_hash
 
 _SCOPE_DIGITS = 8
 
@@ -40,9 +40,9 @@ def name_target_checks(
     `deployment` is "" if the repository has only one.
     """
     start = [prefix, deployment] if deployment else [prefix]
-    names = name_targets(report.targets)
+    names = format_target_names(report.targets)
     return [
-        (shorten(" / ".join([*start, name]), NAME_LIMIT), row)
+        (truncate_with_hash(" / ".join([*start, name]), NAME_LIMIT), row)
         for name, row in zip(names, report.targets, strict=True)
     ]
 
@@ -51,7 +51,7 @@ def name_plan_check(prefix: str, deployment: str, request: PlanRequest) -> str:
     """Return the name of the check for all targets, such as `foretell / api`."""
     scope = _digest_scope(request)
     suffix = f" ({scope})" if scope else ""
-    return shorten(f"{prefix} / {deployment}{suffix}", NAME_LIMIT)
+    return truncate_with_hash(f"{prefix} / {deployment}{suffix}", NAME_LIMIT)
 
 
 def _digest_scope(request: PlanRequest) -> str:

@@ -14,8 +14,8 @@ from typing import Protocol, TypeVar
 
 from foretell.domain.errors import ForetellError, InvalidRequest, RateLimited, Unavailable
 from foretell.domain.plan import CommitRef, DeploymentId, PlanRequest
-from foretell.domain.summary import PlanReport, is_noteworthy
-from foretell.formats.markdown import MARKER_LENGTH, Check, make_plan_check, write_comment
+from foretell.domain.summary import PlanReport, needs_comment
+from foretell.formats.markdown import MARKER_LENGTH, Check, format_comment, make_plan_check
 from foretell.ports.reports import Thread
 from foretell.reporters.check_names import choose_deployment_name, name_plan_check
 from foretell.reporters.comment import Comments, CommentWriter, make_marker
@@ -116,7 +116,7 @@ def _list_writes(
         may_create = (
             len(reports) == 1
             or bool(report.message)
-            or is_noteworthy(report.status, report.reason, report.summary)
+            or needs_comment(report.status, report.reason, report.summary)
         )
         yield partial(_write_comment, client, report, may_create=may_create)
         deployment = choose_deployment_name(
@@ -137,7 +137,7 @@ async def _write_comment(
     footer = f"*See the [job's log]({client.job.url}) for more.*"
 
     def format_body(limit: int) -> str:
-        text = write_comment(replace(report, github=ref), limit - MARKER_LENGTH, footer=footer)
+        text = format_comment(replace(report, github=ref), limit - MARKER_LENGTH, footer=footer)
         return f"{marker}\n{text}"
 
     await CommentWriter(client.comments, marker, may_create).write(None, format_body)

@@ -8,7 +8,7 @@ from typing import Any
 from foretell.domain.errors import IllegalTransition
 from foretell.domain.plan import InvocationId, Plan, PlanId, ResultId
 from foretell.domain.result import Done, Invocation, KindResult, Pending, Status
-from foretell.domain.rollup import remove_texts
+from foretell.domain.rollup import strip_before_after
 from foretell.domain.verdict import Verdict
 from foretell.ports import PlannedInvocation, PlannedTarget, Settled
 from foretell.store.codec import dump
@@ -214,7 +214,7 @@ def _list_kind_values(result: KindResult) -> dict[str, Any]:
         "additions": result.additions,
         "deletions": result.deletions,
         "suppressed": result.suppressed,
-        "resources": Json(dump(remove_texts(result.resources))),
+        "resources": Json(dump(strip_before_after(result.resources))),
         "resource_texts": Json(dump(list_texts(result.resources))),
         "policy_sides": result.policy and Json(dump(result.policy)),
     }

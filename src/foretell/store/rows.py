@@ -21,7 +21,7 @@ from foretell.domain.result import (
     ResourceChange,
     Status,
 )
-from foretell.domain.rollup import InvocationState, KindState, TargetRollup, TargetState
+from foretell.domain.rollup import InvocationState, ResultState, TargetRollup, TargetState
 from foretell.domain.summary import PlanReport, PushChanges, make_report
 from foretell.domain.verdict import Verdict
 from foretell.ports.rows import Role, Token
@@ -177,9 +177,9 @@ def _read_invocation_state(rows: Sequence[Row]) -> InvocationState:
     )
 
 
-def _read_kind_state(row: Row) -> KindState:
+def _read_kind_state(row: Row) -> ResultState:
     (id, kind, changed, digest, key, diff, added, deleted, resources, suppressed) = row[-11:-1]
-    return KindState(
+    return ResultState(
         id=id,
         kind=Kind(kind),
         status=Status.COMPLETED,  # all kinds of an invocation complete together

@@ -27,7 +27,7 @@ from foretell.domain.context import AgentRef, DispatchContext, Side, Source, Ver
 from foretell.domain.errors import AgentError, AgentRejected
 from foretell.domain.plan import AgentId, InvocationId, JsonObject, PlanId, WorkspaceId
 from foretell.domain.result import Done, Pending, Unsupported, find_kind_problem
-from foretell.domain.verdict import RESERVED
+from foretell.domain.verdict import RESERVED_INPUT_KEYS
 from foretell.inventory.secrets import References
 from foretell.inventory.template import Templates
 from foretell.inventory.template_child import render
@@ -153,7 +153,7 @@ class AgentCase:
     secrets: tuple[str, ...] = ()
 
 
-async def ask(agent: Agent, context: DispatchContext) -> tuple[Done, list[Pending]]:
+async def plan_until_done(agent: Agent, context: DispatchContext) -> tuple[Done, list[Pending]]:
     """Call `plan` until it is done, without waiting; return the result and every Pending."""
     state: Any = None
     pending_outcomes: list[Pending] = []
@@ -182,22 +182,22 @@ class AgentContract:
         raise NotImplementedError("override the fixture `case`")
 
     async def test_the_agent_finishes_with_results(self, case: AgentCase) -> None:
-        done, _ = await ask(case.agent, case.valid)
+        done, _ = await plan_until_done(case.agent, case.valid)
         assert done.results
 
     async def test_result_kinds_are_unique_not_empty_and_not_reserved(
         self, case: AgentCase
     ) -> None:
-        done, _ = await ask(case.agent, case.valid)
-        assert find_kind_problem(done.results, RESERVED) is None
+        done, _ = await plan_until_done(case.agent, case.valid)
+        assert find_kind_problem(done.results, RESERVED_INPUT_KEYS) is None
 
     async def test_the_same_context_gives_the_same_result(self, case: AgentCase) -> None:
-        first, _ = await ask(case.agent, case.valid)
-        second, _ = await ask(case.agent, case.valid)
+        first, _ = await plan_until_done(case.agent, case.valid)
+        second, _ = await plan_until_done(case.agent, case.valid)
         assert _remove_timing(first) == _remove_timing(second)
 
     async def test_planning_can_resume_from_any_earlier_state(self, case: AgentCase) -> None:
-        done, pending_outcomes = await ask(case.agent, case.valid)
+        done, pending_outcomes = await plan_until_done(case.agent, case.valid)
         for earlier in pending_outcomes:
             state: Any = earlier.state
             for _ in range(MAX_CALLS):
@@ -209,7 +209,7 @@ class AgentContract:
             assert _remove_timing(outcome) == _remove_timing(done)
 
     async def test_states_are_json_and_delays_are_not_negative(self, case: AgentCase) -> None:
-        _, pending_outcomes = await ask(case.agent, case.valid)
+        _, pending_outcomes = await plan_until_done(case.agent, case.valid)
         for pending in pending_outcomes:
             assert json.loads(json.dumps(dict(pending.state))) == dict(pending.state)
             assert pending.after >= timedelta(0)
@@ -230,21 +230,21 @@ class AgentContract:
             context.side.agent_config, timedelta(0), frozenset({context.invocation_id})
         )
         assert leftovers.removed == 0
-        await ask(case.agent, context)
+        await plan_until_done(case.agent, context)
 
     async def test_a_refused_config_raises_an_agent_error(self, case: AgentCase) -> None:
         with pytest.raises(AgentError) as raised:
-            await ask(case.agent, case.invalid)
+            await plan_until_done(case.agent, case.invalid)
         assert raised.value.message.strip()
         assert raised.value.reason
 
     async def test_results_states_and_errors_contain_no_secret(self, case: AgentCase) -> None:
-        done, pending_outcomes = await ask(case.agent, case.valid)
+        done, pending_outcomes = await plan_until_done(case.agent, case.valid)
         output = (
             f"{done!r}{pending_outcomes!r}{[dict(pending.state) for pending in pending_outcomes]!r}"
         )
         with pytest.raises(AgentError) as raised:
-            await ask(case.agent, case.invalid)
+            await plan_until_done(case.agent, case.invalid)
         output += f"{raised.value.message}{raised.value!r}"
         for secret in case.secrets:
             assert secret not in output

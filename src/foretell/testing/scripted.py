@@ -9,8 +9,8 @@ from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Done, Kind, KindResult, Leftovers, Outcome
 from foretell.ports import Agent
 
-Answer = Callable[[DispatchContext, JsonObject | None], Awaitable[Outcome]]
-Line = Outcome | Exception | Answer
+PlanFunction = Callable[[DispatchContext, JsonObject | None], Awaitable[Outcome]]
+ScriptEntry = Outcome | Exception | PlanFunction
 """One entry of a script: return this outcome, raise this exception, or call this function."""
 
 
@@ -39,7 +39,7 @@ class ScriptedAgent(Agent):
 
     def __init__(
         self,
-        *script: Line,
+        *script: ScriptEntry,
         type: str = "scripted",
         timeout: timedelta = timedelta(minutes=10),
         leftovers: Leftovers | None = None,

@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 from foretell.domain.diff import remove_context, split_hunks
 from foretell.domain.edits import SharedChange
-from foretell.domain.impact import DENIAL_RANK, MINOR_RANK, rank_danger, sort_hunks
+from foretell.domain.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk, sort_hunks
 from foretell.domain.result import Action, ResourceChange
-from foretell.domain.rollup import combine_changes
+from foretell.domain.rollup import aggregate_has_changes
 from foretell.domain.summary import LineCounts
-from foretell.domain.versions import VersionSwap, describe_swaps, fold_versions
+from foretell.domain.versions import VersionBump, collapse_version_bumps, describe_version_bumps
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.report import format_count
 from foretell.web.plan_view import PlanView, Query, TargetRow, get_kind_label, sum_lines
@@ -28,7 +28,7 @@ class Hunks(NamedTuple):
 
     visible: str
     collapsed: dict[str, str]
-    only_swaps: list[VersionSwap]
+    only_swaps: list[VersionBump]
 
 
 class KindOption(NamedTuple):
@@ -46,7 +46,7 @@ class ObjectDiff:
     change: ResourceChange
     kind: str
     is_special: bool
-    swaps: Set[VersionSwap]
+    swaps: Set[VersionBump]
     is_selected: bool = False
     is_loaded: bool = True
 
@@ -61,26 +61,28 @@ class ObjectDiff:
         special = dict.fromkeys(
             [hunk for hunk in hunks if remove_context(hunk) in differing] or hunks
         )
-        can_fold = rank_danger(change) > DENIAL_RANK
-        folded = fold_versions(header + "".join(special), self.swaps if can_fold else frozenset())
+        can_fold = rank_by_risk(change) > DENIAL_RANK
+        folded = collapse_version_bumps(
+            header + "".join(special), self.swaps if can_fold else frozenset()
+        )
         visible = set(split_hunks(folded.diff)[1])
         swapped = [hunk for hunk in special if hunk not in visible]
         common = [hunk for hunk in hunks if hunk not in special]
         collapsed = {
-            " ".join(describe_swaps(folded.folded_lines)): swapped,
+            " ".join(describe_version_bumps(folded.collapsed_lines)): swapped,
             f"{format_count(len(common), 'more hunk')} shared with the common edit.": common,
         }
-        has_only_swaps = folded.has_only_swaps and not common
+        has_only_bumps = folded.has_only_bumps and not common
         return Hunks(
             sort_hunks(replace(change, diff=folded.diff)),
             {caption: "".join(part) for caption, part in collapsed.items() if part},
-            [*(folded.shown_lines + folded.folded_lines)] if has_only_swaps else [],
+            [*(folded.shown_lines + folded.collapsed_lines)] if has_only_bumps else [],
         )
 
     @property
     def is_minor(self) -> bool:
         """Whether only versions, labels, hooks or schemas change."""
-        return rank_danger(self.change) >= MINOR_RANK or bool(self.hunks.only_swaps)
+        return rank_by_risk(self.change) >= MINOR_RANK or bool(self.hunks.only_swaps)
 
 
 class EditView:
@@ -113,7 +115,9 @@ class EditView:
 def _summarize_result_kind(target: TargetRow, kind: str) -> KindOption:
     """Return the line counts of a target's results of one kind, and whether they have changes."""
     results = [result for result in target.rollup.results if get_kind_label(result.kind) == kind]
-    return KindOption(sum_lines(results), combine_changes(result.has_changes for result in results))
+    return KindOption(
+        sum_lines(results), aggregate_has_changes(result.has_changes for result in results)
+    )
 
 
 def list_objects(plan: PlanView, target: TargetRow, *, is_special: bool) -> list[ObjectDiff]:
@@ -122,7 +126,7 @@ def list_objects(plan: PlanView, target: TargetRow, *, is_special: bool) -> list
     # An agent doesn't have to set `result_kind`.
     kinds = {id(change): result.kind for result in rollup.results for change in result.resources}
     objects = []
-    for shared in edit.special if is_special else edit.common:
+    for shared in edit.specific if is_special else edit.common:
         variants = zip(shared.targets, shared.variants, strict=True)
         change = next(variant for row, variant in variants if row is rollup)
         kind = get_kind_label(kinds.get(id(change), change.result_kind))

@@ -24,7 +24,7 @@ class _PlanSection:
         self.plan = PlanView(report)
         rows = self.plan.edits
         self.anchors = {row: f"plan-{number}-edit-{index}" for index, row in enumerate(rows, 1)}
-        self.first_edits = {shared: row for row in reversed(rows) for shared in row.edit.special}
+        self.first_edits = {shared: row for row in reversed(rows) for shared in row.edit.specific}
 
     def link(self, edit: str = "", show: str = "", **_: str) -> str:
         """Link to the edit of a target, or to the first edit that passes the filter `show`."""

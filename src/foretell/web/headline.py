@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
-from foretell.domain.impact import is_destructive, rank_danger
+from foretell.domain.impact import is_destructive, rank_by_risk
 from foretell.domain.plan import PlanReason, PlanStatus
-from foretell.domain.result import RECREATE, Action
+from foretell.domain.result import RECREATE_TAG_PREFIX, Action
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import Summary
 from foretell.domain.verdict import VerdictStatus
@@ -65,7 +65,9 @@ def build_headline(
 
 def changes_immutable_field(row: TargetRollup) -> bool:
     """Return whether the target gets an update that its API server rejects."""
-    return any(tag.startswith(RECREATE) for change in row.resources for tag in change.tags)
+    return any(
+        tag.startswith(RECREATE_TAG_PREFIX) for change in row.resources for tag in change.tags
+    )
 
 
 def _list_problems(
@@ -116,7 +118,7 @@ def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> st
     if not deletions:
         objects = _pluralize(summary.resource_changes.delete, "object is", "objects are")
         return "" if targets else f"{objects} deleted or replaced"
-    worst = min((change for _, change in deletions), key=rank_danger)
+    worst = min((change for _, change in deletions), key=rank_by_risk)
     ids = {
         id for id, other in deletions if (other.kind, other.action) == (worst.kind, worst.action)
     }

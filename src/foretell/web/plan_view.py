@@ -17,25 +17,25 @@ from foretell.domain.edits import (
     is_blocked,
     list_shared_changes,
 )
-from foretell.domain.impact import DENIAL_RANK, is_destructive, rank_danger
+from foretell.domain.impact import DENIAL_RANK, is_destructive, rank_by_risk
 from foretell.domain.plan import PlanStatus
 from foretell.domain.result import Action, Impact, KindChanges, ResourceChange
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import (
-    Group,
     LineCounts,
     PlanReport,
+    TargetCategory,
     build_selector,
     explain_missing_result,
-    name_targets,
+    format_target_names,
 )
-from foretell.domain.versions import VersionSwap, find_version_swaps, fold_versions
+from foretell.domain.versions import VersionBump, collapse_version_bumps, find_version_bumps
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.report import (
     VIOLATIONS,
     Cell,
+    ChangeRow,
     Finding,
-    NamedChange,
     Section,
     collect_findings,
     describe_action,
@@ -133,8 +133,8 @@ class EditRow:
     @cached_property
     def extra_notices(self) -> list[Notice]:
         """The notices that don't repeat the title."""
-        first, special = self.edit.targets[0], self.edit.special
-        worst = special[0].change if special and self.edit.group is Group.CHANGED else None
+        first, special = self.edit.targets[0], self.edit.specific
+        worst = special[0].change if special and self.edit.group is TargetCategory.CHANGED else None
         in_title = worst.title if worst and worst.action is Action.DELETE else None
         return [
             notice
@@ -146,13 +146,13 @@ class EditRow:
     @cached_property
     def special_lines(self) -> LineCounts:
         """The lines that the common edit doesn't have."""
-        counts = [_count_special_lines(shared) for shared in self.edit.special]
+        counts = [_count_special_lines(shared) for shared in self.edit.specific]
         return sum_lines(counts)
 
     @cached_property
     def search_text(self) -> str:
         """The text to search in: title, objects and rule messages, in lowercase."""
-        objects = (shared.change.short_title for shared in (*self.edit.special, *self.edit.common))
+        objects = (shared.change.short_title for shared in (*self.edit.specific, *self.edit.common))
         rules = (notice.text for notice in self.notices if not notice.finding.is_object)
         return " ".join([self.title, *objects, *rules]).casefold()
 
@@ -210,9 +210,9 @@ class ObjectRow(NamedTuple):
     counts: Counter[str]
     variants: list[Variant]
 
-    def merge_cells(self, make_cell: Callable[[NamedChange], Cell]) -> Cell:
+    def merge_cells(self, make_cell: Callable[[ChangeRow], Cell]) -> Cell:
         """Return one cell with the distinct values of all variants."""
-        cells = [make_cell(NamedChange(change.title, change)) for _, change, _ in self.variants]
+        cells = [make_cell(ChangeRow(change.title, change)) for _, change, _ in self.variants]
         parts = dict.fromkeys(part for cell in cells for part in cell.parts)
         return Cell(list(parts), cells[0].tone)
 
@@ -229,7 +229,7 @@ class PlanView:
         self.highlights = list_highlights(edits)
         self.changes = list_shared_changes(edits)
         self.edits = sorted(map(EditRow, edits), key=lambda row: _GROUP_ORDER.index(row.edit.group))
-        self.edit_count = sum(edit.group is Group.CHANGED for edit in edits)
+        self.edit_count = sum(edit.group is TargetCategory.CHANGED for edit in edits)
         self.targets = _make_target_rows(report, self.edits)
         self.filters = Counter(name for row in self.targets.values() for name in row.filters)
         self.environments = Counter(row.environment for row in self.targets.values())
@@ -238,12 +238,14 @@ class PlanView:
     def reviewable(self) -> frozenset[str]:
         """The digests of the edits that can be marked as reviewed."""
         edits = self.edits if self.report.status is PlanStatus.COMPLETED else []
-        return frozenset(row.edit.review_digest for row in edits if row.edit.group is Group.CHANGED)
+        return frozenset(
+            row.edit.review_digest for row in edits if row.edit.group is TargetCategory.CHANGED
+        )
 
     @cached_property
-    def swaps(self) -> frozenset[VersionSwap]:
+    def swaps(self) -> frozenset[VersionBump]:
         """The versions that this plan replaces."""
-        return find_version_swaps(shared.change.diff for shared in self.changes)
+        return find_version_bumps(shared.change.diff for shared in self.changes)
 
     @cached_property
     def object_count(self) -> int:
@@ -269,14 +271,14 @@ class PlanView:
         # Helm values only repeat the changes of the rendered objects.
         changes = [
             shared.change
-            for shared in edit.special
+            for shared in edit.specific
             if shared.change.kind or shared.change.impact is not Impact.NONE
         ]
         names = [
             change.short_title
             for change in changes
-            if rank_danger(change) < DENIAL_RANK
-            or not fold_versions(change.diff, self.swaps).has_only_swaps
+            if rank_by_risk(change) < DENIAL_RANK
+            or not collapse_version_bumps(change.diff, self.swaps).has_only_bumps
         ]
         return names, len(changes) - len(names)
 
@@ -308,7 +310,7 @@ class PlanView:
         """Return the matching objects of the matching targets, the most dangerous first."""
         objects: dict[tuple[str, str], ObjectRow] = {}
         targets_by_object: dict[tuple[str, str], set[TargetRow]] = {}
-        for shared in sorted(self.changes, key=lambda shared: rank_danger(shared.change)):
+        for shared in sorted(self.changes, key=lambda shared: rank_by_risk(shared.change)):
             key = _make_object_key(shared.change)
             rows = (self.targets[rollup.target.id] for rollup in shared.targets)
             variants = {
@@ -334,12 +336,12 @@ class PlanView:
 
 
 _GROUP_ORDER = (
-    Group.CHANGED,
-    Group.ERRORED,
-    Group.UNKNOWN,
-    Group.COMPUTING,
-    Group.UNSUPPORTED,
-    Group.UNCHANGED,
+    TargetCategory.CHANGED,
+    TargetCategory.ERRORED,
+    TargetCategory.UNKNOWN,
+    TargetCategory.COMPUTING,
+    TargetCategory.UNSUPPORTED,
+    TargetCategory.UNCHANGED,
 )
 
 
@@ -354,7 +356,7 @@ def sum_lines(parts: Sequence[KindChanges | LineCounts]) -> LineCounts:
 
 
 def _format_notice(section: Section, finding: Finding) -> str:
-    sentence = section.write_sentence(finding)
+    sentence = section.format_finding(finding)
     return f"{section.title.lower()}: {sentence}" if finding.is_object else sentence
 
 
@@ -375,7 +377,7 @@ def _make_target_rows(report: PlanReport, edits: Sequence[EditRow]) -> dict[str,
     edit_rows = {rollup.target.id: row for row in edits for rollup in row.edit.targets}
     new = {*report.push.new, *report.push.altered} if report.push else set()
     rows: dict[str, TargetRow] = {}
-    for rollup, name in zip(report.targets, name_targets(report.targets), strict=True):
+    for rollup, name in zip(report.targets, format_target_names(report.targets), strict=True):
         row = TargetRow(rollup, name, edit_rows[rollup.target.id], name in new)
         row.edit_row.targets.append(row)
         rows[row.id] = row

@@ -10,7 +10,7 @@ from markupsafe import Markup
 
 from foretell.approval.plan import format_approve_command
 from foretell.domain.plan import make_page_path
-from foretell.domain.summary import annotate_denial
+from foretell.domain.summary import format_denial_note
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.report import describe_action, format_count
 from foretell.web.columns import list_edit_columns, list_object_columns, list_target_columns
@@ -57,7 +57,7 @@ def _make_environment() -> Environment:
     )
     environment.filters.update(counted=format_count, number="{:,}".format, shell=shlex.quote)
     environment.globals.update(
-        annotate_denial=annotate_denial,
+        format_denial_note=format_denial_note,
         describe_action=describe_action,
         format_approve_command=format_approve_command,
         is_file=False,

@@ -8,7 +8,7 @@ from uuid import uuid4
 import pytest
 
 from foretell.domain.context import AgentRef, DispatchContext, Source, Version
-from foretell.domain.context import Scope as FreezingScope
+from foretell.domain.context import SideBuilder as FreezingScope
 from foretell.domain.inventory import (
     AgentSpec,
     Deployment,

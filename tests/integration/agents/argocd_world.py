@@ -14,7 +14,7 @@ from foretell.domain.plan import InvocationId
 from foretell.domain.result import Done, KindResult
 from foretell.kit.renders import SharedRenders
 from foretell.ports import AgentTools
-from foretell.testing.agents import agent_tools, ask, make_context, make_side
+from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from foretell.testing.clock import ManualClock
 from tests.services.argocd import (
     ADMIN,
@@ -64,7 +64,7 @@ class World:
         return replace(context, invocation_id=InvocationId(invocation))
 
     async def plan(self, template: Any, **more: Any) -> Done:
-        outcome, _ = await ask(self.agent, self.context(template, **more))
+        outcome, _ = await plan_until_done(self.agent, self.context(template, **more))
         return outcome
 
     def another_agent(self, *, remembers: bool = True, **more: Any) -> ArgoCdAgent:

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.domain.result import Action, Unsupported
-from foretell.testing.agents import ask, make_context, make_side
+from foretell.testing.agents import make_context, make_side, plan_until_done
 from tests.integration.agents.argocd_world import (
     URL,
     World,
@@ -69,5 +69,7 @@ async def test_a_hydrated_application_is_compared_with_one_without_a_hydrator(wo
 
 async def test_removing_a_hydrated_application_deletes_its_objects(world: World) -> None:
     side = make_side({**world.config, "template": hydrated()})
-    outcome, _ = await ask(world.agent, make_context("argo-cd", current=side, proposed=None))
+    outcome, _ = await plan_until_done(
+        world.agent, make_context("argo-cd", current=side, proposed=None)
+    )
     assert [resource.action for resource in manifest(outcome).resources] == [Action.DELETE]

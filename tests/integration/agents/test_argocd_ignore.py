@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from foretell.domain.inventory import CompareSettings, IgnoreEntry
-from foretell.testing.agents import ask
+from foretell.testing.agents import plan_until_done
 from tests.integration.agents.argocd_world import World, a_world, config_map, deployed, kinds
 from tests.services.argocd import Directory
 
@@ -27,7 +27,7 @@ async def world() -> AsyncIterator[World]:
 async def test_ignore_rules_apply_to_the_application(world: World, entry: IgnoreEntry) -> None:
     template = await deployed(world, Directory([config_map("web")]))
     context = replace(world.context(template), compare=CompareSettings(ignore=(entry,)))
-    outcome, _ = await ask(world.agent, context)
+    outcome, _ = await plan_until_done(world.agent, context)
     assert [result.has_changes for result in outcome.results] == [False, False]
     assert kinds(outcome)["cr"].suppressed == 1
 
@@ -36,7 +36,7 @@ async def test_changes_to_the_application_without_a_rule_show(world: World) -> N
     template = await deployed(world, Directory([config_map("web")]))
     template["spec"]["syncPolicy"] = {}
     context = replace(world.context(template), compare=CompareSettings(ignore=(REVISION,)))
-    outcome, _ = await ask(world.agent, context)
+    outcome, _ = await plan_until_done(world.agent, context)
     (change,) = kinds(outcome)["cr"].resources
     assert "targetRevision" not in "".join(
         line for line in change.diff.splitlines() if line.startswith(("+", "-"))
@@ -50,7 +50,7 @@ async def test_a_jq_expression_that_matches_nothing_in_the_application_is_a_warn
     template = await deployed(world, Directory([config_map("web")]))
     entry = IgnoreEntry(kind="Application", jq=(".spec.source.helm.parameters[]",))
     context = replace(world.context(template), compare=CompareSettings(ignore=(entry,)))
-    outcome, _ = await ask(world.agent, context)
+    outcome, _ = await plan_until_done(world.agent, context)
     assert (
         "this jq expression selects nothing in 1 of its objects, such as Application/"
         in outcome.message

@@ -8,7 +8,7 @@ import pytest
 from foretell.domain.result import Done
 from foretell.formats.argo_inventory import read_application, write_inventory
 from foretell.formats.yaml import load_documents
-from foretell.testing.agents import ask, make_context, make_side
+from foretell.testing.agents import make_context, make_side, plan_until_done
 from tests.integration.agents.argocd_world import (
     ADDRESS,
     TOKEN,
@@ -41,7 +41,9 @@ async def planned(
         config = inventory["jobAgents"][0]["config"]
         side = make_side(config, tag=tag, resource=inventory["resources"][0])
         side = replace(side, version=replace(side.version, metadata=metadata))
-        outcome, _ = await ask(world.agent, make_context("argo-cd", current=None, proposed=side))
+        outcome, _ = await plan_until_done(
+            world.agent, make_context("argo-cd", current=None, proposed=side)
+        )
         assert world.created == []
         return outcome
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.domain.errors import AgentRejected, ForetellError
-from foretell.testing.agents import ask
+from foretell.testing.agents import plan_until_done
 from tests.integration.agents.argocd_world import TOKEN, World, a_source, a_world, chart, deployed
 from tests.services.argocd import Policy, an_application, read_policies
 from tests.services.argocd.rbac import is_permitted
@@ -21,13 +21,13 @@ async def _everything(world: World) -> None:
     """Make every kind of call: for an original, a new Application, a retry and a sweep."""
     template = await deployed(world, chart())
     context = world.context(template)
-    await ask(world.agent, context)
+    await plan_until_done(world.agent, context)
     (temporary,) = (request.body for request in world.created)
     await world.plan(an_application("new", a_source(revision="head")), invocation="new")
     temporary["metadata"]["annotations"]["ctrlplane.dev/plan-created-at"] = "2026-01-01T11:00:00Z"
     world.argocd.store(temporary)
     again = world.another_agent(remembers=False)
-    await ask(again, context)
+    await plan_until_done(again, context)
     world.argocd.store(temporary)
     config = {**world.config, "apiKey": TOKEN}
     swept = await again.sweep(config, again.timeout, frozenset())

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from foretell.domain.errors import AgentRejected
-from foretell.domain.result import KEPT, Action
-from foretell.testing.agents import UnlimitedBudget, ask, make_context, make_side
+from foretell.domain.result import KEPT_TAG, Action
+from foretell.testing.agents import UnlimitedBudget, make_context, make_side, plan_until_done
 from tests.integration.agents.argocd_world import (
     TOKEN,
     URL,
@@ -105,7 +105,7 @@ async def test_a_removed_target_deletes_every_object(world: World) -> None:
     template = await deployed(world, chart())
     current = make_side({**world.config, "template": template}, tag="main")
     context = make_context("argo-cd", current=current, proposed=None)
-    outcome, _ = await ask(world.agent, context)
+    outcome, _ = await plan_until_done(world.agent, context)
     for result in outcome.results:
         assert [change.action for change in result.resources] == [Action.DELETE]
     assert world.created == []
@@ -120,9 +120,11 @@ async def test_objects_that_a_removed_application_leaves_behind_are_kept(
     if cascades:
         metadata["finalizers"] = ["resources-finalizer.argocd.argoproj.io/background"]
     current = make_side({**world.config, "template": template}, tag="main")
-    outcome, _ = await ask(world.agent, make_context("argo-cd", current=current, proposed=None))
+    outcome, _ = await plan_until_done(
+        world.agent, make_context("argo-cd", current=current, proposed=None)
+    )
     (change,) = manifest(outcome).resources
-    assert (change.action, KEPT in change.tags) == (Action.DELETE, not cascades)
+    assert (change.action, KEPT_TAG in change.tags) == (Action.DELETE, not cascades)
     assert ("leaves its objects in the cluster" in outcome.message) is not cascades
     assert "no longer renders any objects" not in outcome.message
     assert "renders no objects" not in outcome.message
@@ -133,7 +135,7 @@ async def test_a_renamed_application_is_compared_with_the_old_one(world: World) 
     context = world.context({**template, "metadata": {"name": "new"}}, tag="main")
     former = make_side({**world.config, "template": template}, tag="main")
     context = make_context("argo-cd", current=former, proposed=context.proposed)
-    outcome, _ = await ask(world.agent, context)
+    outcome, _ = await plan_until_done(world.agent, context)
     assert "the Application is renamed from old to new" in outcome.message
     assert manifest(outcome).has_changes is False
 
@@ -144,11 +146,11 @@ async def test_a_recorded_name_finds_an_application_of_the_same_project_only(wor
     proposed = make_side(config, tag="main", variables={"app": "new"})
     former = replace(proposed, variables={"app": "old"}, inventory_variables=proposed.variables)
     context = make_context("argo-cd", current=former, proposed=proposed)
-    assert "renamed from old to new" in (await ask(world.agent, context))[0].message
+    assert "renamed from old to new" in (await plan_until_done(world.agent, context))[0].message
     world.argocd.projects["other"] = {}
     template["spec"]["project"] = "other"
     with pytest.raises(AgentRejected, match="old is not in the project other"):
-        await ask(world.agent, context)
+        await plan_until_done(world.agent, context)
 
 
 async def test_a_new_destination_namespace_moves_objects_without_a_namespace(world: World) -> None:
@@ -352,13 +354,15 @@ async def test_argo_cd_gets_no_secret_and_no_result_or_error_has_one() -> None:
             tag="head",
             variables={"password": {"env": "PASSWORD"}},
         )
-        outcome, _ = await ask(world.agent, make_context("argo-cd", current=None, proposed=side))
+        outcome, _ = await plan_until_done(
+            world.agent, make_context("argo-cd", current=None, proposed=side)
+        )
         assert world.created[0].body["spec"]["source"]["helm"]["valuesObject"]["password"]
         assert canary not in repr((outcome, world.created))
         world.argocd.faults.refuse("POST", code=3, message=f"bad value for {TOKEN}", times=None)
         again = make_context("argo-cd", current=None, proposed=side, plan="p-2")
         with pytest.raises(AgentRejected) as caught:
-            await ask(world.agent, again)
+            await plan_until_done(world.agent, again)
         assert canary not in repr(caught.value)
         assert TOKEN not in repr(caught.value)
 
@@ -382,7 +386,7 @@ async def test_a_deployed_secret_is_hidden_from_the_proposed_chart(without_tempo
             }
             side = make_side({**config, "template": template}, tag="head", variables=variables)
             context = make_context("argo-cd", current=None, proposed=side, plan=deployed_secret)
-            outcome, _ = await ask(world.agent, context)
+            outcome, _ = await plan_until_done(world.agent, context)
             changed = deployed_secret != canary
             assert kinds(outcome)["manifest"].has_changes is changed
             assert not any(

@@ -8,7 +8,7 @@ import pytest
 
 from foretell.domain.plan import CommitRef
 from foretell.domain.result import Done
-from foretell.testing.agents import ask
+from foretell.testing.agents import plan_until_done
 from tests.integration.agents.argocd_world import (
     URL,
     World,
@@ -70,7 +70,7 @@ async def of_pull_request(
     version = replace(context.proposed.version, metadata=metadata)
     proposed = replace(context.proposed, version=version)
     head = CommitRef("git.example.test", repo, sha, 12)
-    outcome, _ = await ask(world.agent, replace(context, proposed=proposed, head=head))
+    outcome, _ = await plan_until_done(world.agent, replace(context, proposed=proposed, head=head))
     return outcome
 
 

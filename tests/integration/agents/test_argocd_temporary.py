@@ -13,7 +13,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.plan import InvocationId
 from foretell.domain.result import Done, Pending
 from foretell.formats.argo_inventory.application import PLAN_LABEL
-from foretell.testing.agents import ask
+from foretell.testing.agents import plan_until_done
 from tests.integration.agents.argocd_world import (
     ADDRESS,
     World,
@@ -193,7 +193,7 @@ async def test_a_changed_spec_needs_a_temporary_application(world: World, change
         context = replace(context, current=context.proposed)
         template = {**template, "metadata": {"name": "renamed"}}
     wanted = world.context(template, withoutTemporary=True)
-    outcome, _ = await ask(world.agent, replace(wanted, current=context.current))
+    outcome, _ = await plan_until_done(world.agent, replace(wanted, current=context.current))
     # An object with another name may have a random one, so it's rendered twice.
     assert len(world.created) == (2 if change == "name" else 1)
     assert ("name: renamed" in manifest(outcome).proposed) is (change == "name")
@@ -285,7 +285,7 @@ async def test_abandoning_one_target_does_not_fail_others_with_the_same_render(
     await agent.plan(second, None)
     await agent.abandon(first, None)
     going_on.set()
-    outcome, _ = await ask(agent, second)
+    outcome, _ = await plan_until_done(agent, second)
     assert manifest(outcome).has_changes is True
     await agent.close()
     assert world.temporary == []
@@ -392,7 +392,7 @@ async def test_all_used_servers_are_swept_if_the_address_is_a_template(
     world: World,
 ) -> None:
     template = await deployed(world, chart())
-    await ask(world.agent, world.context(template))
+    await plan_until_done(world.agent, world.context(template))
     _orphan(world, "web-plan-00000001", age=timedelta(hours=1))
     config = {**world.config, "serverUrl": "{{ resource.config.argocd }}"}
     leftovers = await world.agent.sweep(config, timedelta(minutes=10), frozenset())

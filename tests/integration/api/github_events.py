@@ -11,7 +11,7 @@ from typing import Any
 
 import httpx
 
-from foretell.formats.pull_request.event import PullRequest, read_pull_request
+from foretell.formats.pull_request.event import PullRequest, parse_pull_request
 from foretell.ports import Reaction
 
 SECRET = b"the webhook's own secret"
@@ -126,7 +126,7 @@ class FakeForge:
     async def get_pull_request(self, owner: str, repo: str, number: int) -> PullRequest | None:
         self._may_fail()
         is_known = (owner, repo, number) == (self.pull.owner, self.pull.repo, self.pull.number)
-        return read_pull_request(self.pull.document()) if is_known else None
+        return parse_pull_request(self.pull.document()) if is_known else None
 
     async def list_changed_files(self, owner: str, repo: str, number: int) -> frozenset[str] | None:
         self._may_fail()

@@ -8,7 +8,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.plan import JsonObject
 from foretell.domain.result import Outcome, Pending, Status
 from foretell.formats.document import encode_report
-from foretell.formats.markdown import write_comment
+from foretell.formats.markdown import format_comment
 from foretell.inventory.secrets import References
 from foretell.store.queue.link import QueueDatabase
 from foretell.testing.scripted import ScriptedAgent
@@ -71,7 +71,7 @@ async def test_a_secret_in_an_agents_error_is_never_stored(
     outputs = [
         stored,
         encode_report(report).decode(),
-        write_comment(report),
+        format_comment(report),
         render_plan_file([report]),
     ]
     assert CANARY not in "".join([*outputs, *capfd.readouterr()])

@@ -34,7 +34,7 @@ from foretell.domain.result import (
     Status,
     Unsupported,
 )
-from foretell.domain.rollup import InvocationState, KindState
+from foretell.domain.rollup import InvocationState, ResultState
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import Verdict
 from foretell.formats.document import encode_report
@@ -104,7 +104,7 @@ class ScenarioInput:
         return FakeAgents(*(ScriptedAgent(self.answer, type=type) for type in sorted(types)))
 
 
-def as_result(state: KindState) -> KindResult:
+def as_result(state: ResultState) -> KindResult:
     changes = {field.name: getattr(state, field.name) for field in fields(KindChanges)}
     changes["content_hash"] = digest("h1", state.diff)
     return KindResult(state.kind, "", "", state.has_changes, **changes)

@@ -12,7 +12,7 @@ from foretell.domain.plan import JsonObject, Plan, PlanStatus
 from foretell.domain.result import Done, Kind, Outcome
 from foretell.domain.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.formats.document import encode_report
-from foretell.formats.markdown import write_comment
+from foretell.formats.markdown import format_comment
 from foretell.ports import Step
 from foretell.testing.scripted import ScriptedAgent
 from tests.fakes import FakeAgents, RecordingReporter, ScriptedValidator
@@ -74,7 +74,7 @@ async def test_no_report_and_no_row_has_the_secret(world: World, plan: Plan, ord
     await world.drain()
     *progress, final = (report for _, report in reporter.calls)
     assert PASSWORD not in repr(progress).lower()
-    assert "ConfigMap/web" in write_comment(progress[-1])
+    assert "ConfigMap/web" in format_comment(progress[-1])
     assert final.status is PlanStatus.COMPLETED
     assert_masked(encode_report(final))
     assert PASSWORD not in await dump_database(world)

@@ -26,7 +26,7 @@ from foretell.domain.plan import (
     PlanStatus,
 )
 from foretell.domain.result import Status
-from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, write_summary_line
+from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, format_summary_line
 from foretell.domain.target import PART_OF
 from foretell.ports import PlanBasis, Step
 from foretell.testing.scripted import ScriptedAgent
@@ -81,7 +81,7 @@ async def test_a_plan_without_targets_completes(world: World) -> None:
     assert report.summary is not None
     assert report.summary.total == 0
     assert choose_conclusion(plan.status, plan.reason, report.summary) is Conclusion.NEUTRAL
-    assert write_summary_line(report.targets, report.summary) == "no target selected"
+    assert format_summary_line(report.targets, report.summary) == "no target selected"
 
 
 async def test_a_target_without_an_agent_is_unsupported(world: World) -> None:

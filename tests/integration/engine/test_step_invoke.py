@@ -10,9 +10,9 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.plan import CommitRef, JsonObject, Plan, PlanRequest, PlanStatus
 from foretell.domain.result import Done, Outcome, Pending, Status, Unsupported
-from foretell.domain.verdict import RESERVED
+from foretell.domain.verdict import RESERVED_INPUT_KEYS
 from foretell.ports import Step
-from foretell.testing.scripted import CHANGED, UNCHANGED, Line, ScriptedAgent, make_result
+from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, ScriptEntry, make_result
 from tests.fakes import FakeAgents
 from tests.integration.engine.engine_world import (
     MINUTE,
@@ -26,7 +26,7 @@ from tests.integration.engine.engine_world import (
 CANARY = "canary-7f3a"
 
 
-def asking(world: World, *script: Line, **more: Any) -> ScriptedAgent:
+def asking(world: World, *script: ScriptEntry, **more: Any) -> ScriptedAgent:
     agent = ScriptedAgent(*script, **more)
     world.agents = FakeAgents(agent)
     return agent
@@ -76,7 +76,7 @@ async def test_all_kinds_of_an_answer_are_saved_together(world: World) -> None:
     [
         ((), "no result"),
         ((make_result(""),), "without a kind"),
-        ((make_result(sorted(RESERVED)[0]),), "reserved name"),
+        ((make_result(sorted(RESERVED_INPUT_KEYS)[0]),), "reserved name"),
         ((make_result("plan"), make_result("plan")), "two results of the kind 'plan'"),
     ],
 )
@@ -142,7 +142,9 @@ async def test_an_unavailable_agent_times_out_with_its_last_error(
         AgentUnavailable("maintenance", retry_after=timedelta(days=1)),
     ],
 )
-async def test_the_next_attempt_is_never_after_the_deadline(world: World, line: Line) -> None:
+async def test_the_next_attempt_is_never_after_the_deadline(
+    world: World, line: ScriptEntry
+) -> None:
     asking(world, line, timeout=5 * MINUTE)
     await world.write()
     began = world.clock.now()

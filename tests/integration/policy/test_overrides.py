@@ -19,7 +19,7 @@ from foretell.domain.plan import PlanStatus
 from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, choose_exit_code
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.formats.document import read_report
-from foretell.formats.markdown import write_comment
+from foretell.formats.markdown import format_comment
 from foretell.inventory.selectors import CelSelectors
 from foretell.ports import Role
 from foretell.testing.scripted import ScriptedAgent
@@ -116,9 +116,9 @@ async def test_an_override_unblocks_and_is_shown_in_every_report(
     assert after.summary is not None
     assert (after.summary.violations, after.summary.blocking, after.summary.overridden) == (1, 0, 1)
     message = "it is friday (overridden by kim: the fix for the outage)"
-    assert message in write_comment(after).replace("\\", "")
+    assert message in format_comment(after).replace("\\", "")
     assert "(overridden by kim: the fix for the outage)" in render_plan_file([after])
-    assert "1 violation, 1 overridden" in write_comment(after)
+    assert "1 violation, 1 overridden" in format_comment(after)
 
 
 async def test_the_stored_report_has_the_override(gate: Gate, people: People) -> None:
@@ -143,7 +143,7 @@ async def test_two_overrides_by_one_person_count_once(gate: Gate, people: People
         assert answer.json() | {"given": 1, "needed": 2, "blocks": True} == answer.json()
     report, _ = await people.plan(plan)
     assert ending(report) == (3, Conclusion.FAILURE)
-    assert "override by 1 of 2, still in force: kim: the fix" in write_comment(report)
+    assert "override by 1 of 2, still in force: kim: the fix" in format_comment(report)
     answer = await people.override(plan, "lee")
     assert answer.json() | {"given": 2, "needed": 2, "blocks": False} == answer.json()
     report, _ = await people.plan(plan)

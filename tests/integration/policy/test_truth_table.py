@@ -9,7 +9,7 @@ import pytest
 from foretell.domain.inventory import PolicyRule
 from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, choose_exit_code
 from foretell.formats.document import encode_report
-from foretell.formats.markdown import write_comment
+from foretell.formats.markdown import format_comment
 from tests.integration.policy.gate import KINDS, Gate, policy
 
 RULE = """package main
@@ -84,7 +84,7 @@ def _check_reports(report: PlanReport, outcome: str, *, mandatory: bool) -> None
     statuses = {"passes": "passed", "violates": "denied", "errs": "errored"}
     assert (verdict["policy"], verdict["rule"]) == ("guard", "nocase")
     assert (verdict["status"], verdict["mandatory"]) == (statuses[outcome], mandatory)
-    text = write_comment(report)
+    text = format_comment(report)
     match outcome:
         case "violates":
             assert [verdict["message"] for verdict in verdict["denials"]] == ["case may not"]

@@ -26,12 +26,12 @@ from foretell.domain.plan import (
     WebhookContext,
 )
 from foretell.domain.result import Action, Kind, ResourceChange, Status
-from foretell.domain.rollup import InvocationState, KindState, TargetState, aggregate_targets
+from foretell.domain.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport, summarize
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.kit.clock import RandomIds
 from foretell.ports import Store
-from foretell.reporters.github.auth import Access, TokenAccess
+from foretell.reporters.github.auth import Auth, TokenAuth
 from foretell.reporters.github.client import Github
 from foretell.reporters.github.reporter import GithubReporter, ReporterOptions
 from foretell.store.postgres import open_store
@@ -76,12 +76,12 @@ def target(
     )
 
 
-def _kind(after: str) -> KindState:
+def _kind(after: str) -> ResultState:
     before = "image: v1"
     diff = diff_texts(before + "\n", after + "\n")
     changed = before != after
     change = ResourceChange("Deployment", "web", Action.MODIFY, diff=diff.text if changed else "")
-    return KindState(
+    return ResultState(
         id=ResultId(new_id()),
         kind=Kind("manifest"),
         status=Status.COMPLETED,
@@ -185,7 +185,7 @@ async def open_world(database: str, *, token: str = "") -> AsyncIterator[Reporte
     store = await open_store(database, size=4)
     rows = await Rows(store).write()
     async with make_http(fake) as http:
-        access: Access = TokenAccess(http, token) if token else make_app_access(fake, http)
+        access: Auth = TokenAuth(http, token) if token else make_app_access(fake, http)
         github = Github(http, access, UnlimitedBudget(), fake.clock)
         yield ReporterWorld(store, rows, fake, github)
     await store.close()

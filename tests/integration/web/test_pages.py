@@ -12,7 +12,7 @@ from httpx import AsyncClient
 
 from foretell.domain.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.engine.submit import cancel
-from foretell.formats.markdown.comment import write_comment
+from foretell.formats.markdown.comment import format_comment
 from foretell.web.routes import lists
 from tests.fleet import PULL_REQUEST, Fleet, locate
 from tests.integration.api.installation import CANARY
@@ -167,7 +167,7 @@ async def test_a_pull_request_can_be_planned_with_a_long_selector(fleet: Fleet) 
     async with fleet.site.store.begin() as tx:
         report = await tx.get_report(plan.id)
     assert report
-    for text in (write_comment(report), await read(await fleet.sign_in(), locate(plan))):
+    for text in (format_comment(report), await read(await fleet.sign_in(), locate(plan))):
         assert "1 of 1 target" in text
         assert names[10] not in text
 

@@ -10,7 +10,7 @@ from foretell.agents.charts.chart import Chart, ChartContent
 from foretell.agents.charts.render import Inputs
 from foretell.agents.helm.agent import ChartRender, HelmAgent
 from foretell.agents.manifests import TargetDiff
-from foretell.domain.result import KEPT, Impact, KindResult
+from foretell.domain.result import KEPT_TAG, Impact, KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side
 
 CRD = "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\n"
@@ -156,7 +156,7 @@ async def test_an_object_that_becomes_a_hook_is_deleted_unless_something_creates
     sides = (in_file("templates/s.yaml", SETTINGS % annotations) for annotations in (before, after))
     (change,) = (await compare_sides(agent, *sides)).results[0].resources
     assert (change.name, str(change.action)) == ("settings", action)
-    assert KEPT not in change.tags
+    assert KEPT_TAG not in change.tags
 
 
 async def test_a_keep_annotation_protects_an_object_that_becomes_a_hook_of_another_phase(
@@ -168,7 +168,7 @@ async def test_a_keep_annotation_protects_an_object_that_becomes_a_hook_of_anoth
         for annotations in (keep, "helm.sh/hook: test")
     )
     assert tags((await compare_sides(agent, *sides)).results[0]) == {
-        "settings": ("delete", (KEPT,))
+        "settings": ("delete", (KEPT_TAG,))
     }
 
 
@@ -191,7 +191,7 @@ async def test_only_the_annotation_that_helm_reads_keeps_an_object(
         in_file("templates/s.yaml", SETTINGS % annotation),
         in_file("templates/s.yaml", "") if is_upgrade else None,
     )
-    assert tags(result)["settings"] == ("delete", (KEPT,) if is_kept else ())
+    assert tags(result)["settings"] == ("delete", (KEPT_TAG,) if is_kept else ())
 
 
 async def test_an_object_that_becomes_a_hook_is_found_if_only_one_side_names_its_namespace(

@@ -18,7 +18,7 @@ from foretell.domain.plan import (
     TargetId,
 )
 from foretell.domain.result import Kind, KindResult, ResourceChange, Status
-from foretell.domain.rollup import InvocationState, KindState, TargetState, aggregate_targets
+from foretell.domain.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
 from tests.random_reports import RandomValues
 from tests.unit.formats.golden_plans import SCENARIOS
@@ -66,7 +66,7 @@ def make_report(name: str, message: str, *changes: ResourceChange) -> PlanReport
         AgentRef(AgentId("a"), "a", "argo-cd"),
         Status.COMPLETED,
         message=message,
-        results=(KindState.of(ResultId("r"), result),),
+        results=(ResultState.from_result(ResultId("r"), result),),
     )
     target = TargetState(
         TargetId("t"), EnvironmentId("e"), "prod", ResourceId("r"), "eu", "eu", (invocation,)

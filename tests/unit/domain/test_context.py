@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from foretell.domain.context import (
     AgentRef,
     DispatchContext,
-    Scope,
+    SideBuilder,
     Version,
     merge_config,
     resolve_variables,
@@ -176,7 +176,7 @@ def test_a_side_separates_the_config_of_the_request_from_the_inventory() -> None
     )
     target = Target(Environment(EnvironmentId("e"), "production"), RESOURCE)
     agent = AgentSpec(AgentId("a"), "agent", "scripted", {"a": "agent", "b": "agent", "c": "agent"})
-    side = Scope(deployment, by_text).build_side(
+    side = SideBuilder(deployment, by_text).build_side(
         target, agent, Version("v1"), request_config={"c": "request"}
     )
     assert side.agent_config == {"a": "agent", "b": "deployment", "c": "deployment"}
@@ -186,7 +186,7 @@ def test_a_side_separates_the_config_of_the_request_from_the_inventory() -> None
 def test_templates_see_the_version_under_both_of_its_names() -> None:
     target = Target(Environment(EnvironmentId("e"), "production"), RESOURCE)
     agent = AgentSpec(AgentId("a"), "agent", "scripted")
-    side = Scope(Deployment(DeploymentId("d"), "web", "Web"), by_text).build_side(
+    side = SideBuilder(Deployment(DeploymentId("d"), "web", "Web"), by_text).build_side(
         target, agent, Version("v1"), variables={"x": 1}
     )
     variables = side.build_template_variables()
@@ -198,7 +198,7 @@ def test_templates_see_the_version_under_both_of_its_names() -> None:
 def test_a_context_uses_the_side_that_exists() -> None:
     target = Target(Environment(EnvironmentId("e"), "production"), RESOURCE)
     agent = AgentSpec(AgentId("a"), "agent", "scripted")
-    scope = Scope(Deployment(DeploymentId("d"), "web", "Web"), by_text)
+    scope = SideBuilder(Deployment(DeploymentId("d"), "web", "Web"), by_text)
     old, new = (scope.build_side(target, agent, Version(tag)) for tag in ("v1", "v2"))
 
     def context(proposed: Any, current: Any) -> DispatchContext:

@@ -85,8 +85,8 @@ def test_edits_share_common_changes_and_the_most_dangerous_follows_the_common_ed
         get("f", volume),
     )
     assert common.is_common
-    assert limiting.common == deleting.missing == common.special
-    assert [shared.change for shared in deleting.special] == [volume]
+    assert limiting.common == deleting.missing == common.specific
+    assert [shared.change for shared in deleting.specific] == [volume]
 
 
 def test_line_numbers_do_not_split_an_edit() -> None:
@@ -125,7 +125,7 @@ def test_digests_differ_if_only_a_masked_value_differs(has_hash: bool) -> None:
         result = kind("manifest", update("web", IMAGE), secret)
         result = replace(result, id=ResultId(result_id), content_hash=content if has_hash else "")
         (edit,) = group(target("production", "eu", answered(result)))
-        return [edit.digest, *(shared.digest for shared in edit.special)]
+        return [edit.digest, *(shared.digest for shared in edit.specific)]
 
     first = list_digests("1", "k1:a")
     assert list(map(eq, first, list_digests("2", "k1:b"))) == [False, True, False]
@@ -190,7 +190,7 @@ def test_a_huge_variant_keeps_the_summary_of_its_whole_change() -> None:
     release = update("web", IMAGE)
     variant = update("web", (IMAGE[0], f"{IMAGE[1]}text: {'x' * 40_000}\n"))
     _, edit = group(get("eu-1", release), get("eu-2", release), get("us-1", variant))
-    assert edit.special[0].difference == variant
+    assert edit.specific[0].difference == variant
 
 
 def test_unchanged_targets_share_a_row_whatever_their_kinds() -> None:

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from foretell.domain.diff import diff_texts
-from foretell.domain.impact import assess_change, determine_impact, list_new_images, rank_danger
-from foretell.domain.result import KEPT, Action, Impact, ResourceChange
+from foretell.domain.impact import assess_change, determine_impact, list_new_images, rank_by_risk
+from foretell.domain.result import KEPT_TAG, Action, Impact, ResourceChange
 
 
 def update(kind: str, before: str, after: str, *tags: str) -> ResourceChange:
@@ -34,7 +34,7 @@ def test_a_delete_ranks_by_what_is_lost(kind: str, impact: Impact) -> None:
     change = ResourceChange(kind, "x", Action.DELETE)
     assert determine_impact(change) is impact
     assert determine_impact(replace(change, action=Action.REPLACE)) is impact
-    assert determine_impact(replace(change, tags=(KEPT,))) is Impact.RECREATION
+    assert determine_impact(replace(change, tags=(KEPT_TAG,))) is Impact.RECREATION
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_an_update_ranks_by_its_fields(
 def test_a_change_of_another_agent_has_a_rank() -> None:
     deleted = ResourceChange("Deployment", "x", Action.DELETE)
     added = ResourceChange("Deployment", "x", Action.ADD)
-    assert rank_danger(deleted) < rank_danger(added)
+    assert rank_by_risk(deleted) < rank_by_risk(added)
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from foretell.domain.override import (
     OverrideTerms,
     PlanOverride,
     is_overridden,
-    list_people,
+    list_overriders,
 )
 from foretell.domain.plan import TargetId
 from foretell.domain.rollup import add_overrides, aggregate_targets
@@ -49,8 +49,8 @@ def test_it_takes_as_many_distinct_people_as_the_policy_says(
 
 @given(NAMES)
 def test_two_overrides_of_one_person_count_once(names: list[str]) -> None:
-    assert len(list_people(by(*names))) == len({name.strip().lower() for name in names})
-    assert list_people(by(*names, *names)) == list_people(by(*names))
+    assert len(list_overriders(by(*names))) == len({name.strip().lower() for name in names})
+    assert list_overriders(by(*names, *names)) == list_overriders(by(*names))
 
 
 @given(st.integers(0, 10_000), NAMES)
@@ -67,7 +67,7 @@ def test_an_overridden_denial_stays_visible(seed: int, names: list[str]) -> None
     after = summarize(
         aggregate_targets(add_overrides(targets, [PlanOverride(o, "p", "r") for o in by(*names)]))
     )
-    enough = len(list_people(by(*names))) >= 2
+    enough = len(list_overriders(by(*names))) >= 2
     assert (after.violations, after.validation_errors) == (before.violations, 0)
     assert after.blocking == (0 if enough else before.blocking)
     assert after.overridden == (before.violations if enough else 0)

@@ -8,7 +8,12 @@ from hypothesis import strategies as st
 
 from foretell.domain.result import Status
 from foretell.domain.rollup import TargetState, aggregate_targets
-from foretell.domain.summary import PlannedCommit, PushChanges, compare_commits, digest_plan
+from foretell.domain.summary import (
+    PlannedCommit,
+    PushChanges,
+    compare_commits,
+    compute_target_digests,
+)
 from foretell.domain.summary import update_commit_history as after
 from tests.random_reports import RandomValues
 
@@ -23,7 +28,7 @@ def target(name: str, seed: int = 1) -> TargetState:
 
 
 def planned(sha: str, *targets: TargetState) -> PlannedCommit:
-    return digest_plan(sha, aggregate_targets(targets))
+    return compute_target_digests(sha, aggregate_targets(targets))
 
 
 def test_a_push_lists_added_removed_and_changed_targets() -> None:
@@ -64,7 +69,7 @@ def test_a_new_commit_alone_changes_no_target(status: Status) -> None:
 @settings(max_examples=40)
 @given(st.integers(0, 2**32))
 def test_a_plan_does_not_differ_from_itself(seed: int) -> None:
-    now = digest_plan(SECOND, RandomValues(seed).report(8).targets)
+    now = compute_target_digests(SECOND, RandomValues(seed).report(8).targets)
     same, nothing = replace(now, commit=FIRST), PlannedCommit(FIRST)
     assert compare_commits((now, same)) == PushChanges(FIRST, same=len(now.digests))
     assert compare_commits((now, nothing)) == PushChanges(FIRST, new=tuple(now.digests))

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from foretell.domain.result import Status
 from foretell.domain.rollup import (
     aggregate_agent,
+    aggregate_has_changes,
     aggregate_target,
     aggregate_targets,
     are_settled,
-    combine_changes,
     find_worst_status,
 )
 from foretell.domain.summary import summarize
@@ -29,13 +29,15 @@ grouped_flags = st.lists(st.lists(flags, max_size=4), max_size=4)
 @given(grouped_flags)
 def test_how_flags_are_grouped_does_not_matter(groups: list[list[bool | None]]) -> None:
     flat = [flag for group in groups for flag in group]
-    assert combine_changes(combine_changes(group) for group in groups) is combine_changes(flat)
+    assert aggregate_has_changes(
+        aggregate_has_changes(group) for group in groups
+    ) is aggregate_has_changes(flat)
 
 
 @given(st.lists(flags, max_size=6), st.randoms())
 def test_the_order_of_flags_does_not_matter(given_flags: list[bool | None], random: Random) -> None:
     shuffled = sorted(given_flags, key=lambda _: random.random())
-    assert combine_changes(shuffled) is combine_changes(given_flags)
+    assert aggregate_has_changes(shuffled) is aggregate_has_changes(given_flags)
 
 
 @pytest.mark.parametrize(
@@ -52,8 +54,8 @@ def test_the_order_of_flags_does_not_matter(given_flags: list[bool | None], rand
 def test_unknown_is_neither_true_nor_false(
     first: bool | None, second: bool | None, both: bool | None
 ) -> None:
-    assert combine_changes([first, second]) is both
-    assert combine_changes([second, first]) is both
+    assert aggregate_has_changes([first, second]) is both
+    assert aggregate_has_changes([second, first]) is both
 
 
 @given(st.lists(statuses, max_size=4))
@@ -149,4 +151,4 @@ def test_the_order_of_answers_does_not_matter(seed: int, random: Random) -> None
 def test_no_flag_of_a_result_can_hide_another(kinds: int) -> None:
     for combination in product([True, False, None], repeat=kinds):
         expected = True if True in combination else None if None in combination else False
-        assert combine_changes(combination) is expected
+        assert aggregate_has_changes(combination) is expected

@@ -25,7 +25,7 @@ from foretell.domain.plan import (
 from foretell.domain.result import Action, Kind, ResourceChange, Status
 from foretell.domain.rollup import (
     InvocationState,
-    KindState,
+    ResultState,
     TargetRollup,
     TargetState,
     aggregate_targets,
@@ -33,19 +33,19 @@ from foretell.domain.rollup import (
 from foretell.domain.summary import (
     SELECTOR_LIMIT,
     Conclusion,
-    Group,
     ResourceCounts,
     Summary,
+    TargetCategory,
     build_selector,
     choose_conclusion,
     choose_exit_code,
     count_changes,
     count_distinct_changes,
     describe_changes,
-    is_noteworthy,
+    format_summary_line,
+    needs_comment,
     suggest_selector,
     summarize,
-    write_summary_line,
 )
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.inventory.selectors import compile_selector
@@ -69,7 +69,7 @@ def a_target(
     resources: tuple[ResourceChange, ...] = (),
 ) -> TargetState:
     results = tuple(
-        KindState(
+        ResultState(
             ResultId(f"{name}-{place}"),
             Kind(f"k{place}"),
             Status.COMPLETED,
@@ -170,7 +170,7 @@ def test_each_target_is_in_exactly_one_group(seed: int) -> None:
     rows = aggregate_targets(targets)
     summary = summarize(rows)
     assert sum(getattr(summary, group) for group in GROUPS) == summary.total == len(targets)
-    assert {str(group) for group in Group} == set(GROUPS)
+    assert {str(group) for group in TargetCategory} == set(GROUPS)
 
 
 @given(seeds)
@@ -204,13 +204,13 @@ def test_a_target_with_only_hidden_changes_shows_their_number() -> None:
     hidden = replace(agent, results=(replace(agent.results[0], suppressed=2),))
     (row,) = aggregate_targets([replace(target, invocations=(hidden,))])
     assert describe_changes(row) == "No changes (2 suppressed)"
-    assert "2 with only suppressed changes" in write_summary_line([row], summarize([row]))
+    assert "2 with only suppressed changes" in format_summary_line([row], summarize([row]))
 
 
 def test_a_plan_without_targets_is_neutral() -> None:
     empty = Summary()
     assert choose_conclusion(DONE, None, empty) is Conclusion.NEUTRAL
-    assert write_summary_line((), empty) == "no target selected"
+    assert format_summary_line((), empty) == "no target selected"
     assert choose_exit_code(DONE, empty) == 1
     assert choose_exit_code(DONE, empty, allow_empty=True) == 0
 
@@ -240,25 +240,25 @@ def test_a_plan_that_no_agent_can_make_is_skipped() -> None:
 def test_effects_of_the_pull_request_are_noteworthy(
     targets: Sequence[TargetState], expected: bool
 ) -> None:
-    assert is_noteworthy(DONE, None, summarize(aggregate_targets(targets))) is expected
+    assert needs_comment(DONE, None, summarize(aggregate_targets(targets))) is expected
 
 
 def test_unknown_changes_of_untouched_deployments_are_not_noteworthy() -> None:
     for flag, expected in ((None, False), (True, True)):
         summary = summarize(aggregate_targets([a_target("one", flag)]))
-        assert is_noteworthy(DONE, None, summary, is_untouched=True) is expected
+        assert needs_comment(DONE, None, summary, is_untouched=True) is expected
 
 
 @given(seeds)
 def test_failures_are_noteworthy(seed: int) -> None:
     summary = summarize(aggregate_targets(RandomValues(seed).targets()))
     if choose_conclusion(DONE, None, summary) is Conclusion.FAILURE:
-        assert is_noteworthy(DONE, None, summary)
+        assert needs_comment(DONE, None, summary)
 
 
 def test_broken_plans_are_noteworthy_and_canceled_ones_are_not() -> None:
-    assert not is_noteworthy(PlanStatus.COMPUTING, None, None)
-    noteworthy = {reason for reason in PlanReason if is_noteworthy(PlanStatus.FAILED, reason, None)}
+    assert not needs_comment(PlanStatus.COMPUTING, None, None)
+    noteworthy = {reason for reason in PlanReason if needs_comment(PlanStatus.FAILED, reason, None)}
     assert noteworthy == {PlanReason.DEADLINE, PlanReason.INTERNAL}
 
 
@@ -327,7 +327,7 @@ def test_the_same_edit_on_many_targets_counts_once() -> None:
     edit = replace(a_change(Action.MODIFY), diff="-a\n+b\n")
     rows = aggregate_targets([a_target(f"t{n}", True, resources=(edit,)) for n in range(50)])
     assert count_distinct_changes(rows) == ResourceCounts(modify=1)
-    line = write_summary_line(rows, summarize(rows))
+    line = format_summary_line(rows, summarize(rows))
     assert line == "50 of 50 targets affected (1 resource modified)"
 
 

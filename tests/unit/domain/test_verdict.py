@@ -14,7 +14,7 @@ from foretell.domain.override import Override, OverrideTerms
 from foretell.domain.plan import AgentId, InvocationId, PlanId, PlanStatus, TargetId, WorkspaceId
 from foretell.domain.result import Invocation, Kind, KindResult, find_kind_problem
 from foretell.domain.verdict import (
-    RESERVED,
+    RESERVED_INPUT_KEYS,
     Denial,
     KindDocument,
     Rule,
@@ -49,7 +49,7 @@ DOCUMENT = KindDocument({"a": 1}, {"a": 2}, True, ({"kind": "Deployment"},))
 
 def test_rules_see_a_key_per_kind_beside_the_reserved_ones() -> None:
     document = build_rule_input(CONTEXT, {"manifest": DOCUMENT})
-    assert document.keys() == {"manifest", *RESERVED}
+    assert document.keys() == {"manifest", *RESERVED_INPUT_KEYS}
     assert document["manifest"] == {
         "current": {"a": 1},
         "proposed": {"a": 2},
@@ -77,20 +77,28 @@ def test_neither_config_nor_variables_reach_a_rule() -> None:
     assert "canary" not in repr(build_rule_input(CONTEXT, {"manifest": DOCUMENT}))
 
 
-@given(st.dictionaries(st.sampled_from([*RESERVED, "plan"]), st.just(DOCUMENT)))
+@given(st.dictionaries(st.sampled_from([*RESERVED_INPUT_KEYS, "plan"]), st.just(DOCUMENT)))
 def test_a_kind_cannot_replace_a_reserved_key(kinds: dict[str, KindDocument]) -> None:
     document = build_rule_input(CONTEXT, kinds)
-    assert {key: document[key] for key in RESERVED} == build_rule_input(CONTEXT, {})
+    assert {key: document[key] for key in RESERVED_INPUT_KEYS} == build_rule_input(CONTEXT, {})
 
 
 def a_result(kind: str) -> KindResult:
     return KindResult(Kind(kind), "", "", False)
 
 
-@given(st.lists(st.sampled_from(["", "manifest", "plan", *sorted(RESERVED)]), max_size=4))
+@given(
+    st.lists(st.sampled_from(["", "manifest", "plan", *sorted(RESERVED_INPUT_KEYS)]), max_size=4)
+)
 def test_kinds_are_non_empty_unique_and_none_is_reserved(kinds: list[str]) -> None:
-    fine = bool(kinds) and len(set(kinds)) == len(kinds) and not {"", *RESERVED} & set(kinds)
-    assert (find_kind_problem([a_result(kind) for kind in kinds], RESERVED) is None) is fine
+    fine = (
+        bool(kinds)
+        and len(set(kinds)) == len(kinds)
+        and not {"", *RESERVED_INPUT_KEYS} & set(kinds)
+    )
+    assert (
+        find_kind_problem([a_result(kind) for kind in kinds], RESERVED_INPUT_KEYS) is None
+    ) is fine
 
 
 @pytest.mark.parametrize(

@@ -18,13 +18,13 @@ from foretell.domain.plan import (
     ResultId,
     TargetId,
 )
-from foretell.domain.result import KEPT, Action, Kind, ResourceChange, Status
-from foretell.domain.rollup import InvocationState, KindState, TargetState, aggregate_targets
+from foretell.domain.result import KEPT_TAG, Action, Kind, ResourceChange, Status
+from foretell.domain.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import (
     PlanReport,
     PushChanges,
     compare_commits,
-    digest_plan,
+    compute_target_digests,
     summarize,
 )
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
@@ -87,7 +87,7 @@ def target(environment: str, name: str, *invocations: InvocationState) -> Target
 
 
 def answered(
-    *results: KindState,
+    *results: ResultState,
     agent: AgentRef = ARGO,
     status: Status = Status.COMPLETED,
     message: str = "",
@@ -103,9 +103,9 @@ def answered(
     )
 
 
-def kind(name: str, *changes: ResourceChange, suppressed: int = 0) -> KindState:
+def kind(name: str, *changes: ResourceChange, suppressed: int = 0) -> ResultState:
     diff = "".join(change.diff for change in changes)
-    return KindState(
+    return ResultState(
         id=ResultId("r"),
         kind=Kind(name),
         status=Status.COMPLETED,
@@ -210,7 +210,7 @@ def two_kinds() -> Scenario:
 
 def two_agents() -> Scenario:
     text = "  # aws_sqs_queue.orders will be updated in-place\n  ~ delay_seconds = 0 -> 30\n"
-    plan = KindState(
+    plan = ResultState(
         id=ResultId("r"),
         kind=Kind("plan"),
         status=Status.COMPLETED,
@@ -286,7 +286,7 @@ def destructive() -> Scenario:
             image("payment-api", "v1.2.4"),
             removed("PersistentVolumeClaim/payments/ledger-data"),
             replaced,
-            removed("Namespace//payments", KEPT),
+            removed("Namespace//payments", KEPT_TAG),
         )
     )
     return Scenario([target("production", "eu", planned), target("production", "us", CHANGED)])
@@ -346,7 +346,10 @@ def next_push() -> Scenario:
         target("production", "us", CHANGED),
         target("staging", "eu", UNCHANGED),
     ]
-    commits = (digest_plan(SHA, aggregate_targets(now)), digest_plan("9f8e7d6c5b4a", before))
+    commits = (
+        compute_target_digests(SHA, aggregate_targets(now)),
+        compute_target_digests("9f8e7d6c5b4a", before),
+    )
     return Scenario(now, sha=SHA, push=compare_commits(commits))
 
 

@@ -15,8 +15,13 @@ from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import Verdict, VerdictStatus
 from foretell.formats.comparison import list_object_diffs
 from foretell.formats.diff_groups import group_diffs
-from foretell.formats.diff_lines import take_whole_changes
-from foretell.formats.markdown import Fold, fit_folds, make_plan_check, write_comment
+from foretell.formats.diff_lines import truncate_diff_lines
+from foretell.formats.markdown import (
+    CollapsibleDiff,
+    append_diffs_within_limit,
+    format_comment,
+    make_plan_check,
+)
 from foretell.formats.report import rank_changes
 from tests.unit.formats.golden_plans import Scenario, answered, change, kind, target
 
@@ -82,12 +87,15 @@ def test_a_denied_variant_comes_first_and_shows_only_its_difference() -> None:
     [(2, ["@@ a"]), (3, ["@@ a", "-1", "+3"]), (7, ["@@ a", "-1", "-2", "+3", "+4"])],
 )
 def test_a_cut_never_looks_like_a_deletion(limit: int, shown: list[str]) -> None:
-    assert take_whole_changes(["@@ a", "-1", "-2", "+3", "+4", "@@ b", "-5", "+6"], limit) == shown
+    assert truncate_diff_lines(["@@ a", "-1", "-2", "+3", "+4", "@@ b", "-5", "+6"], limit) == shown
 
 
 def test_minor_diffs_are_cut_before_others() -> None:
-    folds = [Fold("web", "+major\n" * 500), Fold("crd", "+minor\n" * 500, ranks=(MINOR_RANK,))]
-    assert fit_folds("", folds, 4_500).count("+major") == 500
+    folds = [
+        CollapsibleDiff("web", "+major\n" * 500),
+        CollapsibleDiff("crd", "+minor\n" * 500, ranks=(MINOR_RANK,)),
+    ]
+    assert append_diffs_within_limit("", folds, 4_500).count("+major") == 500
 
 
 def test_a_check_shows_an_image_change_after_a_huge_diff() -> None:
@@ -133,7 +141,7 @@ def write_check(report: PlanReport, limit: int) -> str:
     return make_plan_check(report, limit).text
 
 
-@pytest.mark.parametrize("write", [write_comment, write_check])
+@pytest.mark.parametrize("write", [format_comment, write_check])
 def test_whole_hunks_are_cut_from_the_lowest_rank_up(
     write: Callable[[PlanReport, int], str],
 ) -> None:
@@ -144,7 +152,7 @@ def test_whole_hunks_are_cut_from_the_lowest_rank_up(
     assert 0 < text.count("-setting0:") == text.count("+setting59:") < 12
 
 
-@pytest.mark.parametrize("write", [write_comment, write_check])
+@pytest.mark.parametrize("write", [format_comment, write_check])
 def test_deleted_objects_leave_space_for_updates(write: Callable[[PlanReport, int], str]) -> None:
     deleted = [change(Action.DELETE, f"ConfigMap/shop/c{n}", "line\n" * 500, "") for n in range(30)]
     text = write(make_report(*deleted, update("web", IMAGE)), 20_000)

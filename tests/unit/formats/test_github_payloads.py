@@ -15,7 +15,7 @@ from foretell.formats.pull_request.event import (
     PullRequest,
     PullRequestEvent,
     get_subject,
-    read_event,
+    parse_event,
 )
 
 HEAD = "ec26c3e57ca3a959ca5aad62de7213c562f8c821"
@@ -29,7 +29,7 @@ def payload(name: str) -> dict[str, Any]:
 
 
 def event(name: str) -> Event | None:
-    return read_event(name.partition(".")[0], payload(name))
+    return parse_event(name.partition(".")[0], payload(name))
 
 
 def moved(name: str) -> PullRequestEvent:
@@ -71,7 +71,7 @@ def test_only_check_runs_with_our_id_can_be_rerun() -> None:
     assert event("check_run.rerequested") is None
     changed = payload("check_run.rerequested")
     changed["check_run"]["external_id"] = "an-id"
-    requested = read_event("check_run", changed)
+    requested = parse_event("check_run", changed)
     sha = changed["check_run"]["head_sha"]
     assert requested == CheckRerequested("github.com", "github", "hello-world", sha, "an-id")
 
@@ -85,20 +85,20 @@ def test_a_check_suite_reruns_all_checks_of_its_commit() -> None:
 def test_only_a_command_in_a_pull_request_comment_counts() -> None:
     changed = payload("issue_comment.created")
     changed["comment"]["body"] = "foretell plan -d web"
-    assert read_event("issue_comment", changed) is None
+    assert parse_event("issue_comment", changed) is None
     changed["issue"]["pull_request"] = {"url": "https://api.github.com/x"}
-    event = read_event("issue_comment", changed)
+    event = parse_event("issue_comment", changed)
     assert isinstance(event, PlanComment)
     assert (event.author, event.deployments) == ("Codertocat", ("web",))
     changed["comment"]["body"] = "thanks"
-    assert read_event("issue_comment", changed) is None
+    assert parse_event("issue_comment", changed) is None
 
 
 def test_a_head_from_a_deleted_repository_is_a_fork() -> None:
     changed = payload("pull_request.opened")
     for repo, is_fork in (({"id": 1}, True), (None, True), (changed["repository"], False)):
         changed["pull_request"]["head"]["repo"] = repo
-        event = read_event("pull_request", changed)
+        event = parse_event("pull_request", changed)
         assert isinstance(event, PullRequestEvent)
         assert event.pull_request.is_fork is is_fork
 
@@ -108,4 +108,4 @@ def test_an_invalid_time_is_named(wrong: Any) -> None:
     changed = payload("pull_request.opened")
     changed["pull_request"]["updated_at"] = wrong
     with pytest.raises(InvalidRequest, match="updated_at"):
-        read_event("pull_request", changed)
+        parse_event("pull_request", changed)

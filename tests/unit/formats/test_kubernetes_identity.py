@@ -17,7 +17,7 @@ from foretell.formats.kubernetes import (
     Comparison,
     compare,
 )
-from foretell.formats.markdown import write_comparison_comment
+from foretell.formats.markdown import format_comparison_comment
 from tests.unit.formats.manifests import (
     change_tags,
     changed,
@@ -406,7 +406,7 @@ def test_hooks_of_different_phases_are_different_objects_in_any_order(kind: str)
 def test_changes_of_two_hooks_with_one_name_are_both_shown() -> None:
     before = [hook("migrate:1", "pre-upgrade"), hook("verify:1", "post-upgrade")]
     after = [hook("migrate:2", "pre-upgrade"), hook("verify:2", "post-upgrade")]
-    comment = write_comparison_comment(make_target_report(diff(before, after)))
+    comment = format_comparison_comment(make_target_report(diff(before, after)))
     assert "+  - image: migrate:2" in comment
     assert "+  - image: verify:2" in comment
 

@@ -14,19 +14,25 @@ from foretell.domain.diff import diff_texts
 from foretell.domain.plan import PlanStatus, TargetId
 from foretell.domain.result import Action, ResourceChange, Status
 from foretell.domain.rollup import TargetState, aggregate_targets
-from foretell.domain.summary import Group, PlanReport, classify_target, describe_changes, summarize
+from foretell.domain.summary import (
+    PlanReport,
+    TargetCategory,
+    classify_target,
+    describe_changes,
+    summarize,
+)
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.formats.diff_lines import format_diff_lines
 from foretell.formats.markdown import (
     COMMENT_LIMIT,
-    Fold,
-    cut,
+    CollapsibleDiff,
+    append_diffs_within_limit,
     escape_inline,
-    fence_text,
-    fit_folds,
     format_code,
-    render_fold,
-    write_comment,
+    format_code_block,
+    format_collapsible,
+    format_comment,
+    truncate_lines,
 )
 from foretell.formats.markdown.truncation import fence_truncated_diff
 from foretell.formats.tfplan.plan_text import format_plan_text
@@ -91,7 +97,7 @@ def cells(text: str) -> list[list[str]]:
 @given(seeds, limits)
 def test_a_comment_is_short_enough_well_formed_and_escaped(seed: int, limit: int) -> None:
     report = RandomValues(seed).report()
-    text = write_comment(report, limit)
+    text = format_comment(report, limit)
     assert len(text) <= limit
     check_well_formed(text)
 
@@ -100,7 +106,7 @@ def test_a_comment_is_short_enough_well_formed_and_escaped(seed: int, limit: int
 @given(seeds, limits)
 def test_a_cut_table_still_has_correct_rows(seed: int, limit: int) -> None:
     report = RandomValues(seed).report(12)
-    rows = cells(write_comment(report, limit))
+    rows = cells(format_comment(report, limit))
     assert all(len(row) == 4 for row in rows)
     target_rows = [row for row in rows if not (row[0] == "…" and "more target" in row[1])]
     remaining = iter(report.targets)
@@ -116,9 +122,9 @@ def test_a_cut_table_still_has_correct_rows(seed: int, limit: int) -> None:
 @given(seeds, limits)
 def test_only_proven_unchanged_targets_are_shown_as_no_changes(seed: int, limit: int) -> None:
     report = RandomValues(seed, ["production"]).report(12)
-    unchanged = sum(classify_target(row) is Group.UNCHANGED for row in report.targets)
+    unchanged = sum(classify_target(row) is TargetCategory.UNCHANGED for row in report.targets)
     unchanged_rows = sum(
-        row[2].startswith("No changes") for row in cells(write_comment(report, limit))
+        row[2].startswith("No changes") for row in cells(format_comment(report, limit))
     )
     assert unchanged_rows <= unchanged
 
@@ -147,7 +153,7 @@ def a_large_report(count: int, **changes: object) -> PlanReport:
 @pytest.mark.parametrize("count", [1, 50, 2000])
 def test_a_large_table_leaves_room_for_the_summary(count: int) -> None:
     report = a_large_report(count)
-    text = write_comment(report)
+    text = format_comment(report)
     assert len(text) <= COMMENT_LIMIT
     assert f"of {count} target" in text
     check_well_formed(text)
@@ -161,7 +167,7 @@ def test_a_large_table_and_diffs_leave_room_for_denials() -> None:
         targets[-1], invocations=(replace(targets[-1].invocations[0], verdicts=(no,)),)
     )
     rows = aggregate_targets(targets)
-    text = write_comment(replace(report, targets=rows, summary=summarize(rows)))
+    text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
     assert "never on Fridays" in text
     assert "more targets" in cells(text)[-1][1]
     assert len(text) <= COMMENT_LIMIT
@@ -179,7 +185,7 @@ def test_many_violations_leave_room_for_deleted_objects() -> None:
             replace(row.target, invocations=(replace(invocation, verdicts=(no,), results=kinds),))
         )
     rows = aggregate_targets(targets)
-    text = write_comment(replace(report, targets=rows, summary=summarize(rows)))
+    text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
     assert re.search(r"\n- … and \d+ more\n", text)
     assert "**Deleted or replaced**\n\n- `Namespace/payments` on production / cluster-0000" in text
     assert len(text) <= COMMENT_LIMIT
@@ -187,10 +193,10 @@ def test_many_violations_leave_room_for_deleted_objects() -> None:
 
 def test_omitted_diffs_are_counted() -> None:
     report = a_large_report(3)
-    whole = write_comment(report, 10**7)
+    whole = format_comment(report, 10**7)
     assert "left out" not in whole
     assert "<details>" in whole
-    short = write_comment(report, len(whole) - 1)
+    short = format_comment(report, len(whole) - 1)
     assert re.search(r"\*\d+ diffs? left out to fit the comment\.\*", short)
     assert len(short) < len(whole)
 
@@ -204,7 +210,7 @@ def test_a_comment_names_rules_that_deny_without_reason_or_fail() -> None:
     target = report.targets[0].target
     invocation = replace(RandomValues(1).invocation(), verdicts=verdicts)
     targets = aggregate_targets([replace(target, invocations=(invocation,))])
-    text = write_comment(replace(report, targets=targets, summary=summarize(targets)))
+    text = format_comment(replace(report, targets=targets, summary=summarize(targets)))
     assert "**silent** on production / cluster-0000: no reason given" in text
     assert "**broken** on production / cluster-0000: too slow" in text
 
@@ -221,7 +227,7 @@ def test_hostile_text_is_escaped_everywhere(text: str) -> None:
         f"- {escape_inline(text)}",
         "| a | b | c | d |\n| --- | --- | --- | --- |\n"
         f"| {escape_inline(text)} | {format_code(text)} | 1 | 2 |",
-        render_fold(Fold(text, text, escape_inline(text))),
+        format_collapsible(CollapsibleDiff(text, text, escape_inline(text))),
     ]
     check_well_formed("\n\n".join(places) + "\n")
     ((first, second, *others),) = cells("\n\n".join(places))
@@ -231,7 +237,7 @@ def test_hostile_text_is_escaped_everywhere(text: str) -> None:
 
 @given(hostile_texts)
 def test_text_cannot_close_its_fence(text: str) -> None:
-    tokens = READER.parse(fence_text(text, "diff") + "\n\nafter")
+    tokens = READER.parse(format_code_block(text, "diff") + "\n\nafter")
     assert [token.type for token in tokens[:2]] == ["fence", "paragraph_open"]
 
 
@@ -241,12 +247,14 @@ def test_a_file_name_with_line_number_is_not_changed() -> None:
 
 def test_a_summary_shows_no_backslash() -> None:
     """Up to the empty line it is HTML: an escape would be read out."""
-    assert "<summary>eu-west_1 &lt;b&gt;</summary>" in render_fold(Fold("eu-west_1 <b>", "x"))
+    assert "<summary>eu-west_1 &lt;b&gt;</summary>" in format_collapsible(
+        CollapsibleDiff("eu-west_1 <b>", "x")
+    )
 
 
 @given(st.text(max_size=200), st.integers(20, 100))
 def test_a_cut_text_fits_and_has_a_note(text: str, limit: int) -> None:
-    shortened = cut(text, limit)
+    shortened = truncate_lines(text, limit)
     assert len(shortened) <= limit
     assert shortened == text or "cut to fit" in shortened
 
@@ -273,7 +281,7 @@ def test_warnings_and_advisory_denials_are_marked() -> None:
     judged = replace(RandomValues(1).invocation(), verdicts=(advisory, warns))
     targets = aggregate_targets([replace(target, invocations=(judged,))])
     changed_report = replace(report, targets=targets, summary=summarize(targets))
-    text = write_comment(changed_report)
+    text = format_comment(changed_report)
     assert ": please (advisory)" in text
     assert text.index("**Violations**") < text.index("**Warnings**")
     assert "&lt;look&gt; at \\*it\\*" in text
@@ -284,9 +292,9 @@ def test_warnings_and_advisory_denials_are_marked() -> None:
 
 
 def test_a_cut_diff_is_never_empty() -> None:
-    diff = Fold("web", "".join(f"+  line-{number}\n" for number in range(500)))
+    diff = CollapsibleDiff("web", "".join(f"+  line-{number}\n" for number in range(500)))
     for room in range(2_000):
-        text = fit_folds("", [diff], room)
+        text = append_diffs_within_limit("", [diff], room)
         assert "<details>" not in text or "line-0" in text, room
 
 
@@ -297,7 +305,7 @@ def test_a_very_long_line_does_not_displace_other_diffs() -> None:
     invocation = target.invocations[0]
     kind = replace(invocation.results[0], resources=(long, *invocation.results[0].resources))
     rows = aggregate_targets([replace(target, invocations=(replace(invocation, results=(kind,)),))])
-    text = write_comment(replace(report, targets=rows))
+    text = format_comment(replace(report, targets=rows))
     assert "ConfigMap/blob" in text
     assert "+xxx" in text
     assert "xxx …\n" in text
@@ -328,7 +336,7 @@ def test_equal_notes_of_agents_are_listed_once_with_their_targets() -> None:
         )
         for state, results in zip(states[:2], (states[0].invocations[0].results, ()), strict=True)
     ]
-    text = write_comment(replace(report, targets=aggregate_targets([*noted, states[2]])))
+    text = format_comment(replace(report, targets=aggregate_targets([*noted, states[2]])))
     assert f"**Notes**\n\n- production / cluster-0000, production / cluster-0001: {note}\n" in text
     assert text.count(note) == text.count("cluster-0001: second note\n") == 1
 
@@ -372,7 +380,7 @@ def test_an_unchanged_target_has_no_diff() -> None:
     invocation = target.invocations[0]
     kind = replace(invocation.results[0], resources=(), has_changes=False, diff="No changes.\n")
     rows = aggregate_targets([replace(target, invocations=(replace(invocation, results=(kind,)),))])
-    assert "<details>" not in write_comment(replace(report, targets=rows))
+    assert "<details>" not in format_comment(replace(report, targets=rows))
 
 
 def test_a_changed_target_without_changed_objects_names_its_tags() -> None:
@@ -384,14 +392,14 @@ def test_a_changed_target_without_changed_objects_names_its_tags() -> None:
     invocation = target.invocations[0]
     kind = replace(invocation.results[0], resources=(moved,))
     rows = aggregate_targets([replace(target, invocations=(replace(invocation, results=(kind,)),))])
-    ((*_, changes, details),) = cells(write_comment(replace(report, targets=rows)))
+    ((*_, changes, details),) = cells(format_comment(replace(report, targets=rows)))
     assert changes == "Changed"
     assert details.startswith("`module.a.aws_sqs_queue.b` (moved)")
 
 
 @pytest.mark.parametrize("mark", list("\u200b\xad\u061c\ufeff\u2060\u200d\U000e0041"))
 def test_invisible_characters_are_replaced(mark: str) -> None:
-    for render in (escape_inline, format_code, lambda text: fence_text(text, "diff")):
+    for render in (escape_inline, format_code, lambda text: format_code_block(text, "diff")):
         assert render(f"pro{mark}d").count("\ufffd") == 1
         assert "\ufffd" not in render("क्\u200dष 👩\u200d💻")
 

@@ -11,7 +11,7 @@ from foretell.formats.markdown import (
     NAME_LIMIT,
     make_plan_check,
     make_target_check,
-    shorten,
+    truncate_with_hash,
 )
 from foretell.formats.markdown.hunks import compute_fair_share
 from tests.random_reports import RandomValues
@@ -65,11 +65,11 @@ def test_a_plan_check_says_no_changes_only_if_every_target_check_does(seed: int)
 
 @given(hostile_texts | st.text(max_size=400), hostile_texts, st.sampled_from([60, 140, 255]))
 def test_shortened_texts_fit_and_stay_distinct(text: str, other: str, limit: int) -> None:
-    shortened = shorten(text, limit)
+    shortened = truncate_with_hash(text, limit)
     assert len(shortened) <= limit
     assert "\n" not in shortened
     if text.split() != other.split() and len(text) > limit:
-        assert shortened != shorten(text + other + "x", limit)
+        assert shortened != truncate_with_hash(text + other + "x", limit)
 
 
 @given(st.lists(st.integers(1, 500)), st.integers(0, 5_000))

@@ -16,16 +16,16 @@ from markdown_it import MarkdownIt
 from foretell.domain.edits import group_edits
 from foretell.domain.result import Action, Status
 from foretell.domain.rollup import aggregate_targets
-from foretell.domain.summary import describe_changes, summarize, write_summary_line
+from foretell.domain.summary import describe_changes, format_summary_line, summarize
 from foretell.formats.diff_groups import group_diffs
 from foretell.formats.markdown import (
     CHECK_LIMIT,
     COMMENT_LIMIT,
     Check,
     escape_inline,
+    format_comment,
     make_plan_check,
     make_target_check,
-    write_comment,
 )
 from foretell.formats.markdown.table import write_target_table
 from foretell.formats.report import TARGET_COLUMNS
@@ -100,7 +100,7 @@ def as_text(check: Check) -> str:
 
 @names
 def test_a_comment_equals_its_golden_file(name: str) -> None:
-    text = write_comment(SCENARIOS[name]().report())
+    text = format_comment(SCENARIOS[name]().report())
     assert len(text) <= COMMENT_LIMIT
     golden(GOLDEN / name / "comment.md", text)
 
@@ -119,7 +119,7 @@ def test_a_check_equals_its_golden_file(name: str) -> None:
 @names
 def test_a_rendered_comment_has_the_expected_structure(name: str) -> None:
     report = SCENARIOS[name]().report()
-    page = Page(READER.render(write_comment(report)))
+    page = Page(READER.render(format_comment(report)))
     assert page.tags[0] == "h3"
     tables = page.tags.count("table")
     assert tables == (2 if len(report.targets) > 20 else bool(report.targets))
@@ -142,18 +142,18 @@ def test_the_alert_is_above_the_table() -> None:
         ("destructive", "2 resources deleted or replaced"),
         ("everything_deleted", "5 resources deleted or replaced"),
     ):
-        above = write_comment(SCENARIOS[name]().report()).partition("\n| Environment")[0]
+        above = format_comment(SCENARIOS[name]().report()).partition("\n| Environment")[0]
         assert "> [!CAUTION]\n" in above
         assert f"**{expected}** on production / " in above
     for name in ("rfc", "no_changes", "unsupported", "computing"):
-        assert "CAUTION" not in write_comment(SCENARIOS[name]().report())
+        assert "CAUTION" not in format_comment(SCENARIOS[name]().report())
 
 
 def test_updates_that_a_cluster_refuses_are_listed() -> None:
     locked = replace(change(Action.MODIFY, "x//a", "v: 1\n", "v: 2\n"), tags=("recreate: spec.a",))
     report = SCENARIOS["rfc"]().report()
     rows = aggregate_targets([target("production", "eu", answered(kind("manifest", locked)))])
-    text = write_comment(replace(report, targets=rows, summary=summarize(rows)))
+    text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
     assert "**1 resource that can't be updated in place** on production / eu" in text
     assert "**Can't be updated in place**\n\n- `x/a` (spec.a) on production / eu\n" in text
 
@@ -171,13 +171,13 @@ def test_the_summary_is_the_last_to_be_cut(name: str) -> None:
     report = SCENARIOS[name]().report()
     if report.summary is None:
         return
-    line = escape_inline(write_summary_line(report.targets, report.summary))
+    line = escape_inline(format_summary_line(report.targets, report.summary))
     for limit in range(350, 3_000, 300):
-        assert line in write_comment(report, limit), limit
+        assert line in format_comment(report, limit), limit
 
 
 def test_the_first_diffs_are_shown_even_with_many_targets() -> None:
-    text = write_comment(SCENARIOS["eight_hundred"]().report())
+    text = format_comment(SCENARIOS["eight_hundred"]().report())
     assert "+  image: payment-api:v1.2.4" in text
     assert "left out" not in text
     summary = text.index("**Summary:**")
@@ -200,7 +200,7 @@ def test_a_rendered_check_has_the_expected_structure(name: str) -> None:
 
 
 def test_a_comment_on_800_targets_has_all_findings() -> None:
-    text = write_comment(SCENARIOS["eight_hundred"]().report())
+    text = format_comment(SCENARIOS["eight_hundred"]().report())
     assert "of 800 targets affected" in text
     assert "`Namespace/payments` on zz-last / z" in text
     assert text.count("| zz-last | broken-") == 9
@@ -208,7 +208,7 @@ def test_a_comment_on_800_targets_has_all_findings() -> None:
 
 
 def test_a_huge_diff_is_cut_and_its_missing_lines_are_counted() -> None:
-    text = write_comment(SCENARIOS["huge_diff"]().report())
+    text = format_comment(SCENARIOS["huge_diff"]().report())
     added_lines = text.count("\n+rule-")
     # Besides the lines of the diff there are its two headers and one hunk's head.
     assert added_lines > 1_000

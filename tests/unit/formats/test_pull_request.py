@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.formats.pull_request.event import Command, read_command
+from foretell.formats.pull_request.event import Command, parse_command
 from foretell.formats.pull_request.repository import (
-    find_templated_addresses,
+    find_url_templates,
     make_repository,
-    read_repository,
+    parse_repository_url,
     refers_to,
 )
 
@@ -45,7 +45,7 @@ SHOP = make_repository("github.com", "Acme", "Shop")
     ],
 )
 def test_all_forms_of_an_address_are_the_same_repository(address: str) -> None:
-    assert read_repository(address) == SHOP
+    assert parse_repository_url(address) == SHOP
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_all_forms_of_an_address_are_the_same_repository(address: str) -> None:
     ],
 )
 def test_other_addresses_are_other_repositories(address: str) -> None:
-    assert read_repository(address) != SHOP
+    assert parse_repository_url(address) != SHOP
 
 
 WORD = st.text(string.ascii_letters + string.digits + "_-", min_size=1, max_size=20)
@@ -80,7 +80,7 @@ WORD = st.text(string.ascii_letters + string.digits + "_-", min_size=1, max_size
 @given(WORD, WORD, st.sampled_from(["https://{h}/{o}/{n}", "git@{h}:{o}/{n}.git", "{h}/{o}/{n}"]))
 def test_an_address_can_be_parsed_back(owner: str, name: str, form: str) -> None:
     address = form.format(h="git.example.com", o=owner, n=name)
-    assert read_repository(address) == make_repository("git.example.com", owner, name)
+    assert parse_repository_url(address) == make_repository("git.example.com", owner, name)
 
 
 @pytest.mark.parametrize(
@@ -147,7 +147,7 @@ def test_deeply_nested_config_is_supported() -> None:
 def test_a_comment_that_starts_with_the_command_counts(
     comment: str, deployments: tuple[str, ...]
 ) -> None:
-    assert read_command(comment) == Command(deployments)
+    assert parse_command(comment) == Command(deployments)
 
 
 @pytest.mark.parametrize(
@@ -162,7 +162,7 @@ def test_a_comment_that_starts_with_the_command_counts(
     ],
 )
 def test_invalid_commands_are_recognized(comment: str) -> None:
-    assert read_command(comment) == Command(is_understood=False)
+    assert parse_command(comment) == Command(is_understood=False)
 
 
 @pytest.mark.parametrize(
@@ -183,21 +183,21 @@ def test_invalid_commands_are_recognized(comment: str) -> None:
     ],
 )
 def test_quoted_or_mentioned_commands_do_not_count(comment: str) -> None:
-    assert read_command(comment) is None
+    assert parse_command(comment) is None
 
 
 @given(st.text(max_size=300))
 def test_any_comment_can_be_parsed(text: str) -> None:
-    read_command(text)
-    read_command("foretell plan " + text)
-    read_repository(text)
+    parse_command(text)
+    parse_command("foretell plan " + text)
+    parse_repository_url(text)
 
 
 def test_hostile_comments_are_parsed_quickly() -> None:
-    assert read_command("foretell plan" + " -d x" * 50_000 + " !") is not None
-    assert read_command("foretell plan" + " " * 65_000 + "-") is not None
-    read_repository("https://" + "a." * 50_000 + "/" + "b" * 50_000)
-    read_repository("x@" * 50_000)
+    assert parse_command("foretell plan" + " -d x" * 50_000 + " !") is not None
+    assert parse_command("foretell plan" + " " * 65_000 + "-") is not None
+    parse_repository_url("https://" + "a." * 50_000 + "/" + "b" * 50_000)
+    parse_repository_url("x@" * 50_000)
 
 
 def test_only_templates_of_addresses_are_rendered() -> None:
@@ -213,7 +213,7 @@ def test_only_templates_of_addresses_are_rendered() -> None:
         "action": {"owner": "acme", "repo": "{{ deployment.slug }}"},
         "chart": ["charts/x"],
     }
-    assert sorted(find_templated_addresses(config), key=str) == [
+    assert sorted(find_url_templates(config), key=str) == [
         {"owner": "acme", "repo": "{{ deployment.slug }}"},
         {"template": 'repoURL: "https://github.com/{{ resource.config.repo }}"'},
         {"url": "{{ variables.url }}"},
@@ -226,4 +226,4 @@ def test_a_template_in_the_config_of_a_resource_is_rendered() -> None:
         "template": "{{ resource.config.application }}",
         "revision": {"repository": "acme/shop", "commit": "{{ version.tag }}"},
     }
-    assert find_templated_addresses(config) == [{"template": "{{ resource.config.application }}"}]
+    assert find_url_templates(config) == [{"template": "{{ resource.config.application }}"}]

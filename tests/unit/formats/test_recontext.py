@@ -14,10 +14,10 @@ from foretell.domain.plan import (
     TargetId,
 )
 from foretell.domain.result import Kind, ResourceChange, Status
-from foretell.domain.rollup import InvocationState, KindState, TargetState, aggregate_targets
+from foretell.domain.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
 from foretell.formats.kubernetes import CompareOptions, compare
-from foretell.formats.recontext import change_context, find_results_to_read
+from foretell.formats.recontext import find_results_to_fetch, with_context_lines
 from tests.apply_diff import apply_diff
 from tests.random_reports import RandomValues
 
@@ -32,7 +32,7 @@ def test_a_new_diff_equals_a_comparison_with_that_context(context: int) -> None:
     (wanted,) = compare(BEFORE, AFTER, CompareOptions(context=context)).changes
     id = ResultId("r")
     report = _holding(id, stored)
-    changed_report = change_context(report, {id: (stored,)}, context)
+    changed_report = with_context_lines(report, {id: (stored,)}, context)
     (change,) = changed_report.targets[0].resources
     assert change.diff == wanted.diff
     assert changed_report.targets[0].diff == wanted.diff
@@ -42,19 +42,19 @@ def test_a_new_diff_equals_a_comparison_with_that_context(context: int) -> None:
 @pytest.mark.parametrize("seed", range(30))
 def test_results_without_texts_are_not_changed(seed: int) -> None:
     report = RandomValues(seed).report()
-    assert change_context(report, {}, 7).targets == report.targets
+    assert with_context_lines(report, {}, 7).targets == report.targets
 
 
 @pytest.mark.parametrize("seed", range(30))
 def test_equal_diffs_are_read_once(seed: int) -> None:
     report = RandomValues(seed).report()
     twice = replace(report, targets=(*report.targets, *report.targets))
-    assert list(find_results_to_read(twice)) == list(find_results_to_read(report))
+    assert list(find_results_to_fetch(twice)) == list(find_results_to_fetch(report))
 
 
 def _holding(id: ResultId, stored: ResourceChange) -> PlanReport:
     change = replace(stored, before="", after="")
-    kind = KindState(
+    kind = ResultState(
         id, Kind("manifest"), Status.COMPLETED, True, diff=stored.diff, resources=(change,)
     )
     agent = AgentRef(AgentId("a"), "a", "helm")

@@ -4,13 +4,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.formats.side_by_side import Layout, Row, measure_columns, write_side_by_side
+from foretell.formats.side_by_side import Layout, Row, format_side_by_side, measure_display_width
 
 WIDE = Layout(width=80)
 
 
 def rows(before: str, after: str, layout: Layout = WIDE) -> list[Row]:
-    return list(write_side_by_side(before, after, layout))
+    return list(format_side_by_side(before, after, layout))
 
 
 def texts(before: str, after: str, layout: Layout = WIDE) -> list[str]:
@@ -90,7 +90,7 @@ def test_a_difference_in_control_characters_is_a_change() -> None:
 def test_wide_and_combining_characters_take_the_columns_of_a_terminal(
     text: str, width: int
 ) -> None:
-    assert measure_columns(text) == width
+    assert measure_display_width(text) == width
 
 
 LINE = st.text(st.characters(codec="utf-8", exclude_characters="\n\t"), max_size=40)
@@ -101,9 +101,9 @@ TEXT = st.lists(LINE, max_size=8).map(lambda lines: "".join(f"{line}\n" for line
 def test_no_row_is_wider_than_the_terminal_and_all_marks_are_in_one_column(
     before: str, after: str, width: int, numbered: bool
 ) -> None:
-    for row in write_side_by_side(before, after, Layout(width=width, numbered=numbered)):
-        assert measure_columns(row.text) <= width
-        assert measure_columns(row.left.text) == measure_columns(row.right.text)
+    for row in format_side_by_side(before, after, Layout(width=width, numbered=numbered)):
+        assert measure_display_width(row.text) <= width
+        assert measure_display_width(row.left.text) == measure_display_width(row.right.text)
 
 
 @given(TEXT, TEXT, st.integers(24, 70))

@@ -8,10 +8,10 @@ import pytest
 from foretell.domain.errors import Forbidden, InvalidRequest, NotFound
 from foretell.reporters.github.auth import (
     INSTALLATION_PERMISSIONS,
-    AppAccess,
+    AppAuth,
     Author,
     Repository,
-    TokenAccess,
+    TokenAuth,
 )
 from foretell.testing.clock import ManualClock
 from tests.github_wire import APP, make_app_access, make_fake_github, make_http, open_client
@@ -70,7 +70,7 @@ async def test_a_wrong_clock_is_corrected(minutes: int) -> None:
     ours = ManualClock(theirs.now() + timedelta(minutes=minutes))
     fake = make_fake_github(theirs)
     async with make_http(fake) as http:
-        access = AppAccess(http, "77", app_key, ours)
+        access = AppAuth(http, "77", app_key, ours)
         first = await access.get_token(APP)
         assert await access.get_token(APP) == first
 
@@ -79,7 +79,7 @@ async def test_a_key_can_be_replaced_without_a_restart() -> None:
     fake = make_fake_github()
     keys = [app_key()]
     async with make_http(fake) as http:
-        access = AppAccess(http, "77", lambda: keys[0], fake.clock)
+        access = AppAuth(http, "77", lambda: keys[0], fake.clock)
         await access.get_token(APP)
         fake.apps[77].keys = [public_key(app_key(1))]
         keys[0] = app_key(1)
@@ -92,7 +92,7 @@ async def test_of_two_keys_the_accepted_one_is_used() -> None:
     fake = make_fake_github()
     fake.apps[77].keys = [public_key(app_key(1))]
     async with make_http(fake) as http:
-        access = AppAccess(http, "77", lambda: app_key() + app_key(1), fake.clock)
+        access = AppAuth(http, "77", lambda: app_key() + app_key(1), fake.clock)
         assert (await access.get_token(APP)).startswith("ghs_")
 
 
@@ -130,7 +130,7 @@ async def test_a_refused_key_is_an_authentication_error() -> None:
 async def test_an_invalid_key_is_an_error_that_does_not_show_it(key: str) -> None:
     fake = make_fake_github()
     async with make_http(fake) as http:
-        access = AppAccess(http, "77", lambda: key, fake.clock)
+        access = AppAuth(http, "77", lambda: key, fake.clock)
         with pytest.raises(
             InvalidRequest, match="cannot use the GitHub App's private key"
         ) as caught:
@@ -154,7 +154,7 @@ async def test_a_personal_token_writes_as_its_owner_without_checks() -> None:
     fake = make_fake_github()
     fake.add_token("ghp_1", "octocat", {})
     async with make_http(fake) as http:
-        access = TokenAccess(http, "ghp_1")
+        access = TokenAuth(http, "ghp_1")
         assert await access.get_author() == Author("octocat")
         assert not access.can_create_check_runs
 
@@ -163,7 +163,7 @@ async def test_a_workflows_token_belongs_to_an_app() -> None:
     fake = make_fake_github()
     fake.add_token("ghs_1", "github-actions[bot]", {"checks": "write"})
     async with make_http(fake) as http:
-        access = TokenAccess(http, "ghs_1")
+        access = TokenAuth(http, "ghs_1")
         assert await access.get_author() == Author("github-actions[bot]")
         assert access.can_create_check_runs
     assert fake.calls == []

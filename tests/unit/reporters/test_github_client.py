@@ -14,7 +14,7 @@ from foretell.domain.errors import (
     RateLimited,
     Unavailable,
 )
-from foretell.reporters.github.auth import Repository, TokenAccess
+from foretell.reporters.github.auth import Repository, TokenAuth
 from foretell.reporters.github.client import Github
 from foretell.testing.agents import UnlimitedBudget
 from foretell.testing.clock import ManualClock
@@ -121,7 +121,7 @@ async def test_a_wrong_clock_does_not_change_the_wait(minutes: int) -> None:
     fake.meter = Meter(Limits(calls_per_hour=0))
     wrong = ManualClock(fake.clock.now() + timedelta(minutes=minutes))
     async with make_http(fake) as http:
-        github = Github(http, TokenAccess(http, "ghp_1"), UnlimitedBudget(), wrong)
+        github = Github(http, TokenAuth(http, "ghp_1"), UnlimitedBudget(), wrong)
         with pytest.raises(RateLimited) as caught:
             await github.get(APP, "pulls/7")
     assert timedelta(minutes=59) < caught.value.retry_after <= timedelta(hours=1)
@@ -162,7 +162,7 @@ async def test_a_long_wait_for_the_rate_limit_frees_the_worker() -> None:
     fake.add_token("t", "octocat", {"pull_requests": "read"})
     async with make_http(fake) as http:
         short = timedelta(milliseconds=10)
-        github = Github(http, TokenAccess(http, "t"), Full(), fake.clock, max_wait=short)
+        github = Github(http, TokenAuth(http, "t"), Full(), fake.clock, max_wait=short)
         with pytest.raises(RateLimited, match="rate limit reached"):
             await github.get(APP, "pulls/7")
     assert fake.calls == []

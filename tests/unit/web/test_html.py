@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from foretell.domain.diff import diff_texts
 from foretell.domain.plan import PlanStatus
-from foretell.domain.result import KEPT, RECREATE, Action, ResourceChange
+from foretell.domain.result import KEPT_TAG, RECREATE_TAG_PREFIX, Action, ResourceChange
 from foretell.domain.summary import Summary, summarize
 from foretell.formats import report
 from foretell.formats.comparison import make_target_report
@@ -75,8 +75,12 @@ def test_the_headline_says_no_changes_only_if_proven(summary: Summary, text: str
     ("action", "tags", "text"),
     [
         (Action.REPLACE, (), "1 target replaces an Ingress"),
-        (Action.DELETE, (KEPT,), "1 of 1 target changes"),
-        (Action.MODIFY, (f"{RECREATE}spec.selector",), "1 target can't be updated in place"),
+        (Action.DELETE, (KEPT_TAG,), "1 of 1 target changes"),
+        (
+            Action.MODIFY,
+            (f"{RECREATE_TAG_PREFIX}spec.selector",),
+            "1 target can't be updated in place",
+        ),
     ],
 )
 def test_the_headline_names_the_risk(action: Action, tags: tuple[str, ...], text: str) -> None:

@@ -13,7 +13,7 @@ from foretell.agents.argocd.injection import has_same_structure, remove_yaml_syn
 from foretell.domain.context import Side
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.plan import CommitRef, JsonObject, WorkspaceId
-from foretell.formats.address import parse_server
+from foretell.formats.address import parse_base_url
 from foretell.formats.argo_inventory.application import is_hydrated, list_sources
 from foretell.formats.argo_inventory.inventory import BASE_BRANCH
 from foretell.formats.argo_inventory.repository import is_same_repository, tracks_branch
@@ -49,7 +49,7 @@ JsonMap = dict[str, Any]
 
 def _check_server(value: str) -> str:
     try:
-        return str(parse_server(value))
+        return str(parse_base_url(value))
     except InvalidRequest as error:
         raise PydanticCustomError("address", "{problem}", {"problem": error.message}) from None
 

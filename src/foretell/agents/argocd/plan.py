@@ -26,7 +26,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.impact import assess_change
 from foretell.domain.result import (
-    KEPT,
+    KEPT_TAG,
     KUSTOMIZE_HASH,
     Action,
     Done,
@@ -274,7 +274,7 @@ def _describe_consequences(target: Target, before: RenderedApplication | None) -
 def _mark_kept(result: KindResult) -> KindResult:
     """Tag every object as staying in the cluster after its Application is deleted."""
     resources = (
-        assess_change(replace(change, tags=tuple(dict.fromkeys((*change.tags, KEPT)))))
+        assess_change(replace(change, tags=tuple(dict.fromkeys((*change.tags, KEPT_TAG)))))
         for change in result.resources
     )
     return replace(result, resources=tuple(resources))

@@ -19,7 +19,7 @@ from typing import Any
 from foretell.agents.charts.config import ChartReference, HelmConfig, make_chart_reference
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected, InvalidRequest
-from foretell.formats.address import WEB, Address, parse_address
+from foretell.formats.address import HTTP_SCHEMES, Address, parse_address
 from foretell.formats.yaml import load_documents
 from foretell.kit.scratch import make_draft
 from foretell.kit.sources import Sources, SourceTree
@@ -398,7 +398,7 @@ def _list_remote_dependencies(
             )
         elif address is not None and address.scheme == "oci":
             yield dependency, ChartReference(address.add_path(name), "", dependency.version)
-        elif address is not None and address.scheme in WEB:
+        elif address is not None and address.scheme in HTTP_SCHEMES:
             yield dependency, ChartReference(address, name, dependency.version)
 
 

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import BaseModel, Field
 
-from foretell.formats.address import WEB, Address, Url, parse_address
+from foretell.formats.address import HTTP_SCHEMES, Address, Url, parse_address
 from foretell.inventory.agent_config import (
     AddressText,
     ConfigReader,
@@ -103,6 +103,6 @@ def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     if url.scheme == "oci":
         return ChartReference(url.add_path(chart), "", version)
     is_name = "/" not in chart and not chart.endswith((".tgz", ".tar.gz")) and chart != "."
-    if url.scheme in WEB and not url.path.endswith(".git") and is_name:
+    if url.scheme in HTTP_SCHEMES and not url.path.endswith(".git") and is_name:
         return ChartReference(url, chart, version)
     return None

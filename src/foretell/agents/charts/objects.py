@@ -10,7 +10,7 @@ from foretell.agents.charts.config import HelmConfig
 from foretell.domain.context import DispatchContext
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.impact import assess_change
-from foretell.domain.result import KEPT, Action, KindResult, ResourceChange, format_object_title
+from foretell.domain.result import KEPT_TAG, Action, KindResult, ResourceChange, format_object_title
 from foretell.formats.address import Url
 from foretell.formats.kubernetes import Comparison
 from foretell.formats.kubernetes.manifests import RenderedText, read_renders
@@ -66,7 +66,9 @@ def mark_unmanaged(comparison: Comparison, current: str, proposed: str) -> Compa
         else _remove_non_helm_keep_tag(change, _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL)
         for change in comparison.changes
     )
-    deletes = any(change.action is Action.DELETE and KEPT not in change.tags for change in changes)
+    deletes = any(
+        change.action is Action.DELETE and KEPT_TAG not in change.tags for change in changes
+    )
     return replace(
         comparison,
         changes=changes,
@@ -80,15 +82,15 @@ def _is_removed_hook(change: ResourceChange) -> bool:
 
 def _remove_non_helm_keep_tag(change: ResourceChange, keep: re.Pattern[str]) -> ResourceChange:
     """Remove the tag `kept` if it comes from an Argo CD or Flux annotation, which Helm ignores."""
-    if KEPT not in change.tags or not change.before or keep.search(change.before):
+    if KEPT_TAG not in change.tags or not change.before or keep.search(change.before):
         return change
-    return assess_change(replace(change, tags=tuple(tag for tag in change.tags if tag != KEPT)))
+    return assess_change(replace(change, tags=tuple(tag for tag in change.tags if tag != KEPT_TAG)))
 
 
 def _mark(change: ResourceChange) -> ResourceChange:
-    tag = KEPT if change.action is Action.DELETE else NOT_APPLIED
+    tag = KEPT_TAG if change.action is Action.DELETE else NOT_APPLIED
     marked = replace(change, tags=tuple(dict.fromkeys((*change.tags, tag))))
-    return assess_change(marked) if tag == KEPT else marked
+    return assess_change(marked) if tag == KEPT_TAG else marked
 
 
 def _list_crds_folder_names(text: str) -> set[str]:
@@ -157,7 +159,7 @@ class Moves:
         key = (change.kind, change.namespace, change.name)
         if change.action is Action.DELETE and key in self.deleted:
             return assess_change(
-                replace(change, tags=tuple(tag for tag in change.tags if tag != KEPT))
+                replace(change, tags=tuple(tag for tag in change.tags if tag != KEPT_TAG))
             )
         if change.action is Action.MODIFY and key in self.replaced:
             return assess_change(replace(change, action=Action.REPLACE))

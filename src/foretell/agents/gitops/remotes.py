@@ -14,7 +14,7 @@ from foretell.agents.gitops.parts import (
     RemoteFile,
 )
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.address import WEB, Url, parse_address
+from foretell.formats.address import HTTP_SCHEMES, Url, parse_address
 
 _PINNED = re.compile(r"(?:sha256:)?[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
 _NAME = r"\w[\w.-]*"
@@ -42,7 +42,7 @@ def parse_remote(reference: str) -> Remote | None:
     if address.lower().startswith(("github.com/", "github.com:")):
         address = f"https://github.com/{address[len('github.com/') :]}"
     url = _parse(address)
-    if url.scheme in WEB and url.path.endswith((".yaml", ".yml", ".json")) and not query:
+    if url.scheme in HTTP_SCHEMES and url.path.endswith((".yaml", ".yml", ".json")) and not query:
         return RemoteFile(str(url))
     path = _find_folder_in_url(url.path.lstrip("/"))
     revision = parameters.get("ref") or parameters.get("version", "")
@@ -117,7 +117,7 @@ def is_same_repository(url: Url, address: str) -> bool:
     if not isinstance(other, Url) or url.repository != other.repository:
         return False
     # Another port is another server, but SSH and HTTPS never share one.
-    is_same_protocol = (url.scheme in WEB) == (other.scheme in WEB)
+    is_same_protocol = (url.scheme in HTTP_SCHEMES) == (other.scheme in HTTP_SCHEMES)
     return url.server == other.server if is_same_protocol else url.host == other.host
 
 
@@ -138,7 +138,7 @@ def allow_chart(chart: ChartReference, config: FolderConfig, *, trusted: bool) -
     if url.scheme == "oci" and re.fullmatch(f"(/{_NAME})+", url.path):
         path, _, name = url.path.rpartition("/")
         url = replace(url, path=path)
-    elif url.scheme not in WEB or not re.fullmatch(_NAME, name):
+    elif url.scheme not in HTTP_SCHEMES or not re.fullmatch(_NAME, name):
         raise NotRenderable(f"{chart.name} isn't a chart in a chart repository or an OCI registry")
     for allowed in map(parse_address, config.allowed_sources):
         if isinstance(allowed, Url) and str(allowed).rstrip("/") == str(url).rstrip("/"):

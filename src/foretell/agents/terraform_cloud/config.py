@@ -8,7 +8,7 @@ from pydantic import AfterValidator, BaseModel, Field
 from pydantic_core import PydanticCustomError
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.address import parse_server
+from foretell.formats.address import parse_base_url
 from foretell.inventory.agent_config import (
     ConfigReader,
     OneLine,
@@ -31,7 +31,7 @@ Name = Annotated[
 
 def _check_address(value: str) -> str:
     with suppress(InvalidRequest):
-        url = parse_server(value)
+        url = parse_base_url(value)
         if not url.path and (url.scheme == "https" or url.host in _LOOPBACK):
             return str(url)
     raise PydanticCustomError("address", "expected https://HOST, without a path")

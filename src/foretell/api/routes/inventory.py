@@ -30,7 +30,7 @@ from foretell.auth.dependencies import Admin, AnyAdmin, Planner, Viewer
 from foretell.auth.tokens import Caller, check_workspace
 from foretell.domain.errors import Conflict, Forbidden, InvalidRequest, Problem
 from foretell.domain.plan import EnvironmentId, ResourceId, WorkspaceId
-from foretell.domain.secret_reference import refuse_references
+from foretell.domain.secret_reference import reject_secret_references
 from foretell.formats.document import encode
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id, parse_uuid
@@ -181,7 +181,7 @@ async def put_current(
     """Call this after each deploy. The next plans compare with it."""
     services = get_services(request)
     body = await read_model(request, CurrentBody)
-    refuse_references({"config": body.config, "variables": body.variables})
+    reject_secret_references({"config": body.config, "variables": body.variables})
     async with services.store.begin() as tx:
         deployment = await find_deployment(tx, access)
         inventory = await tx.get_inventory(access.workspace.id)

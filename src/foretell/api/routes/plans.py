@@ -51,7 +51,7 @@ from foretell.domain.errors import (
 )
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import Plan, PlanId, PlanRequest, PlanStatus, ResultId, make_page_path
-from foretell.domain.secret_reference import refuse_references
+from foretell.domain.secret_reference import reject_secret_references
 from foretell.domain.summary import make_report
 from foretell.engine.plan_secrets import check_texts_are_masked
 from foretell.engine.request_config import check_request_config, find_agents
@@ -182,7 +182,7 @@ async def _check_config(
     """
     if not request.job_agent_config:
         return
-    refuse_references({"jobAgentConfig": request.job_agent_config})
+    reject_secret_references({"jobAgentConfig": request.job_agent_config})
     async with services.store.begin() as tx:
         inventory = await tx.get_inventory(access.workspace.id)
     try:

@@ -36,14 +36,14 @@ from foretell.domain.summary import choose_exit_code
 from foretell.formats.comparison import TargetReport, make_target_report
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.kubernetes import CompareOptions, Comparison, compare
-from foretell.formats.markdown import write_comparison_comment
+from foretell.formats.markdown import format_comparison_comment
 from foretell.formats.report import (
     CHANGE_COLUMNS,
+    format_change_title,
     rank_changes,
-    write_change_title,
 )
 from foretell.formats.secrets.names import Names
-from foretell.formats.side_by_side import Cell, Layout, Row, write_side_by_side
+from foretell.formats.side_by_side import Cell, Layout, Row, format_side_by_side
 from foretell.inventory.ignore import IgnoreRules
 from foretell.kit.git import Checkouts
 from foretell.kit.git.changes import warn_about_moved_base
@@ -82,7 +82,7 @@ def write_comparison(report: TargetReport, names: tuple[str, str], shape: Displa
         case DiffOutput.JSON:
             write_json(report.make_document(full=shape.full))
         case DiffOutput.MARKDOWN:
-            write(write_comparison_comment(report).removesuffix("\n"))
+            write(format_comparison_comment(report).removesuffix("\n"))
         case DiffOutput.HTML:
             from foretell.web.files import render_comparison_file  # Jinja is slow to import
 
@@ -100,7 +100,7 @@ def _print_comparison(console: Console, report: TargetReport, shape: DisplayOpti
         console.print()
     else:
         for item in rank_changes(report.target.resources):
-            console.print(Text(escape_invisible(write_change_title(item)), style="bold"))
+            console.print(Text(escape_invisible(format_change_title(item)), style="bold"))
             if item.change.diff and shape.output is DiffOutput.UNIFIED:
                 _print_unified(console, item.change.diff)
             elif item.change.diff:
@@ -124,7 +124,7 @@ def _print_unified(console: Console, diff: str) -> None:
 
 def _print_side_by_side(console: Console, change: ResourceChange, shape: DisplayOptions) -> None:
     layout = Layout(console.width, shape.context, shape.numbered, escape_invisible)
-    rows = write_side_by_side(change.before, change.after, layout)
+    rows = format_side_by_side(change.before, change.after, layout)
     for row in islice(rows, LINES_SHOWN):
         console.print(_format_row(row))
     print_missing_lines(console, sum(1 for _ in rows), "unified")

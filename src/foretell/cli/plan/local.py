@@ -28,7 +28,7 @@ from foretell.domain.plan import CommitRef, PlanRequest
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import list_rules
 from foretell.engine.in_memory import FinishedPlan, PlanRunner
-from foretell.formats.recontext import change_context, find_results_to_read
+from foretell.formats.recontext import find_results_to_fetch, with_context_lines
 from foretell.inventory.load import LoadedInventory, load_inventory
 from foretell.kit.git import Checkouts
 from foretell.kit.git.changes import warn_about_moved_base
@@ -235,8 +235,8 @@ def make_report_with_context(plan: FinishedPlan, context: int | None) -> PlanRep
     """Return the plan's report with `context` unchanged lines around each change."""
     if context is None:
         return plan.report
-    texts = {id: plan.results[id].resources for id in find_results_to_read(plan.report)}
-    return change_context(plan.report, texts, context)
+    texts = {id: plan.results[id].resources for id in find_results_to_fetch(plan.report)}
+    return with_context_lines(plan.report, texts, context)
 
 
 def _make_folder(folder: Path) -> None:

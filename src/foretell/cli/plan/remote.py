@@ -10,7 +10,7 @@ from foretell.cli.progress import ProgressCallback
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import CommitRef, PlanId, PlanStatus
 from foretell.domain.summary import PlanReport
-from foretell.formats.recontext import change_context, find_results_to_read
+from foretell.formats.recontext import find_results_to_fetch, with_context_lines
 
 FIRST_WAIT_SECONDS = 5
 """How long the first request waits. Plans with fast agents finish within this time."""
@@ -67,9 +67,9 @@ async def _change_context(
         return report
     texts = {
         id: await client.read_changes(deployment, report.id, id)
-        for id in find_results_to_read(report)
+        for id in find_results_to_fetch(report)
     }
-    return change_context(report, texts, context)
+    return with_context_lines(report, texts, context)
 
 
 async def _wait_for_plan(

@@ -15,7 +15,7 @@ from foretell.domain.errors import Conflict, InvalidRequest
 from foretell.domain.plan import InvocationId, PlanId
 from foretell.domain.result import Status
 from foretell.domain.rollup import InvocationState, TargetRollup
-from foretell.domain.summary import PlanReport, name_target
+from foretell.domain.summary import PlanReport, format_target_name
 from foretell.domain.verdict import Rule, VerdictStatus
 from foretell.engine.in_memory import FinishedPlan
 from foretell.formats.document import DiffMode
@@ -88,7 +88,7 @@ async def _read_input(read: ReadInput, row: TargetRollup, invocation: Invocation
     """Fetch one invocation's policy input with `read`. If it's refused, set the `error` field."""
     agent, target = invocation.agent, row.target
     parts = [target.environment_name, target.resource_identifier]
-    target_name = name_target(row)
+    target_name = format_target_name(row)
     if len(target.invocations) > 1:
         parts.append(agent.name)
         target_name = f"{target_name} ({agent.name})"

@@ -5,7 +5,13 @@ from typing import Any
 
 from foretell.domain.diff import diff_texts
 from foretell.domain.impact import assess_change
-from foretell.domain.result import HOOK, KEPT, RECREATE, Action, ResourceChange
+from foretell.domain.result import (
+    HOOK_TAG_PREFIX,
+    KEPT_TAG,
+    RECREATE_TAG_PREFIX,
+    Action,
+    ResourceChange,
+)
 from foretell.formats.encoded_text import decode_for_display, name_encoding
 from foretell.formats.kubernetes.identity import Identity, read_hook_phases
 from foretell.formats.kubernetes.ignore import hide_ignored
@@ -148,7 +154,7 @@ class Differ:
                 normalize_quantities(before, kind),
                 normalize_quantities(after, kind),
             )
-        return Action.MODIFY, [*tags, *(f"{RECREATE}{field}" for field in fields)]
+        return Action.MODIFY, [*tags, *(f"{RECREATE_TAG_PREFIX}{field}" for field in fields)]
 
     def _make_change(
         self, pair: Pair, action: Action, texts: tuple[str, str], tags: tuple[str, ...]
@@ -208,13 +214,15 @@ def _decode_binary_data(before: Value | None, after: Value | None) -> tuple[Valu
 
 def _list_pair_tags(pair: Pair) -> list[str]:
     """Return the tags for hooks, renames, kept objects, and CRDs that don't exist yet."""
-    tags = [f"{HOOK}{phase}" for phase in read_hook_phases(pair.after or pair.before or {})]
+    tags = [
+        f"{HOOK_TAG_PREFIX}{phase}" for phase in read_hook_phases(pair.after or pair.before or {})
+    ]
     if pair.renamed_to is not None:
         tags.append(_make_rename_tag("to", pair.renamed_to, pair.identity))
     if pair.renamed_from is not None:
         tags.append(_make_rename_tag("from", pair.renamed_from, pair.identity))
     if pair.after is None and _stays_in_cluster(pair.before or {}):
-        tags.append(KEPT)
+        tags.append(KEPT_TAG)
     if pair.prerequisites:
         names, verb = " and ".join(pair.prerequisites), "are" if pair.prerequisites[1:] else "is"
         tags.append(f"not validated: its {names} {verb} created by this change")

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.domain.digest import Key, digest_with_key
-from foretell.domain.result import KEPT, Action, Kind, KindResult, ResourceChange
+from foretell.domain.result import KEPT_TAG, Action, Kind, KindResult, ResourceChange
 from foretell.formats.kubernetes.changes import SUPPRESSED_TAG, Differ, ObjectDiff
 from foretell.formats.kubernetes.identity import join_titles
 from foretell.formats.kubernetes.options import CompareOptions, Rendered
@@ -120,7 +120,7 @@ def _join_documents(texts: Iterable[str]) -> str:
 
 
 def _is_deleted(change: ResourceChange) -> bool:
-    return change.action is Action.DELETE and KEPT not in change.tags
+    return change.action is Action.DELETE and KEPT_TAG not in change.tags
 
 
 def _find_hidden_secrets(sides: Sides) -> list[str]:

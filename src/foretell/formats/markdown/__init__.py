@@ -8,16 +8,26 @@ from foretell.formats.markdown.check import (
     Check,
     make_plan_check,
     make_target_check,
-    shorten,
+    truncate_with_hash,
 )
 from foretell.formats.markdown.comment import (
     COMMENT_LIMIT,
     MARKER_LENGTH,
-    write_comment,
-    write_comparison_comment,
+    format_comment,
+    format_comparison_comment,
 )
-from foretell.formats.markdown.escape import cut, escape_inline, fence_text, format_code
-from foretell.formats.markdown.truncation import Fold, fit_folds, fit_lines, render_fold
+from foretell.formats.markdown.escape import (
+    escape_inline,
+    format_code,
+    format_code_block,
+    truncate_lines,
+)
+from foretell.formats.markdown.truncation import (
+    CollapsibleDiff,
+    append_diffs_within_limit,
+    format_collapsible,
+    join_lines_within_limit,
+)
 
 __all__ = [
     "CHECK_LIMIT",
@@ -27,17 +37,17 @@ __all__ = [
     "NAME_LIMIT",
     "Annotation",
     "Check",
-    "Fold",
-    "cut",
+    "CollapsibleDiff",
+    "append_diffs_within_limit",
     "escape_inline",
-    "fence_text",
-    "fit_folds",
-    "fit_lines",
     "format_code",
+    "format_code_block",
+    "format_collapsible",
+    "format_comment",
+    "format_comparison_comment",
+    "join_lines_within_limit",
     "make_plan_check",
     "make_target_check",
-    "render_fold",
-    "shorten",
-    "write_comment",
-    "write_comparison_comment",
+    "truncate_lines",
+    "truncate_with_hash",
 ]

@@ -17,22 +17,27 @@ from foretell.domain.edits import MANY_TARGETS, Edit, group_edits
 from foretell.domain.impact import PAST_TENSE
 from foretell.domain.plan import PlanStatus
 from foretell.domain.result import Action, Status
-from foretell.domain.rollup import AgentRollup, KindState, TargetRollup
+from foretell.domain.rollup import AgentRollup, ResultState, TargetRollup
 from foretell.domain.summary import (
     Conclusion,
     PlanReport,
     Summary,
     choose_conclusion,
     describe_changes,
-    name_target,
-    name_targets,
+    format_summary_line,
+    format_target_name,
+    format_target_names,
     summarize,
-    write_summary_line,
 )
 from foretell.domain.verdict import Verdict
 from foretell.formats.comparison import list_object_diffs
 from foretell.formats.markdown.comment import describe_failure
-from foretell.formats.markdown.escape import cut, escape_inline, flatten, replace_invisible
+from foretell.formats.markdown.escape import (
+    escape_inline,
+    replace_invisible,
+    to_single_line,
+    truncate_lines,
+)
 from foretell.formats.markdown.hunks import RankedDiff, select_hunks
 from foretell.formats.markdown.table import (
     join_target_names,
@@ -120,7 +125,7 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
     warning = report.message and f"**Warning:** {escape_inline(report.message)}"
     parts = [failed if report.status is PlanStatus.FAILED else warning, rows]
     return Check(
-        title=shorten(title, NAME_LIMIT),
+        title=truncate_with_hash(title, NAME_LIMIT),
         summary=_write_summary(report, report.targets, edits, parts, limit),
         text=_write_sections([*_list_sections(edits)], limit),
         conclusion=conclusion,
@@ -135,7 +140,7 @@ def _write_plan_title(
     """Return the summary line, or `No changes` if there is nothing else to say."""
     if conclusion is Conclusion.SUCCESS and not (summary.violations or summary.suppressed):
         return describe_changes(targets[0])
-    return write_summary_line(targets, summary)
+    return format_summary_line(targets, summary)
 
 
 def write_check_title(row: TargetRollup, summary: Summary) -> str:
@@ -147,16 +152,16 @@ def write_check_title(row: TargetRollup, summary: Summary) -> str:
     ):
         if number:
             parts.append(f"{number} {word}" + ("s" if number > 1 and word == "violation" else ""))
-    return shorten(", ".join(parts), NAME_LIMIT)
+    return truncate_with_hash(", ".join(parts), NAME_LIMIT)
 
 
-def shorten(text: str, limit: int) -> str:
+def truncate_with_hash(text: str, limit: int) -> str:
     """Return `text` on one line. A longer one is cut and ends with a hash, so it stays unique."""
     one_line = " ".join(text.split()) if len(text) <= limit else text
-    if len(one_line) <= limit and flatten(one_line) == one_line:
+    if len(one_line) <= limit and to_single_line(one_line) == one_line:
         return one_line
     digest = hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()[:_HASH_LENGTH]
-    beginning = flatten(text)[: limit - _HASH_LENGTH - 2]
+    beginning = to_single_line(text)[: limit - _HASH_LENGTH - 2]
     return f"{beginning}… {digest}"
 
 
@@ -189,11 +194,11 @@ def _write_summary(
     """Return a check's summary in `limit` characters. `parts` are additional paragraphs."""
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
     title = f"**Deployment:** {name} **Version:** {tag}"
-    line = write_summary_line(targets, summarize(targets)) if report.summary else "computing"
+    line = format_summary_line(targets, summarize(targets)) if report.summary else "computing"
     highlights = write_highlights(edits, limit // 8)
     head = [title, f"**Summary:** {line}", *filter(None, [highlights, *parts])]
     remaining = limit - len("\n\n".join(head)) - 2
-    return cut(
+    return truncate_lines(
         "\n\n".join([*head, *write_finding_lists(collect_findings(targets), remaining)]), limit
     )
 
@@ -209,11 +214,11 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_Section"]:
         for row in edit.targets:
             groups.setdefault(tuple(map(_make_grouping_key, row.agents)), []).append(row)
         is_variant = total > MANY_TARGETS and (
-            edit.common or any(shared.baseline for shared in edit.special)
+            edit.common or any(shared.baseline for shared in edit.specific)
         )
         note = (
             f"Differences from the common edit: {edit.title}"
-            if is_variant and (edit.special or edit.missing)
+            if is_variant and (edit.specific or edit.missing)
             else ""
         )
         for rows in groups.values():
@@ -226,9 +231,9 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_Section"]:
 
 def _subtract_common(agent: AgentRollup, edit: Edit) -> AgentRollup:
     """Return the agent's results without the changes of the most common edit."""
-    changes_by_id = {id(variant): shared for shared in edit.special for variant in shared.variants}
+    changes_by_id = {id(variant): shared for shared in edit.specific for variant in shared.variants}
 
-    def subtract(result: KindState) -> KindState:
+    def subtract(result: ResultState) -> ResultState:
         changes = tuple(
             shared.difference if shared.baseline else change
             for change in result.resources
@@ -273,7 +278,9 @@ class _Section:
         agent = self.agent.invocation.agent
         is_plain = agent.type in ("", agent.name)
         title = agent.name if is_plain else f"{agent.name or 'no agent'} ({agent.type})"
-        headings = [f"### {join_target_names(name_targets(self.targets))}"] if self.targets else []
+        headings = (
+            [f"### {join_target_names(format_target_names(self.targets))}"] if self.targets else []
+        )
         headings += [escape_inline(self.note)] if headings and self.note else []
         message = self.agent.invocation.message
         lines = message.split("\n") if self.agent.status is Status.COMPLETED else [message]
@@ -315,12 +322,12 @@ def _take_fitting(parts: Sequence[str], budget: int) -> Iterator[str]:
         yield part
 
 
-def _write_kind_heading(result: KindState) -> str:
+def _write_kind_heading(result: ResultState) -> str:
     counts = f" +{result.additions} -{result.deletions}" if result.diff else ""
     return f"**{escape_inline(result.kind or 'Manifest')}**{counts}"
 
 
-def _measure_result(result: KindState) -> int:
+def _measure_result(result: ResultState) -> int:
     """Return the number of characters that a result needs as Markdown."""
     return (
         len(_write_kind_heading(result))
@@ -329,7 +336,7 @@ def _measure_result(result: KindState) -> int:
     )
 
 
-def _write_result(result: KindState, budget: int) -> str:
+def _write_result(result: ResultState, budget: int) -> str:
     """Return a result's heading and diff in `budget` characters, or "" if they don't fit."""
     heading = _write_kind_heading(result)
     remaining = budget - len(heading) - 2
@@ -338,7 +345,7 @@ def _write_result(result: KindState, budget: int) -> str:
     return f"{heading}\n\n{body}" if body and len(body) <= remaining else ""
 
 
-def _arrange_diff(result: KindState, budget: int) -> str | None:
+def _arrange_diff(result: ResultState, budget: int) -> str | None:
     """Return the diffs of a result's objects, the most dangerous first, shortened to `budget`.
 
     A result without unified diffs, such as a Terraform plan, keeps its text.
@@ -346,7 +353,7 @@ def _arrange_diff(result: KindState, budget: int) -> str | None:
     if not _has_object_diffs(result):
         return result.diff
     groups = list_object_diffs(result.resources)
-    notes = [f"# {flatten(group.note)}\n" if group.note else "" for group in groups]
+    notes = [f"# {to_single_line(group.note)}\n" if group.note else "" for group in groups]
     pairs = list(zip(groups, notes, strict=True))
     whole = "".join(group.diff + note for group, note in pairs)
     if len(whole) + len("```diff\n```") <= budget:
@@ -366,7 +373,7 @@ def _arrange_diff(result: KindState, budget: int) -> str | None:
     )
 
 
-def _has_object_diffs(result: KindState) -> bool:
+def _has_object_diffs(result: ResultState) -> bool:
     """Return whether the result's diff consists of unified diffs of single objects."""
     return (result.diff or "").startswith("--- ") and any(item.diff for item in result.resources)
 
@@ -375,7 +382,7 @@ def _write_omission(count: int, noun: str) -> str:
     return f"# … {format_count(count, noun)}\n" if count else ""
 
 
-def _explain_missing_diff(result: KindState) -> str:
+def _explain_missing_diff(result: ResultState) -> str:
     if result.has_changes:
         return "Changed. This agent can't show a diff."
     return "No changes" if result.has_changes is False else "Unknown"
@@ -393,13 +400,13 @@ def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
     for row in targets:
         for verdict in row.verdicts:
             for annotation in _make_denial_annotations(verdict):
-                target_names.setdefault(annotation, []).append(name_target(row))
+                target_names.setdefault(annotation, []).append(format_target_name(row))
     for row in targets:
         for change in row.resources:
             if change.action is not Action.NO_OP and (path := _read_path(change.file)):
                 title = f"{change.title} {PAST_TENSE[change.action]}"
                 annotation = Annotation(path, 1, 1, Level.NOTICE, title, title)
-                target_names.setdefault(annotation, []).append(name_target(row))
+                target_names.setdefault(annotation, []).append(format_target_name(row))
     return tuple(
         _add_target_names(*item) for item in list(target_names.items())[:ANNOTATIONS_LIMIT]
     )

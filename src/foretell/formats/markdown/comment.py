@@ -14,8 +14,8 @@ from foretell.domain.summary import (
     PlanReport,
     PushChanges,
     count_denials,
-    name_target,
-    write_summary_line,
+    format_summary_line,
+    format_target_name,
 )
 from foretell.domain.verdict import VerdictStatus
 from foretell.formats.comparison import TargetReport
@@ -28,7 +28,11 @@ from foretell.formats.markdown.table import (
     write_highlights,
     write_target_table,
 )
-from foretell.formats.markdown.truncation import Fold, describe_missing_diffs, fit_folds
+from foretell.formats.markdown.truncation import (
+    CollapsibleDiff,
+    append_diffs_within_limit,
+    describe_missing_diffs,
+)
 from foretell.formats.report import Section, collect_findings
 
 COMMENT_LIMIT = 65_536
@@ -50,7 +54,7 @@ _ALERTS = {
 }
 
 
-def write_comment(
+def format_comment(
     report: PlanReport, limit: int = COMMENT_LIMIT - MARKER_LENGTH, *, footer: str = ""
 ) -> str:
     """Return the comment in at most `limit` characters.
@@ -80,7 +84,7 @@ def write_comment(
     reserved = min(sum(fold.measure() for fold in folds[:FOLDS_BEFORE_ROWS]), remaining // 4)
     rows = write_target_table(report.targets, edits, remaining - 2, reserved) if edits else ""
     head = "\n\n".join(part for part in [*opening, rows, *closing[:-1], *findings] if part)
-    return fit_folds(head, folds, limit, footer)
+    return append_diffs_within_limit(head, folds, limit, footer)
 
 
 def _explain_full_plan(report: PlanReport) -> str:
@@ -133,7 +137,7 @@ def _write_closing(report: PlanReport) -> Iterator[str]:
         if report.status is PlanStatus.COMPUTING:
             yield "Finding the targets."
     else:
-        yield f"**Summary:** {write_summary_line(report.targets, report.summary)}"
+        yield f"**Summary:** {format_summary_line(report.targets, report.summary)}"
     if report.push is not None:
         yield _describe_push(report.push)
 
@@ -156,13 +160,13 @@ def _format_short_sha(sha: str) -> str:
     return format_code(sha[:7].lower())
 
 
-def _make_fold(group: DiffGroup) -> Fold:
+def _make_fold(group: DiffGroup) -> CollapsibleDiff:
     """Return a collapsible diff whose title names the object and its first target."""
     others = len(group.target_names) - 1
     suffix = f" and {others} more" if others > 0 else ""
     notes = [join_target_names(group.target_names) if others > 0 else "", escape_inline(group.note)]
     title = ": ".join([group.title, *group.target_names[:1]]) + suffix
-    return Fold(title, group.diff, "\n\n".join(filter(None, notes)), group.ranks)
+    return CollapsibleDiff(title, group.diff, "\n\n".join(filter(None, notes)), group.ranks)
 
 
 def _write_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) -> str:
@@ -187,10 +191,12 @@ def _write_alert_lines(
     failed = [row for row, verdict in verdicts if verdict.status is VerdictStatus.ERRORED]
     errored = [row for row in targets if row.status is Status.ERRORED and row.settled]
     yield from _write_alert_line(
-        len(blocking), "blocking violation", "", map(name_target, blocking)
+        len(blocking), "blocking violation", "", map(format_target_name, blocking)
     )
-    yield from _write_alert_line(len(failed), "rule", " errored", map(name_target, failed))
-    yield from _write_alert_line(len(errored), "target", " errored", map(name_target, errored))
+    yield from _write_alert_line(len(failed), "rule", " errored", map(format_target_name, failed))
+    yield from _write_alert_line(
+        len(errored), "target", " errored", map(format_target_name, errored)
+    )
     for section in sections:
         if ending := _ALERTS.get(section.title):
             target_names = (
@@ -208,7 +214,7 @@ def _write_alert_line(
         yield f"**{count:,} {noun}{'' if count == 1 else 's'}{suffix}** on {names}"
 
 
-def write_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) -> str:
+def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) -> str:
     """Return the Markdown of `foretell diff`: counts, notes, a table of objects and their diffs."""
     head = [
         f"**{escape_inline(report.headline)}**",
@@ -219,4 +225,4 @@ def write_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) -
         remaining = limit - len("\n\n".join(head))
         head.append(write_change_table(rows, len(rows), remaining - remaining // 4))
     folds = [_make_fold(group) for group in report.list_diffs()]
-    return fit_folds("\n\n".join(filter(None, head)), folds, limit)
+    return append_diffs_within_limit("\n\n".join(filter(None, head)), folds, limit)

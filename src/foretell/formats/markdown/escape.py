@@ -20,7 +20,7 @@ _AUTOLINK = re.compile(rf"(@|#|!(?=\d)|:(?=//|{_EMOJI})|\bwww(?=\.)|\bGH-(?=\d))
 _BACKTICK_RUNS = re.compile(r"`{3,}")
 
 
-def cut(text: str, limit: int) -> str:
+def truncate_lines(text: str, limit: int) -> str:
     """Return the first lines of `text` that fit in `limit` characters, and a note if it is cut."""
     if len(text) <= limit:
         return text
@@ -33,7 +33,7 @@ def cut(text: str, limit: int) -> str:
     )
 
 
-def fence_text(text: str, language: str = "") -> str:
+def format_code_block(text: str, language: str = "") -> str:
     """Return `text` in a code fence that nothing in it can close."""
     longest = max((len(run) for run in _BACKTICK_RUNS.findall(text)), default=2)
     fence = "`" * (longest + 1)
@@ -46,7 +46,7 @@ def format_code(text: str) -> str:
     Backticks and pipes are replaced by similar characters, because neither can be escaped there.
     """
     # An empty span would be two backticks, which open another span.
-    return f"`{flatten(text).replace('`', chr(39)).replace('|', '¦') or ' '}`"
+    return f"`{to_single_line(text).replace('`', chr(39)).replace('|', '¦') or ' '}`"
 
 
 def escape_inline(text: str) -> str:
@@ -61,11 +61,11 @@ def _escape_match(match: re.Match[str]) -> str:
 
 def escape_html(text: str) -> str:
     """Return `text` escaped for HTML within Markdown, where a backslash would be visible."""
-    safe = flatten(text).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+    safe = to_single_line(text).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return _AUTOLINK.sub("\\1\u200b", safe)
 
 
-def flatten(text: str) -> str:
+def to_single_line(text: str) -> str:
     """Return `text` on one line with at most `TEXT_LIMIT` characters, for places without markup."""
     one_line = replace_invisible(" ".join(text.split()))
     return one_line if len(one_line) <= TEXT_LIMIT else f"{one_line[: TEXT_LIMIT - 1]}…"

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from foretell.domain.diff import split_hunks
 from foretell.domain.impact import MINOR_RANK
-from foretell.formats.diff_lines import shorten_lines, take_whole_changes
+from foretell.formats.diff_lines import shorten_lines, truncate_diff_lines
 
 _MAX_UNCUT_LENGTH = 4_000
 """Up to this length, a hunk of an update is shown either completely or not at all."""
@@ -113,7 +113,7 @@ def _take_first_lines(lines: list[str], budget: int) -> list[str]:
     """Return the first lines of a hunk that fit in `budget` characters."""
     count = "\n".join(lines).count("\n", 0, max(budget, 0))
     # The added lines that accompany the removed ones may be longer than those.
-    while (visible_lines := take_whole_changes(lines, count)) and len(
+    while (visible_lines := truncate_diff_lines(lines, count)) and len(
         "\n".join(visible_lines)
     ) >= budget:
         count = count * 3 // 4

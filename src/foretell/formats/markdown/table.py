@@ -6,18 +6,18 @@ from typing import TypeVar
 
 from foretell.domain.edits import MANY_TARGETS, Edit, describe_edits
 from foretell.domain.rollup import TargetRollup
-from foretell.domain.summary import Group, classify_target
+from foretell.domain.summary import TargetCategory, classify_target
 from foretell.formats.markdown.escape import escape_inline, format_code
 from foretell.formats.markdown.hunks import compute_fair_share
-from foretell.formats.markdown.truncation import fit_lines
+from foretell.formats.markdown.truncation import join_lines_within_limit
 from foretell.formats.report import (
     CHANGE_COLUMNS,
     DESTRUCTIVE,
     EDIT_COLUMNS,
     TARGET_COLUMNS,
+    ChangeRow,
     Column,
     Finding,
-    NamedChange,
     Part,
     Section,
     Style,
@@ -37,12 +37,12 @@ SHORTEST_ROW = 16
 _OPENING = "\n\n<details>\n<summary>All {:,} targets</summary>\n\n"
 _CLOSING = "\n\n</details>"
 _URGENCY_ORDER = (
-    Group.ERRORED,
-    Group.CHANGED,
-    Group.UNKNOWN,
-    Group.COMPUTING,
-    Group.UNSUPPORTED,
-    Group.UNCHANGED,
+    TargetCategory.ERRORED,
+    TargetCategory.CHANGED,
+    TargetCategory.UNKNOWN,
+    TargetCategory.COMPUTING,
+    TargetCategory.UNSUPPORTED,
+    TargetCategory.UNCHANGED,
 )
 
 
@@ -101,7 +101,7 @@ def write_target_table(
     head = write_table_header(TARGET_COLUMNS)
     if len(rows) < len(targets) or len(head) + sum(len(row) + 1 for row in rows.values()) > budget:
         budget -= reserved
-    table = fit_lines(head, rows, budget, len(targets), _write_omission_row)
+    table = join_lines_within_limit(head, rows, budget, len(targets), _write_omission_row)
     return f"{above}{table}{below}" if table else ""
 
 
@@ -115,7 +115,7 @@ def _write_edit_table(edits: Sequence[Edit], budget: int) -> str:
         return f"| and {count} more {'| ' * (len(EDIT_COLUMNS) - 1)}|"
 
     head = f"{describe_edits(edits)}:\n\n{write_table_header(EDIT_COLUMNS)}"
-    return fit_lines(head, rows, budget, len(edits), write_omission)
+    return join_lines_within_limit(head, rows, budget, len(edits), write_omission)
 
 
 def _write_omission_row(count: int) -> str:
@@ -124,7 +124,7 @@ def _write_omission_row(count: int) -> str:
     return f"| … | and {count} more {noun} {'| ' * (len(TARGET_COLUMNS) - 2)}|"
 
 
-def write_change_table(changes: Iterable[NamedChange], total: int, budget: int) -> str:
+def write_change_table(changes: Iterable[ChangeRow], total: int, budget: int) -> str:
     """Return a table of `total` changes in at most `budget` characters; "" if nothing fits."""
     rows = {
         index: write_table_row(CHANGE_COLUMNS, change)
@@ -134,7 +134,9 @@ def write_change_table(changes: Iterable[NamedChange], total: int, budget: int) 
     def write_omission(count: int) -> str:
         return f"| and {count} more {'| ' * (len(CHANGE_COLUMNS) - 1)}|"
 
-    return fit_lines(write_table_header(CHANGE_COLUMNS), rows, budget, total, write_omission)
+    return join_lines_within_limit(
+        write_table_header(CHANGE_COLUMNS), rows, budget, total, write_omission
+    )
 
 
 def _rank_urgency(row: TargetRollup) -> tuple[bool, int]:
@@ -160,7 +162,9 @@ def write_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[st
     )
     for head, lines in lists:
         numbered = dict(enumerate(lines))
-        if text := fit_lines(head, numbered, share - 2, len(lines), lambda n: f"- … and {n} more"):
+        if text := join_lines_within_limit(
+            head, numbered, share - 2, len(lines), lambda n: f"- … and {n} more"
+        ):
             yield text
 
 

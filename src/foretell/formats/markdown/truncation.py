@@ -9,8 +9,12 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TypeVar
 
-from foretell.formats.diff_lines import put_signs_first, shorten_lines, take_whole_changes
-from foretell.formats.markdown.escape import cut, escape_html, fence_text
+from foretell.formats.diff_lines import (
+    move_signs_to_first_column,
+    shorten_lines,
+    truncate_diff_lines,
+)
+from foretell.formats.markdown.escape import escape_html, format_code_block, truncate_lines
 from foretell.formats.markdown.hunks import RankedDiff, compute_fair_share, select_hunks
 from foretell.formats.report import format_count
 
@@ -25,7 +29,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Fold:
+class CollapsibleDiff:
     """A collapsible diff.
 
     `title` is plain text, and `note` is Markdown. `ranks` determine which hunks are omitted first.
@@ -54,7 +58,7 @@ class Fold:
         return self.measure_overhead() + len(self.diff)
 
 
-def render_fold(fold: Fold, omitted_lines: int = 0) -> str:
+def format_collapsible(fold: CollapsibleDiff, omitted_lines: int = 0) -> str:
     """Return `fold` as Markdown, with the number of lines omitted from its diff."""
     diff = _fence_diff(fold.diff)
     if omitted_lines:
@@ -88,7 +92,7 @@ def _fence_first_lines(diff: str, budget: int) -> str:
     lines = diff.removesuffix("\n").split("\n")
     count = diff.count("\n", 0, max(budget - _NOTE_LENGTH - _FENCE_LENGTH, 0))
     while True:
-        visible_lines = take_whole_changes(lines, count)
+        visible_lines = truncate_diff_lines(lines, count)
         missing = len(lines) - len(visible_lines)
         note = f"*… {missing:,} more {'line' if missing == 1 else 'lines'}*"
         if not visible_lines:
@@ -101,36 +105,39 @@ def _fence_first_lines(diff: str, budget: int) -> str:
 
 
 def _fence_diff(diff: str) -> str:
-    return fence_text(put_signs_first(diff), "diff")
+    return format_code_block(move_signs_to_first_column(diff), "diff")
 
 
-def fit_folds(head: str, folds: Sequence[Fold], limit: int, footer: str = "") -> str:
+def append_diffs_within_limit(
+    head: str, folds: Sequence[CollapsibleDiff], limit: int, footer: str = ""
+) -> str:
     """Return `head` with as many of `folds` as fit, and a count of the others.
 
     If anything is omitted, `footer` follows, which says where to find the full plan.
     """
     budget = limit - len(head) - len("\n")
     if _can_fit_all(folds, budget):
-        return "\n\n".join([head, *map(render_fold, folds)]) + "\n"
+        return "\n\n".join([head, *map(format_collapsible, folds)]) + "\n"
     budget -= len(describe_missing_diffs(len(folds))) + len(footer) + 2 * _SEPARATOR_LENGTH
     diffs = (
         RankedDiff(fold.diff, fold.ranks, fold.measure_overhead() + _NOTE_LENGTH) for fold in folds
     )
     parts = [
-        render_fold(replace(fold, diff=excerpt.text), excerpt.omitted_lines)
+        format_collapsible(replace(fold, diff=excerpt.text), excerpt.omitted_lines)
         for fold, excerpt in zip(folds, select_hunks(diffs, budget), strict=False)
         if excerpt.text
     ]
     missing = len(folds) - len(parts)
     notes = [describe_missing_diffs(missing)] if missing else []
     notes += [footer] if footer else []
-    return cut("\n\n".join([head, *parts, *notes]) + "\n", limit)
+    return truncate_lines("\n\n".join([head, *parts, *notes]) + "\n", limit)
 
 
-def _can_fit_all(folds: Sequence[Fold], budget: int) -> bool:
+def _can_fit_all(folds: Sequence[CollapsibleDiff], budget: int) -> bool:
     """Return whether all folds fit in `budget` without truncation."""
     return (
-        sum(len(fold.diff) for fold in folds) <= budget and sum(map(Fold.measure, folds)) <= budget
+        sum(len(fold.diff) for fold in folds) <= budget
+        and sum(map(CollapsibleDiff.measure, folds)) <= budget
     )
 
 
@@ -148,7 +155,7 @@ def render_shares(
         yield text
 
 
-def fit_lines(
+def join_lines_within_limit(
     head: str,
     lines: Mapping[int, str],
     budget: int,

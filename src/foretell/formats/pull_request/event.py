@@ -138,7 +138,7 @@ def _make_repository_path(host: str, owner: str, repo: str) -> str:
     return f"{host}/{owner}/{repo}".lower()
 
 
-def read_event(name: str, payload: Mapping[str, Any]) -> Event | None:
+def parse_event(name: str, payload: Mapping[str, Any]) -> Event | None:
     """Return the event with this `X-GitHub-Event` name, or None if it needs no action.
 
     Raises InvalidRequest that names the invalid field.
@@ -166,7 +166,7 @@ def read_event(name: str, payload: Mapping[str, Any]) -> Event | None:
 def _read_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRequestEvent:
     value = payload.get("pull_request")
     return PullRequestEvent(
-        read_pull_request(value if isinstance(value, Mapping) else {}),
+        parse_pull_request(value if isinstance(value, Mapping) else {}),
         before=_read_sha(payload, "before") if action == "synchronize" else "",
         label=read_text(payload, "label.name") if action == "labeled" else "",
         sender=read_text(payload, "sender.login"),
@@ -177,7 +177,7 @@ def _read_comment(payload: Mapping[str, Any]) -> PlanComment | None:
     """Return a person's plan command on a pull request, or None for any other comment."""
     if find_value(payload, "issue.pull_request") is None:
         return None
-    command = read_command(read_text(payload, "comment.body"))
+    command = parse_command(read_text(payload, "comment.body"))
     # Bots can quote the command. Replying to them could cause an endless loop.
     if command is None or read_text(payload, "comment.user.type") == "Bot":
         return None
@@ -209,7 +209,7 @@ def _read_repository(payload: Mapping[str, Any]) -> tuple[str, str, str]:
     )
 
 
-def read_pull_request(value: Mapping[str, Any]) -> PullRequest:
+def parse_pull_request(value: Mapping[str, Any]) -> PullRequest:
     """Read a "pull-request" object of GitHub's REST API or events.
 
     Raises InvalidRequest that names the invalid field.
@@ -234,7 +234,7 @@ def read_pull_request(value: Mapping[str, Any]) -> PullRequest:
     )
 
 
-def read_command(comment: str) -> Command | None:
+def parse_command(comment: str) -> Command | None:
     """Return the command in the first line of a comment, or None.
 
     It must be at the start of the line, so that quotes and code blocks aren't commands.

@@ -58,7 +58,7 @@ def make_repository(host: str, owner: str, name: str) -> Repository:
     return Repository(_HOST_ALIASES.get(host, host), owner.lower(), name.lower())
 
 
-def read_repository(url: str) -> Repository | None:
+def parse_repository_url(url: str) -> Repository | None:
     """Return the repository that a URL points into, or None."""
     text = url.strip().removeprefix("git::")
     try:
@@ -77,12 +77,12 @@ def refers_to(config: Any, target: Repository) -> bool:
 
     A reference is `owner` and `repo` in one map, a URL under one of the usual keys, or the
     `repoURL` in the text of an Application. Templates must be rendered first: see
-    `find_templated_addresses`.
+    `find_url_templates`.
     """
     return any(_map_refers_to(part, target) for part in _find_maps(config))
 
 
-def find_templated_addresses(config: Any) -> list[dict[str, str]]:
+def find_url_templates(config: Any) -> list[dict[str, str]]:
     """Return the templates in a config that could render to a repository's URL.
 
     For a multiline template, only the lines with a URL are returned, because other lines may use
@@ -142,7 +142,7 @@ def _map_refers_to(mapping: Mapping[str, Any], target: Repository) -> bool:
         return True
     return any(
         isinstance(value, str | list | tuple)
-        and any(target.is_same(read_repository(url)) for url in _find_urls(key, value))
+        and any(target.is_same(parse_repository_url(url)) for url in _find_urls(key, value))
         for key, value in mapping.items()
     )
 

@@ -7,9 +7,9 @@ from itertools import count
 from typing import Any, Final
 
 from foretell.domain.impact import is_metadata, join_names
-from foretell.formats.markdown import cut, escape_inline, fence_text, format_code
+from foretell.formats.markdown import escape_inline, format_code, format_code_block, truncate_lines
 from foretell.formats.markdown.table import write_change_table
-from foretell.formats.report import NamedChange
+from foretell.formats.report import ChangeRow
 from foretell.formats.tfplan.attributes import list_changed_paths
 from foretell.formats.tfplan.plan import Change, Plan
 from foretell.formats.tfplan.plan_text import (
@@ -100,16 +100,16 @@ def _list_rows(plan: Plan) -> list[list[Change]]:
 def _write_text(text: str, limit: int) -> str:
     """Return the text in a fence, with a note about omitted changes."""
     available = limit - _NOTE_LENGTH
-    excess = len(fence_text(cut(text, available), "diff")) - available
-    kept = cut(text, available - max(excess, 0))
+    excess = len(format_code_block(truncate_lines(text, available), "diff")) - available
+    kept = truncate_lines(text, available - max(excess, 0))
     if kept != text and _HEADING.search(blocks := kept.rpartition("\n\n")[0]):
         kept = f"{blocks}\n\n…"  # a partial block could show removed lines without the added ones
     missing = len(_HEADING.findall(text)) - len(_HEADING.findall(kept))
     note = f"\n\n{missing} more changes are not in this text." if missing else ""
-    return fence_text(kept, "diff") + note
+    return format_code_block(kept, "diff") + note
 
 
-def _make_table_row(changes: list[Change], anchor: str = "") -> NamedChange:
+def _make_table_row(changes: list[Change], anchor: str = "") -> ChangeRow:
     """Return the row of resources that change in the same way."""
     first = changes[0]
     change = make_resource_change(first, list_tags(first), context=0)
@@ -120,10 +120,10 @@ def _make_table_row(changes: list[Change], anchor: str = "") -> NamedChange:
         additions=change.additions * len(changes),
         deletions=change.deletions * len(changes),
     )
-    return NamedChange(format_title(first), change, len(changes) - 1, format_actions(first), anchor)
+    return ChangeRow(format_title(first), change, len(changes) - 1, format_actions(first), anchor)
 
 
-def list_linked_rows(plan: Plan) -> Iterator[NamedChange]:
+def list_linked_rows(plan: Plan) -> Iterator[ChangeRow]:
     """Yield the rows of the table, each with the anchor of its text if it has one."""
     number = 0
     for changes in _list_rows(plan):

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from foretell.domain.diff import compare_lines, group_blocks
 from foretell.formats.align import NAMES, align
-from foretell.formats.diff_lines import find_changed_parts
+from foretell.formats.diff_lines import find_changed_ranges
 from foretell.formats.encoded_text import name_encoding
 from foretell.formats.exact_json import is_same_value, parse_embedded
 from foretell.formats.line_endings import describe_line_endings
@@ -178,7 +178,7 @@ def _shorten_texts(before: str, after: str) -> tuple[str, str]:
     shorter = min(len(before), len(after))
     if shorter < _LONG_TEXT_LENGTH:
         return before, after
-    changed, _ = find_changed_parts(before, after)
+    changed, _ = find_changed_ranges(before, after)
     head, tail = changed.start, len(before) - changed.stop
     first, last = max(head - _CONTEXT_CHARS, 0), max(tail - _CONTEXT_CHARS, 0)
     return _trim_text(before, first, last), _trim_text(after, first, last)

@@ -11,7 +11,7 @@ from typing import Any
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory
 from foretell.domain.plan import PlanRequest
-from foretell.domain.target import Matches, Target, select_agents, select_targets
+from foretell.domain.target import SelectorMatcher, Target, select_agents, select_targets
 from foretell.inventory.load.build import Parts, Path, SourceFile, get_slug
 from foretell.inventory.load.schema import OpaPart
 from foretell.inventory.selectors import KEYS, CelSelectors, check_selector
@@ -236,7 +236,7 @@ def _find_unused_policies(
 
 
 def _matches_any_target(
-    selector: str, inventory: Inventory, targets: Targets, matches: Matches
+    selector: str, inventory: Inventory, targets: Targets, matches: SelectorMatcher
 ) -> bool:
     """Return whether a policy's selector matches a target. An error counts as a match."""
     try:

@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Final
 
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
-from foretell.formats.address import WEB, Url
+from foretell.formats.address import HTTP_SCHEMES, Url
 from foretell.kit.network import EVERYWHERE, Network
 from foretell.kit.output import tail
 from foretell.kit.process import Completed, Limits, ProgramStopped, TimedOut, run
@@ -76,7 +76,7 @@ class Remote:
         would send the header to the new server too.
         """
         config = {f"remote.{REMOTE}.url": str(self.url)}
-        if self.url.scheme in WEB and (self.url.user or self.url.password):
+        if self.url.scheme in HTTP_SCHEMES and (self.url.user or self.url.password):
             pair = base64.b64encode(f"{self.url.user}:{self.url.password}".encode()).decode()
             config[f"http.{self.url}.extraHeader"] = f"Authorization: Basic {pair}"
             config["http.followRedirects"] = "false"
@@ -90,7 +90,7 @@ class Remote:
         Raises InvalidRequest if it needs any other server.
         """
         url, network = self.url, self.network
-        if url.scheme in WEB or network.private_hosts is None:
+        if url.scheme in HTTP_SCHEMES or network.private_hosts is None:
             return await network.run(argv, limits=limits, env=env, stdin=stdin)
         if url.scheme != "ssh":
             raise InvalidRequest(f"{url}: use https or ssh, because {url.scheme} isn't encrypted")

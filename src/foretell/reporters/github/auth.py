@@ -54,7 +54,7 @@ class Author:
     app_id: int | None = None
 
 
-class Access(Protocol):
+class Auth(Protocol):
     """Credentials for a repository."""
 
     can_create_check_runs: bool
@@ -76,7 +76,7 @@ class Access(Protocol):
         """Return the account of these credentials."""
 
 
-class TokenAccess:
+class TokenAuth:
     """A personal token, or the token of a workflow, which begins with `ghs_`."""
 
     def __init__(self, http: Http, token: str) -> None:
@@ -114,7 +114,7 @@ class _Installation:
     expires_at: datetime = _LONG_AGO
 
 
-class AppAccess:
+class AppAuth:
     """A GitHub App, with a token for each installation until shortly before it expires.
 
     `keys` returns the PEM text for each signature, so a replaced file needs no restart. If GitHub

@@ -7,7 +7,13 @@ from typing import Any, Protocol
 from foretell.domain.digest import digest
 from foretell.domain.errors import NotFound
 from foretell.domain.summary import Conclusion
-from foretell.formats.markdown import DESCRIPTION_LIMIT, NAME_LIMIT, Annotation, Check, shorten
+from foretell.formats.markdown import (
+    DESCRIPTION_LIMIT,
+    NAME_LIMIT,
+    Annotation,
+    Check,
+    truncate_with_hash,
+)
 from foretell.ports.reports import PublishedCheck
 from foretell.reporters.github.auth import Repository
 from foretell.reporters.github.client import Github
@@ -126,7 +132,7 @@ class Statuses:
         body = {
             "context": name,
             "state": _convert_to_commit_state(check.conclusion),
-            "description": shorten(check.title, DESCRIPTION_LIMIT),
+            "description": truncate_with_hash(check.title, DESCRIPTION_LIMIT),
             **({"target_url": check.url} if check.url else {}),
         }
         body_digest = digest("status1", body)[-32:]
@@ -174,7 +180,7 @@ def _make_annotation(annotation: Annotation) -> Mapping[str, Any]:
         "start_line": annotation.line,
         "end_line": annotation.end_line,
         "annotation_level": annotation.level,
-        "title": shorten(annotation.title, NAME_LIMIT),
+        "title": truncate_with_hash(annotation.title, NAME_LIMIT),
         "message": annotation.message,
     }
 

@@ -21,7 +21,7 @@ from foretell.kit.http import Http, Response
 from foretell.ports import Budget, Clock
 from foretell.reporters.errors import choose_error
 from foretell.reporters.github.auth import (
-    Access,
+    Auth,
     Author,
     Repository,
     make_headers,
@@ -64,7 +64,7 @@ class Github:
     def __init__(
         self,
         http: Http,
-        access: Access,
+        access: Auth,
         budget: Budget,
         clock: Clock,
         max_wait: timedelta = timedelta(seconds=20),

@@ -9,7 +9,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.address import parse_url
 from foretell.kit.http import Http, Options, RetryPolicy
 from foretell.ports import Budget, Clock
-from foretell.reporters.github.auth import Access, AppAccess, TokenAccess, check_key
+from foretell.reporters.github.auth import AppAuth, Auth, TokenAuth, check_key
 from foretell.reporters.github.client import Github
 from foretell.settings import Settings
 
@@ -34,13 +34,13 @@ async def open_github(
         return
     options = Options(secrets=frozenset({token} if token else ()), retry_policy=_RETRY_POLICY)
     async with Http(settings.github_api_url, options) as http:
-        access: Access
+        access: Auth
         if token:
-            access = TokenAccess(http, token)
+            access = TokenAuth(http, token)
         else:
             keys = _make_key_reader(settings)
             check_key(keys())
-            access = AppAccess(http, settings.github_app_id, keys, clock)
+            access = AppAuth(http, settings.github_app_id, keys, clock)
         yield Github(http, access, budget, clock)
 
 

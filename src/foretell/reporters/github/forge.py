@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from foretell.domain.errors import NotFound
 from foretell.domain.plan import CommitRef
-from foretell.formats.pull_request.event import PullRequest, read_pull_request
+from foretell.formats.pull_request.event import PullRequest, parse_pull_request
 from foretell.ports.pull_requests import Reaction
 from foretell.reporters.github.auth import Repository
 from foretell.reporters.github.client import Github
@@ -24,7 +24,7 @@ class GithubForge:
             pull = await self._github.get(Repository(owner, repo), f"pulls/{number}")
         except NotFound:
             return None
-        return read_pull_request(pull)
+        return parse_pull_request(pull)
 
     async def list_changed_files(self, owner: str, repo: str, number: int) -> frozenset[str] | None:
         pages = self._github.read_pages(Repository(owner, repo), f"pulls/{number}/files")

@@ -15,14 +15,14 @@ import structlog
 from foretell.domain.digest import digest
 from foretell.domain.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
 from foretell.domain.plan import Plan, PlanReason, PlanStatus, make_page_path
-from foretell.domain.summary import PlanReport, is_noteworthy
+from foretell.domain.summary import PlanReport, needs_comment
 from foretell.formats.markdown import (
     COMMENT_LIMIT,
     MARKER_LENGTH,
     Check,
+    format_comment,
     make_plan_check,
     make_target_check,
-    write_comment,
 )
 from foretell.ports import Ids, Store
 from foretell.ports.reports import Lease, PublishedCheck, Thread
@@ -151,7 +151,7 @@ class _PlanWriter:
         A silent plan updates it, but creates one only for noteworthy results.
         """
         webhook = self.plan.request.webhook
-        may_create = not webhook.is_silent or is_noteworthy(
+        may_create = not webhook.is_silent or needs_comment(
             report.status, report.reason, report.summary, is_untouched=webhook.is_untouched
         )
         if not may_create and not lease.comment_digest:
@@ -159,7 +159,7 @@ class _PlanWriter:
         marker = make_marker(self.thread, self.options.key)
 
         def format_body(limit: int) -> str:
-            return f"{marker}\n{write_comment(report, limit - MARKER_LENGTH)}"
+            return f"{marker}\n{format_comment(report, limit - MARKER_LENGTH)}"
 
         body_digest = digest("comment1", format_body(COMMENT_LIMIT))
         unchanged = report.status is PlanStatus.COMPUTING and body_digest == lease.comment_digest

@@ -13,7 +13,7 @@ from foretell.api.routes.overrides import require_person
 from foretell.api.services import Services, find_plan, get_services
 from foretell.auth.dependencies import Access
 from foretell.domain.errors import Conflict, InvalidRequest, NotFound
-from foretell.domain.override import identify_person
+from foretell.domain.override import normalize_token_name
 from foretell.domain.plan import Plan, PlanId, PlanStatus, make_page_path
 from foretell.domain.target import explain_no_targets
 from foretell.engine.override import OverrideRequest, override
@@ -84,7 +84,7 @@ async def save_review(request: Request) -> Response:
     form = await read_form(request)
     if form.get("digest") not in (await load_view(request, plan)).reviewable:
         raise NotFound("this plan has no such edit. Reload the page")
-    person, is_reviewed = identify_person(access.caller.name), form.get("reviewed") == "true"
+    person, is_reviewed = normalize_token_name(access.caller.name), form.get("reviewed") == "true"
     async with get_services(request).store.begin() as tx:
         await tx.save_review(plan.deployment_id, person, form["digest"], is_reviewed=is_reviewed)
     return Response(status_code=204)
@@ -122,7 +122,9 @@ async def plan_again(request: Request) -> Response:
 async def _render_plan_template(request: Request, template: str) -> Response:
     services, (access, plan) = get_services(request), await authorize_plan(request)
     caller, path, query = access.caller, _make_path(access, plan), Query.parse(request.query_params)
-    reviewed, newer_plan = await _read_review_state(services, plan, identify_person(caller.name))
+    reviewed, newer_plan = await _read_review_state(
+        services, plan, normalize_token_name(caller.name)
+    )
     key = repr((template, path, query, caller.token_id, plan.overrides, newer_plan, hash(reviewed)))
     if cached := services.documents.get(key):
         return HTMLResponse(cached.body)
