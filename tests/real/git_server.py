@@ -2,7 +2,7 @@
 
 import os
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from email.parser import BytesParser
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -11,7 +11,7 @@ from threading import Thread
 
 
 @contextmanager
-def git_server(root: Path) -> Iterator[str]:
+def git_server(root: Path, before_request: Callable[[], object] = lambda: None) -> Iterator[str]:
     """Serve every repository below `root`, and return the address."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -19,6 +19,7 @@ def git_server(root: Path) -> Iterator[str]:
             """Print nothing."""
 
         def do_GET(self) -> None:
+            before_request()
             path, _, query = self.path.partition("?")
             size = int(self.headers.get("Content-Length", 0))
             environment = {

@@ -152,6 +152,28 @@ async def test_a_generator_that_moves_to_a_plugin_is_no_change(
     ]
 
 
+@pytest.mark.parametrize("prefix", ["", "eu-"])
+@pytest.mark.parametrize(
+    ("old", "new"), [("db", "db-admin"), ("cache", "db-admin"), ("cache", "cache")]
+)
+async def test_an_edited_reference_to_an_incomparable_object_is_a_change(
+    planner: Planner, prefix: str, old: str, new: str
+) -> None:
+    def make_files(secret_name: str, resource: str) -> dict[str, str]:
+        reference = f"envFrom: [secretRef: {{name: {secret_name}}}]"
+        return OVERLAY | {
+            KUSTOMIZATION: f"namePrefix: '{prefix}'\nresources: [../../base, '{resource}']",
+            "base/web.yaml": DEPLOYMENT.replace("image:", f"{reference}, image:"),
+            "secrets.yaml": manifest("Secret", "cache") + manifest("Secret", "db-admin"),
+        }
+
+    done = await planner.kustomize(make_files(old, REMOTE), make_files(new, "../../secrets.yaml"))
+    title = f"Deployment/default/{prefix}web"
+    assert list_changes(done) == ([] if old == new else [f"modify {title}"])
+    if prefix and old == new:
+        assert f"changes are unknown for {title}" in done.message
+
+
 async def test_each_change_and_gap_belongs_to_one_application(planner: Planner) -> None:
     root = application("web") + application("db", path="db") + application("x", plugin={})
     moved = manifest("Service", "moved")

@@ -2,12 +2,16 @@
 
 import os
 from base64 import b64encode
+from collections.abc import Iterator
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
+from threading import Lock
 
 import pytest
 
 from foretell.domain.errors import AgentRejected
+from foretell.kit.renders import SharedRenders
 from foretell.ports import AgentTools
 from tests.real.git_server import git_server
 from tests.real.gitops import (
@@ -26,7 +30,7 @@ from tests.real.test_helm_elsewhere import CANARY, Site, packed, push_chart, sit
 
 __all__ = ["packed", "site", "tools"]
 TOP = "overlays/production/kustomization.yaml"
-BASE = "resources: ['https://git.example.test/acme/base?ref=v1.0.0']"
+BASE = "resources: ['https://git.example.test/acme/base?ref=refs/tags/v1.0.0']"
 PATCH = f"{BASE}\npatches: [{{path: patch.yaml}}]"
 HELM = "helmCharts: [{name: web, repo: 'https://charts.test', version: 1.0.0, valuesFile: a.yaml}]"
 
@@ -54,6 +58,43 @@ async def test_a_remote_base_is_built_if_it_is_allowed(planner: Planner) -> None
         assert "repoAliases" in (await trust(planner).kustomize(branch, {})).message
         with pytest.raises(AgentRejected, match="leads outside"):
             await trust(planner).kustomize({TOP: first[TOP].replace("overlays", "../..")}, {})
+
+
+@pytest.fixture
+def moving_repository(planner: Planner) -> Iterator[str]:
+    """The URL of a repository that gets a new commit before each request."""
+    lock, numbers = Lock(), count()
+
+    def commit() -> None:
+        with lock:
+            number = next(numbers)
+            edits = {"base/web.yaml": DEPLOYMENT.replace("web:1", f"web:{number}")}
+            commit_files(planner.folder / "acme/base", OVERLAY | edits, f"t{number}")
+
+    with git_server(planner.folder, commit) as url:
+        yield f"{url}/acme/base"
+
+
+@pytest.mark.parametrize(("query", "cache_size"), [("", 1), ("?ref=HEAD", 256)])
+async def test_both_sides_get_the_same_commit_of_a_remote_base(
+    planner: Planner, moving_repository: str, site: Site, query: str, cache_size: int
+) -> None:
+    planner = replace(planner, tools=replace(planner.tools, renders=SharedRenders(cache_size)))
+    site.pages["/a.yaml"] = manifest("Service", "a").encode()
+    base, file = f"{moving_repository}//base", f"{site.url}/a.yaml"
+    done = await planner.kustomize(
+        {TOP: f"resources: ['{base}', '{file}']"},
+        {TOP: f"resources: ['{file}', '{base}{query}']"},
+        allowedSources=[moving_repository, file],
+    )
+    assert (list_changes(done), done.results[0].has_changes) == ([], False)
+
+
+async def test_both_sides_get_the_same_commit_of_the_configured_repository(
+    planner: Planner, moving_repository: str
+) -> None:
+    done = await planner.kustomize({}, {}, repoURL=moving_repository)
+    assert (list_changes(done), done.results[0].has_changes) == ([], False)
 
 
 async def test_a_remote_base_in_the_planned_branch_has_the_change(planner: Planner) -> None:
@@ -109,7 +150,14 @@ async def test_a_chart_is_pulled_from_a_private_registry(
         (PATCH, {"overlays/production/patch.yaml": SCALED["base/web.yaml"]}, None),
         (HELM, {"overlays/production/a.yaml": "a: 2"}, None),
         (HELM, {TOP: HELM.replace("1.0.0", "1.0.1")}, None),
-        (BASE.replace("v1.0.0", "main"), {}, None),
+        (BASE.replace("refs/tags/v1.0.0", "a" * 40), {}, False),
+        (BASE.replace("refs/tags/v1.0.0", "main"), {}, None),
+        (BASE.replace("refs/tags/v1.0.0", "20240101"), {}, None),
+        (BASE.replace("refs/tags/", ""), {}, None),
+        ("resources: [https://github.com/a/b/releases/download/v1.0.0/web.yaml]", {}, False),
+        ("resources: [https://raw.githubusercontent.com/a/b/refs/tags/v1/web.yaml]", {}, False),
+        ("resources: [https://raw.githubusercontent.com/a/b/dev/v1.0.0/web.yaml]", {}, None),
+        (HELM.replace("1.0.0", "'20240101'"), {}, None),
         (HELM.replace("1.0.0", "1.x"), {}, None),
         (HELM.replace("}", ", valuesInline: {repoURL: x}}"), {}, None),
     ],

@@ -86,12 +86,16 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
     async def render(self, side: ConfiguredSide[FolderConfig]) -> Manifests:
         """Render the path, once for all targets of a plan with the same config."""
         config, source, plan = side.config, side.side.source, side.context.plan_id
-        files = await self.tools.renders.once(
-            digest("folder", plan, config.path, config.repo_url, config.revision, repr(source)),
+        # With a repoURL, both sides share the checkout even if their paths differ.
+        origin = config.repo_url or (config.path, repr(source))
+        files = await self._programs.fetches.once(
+            digest("checkout", plan, origin, config.revision),
             lambda: self.sources.find(
                 config.path, repo_url=config.repo_url, revision=config.revision, source=source
             ),
         )
+        if config.repo_url:
+            files = replace(files, path=config.path)
 
         async def render_without(unresolved: Mapping[str, Sequence[str]]) -> TreeRender:
             with mask_errors(side.secrets):

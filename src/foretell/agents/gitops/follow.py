@@ -163,9 +163,11 @@ async def _render(renderer: PartRenderer, deploy_spec: DeploySpec, owner: Object
     if len(owners) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
 
-    async def read(sources: Sequence[Source]) -> list[Object]:
+    async def read(sources: Sequence[Source], affixes: tuple[str, ...]) -> list[Object]:
         return [
-            replace(item, owners=owners, cluster=cluster, file=item.file or file)
+            replace(
+                item, owners=owners, cluster=cluster, file=item.file or file, name_affixes=affixes
+            )
             for item in await renderer.tools.isolation.run(read_objects, sources, deploy_spec)
         ]
 
@@ -179,9 +181,11 @@ async def _render(renderer: PartRenderer, deploy_spec: DeploySpec, owner: Object
             output = await renderer.render(part)
         except NotRenderable as error:
             output = Output((), omissions=(Omission(error.message),))
-        objects = await read(output.sources)
+        objects = await read(output.sources, output.name_affixes)
         second_render = (
-            objects if output.second_render is None else await read(output.second_render)
+            objects
+            if output.second_render is None
+            else await read(output.second_render, output.name_affixes)
         )
         omissions = add_inputs(
             output.omissions,

@@ -7,6 +7,7 @@ from typing import Any
 
 from foretell.agents.gitops.follow import RenderGap, Tree
 from foretell.agents.gitops.objects import Object
+from foretell.domain.result import KUSTOMIZE_HASH
 from foretell.formats.yaml import dump
 
 _MAX_LISTED_GAPS = 10
@@ -44,44 +45,60 @@ def _find_replaced_generators(tree: Tree, other: Tree) -> set[tuple[str, str]]:
 
 
 def align_references(current: Tree, proposed: Tree, incomparable: Collection[Object]) -> Tree:
-    """Return `proposed` with the current references to the incomparable objects.
+    """Return `proposed` without the name changes that kustomize made on one side only.
 
-    Kustomize adds a prefix or a hash to a reference only if it has built the referenced object.
+    Kustomize adds a prefix, a suffix or a hash to a reference only if it has built the referenced
+    object. The author could have made the same edit, so each affected object gets a gap.
     """
-    names, owners = {item.name for item in incomparable}, {item.owners[-1] for item in incomparable}
-    originals = {item.key: item for item in current.objects}
+    current_objects = {item.key: item for item in current.objects}
+    gaps = list(proposed.gaps)
 
     def align(item: Object) -> Object:
-        original = originals.get(item.key, item)
-        if original.text == item.text or item.owners[-1] not in owners:
+        before = current_objects.get(item.key, item)
+        if before.text == item.text:
             return item
-        value = _restore_names(original.parse().value, item.parse().value, names)
-        return replace(item, text=dump(value))
+        siblings = [other for other in incomparable if other.owners[-1] == item.owners[-1]]
+        text = dump(_revert_names(before.parse().value, item.parse().value, siblings))
+        if text != item.text:
+            reason = "references to objects that only one side can render aren't compared"
+            gaps.append(RenderGap(item.title, reason, lacks_objects=False))
+        return replace(item, text=text)
 
-    return replace(
-        proposed,
-        objects=[*map(align, proposed.objects)],
-        second_render=[*map(align, proposed.second_render)],
-    )
+    objects = [align(item) for item in proposed.objects]
+    second_render = [align(item) for item in proposed.second_render]
+    return replace(proposed, objects=objects, second_render=second_render, gaps=gaps)
 
 
-def _restore_names(before: Any, after: Any, names: Collection[str], field: str = "") -> Any:
+def _revert_names(before: Any, after: Any, objects: Sequence[Object], field: str = "") -> Any:
+    """Return `after`, with the old name wherever both names refer to the same one of `objects`."""
     match before, after:
         case dict(), dict():
             return {
-                key: _restore_names(before.get(key), value, names, str(key))
+                key: _revert_names(before.get(key), value, objects, str(key))
                 for key, value in after.items()
             }
         case list(), list():
-            items = dict(enumerate(before))
-            return [
-                _restore_names(items.get(index), item, names) for index, item in enumerate(after)
+            reverted = [
+                _revert_names(old, new, objects) for old, new in zip(before, after, strict=False)
             ]
+            return reverted + after[len(before) :]
         case str(), str() if field.endswith(("name", "Name")):
             shorter, longer = sorted((before, after), key=len)
-            return before if longer in names and (shorter in longer or shorter in names) else after
+            if any(item.name == longer and _is_original_name(shorter, item) for item in objects):
+                return before
+            return after
         case _:
             return after
+
+
+def _is_original_name(name: str, item: Object) -> bool:
+    """Return whether kustomize may have renamed the object from `name`."""
+    original, final = KUSTOMIZE_HASH.sub("", name), KUSTOMIZE_HASH.sub("", item.name)
+    if original not in final:
+        return False
+    for affix in sorted(item.name_affixes, key=len, reverse=True):
+        original, final = original.replace(affix, ""), final.replace(affix, "")
+    return original == final
 
 
 def list_incomparable_gaps(current: Tree, proposed: Tree) -> Iterator[RenderGap]:

@@ -66,6 +66,7 @@ class Build:
     folders: list[str] = field(default_factory=list)
     omissions: list[Omission] = field(default_factory=list)
     generators: list[str] = field(default_factory=list)
+    name_affixes: list[str] = field(default_factory=list)
 
 
 Fetched = Mapping[Remote, Path | bytes | Omission]
@@ -232,6 +233,8 @@ class _Copier:
         if not (key.isascii() and key.isalnum()):
             raise AgentRejected(f"{fields.prefix}{key}: unknown field")
         name = key.lower()
+        if name in ("nameprefix", "namesuffix", "prefix", "suffix"):
+            self._build.name_affixes.append(str(fields.value[key]))
         if copy := _LISTS_OF_PATHS.get(name):
             return list(filter(None, (copy(self, entry) for entry in fields.texts(key) if entry)))
         if name in _LISTS_OF_ENTRIES and not isinstance(fields.value[key], str):

@@ -37,6 +37,7 @@ class Output:
     omissions: tuple[Omission, ...] = ()
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     generators: tuple[str, ...] = ()
+    name_affixes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +53,8 @@ class Object:
     is_hook: bool = False
     cluster: str = ""
     owners: tuple[str, ...] = ()
+    name_affixes: tuple[str, ...] = ()
+    """The prefixes and suffixes that kustomize may have added to the name."""
 
     @property
     def key(self) -> tuple[str, ...]:

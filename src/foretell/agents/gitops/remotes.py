@@ -16,7 +16,13 @@ from foretell.agents.gitops.parts import (
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.address import HTTP_SCHEMES, Url, parse_address
 
-_PINNED = re.compile(r"(?:sha256:)?[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
+_PINNED = re.compile(r"[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
+_COMMIT_OR_TAG = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}|refs/tags/[\w./+-]+")
+_DIGEST_OR_VERSION = re.compile(r"sha256:[0-9a-f]{64}|v?\d+\.\d+\.\d+(?:[-+][\w.+-]+)?")
+_IMMUTABLE_URL = re.compile(
+    r"https://(?:github\.com/[^/]+/[^/]+/releases/download"
+    r"|raw\.githubusercontent\.com/[^/]+/[^/]+/(?:[0-9a-f]{40}|refs/tags))(?:/\w[\w.+-]*)+"
+)
 _NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
 _INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
@@ -60,23 +66,28 @@ def _find_folder_in_url(path: str) -> str:
     return "/".join(path.split("/")[2:])
 
 
-def is_pinned(source: Remote | RemoteChart) -> bool:
-    """Return whether the source names a commit, a digest, a tag or an exact version."""
+def is_immutable(source: Remote | RemoteChart) -> bool:
+    """Return whether the source can't follow a branch. In git, `v1.2.3` may be a branch."""
     match source:
         case RemoteFile():
-            versions = _parse(source.url).path.split("/")[:-1]
-            if _BRANCH_SEGMENTS.intersection(versions):
-                return False
+            return bool(_IMMUTABLE_URL.fullmatch(source.url))
         case RemoteChart():
-            versions = [source.version]
+            return bool(_DIGEST_OR_VERSION.fullmatch(source.version))
         case Location():
-            versions = [source.revision]
-    return any(map(_PINNED.fullmatch, versions))
+            return bool(_COMMIT_OR_TAG.fullmatch(source.revision))
+
+
+def _looks_pinned(source: Remote) -> bool:
+    """Guess from its name whether the source is at a commit or a tag."""
+    if isinstance(source, Location):
+        return bool(_PINNED.fullmatch(source.revision))
+    segments = _parse(source.url).path.split("/")[:-1]
+    return _BRANCH_SEGMENTS.isdisjoint(segments) and any(map(_PINNED.fullmatch, segments))
 
 
 def allow_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> Url:
     """Return the address to download. Raises NotRenderable if the config doesn't allow it."""
-    if file.url not in config.allowed_sources and not (trusted and is_pinned(file)):
+    if file.url not in config.allowed_sources and not (trusted and _looks_pinned(file)):
         raise NotRenderable(f"it uses {file.url}. To download that, add it to allowedSources")
     return _parse(file.url)
 
@@ -95,7 +106,7 @@ def choose_repository(location: Location, config: FolderConfig, *, trusted: bool
         branches = (config.branch,) if config.branch else ("main", "master")
         if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
             return None
-        if is_pinned(location):
+        if _looks_pinned(location):
             return own_addresses[0]
         raise NotRenderable(
             f"it follows {location.revision}. If you merge into that branch, set it as `branch`"
@@ -103,7 +114,7 @@ def choose_repository(location: Location, config: FolderConfig, *, trusted: bool
     for address in config.allowed_sources:
         if is_same_repository(url, address):
             return address
-    if trusted and is_pinned(location):
+    if trusted and _looks_pinned(location):
         return location.url
     raise NotRenderable(
         f"its files are in {url}. Add that to repoAliases if it's this repository, or else to "

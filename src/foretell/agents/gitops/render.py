@@ -36,7 +36,7 @@ from foretell.agents.gitops.remotes import (
     allow_chart,
     allow_file,
     choose_repository,
-    is_pinned,
+    is_immutable,
     make_reference,
 )
 from foretell.domain.digest import digest
@@ -46,19 +46,26 @@ from foretell.formats.address import parse_address
 from foretell.inventory.ignore import choose_names
 from foretell.kit.agent_errors import RendererError, mask_values
 from foretell.kit.network import Network
+from foretell.kit.renders import SharedRenders
 from foretell.kit.sources import Sources, SourceTree
 from foretell.ports import AgentTools
 
 _MAX_PARTS = 2000
 _MAX_POST_RENDERERS = 20
 _MAX_REMOTES = 50
+_MAX_CACHED_FETCHES = 10_000
 T = TypeVar("T", Path, bytes)
 
 
 @dataclass(frozen=True, slots=True)
 class Programs:
-    """Limits how many programs run at the same time, for all targets."""
+    """The concurrency limits and the fetch cache that all targets share.
 
+    Fetches have their own cache. If renders evicted one, the other side of the plan would resolve
+    the branch again, and might get another commit.
+    """
+
+    fetches: SharedRenders = field(default_factory=lambda: SharedRenders(_MAX_CACHED_FETCHES))
     helm: Renderer = field(default_factory=Renderer)
     kustomize: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(os.cpu_count() or 1)
@@ -121,7 +128,7 @@ class PartRenderer:
                 case RemoteFile():
                     return await self._download(source)
         except NotRenderable as error:
-            inputs = digest("source", astuple(source)) if is_pinned(source) else ""
+            inputs = digest("source", astuple(source)) if is_immutable(source) else ""
             return Omission(error.message, inputs)
 
     async def _omit(
@@ -188,7 +195,14 @@ class PartRenderer:
             reason = f"{omissions[0].reason}. The kustomization doesn't build without it"
             return Output((), omissions=(replace(omissions[0], reason=reason), *omissions[1:]))
         values = tuple(values for chart in charts.values() for values in chart.values)
-        return Output(sources, second_render, omissions, values, tuple(build.generators))
+        return Output(
+            sources,
+            second_render,
+            omissions,
+            values,
+            tuple(build.generators),
+            tuple(build.name_affixes),
+        )
 
     async def _run_kustomize(
         self, build: Build, charts: Mapping[str, Sequence[Source]]
@@ -303,7 +317,8 @@ class PartRenderer:
         return await isolate(application_set.fill_go_templates, spec, rendered.text)
 
     async def _check_out(self, location: Location) -> Path:
-        address, revision = self._choose_repository(location), location.revision
+        address = self._choose_repository(location)
+        revision = location.revision or "HEAD"
         if address is None:
             return self.root
 
@@ -352,7 +367,7 @@ class PartRenderer:
                     return f"cannot fetch {name}: {message.rpartition(': ')[2]}"
                 return message
 
-        fetched = await self.tools.renders.once(digest("fetch", self.plan_id, key), try_fetch)
+        fetched = await self.programs.fetches.once(digest("fetch", self.plan_id, key), try_fetch)
         if isinstance(fetched, str):
             raise NotRenderable(fetched)
         return fetched
