@@ -197,7 +197,7 @@ def _diff(
     if proposed is None:
         # Nothing was rendered, so "the chart renders no objects" would be wrong.
         comparison = replace(comparison, deletes_everything=False)
-    result = make_kind_result(terms.kind, comparison, key, new=current is None)
+    result = make_kind_result(terms.kind, comparison, key, is_new_target=current is None)
     # Placeholders are masked on every target that gets them.
     result = replace(result, secrets=secrets.list_values() - terms.placeholders)
     if comparison.incomparable:

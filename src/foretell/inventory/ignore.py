@@ -125,7 +125,9 @@ class IgnoreRules:
             rules.append(replace(scope, pointers=entry.pointers, names=entry.names))
         for index, expression in enumerate(entry.jq):
             rules.append(
-                replace(scope, edit=self._make_jq_filter(describe(rule_index, index), expression))
+                replace(
+                    scope, transform=self._make_jq_filter(describe(rule_index, index), expression)
+                )
             )
         return rules
 

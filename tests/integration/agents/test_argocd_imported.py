@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.domain.result import Done
-from foretell.formats.argo_inventory import read_application, write_inventory
+from foretell.formats.argo_inventory import build_inventory, read_application
 from foretell.formats.yaml import load_documents
 from foretell.testing.agents import make_context, make_side, plan_until_done
 from tests.integration.agents.argocd_world import (
@@ -37,7 +37,7 @@ async def planned(
             deployed["status"] = {}
         read = read_application(deployed["metadata"], deployed["spec"], URL, ("Directory",))
         assert read is not None
-        inventory = write_inventory([read], server=ADDRESS, repository=URL)
+        inventory = build_inventory([read], server=ADDRESS, repository=URL)
         config = inventory["jobAgents"][0]["config"]
         side = make_side(config, tag=tag, resource=inventory["resources"][0])
         side = replace(side, version=replace(side.version, metadata=metadata))

@@ -374,7 +374,7 @@ def test_nothing_is_hidden_unless_a_rule_says_so() -> None:
         IgnoreRule(names=("caBundle",)),
         IgnoreRule(pointers=("/webhooks/0/clientConfig/caBundle",)),
         IgnoreRule(pointers=("/webhooks/*/clientConfig",), kind="Validating*"),
-        IgnoreRule(edit=lambda value: {key: value[key] for key in value if key != "webhooks"}),
+        IgnoreRule(transform=lambda value: {key: value[key] for key in value if key != "webhooks"}),
     ],
 )
 def test_ignored_changes_are_counted(rule: IgnoreRule) -> None:
@@ -398,7 +398,7 @@ def test_ignored_annotation_on_one_side_leaves_no_empty_annotations() -> None:
     bare = deployment() | {"metadata": {"name": "d"}}
     for rule in (
         IgnoreRule(pointers=("/metadata/annotations/a~1b",)),
-        IgnoreRule(edit=lambda value: {**value, "metadata": {"name": "d", "annotations": {}}}),
+        IgnoreRule(transform=lambda value: {**value, "metadata": {"name": "d", "annotations": {}}}),
     ):
         for sides in ((noted, bare), (bare, noted)):
             result = diff([sides[0]], [sides[1]], ignore=(rule,))

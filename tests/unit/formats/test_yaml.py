@@ -212,7 +212,7 @@ def test_error_has_a_hint(text: str, hint: str) -> None:
 def test_last_value_of_a_repeated_key_counts(text: str, value: Any, path: str, line: int) -> None:
     document = load_documents(text, source="here")[-1]
     assert document.value == value
-    assert document.repeated_keys == ((path, line),)
+    assert document.duplicate_keys == ((path, line),)
     with pytest.raises(InvalidRequest, match=f"line {line}: the key '{path}' is repeated"):
         load_documents(text, source="here", unique_keys=True)
 
@@ -220,7 +220,7 @@ def test_last_value_of_a_repeated_key_counts(text: str, value: Any, path: str, l
 def test_only_some_of_many_repeated_keys_are_remembered() -> None:
     for text in ("a: 1\n" * 1000, "{" + ", ".join(['"a": 1'] * 1000) + "}"):
         (document,) = load_documents(text, source="here")
-        assert 1 <= len(document.repeated_keys) <= 100
+        assert 1 <= len(document.duplicate_keys) <= 100
 
 
 def test_aliases_are_limited() -> None:

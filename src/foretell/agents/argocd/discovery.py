@@ -12,7 +12,7 @@ from foretell.agents.argocd.parents import generate_applications, render_parent
 from foretell.domain.errors import Forbidden, ForetellError, InvalidRequest
 from foretell.domain.plan import JsonObject
 from foretell.formats.argo_inventory import (
-    Affected,
+    AffectedApplication,
     Application,
     Change,
     find_affected_applications,
@@ -22,10 +22,10 @@ from foretell.formats.argo_inventory.application import (
     APPLICATION,
     APPLICATION_SET,
     GROUP,
-    Key,
-    deletes_objects,
+    NamespacedName,
     find_definitions,
-    move_to_commit,
+    has_cascade_finalizer,
+    pin_git_generators,
 )
 from foretell.formats.argo_inventory.definitions import (
     Definitions,
@@ -51,13 +51,13 @@ _MISSING_PERMISSION = (
 class Discovery:
     """The affected Applications. `unknown` maps a parent's name to its render error."""
 
-    affected: Sequence[Affected]
+    affected: Sequence[AffectedApplication]
     unknown: Mapping[str, str]
 
 
 def convert_applications(
     originals: Sequence[ServerApplication], repository: str
-) -> dict[Key, Application]:
+) -> dict[NamespacedName, Application]:
     """Convert the server's Applications to the inventory's model, skipping temporary ones."""
     applications = {}
     for original in originals:
@@ -91,11 +91,13 @@ class _Search:
         self._originals = {(item.metadata.namespace, item.name): item for item in originals}
         self._existing = convert_applications(originals, commit.repository)
         self._slots = asyncio.Semaphore(_MAX_PARALLEL_RENDERS)
-        self._rendered: dict[Key, Application] = {}
-        self._generated: dict[Key, tuple[JsonObject | None, JsonObject | None]] = {}
+        self._rendered: dict[NamespacedName, Application] = {}
+        self._generated: dict[NamespacedName, tuple[JsonObject | None, JsonObject | None]] = {}
         # By the kind and key of the parent:
-        self._definitions: dict[str, dict[tuple[str, Key], Definitions]] = {k: {} for k in _KINDS}
-        self._errors: dict[tuple[str, Key], str] = {}
+        self._definitions: dict[str, dict[tuple[str, NamespacedName], Definitions]] = {
+            k: {} for k in _KINDS
+        }
+        self._errors: dict[tuple[str, NamespacedName], str] = {}
 
     async def run(self, change: Change) -> Discovery:
         """Render parents level by level, and return the Applications that the change affects."""
@@ -144,7 +146,7 @@ class _Search:
         has_status = bool(self._originals[key].status.resources)
         return not has_status or any(self._list_children(key, kind) for kind in _KINDS)
 
-    def _list_children(self, parent: Key, kind: str) -> Documents:
+    def _list_children(self, parent: NamespacedName, kind: str) -> Documents:
         """Return the children in the status of an app of apps, each with an empty document."""
         resources = self._originals[parent].status.resources if parent in self._originals else ()
         return {
@@ -158,7 +160,7 @@ class _Search:
         key = parent.key
         self._rendered[key] = parent
         with self._record_errors(APPLICATION, key, parent.spec):
-            if parent.is_removed and not deletes_objects(parent.finalizers):
+            if parent.is_removed and not has_cascade_finalizer(parent.finalizers):
                 return
             after = {} if parent.is_removed else await self._render_children(parent, self._commit)
             before = {kind: self._list_children(key, kind) for kind in _KINDS}
@@ -194,7 +196,7 @@ class _Search:
             self._errors |= {(APPLICATION_SET, key): _MISSING_PERMISSION for key in hidden}
         return readable
 
-    def _list_generated(self) -> Iterator[tuple[Key, Key]]:
+    def _list_generated(self) -> Iterator[tuple[NamespacedName, NamespacedName]]:
         """Yield (ApplicationSet, Application) for each generated Application on the server."""
         for key, original in self._originals.items():
             for owner in original.metadata.owner_references:
@@ -212,14 +214,14 @@ class _Search:
             for key in {*before, *after, *self._generated}:
                 current, proposed = before.get(key), after.get(key)
                 if proposed:
-                    proposed = move_to_commit(
+                    proposed = pin_git_generators(
                         proposed, commit.repository, commit.commit, commit.branch
                     )
                 if (current, proposed) != self._generated.get(key, (current, current)):
                     group.create_task(self._generate(key, current, proposed))
 
     async def _generate(
-        self, key: Key, current: JsonObject | None, proposed: JsonObject | None
+        self, key: NamespacedName, current: JsonObject | None, proposed: JsonObject | None
     ) -> None:
         """Record the Applications that an ApplicationSet generates before and after the commit."""
         self._generated[key] = current, proposed
@@ -235,7 +237,7 @@ class _Search:
             self._definitions[APPLICATION][APPLICATION_SET, key] = definitions
 
     @contextmanager
-    def _record_errors(self, kind: str, key: Key, document: object) -> Iterator[None]:
+    def _record_errors(self, kind: str, key: NamespacedName, document: object) -> Iterator[None]:
         """Discard the earlier results of a parent, and record the error if the block fails.
 
         Secrets in `document` are masked in the error.

@@ -23,7 +23,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import InvocationId, JsonObject
 from foretell.formats.argo_inventory import Application
 from foretell.formats.argo_inventory.definitions import Documents, index_documents
-from foretell.formats.argo_inventory.inventory import write_manifest
+from foretell.formats.argo_inventory.inventory import build_manifest
 from foretell.kit.clock import SystemClock
 
 PREVIEW_NAME = "FORETELL_PREVIEW"
@@ -75,7 +75,7 @@ async def render_parent(
 
     Uses a temporary Application if `original` can't render them.
     """
-    desired = replace(read_template(write_manifest(parent)), commits=commits)
+    desired = replace(read_template(build_manifest(parent)), commits=commits)
     if desired.needs_hydration:
         raise InvalidRequest("it has a sourceHydrator")
     is_unchanged = original is not None and original.spec == parent.spec

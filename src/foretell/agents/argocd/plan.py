@@ -35,7 +35,7 @@ from foretell.domain.result import (
     Unsupported,
     join_notes,
 )
-from foretell.formats.argo_inventory.application import deletes_objects, list_sources
+from foretell.formats.argo_inventory.application import has_cascade_finalizer, list_sources
 from foretell.formats.secrets.masking import Secrets
 from foretell.inventory.ignore import choose_names
 from foretell.kit.agent_errors import mask_values
@@ -172,7 +172,11 @@ class Planner:
         notes.extend(_describe_consequences(target, before))
         if before is not None and before.error:
             result = replace(result, has_changes=result.has_changes or None)
-        if target.is_removed and original and not deletes_objects(original.metadata.finalizers):
+        if (
+            target.is_removed
+            and original
+            and not has_cascade_finalizer(original.metadata.finalizers)
+        ):
             notes.append("deleting this Application leaves its objects in the cluster")
             result = _mark_kept(result)
         return (result, application.result), notes
@@ -264,7 +268,7 @@ def _describe_consequences(target: Target, before: RenderedApplication | None) -
             "the destination is another cluster: all objects are created there, and those in "
             "the old one stay"
         )
-    if target.is_renamed and deletes_objects(original.metadata.finalizers):
+    if target.is_renamed and has_cascade_finalizer(original.metadata.finalizers):
         yield (
             f"deleting {original.name} also deletes its objects, including volumes, unless the new "
             "Application has synced them first: remove its finalizer before you rename it"

@@ -37,7 +37,7 @@ from foretell.formats.argo_inventory.application import (
     list_sources,
     normalize_spec,
 )
-from foretell.formats.argo_inventory.repository import is_fixed, tracks_branch
+from foretell.formats.argo_inventory.repository import is_pinned, tracks_branch
 from foretell.inventory.placeholders import hide_deployed_secrets
 from foretell.ports import AgentTools
 
@@ -361,7 +361,7 @@ def _pin_revisions(sources: Sequence[JsonMap], revisions: Sequence[str]) -> list
     """Return the sources at these revisions, except those that are already pinned."""
     return [
         source
-        if is_fixed(str(source.get("targetRevision")))
+        if is_pinned(str(source.get("targetRevision")))
         else {**source, "targetRevision": revision}
         for source, revision in zip(sources, revisions, strict=True)
     ]

@@ -13,7 +13,7 @@ from foretell.domain.impact import assess_change
 from foretell.domain.result import KEPT_TAG, Action, KindResult, ResourceChange, format_object_title
 from foretell.formats.address import Url
 from foretell.formats.kubernetes import Comparison
-from foretell.formats.kubernetes.manifests import RenderedText, read_renders
+from foretell.formats.kubernetes.manifests import RawRender, parse_renders
 from foretell.formats.yaml import load_documents
 from foretell.kit.tree import resolve_inside
 
@@ -217,7 +217,7 @@ class _Document:
     def read(self) -> list[_Object]:
         """Return the object, or the items of a `List`. The comparison reports invalid YAML."""
         try:
-            (render,) = read_renders([RenderedText(self.text, "the render", self.namespace)])
+            (render,) = parse_renders([RawRender(self.text, "the render", self.namespace)])
         except InvalidRequest:
             return []
         objects = []

@@ -9,7 +9,7 @@ from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.parts import DeploySpec, NotRenderable, Omission, Variables
 from foretell.domain.context import merge_config
 from foretell.formats.kubernetes.identity import read_hook_phases
-from foretell.formats.kubernetes.manifests import RenderedText, read_renders
+from foretell.formats.kubernetes.manifests import RawRender, parse_renders
 from foretell.formats.yaml import dump
 
 _VARIABLE = re.compile(r"\$\$|\$\{(?P<name>\w++)(?P<operator>:?[-=])?(?P<argument>[^}\n]{0,999})\}")
@@ -78,7 +78,7 @@ def join_texts(documents: Iterable[Source | Object]) -> str:
 
 def parse_objects(text: str, source: str) -> list[dict[str, Any]]:
     """Return the objects of a YAML stream. Raises InvalidRequest if it has something else."""
-    (render,) = read_renders([RenderedText(text, source, "")])
+    (render,) = parse_renders([RawRender(text, source, "")])
     return [manifest.value for manifest in render.manifests]
 
 
@@ -90,9 +90,9 @@ def read_objects(sources: Sequence[Source], deploy_spec: DeploySpec) -> list[Obj
             for source in sources
             for value in parse_objects(source.text, source.file or "the render")
         ]
-    renders = read_renders(
+    renders = parse_renders(
         [
-            RenderedText(source.text, source.file or "the render", deploy_spec.namespace)
+            RawRender(source.text, source.file or "the render", deploy_spec.namespace)
             for source in sources
         ]
     )

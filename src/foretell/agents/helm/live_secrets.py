@@ -6,7 +6,7 @@ from typing import Any
 
 from foretell.agents.charts.objects import remove_crds_folder
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.kubernetes.secret_values import decode_value
+from foretell.formats.kubernetes.secret_values import decode_secret_value
 from foretell.formats.yaml import dump, load_documents
 from foretell.inventory.placeholders import hide_deployed_secrets
 from foretell.ports import HiddenSecret
@@ -118,7 +118,7 @@ def _decode_secret(value: dict[str, Any]) -> dict[str, Any]:
 
 
 def _decode_base64_text(item: Any) -> str | None:
-    plain = decode_value(item)
+    plain = decode_secret_value(item)
     try:
         return plain.decode() if isinstance(plain, bytes) else None
     except UnicodeDecodeError:

@@ -11,8 +11,8 @@ import typer
 from foretell.cli.argocd import fetch_applications, find_argo_server
 from foretell.cli.options import CaFileOption, RepoOption
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.argo_inventory import Application, write_inventory
-from foretell.formats.argo_inventory.inventory import write_manifest
+from foretell.formats.argo_inventory import Application, build_inventory
+from foretell.formats.argo_inventory.inventory import build_manifest
 from foretell.formats.yaml import dump
 
 app = typer.Typer(help="Import an inventory from another system.", no_args_is_help=True)
@@ -52,7 +52,7 @@ def import_argo_cd(
     """
     argo_cd_server = find_argo_server(server, ca_file)
     applications = asyncio.run(fetch_applications(argo_cd_server, repo))
-    document = write_inventory(
+    document = build_inventory(
         applications,
         server=argo_cd_server.url,
         repository=repo,
@@ -72,7 +72,7 @@ def _warn_about_secrets(applications: Sequence[Application]) -> None:
     """Warn about plain-text passwords: more people can read the file than the Applications."""
     from foretell.agents.argocd.application_diff import has_readable_secrets  # loads slowly
 
-    names = [item.name for item in applications if has_readable_secrets(write_manifest(item))]
+    names = [item.name for item in applications if has_readable_secrets(build_manifest(item))]
     if names:
         typer.echo(
             f"warning: the inventory contains plain-text passwords from {', '.join(names)}. Move "

@@ -24,12 +24,12 @@ from foretell.domain.result import Status
 from foretell.domain.rollup import TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport, summarize
 from foretell.formats.argo_inventory import (
-    Affected,
+    AffectedApplication,
     Application,
     Change,
-    Tree,
+    FileTree,
+    build_inventory,
     make_identifier,
-    write_inventory,
 )
 from foretell.formats.argo_inventory.affected import CHART_FILES, KUSTOMIZATION_FILES
 from foretell.formats.argo_inventory.inventory import BASE_BRANCH
@@ -194,7 +194,7 @@ def _assign_parent_errors(discovery: Discovery) -> dict[str, str]:
 def _make_inventory(
     server: ArgoServer, options: ArgoPlan, applications: Sequence[Application]
 ) -> LoadedInventory:
-    document = write_inventory(
+    document = build_inventory(
         applications, server=server.url, repository=options.repository, ca_file=server.ca_file
     )
     return parse_inventory({"argo-cd.yaml": dump(document)})
@@ -213,10 +213,10 @@ async def _read_change(options: ArgoPlan) -> Change:
     except ForetellError as error:
         typer.echo(f"{error}. Planning all Applications", err=True)
         return Change(branch=options.branch)
-    return Change(paths, Tree(files.files, files.texts.get, files.links), options.branch)
+    return Change(paths, FileTree(files.files, files.texts.get, files.links), options.branch)
 
 
-def _print_affected(all_affected: Sequence[Affected], total: int) -> None:
+def _print_affected(all_affected: Sequence[AffectedApplication], total: int) -> None:
     typer.echo(f"{len(all_affected)} of {total} Applications are affected", err=True)
     for affected in all_affected:
         name = make_identifier(affected.application)

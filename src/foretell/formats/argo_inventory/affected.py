@@ -21,7 +21,7 @@ from foretell.formats.argo_inventory.application import (
     is_hydrated,
     normalize_path,
 )
-from foretell.formats.argo_inventory.repository import Tree, tracks_branch
+from foretell.formats.argo_inventory.repository import FileTree, tracks_branch
 from foretell.formats.yaml import load_documents
 
 CHART_FILES = ("Chart.yaml", "requirements.yaml")
@@ -41,12 +41,12 @@ class Change:
     """
 
     files: tuple[str, ...] | None = None
-    tree: Tree | None = None
+    tree: FileTree | None = None
     branch: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Affected:
+class AffectedApplication:
     """An Application that the change can affect, and why."""
 
     application: Application
@@ -55,13 +55,15 @@ class Affected:
 
 def find_affected_applications(
     applications: Iterable[Application], change: Change
-) -> list[Affected]:
+) -> list[AffectedApplication]:
     """Return the Applications that the change can affect, in the given order."""
-    reasons = ((application, _explain_effect(application, change)) for application in applications)
-    return [Affected(application, reason) for application, reason in reasons if reason]
+    reasons = (
+        (application, _explain_why_affected(application, change)) for application in applications
+    )
+    return [AffectedApplication(application, reason) for application, reason in reasons if reason]
 
 
-def _explain_effect(application: Application, change: Change) -> str:
+def _explain_why_affected(application: Application, change: Change) -> str:
     """Return why the change can affect the Application, "" if it can't."""
     if application.definition_change:
         return application.definition_change
@@ -80,14 +82,14 @@ def _explain_effect(application: Application, change: Change) -> str:
 
 
 def _remove_excluded(
-    application: Application, files: Sequence[str], tree: Tree | None
+    application: Application, files: Sequence[str], tree: FileTree | None
 ) -> Sequence[str]:
     """Remove the files that `directory.include` and `directory.exclude` leave out.
 
     Keep all if another source, a symbolic link or Jsonnet could still read them.
     """
     source, *other_sources = application.sources
-    directory = source.get_part("directory")
+    directory = source.get_tool_options("directory")
     if not directory or other_sources or tree is None:
         return files
     if _explain_unknown_files(source, "", tree) or list(tree.find_links(source.path)):
@@ -133,7 +135,7 @@ def _affects_path(file: str, path: str) -> bool:
 
 def _matches_pattern(file: str, pattern: str) -> bool:
     """Match like Go's `filepath.Match`, where no part of a pattern matches a slash."""
-    if not any(mark in pattern for mark in "*?["):
+    if not any(character in pattern for character in "*?["):
         return False
     file_parts, pattern_parts = file.split("/"), pattern.replace("[^", "[!").split("/")
     return len(file_parts) == len(pattern_parts) and all(
@@ -152,7 +154,7 @@ class SourceFiles:
     incomplete_reason: str = ""
 
 
-def find_source_files(application: Application, tree: Tree | None) -> SourceFiles:
+def find_source_files(application: Application, tree: FileTree | None) -> SourceFiles:
     """Return the paths that the Application reads in this repository.
 
     `tree` is None if the repository's files aren't available.
@@ -170,13 +172,13 @@ def find_source_files(application: Application, tree: Tree | None) -> SourceFile
 
 
 def _find_files_of_source(
-    application: Application, source: Source, source_type: str, tree: Tree | None
+    application: Application, source: Source, source_type: str, tree: FileTree | None
 ) -> SourceFiles:
     """Return the paths in this repository that one source reads directly."""
-    referenced_files = _find_files_in_fields(application, source)
+    referenced_files = _find_paths_in_options(application, source)
     if not source.is_local or not source.fields.get("path"):
         return referenced_files
-    declared = _read_declared_paths(application)
+    declared = _read_generate_paths(application)
     incomplete_reason = "" if declared else _explain_unknown_files(source, source_type, tree)
     paths = declared or {source.path}
     overrides = (".argocd-source.yaml", f".argocd-source-{application.name}.yaml")
@@ -189,7 +191,7 @@ def _find_files_of_source(
     )
 
 
-def _read_declared_paths(application: Application) -> set[str]:
+def _read_generate_paths(application: Application) -> set[str]:
     """Return the paths in the `manifest-generate-paths` annotation.
 
     A path with a leading slash is relative to the repository root, and any other to each source.
@@ -207,20 +209,20 @@ def _read_declared_paths(application: Application) -> set[str]:
     return paths
 
 
-def _explain_unknown_files(source: Source, source_type: str, tree: Tree | None) -> str:
+def _explain_unknown_files(source: Source, source_type: str, tree: FileTree | None) -> str:
     """Return why the files that a source reads can't be listed, or "" if they can."""
     if source_type == "Plugin" or "plugin" in source.fields:
         return "a plugin may read any file"
     if tree is None:
         return "the repository is not available here"
-    if any(name.endswith((".jsonnet", ".libsonnet")) for name in tree.list_below(source.path)):
+    if any(name.endswith((".jsonnet", ".libsonnet")) for name in tree.list_files(source.path)):
         return "Jsonnet may import any file"
     return ""
 
 
-def _find_files_in_fields(application: Application, source: Source) -> SourceFiles:
+def _find_paths_in_options(application: Application, source: Source) -> SourceFiles:
     """Return the files and folders that the source's fields refer to."""
-    helm, paths = source.get_part("helm"), set[str]()
+    helm, paths = source.get_tool_options("helm"), set[str]()
     names = [str(file) for file in helm.get("valueFiles") or ()]
     names += [str(item.get("path") or "") for item in helm.get("fileParameters") or ()]
     for name in filter(None, names):
@@ -229,9 +231,10 @@ def _find_files_in_fields(application: Application, source: Source) -> SourceFil
         )
         if path is None:
             return SourceFiles(incomplete_reason=f"the path of the file {name} is unknown")
-        paths |= {path} if path else set()
+        if path:
+            paths.add(path)
     if source.is_local:
-        paths |= set(_find_folders_in_fields(source))
+        paths |= set(_find_library_folders(source))
     return SourceFiles(frozenset(paths))
 
 
@@ -252,16 +255,16 @@ def _resolve_values_file(application: Application, source: Source, name: str) ->
     return normalize_path(name if name.startswith("/") else posixpath.join(source.path, name))
 
 
-def _find_folders_in_fields(source: Source) -> Iterator[str]:
+def _find_library_folders(source: Source) -> Iterator[str]:
     """Yield the folders of the source's Kustomize components and Jsonnet libraries."""
-    for component in source.get_part("kustomize").get("components") or ():
+    for component in source.get_tool_options("kustomize").get("components") or ():
         yield normalize_path(posixpath.join(source.path, str(component)))
-    jsonnet = source.get_part("directory").get("jsonnet")
+    jsonnet = source.get_tool_options("directory").get("jsonnet")
     for library in (jsonnet.get("libs") if isinstance(jsonnet, dict) else None) or ():
         yield normalize_path(str(library))
 
 
-def _follow_references(paths: set[str], tree: Tree | None) -> SourceFiles:
+def _follow_references(paths: set[str], tree: FileTree | None) -> SourceFiles:
     """Add everything that the charts, overlays and links among the paths refer to."""
     if tree is None:
         return SourceFiles(frozenset(paths))
@@ -278,7 +281,7 @@ def _follow_references(paths: set[str], tree: Tree | None) -> SourceFiles:
     return SourceFiles(frozenset(paths))
 
 
-def _find_references(tree: Tree, path: str) -> Iterator[str]:
+def _find_references(tree: FileTree, path: str) -> Iterator[str]:
     """Yield the files and folders that `path` refers to directly."""
     yield from map(normalize_path, tree.find_links(path))
     for name in CHART_FILES:
@@ -287,16 +290,16 @@ def _find_references(tree: Tree, path: str) -> Iterator[str]:
         yield from _find_overlay_references(tree, path, name)
 
 
-def _find_local_dependencies(tree: Tree, folder: str, name: str) -> Iterator[str]:
+def _find_local_dependencies(tree: FileTree, folder: str, name: str) -> Iterator[str]:
     """Yield the charts that a chart takes from `file://` paths."""
     chart = _read_yaml(tree, posixpath.join(folder, name))
     for entry in (chart.get("dependencies") if isinstance(chart, dict) else None) or ():
-        address = str(entry.get("repository") or "") if isinstance(entry, dict) else ""
-        if address.startswith("file://"):
-            yield normalize_path(posixpath.join(folder, address.removeprefix("file://")))
+        url = str(entry.get("repository") or "") if isinstance(entry, dict) else ""
+        if url.startswith("file://"):
+            yield normalize_path(posixpath.join(folder, url.removeprefix("file://")))
 
 
-def _find_overlay_references(tree: Tree, folder: str, name: str) -> Iterator[str]:
+def _find_overlay_references(tree: FileTree, folder: str, name: str) -> Iterator[str]:
     """Yield every string in a kustomization that is an existing path, in any field.
 
     A path that starts with `../` is included even if it doesn't exist: it may have been deleted.
@@ -310,8 +313,8 @@ def _find_overlay_references(tree: Tree, folder: str, name: str) -> Iterator[str
                 yield path
 
 
-def _read_yaml(tree: Tree, path: str) -> Any:
-    text = tree.text(path)
+def _read_yaml(tree: FileTree, path: str) -> Any:
+    text = tree.read_text(path)
     if text is None:
         return None
     try:

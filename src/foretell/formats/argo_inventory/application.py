@@ -28,9 +28,9 @@ _POINTER_FIELDS = frozenset({"enabled"})
 """Pointers in Go's types, for which false differs from absent."""
 _ADDED_FIELDS = frozenset({"jsonnet"})
 """The server adds these fields, with an empty map."""
-_CONTENT_FIELDS = frozenset({"valuesObject"})
+_FREE_FORM_FIELDS = frozenset({"valuesObject"})
 
-Key = tuple[str, str]
+NamespacedName = tuple[str, str]
 """Namespace and name of an Application or an ApplicationSet."""
 
 
@@ -57,7 +57,7 @@ class Source:
         """Return the branch, tag or commit. "HEAD" is the default branch."""
         return str(self.fields.get("targetRevision") or "HEAD")
 
-    def get_part(self, name: str) -> JsonObject:
+    def get_tool_options(self, name: str) -> JsonObject:
         """Return `helm`, `kustomize`, `directory` or `plugin`, empty if it isn't set."""
         value = self.fields.get(name)
         return value if isinstance(value, Mapping) else {}
@@ -86,7 +86,7 @@ class Application:
     """Its name before the change, "" if it isn't renamed."""
 
     @property
-    def key(self) -> Key:
+    def key(self) -> NamespacedName:
         """Return the namespace and name, which identify it on its server."""
         return self.namespace, self.name
 
@@ -117,9 +117,9 @@ class Application:
             if source.fields.get("path"):
                 return source.path or "."
         values_folders = (posixpath.dirname(file) or "." for file in self._find_values_files())
-        return next(values_folders, "." if self.local_sources else self._name_first_source())
+        return next(values_folders, "." if self.local_sources else self._get_first_source_name())
 
-    def _name_first_source(self) -> str:
+    def _get_first_source_name(self) -> str:
         """Return the first folder or chart name among the sources, or "."."""
         names = (source.path or str(source.fields.get("chart") or "") for source in self.sources)
         return next(filter(None, names), ".")
@@ -130,7 +130,7 @@ class Application:
         return [
             normalize_path(file.removeprefix(prefix))
             for source in self.sources
-            for file in map(str, source.get_part("helm").get("valueFiles") or ())
+            for file in map(str, source.get_tool_options("helm").get("valueFiles") or ())
             for prefix in prefixes
             if file.startswith(prefix)
         ]
@@ -144,7 +144,7 @@ def read_application(
     `metadata`, `spec` and `types` (`status.sourceTypes`, or the one `status.sourceType`) come from
     the server. Values of an unexpected type count as absent.
     """
-    annotations = _read_text_map(metadata.get("annotations"))
+    annotations = _to_string_map(metadata.get("annotations"))
     return Application(
         name=str(metadata.get("name") or ""),
         namespace=str(metadata.get("namespace") or ""),
@@ -155,7 +155,7 @@ def read_application(
             if isinstance(source, Mapping)
         ),
         types=types,
-        labels=_read_text_map(metadata.get("labels")),
+        labels=_to_string_map(metadata.get("labels")),
         annotations={k: v for k, v in annotations.items() if k not in _SERVER_ANNOTATIONS},
         finalizers=tuple(map(str, metadata.get("finalizers") or ())),
         creator=_find_creator(metadata, annotations),
@@ -170,7 +170,7 @@ def _find_creator(metadata: JsonObject, annotations: JsonObject) -> str:
     return str(annotations.get("argocd.argoproj.io/tracking-id") or "").partition(":")[0]
 
 
-def _read_text_map(value: Any) -> dict[str, str]:
+def _to_string_map(value: Any) -> dict[str, str]:
     return {str(k): str(v) for k, v in value.items()} if isinstance(value, Mapping) else {}
 
 
@@ -180,7 +180,7 @@ def normalize_path(path: str) -> str:
     return "" if normal == "." else normal
 
 
-def deletes_objects(finalizers: Iterable[str]) -> bool:
+def has_cascade_finalizer(finalizers: Iterable[str]) -> bool:
     """Return whether deleting an Application with these finalizers also deletes its objects."""
     return any(finalizer.startswith(_RESOURCES_FINALIZER) for finalizer in finalizers)
 
@@ -191,12 +191,12 @@ def is_hydrated(spec: Mapping[str, Any]) -> bool:
 
 
 def has_multiple_sources(spec: Mapping[str, Any]) -> bool:
-    """Return whether `sources` is used and `source` is ignored: `HasMultipleSources`."""
+    """Return whether `sources` is used and `source` is ignored (Argo CD's `HasMultipleSources`)."""
     return not is_hydrated(spec) and bool(spec.get("sources"))
 
 
 def list_sources(spec: Mapping[str, Any]) -> list[Any]:
-    """Return the sources that Argo CD syncs from, in order: `GetSources`."""
+    """Return the sources that Argo CD syncs from, as its `GetSources` does."""
     if is_hydrated(spec):
         return [_get_sync_source(spec["sourceHydrator"])]
     if has_multiple_sources(spec):
@@ -205,7 +205,7 @@ def list_sources(spec: Mapping[str, Any]) -> list[Any]:
 
 
 def list_dry_sources(spec: Mapping[str, Any]) -> list[Any]:
-    """Return the source that is hydrated, or []: `GetDrySource`."""
+    """Return the source that is hydrated, or [] (Argo CD's `GetDrySource`)."""
     return [_get_map(spec["sourceHydrator"], "drySource")] if is_hydrated(spec) else []
 
 
@@ -230,8 +230,8 @@ def _get_sync_source(hydrator: Any) -> dict[str, Any]:
     }
 
 
-def _get_map(hydrator: Any, field: str) -> Mapping[str, Any]:
-    value = hydrator.get(field) if isinstance(hydrator, Mapping) else None
+def _get_map(parent: Any, field: str) -> Mapping[str, Any]:
+    value = parent.get(field) if isinstance(parent, Mapping) else None
     return value if isinstance(value, Mapping) else {}
 
 
@@ -239,7 +239,7 @@ def normalize_spec(value: Any) -> Any:
     """Return a spec as the server writes it: Go omits fields that are empty or false."""
     if isinstance(value, Mapping):
         items = {
-            key: item if key in _CONTENT_FIELDS else normalize_spec(item)
+            key: item if key in _FREE_FORM_FIELDS else normalize_spec(item)
             for key, item in value.items()
         }
         return {
@@ -265,26 +265,28 @@ def find_definitions(manifests: Iterable[str], kind: str) -> list[JsonObject]:
     ]
 
 
-def move_to_commit(application_set: JsonObject, repository: str, commit: str, branch: str) -> Any:
+def pin_git_generators(
+    application_set: JsonObject, repository: str, commit: str, branch: str
+) -> Any:
     """Return the ApplicationSet as it behaves after merging `commit` into `branch`.
 
     Git generators that follow the branch in this repository read the commit instead.
     """
 
-    def move(value: Any) -> Any:
+    def pin(value: Any) -> Any:
         if isinstance(value, list):
-            return [move(item) for item in value]
+            return [pin(item) for item in value]
         if not isinstance(value, Mapping):
             return value
-        moved = {key: move(item) for key, item in value.items()}
-        if (git := moved.get("git")) and isinstance(git, Mapping) and is_affected(git):
-            moved["git"] = {**git, "revision": commit}
-        return moved
+        pinned = {key: pin(item) for key, item in value.items()}
+        if (git := pinned.get("git")) and isinstance(git, Mapping) and is_affected(git):
+            pinned["git"] = {**git, "revision": commit}
+        return pinned
 
     def is_affected(git: Mapping[str, Any]) -> bool:
         revision = str(git.get("revision") or "HEAD")
-        address = str(git.get("repoURL") or "")
-        return is_same_repository(repository, address) and tracks_branch(revision, branch)
+        url = str(git.get("repoURL") or "")
+        return is_same_repository(repository, url) and tracks_branch(revision, branch)
 
     spec = application_set.get("spec") or {}
-    return {**application_set, "spec": {**spec, "generators": move(spec.get("generators") or [])}}
+    return {**application_set, "spec": {**spec, "generators": pin(spec.get("generators") or [])}}

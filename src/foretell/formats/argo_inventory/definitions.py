@@ -9,9 +9,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.domain.plan import JsonObject
-from foretell.formats.argo_inventory.application import Application, Key, read_application
+from foretell.formats.argo_inventory.application import (
+    Application,
+    NamespacedName,
+    read_application,
+)
 
-Documents = Mapping[Key, JsonObject]
+Documents = Mapping[NamespacedName, JsonObject]
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +38,7 @@ def index_documents(documents: Iterable[JsonObject], namespace: str = "") -> Doc
 
 
 def apply_definitions(
-    existing: Mapping[Key, Application], parents: Sequence[Definitions], repository: str
+    existing: Mapping[NamespacedName, Application], parents: Sequence[Definitions], repository: str
 ) -> list[Application]:
     """Return all Applications as the commit defines them, including the removed ones.
 
@@ -59,7 +63,7 @@ def apply_definitions(
 
 
 def merge_renamed(
-    applications: Sequence[Application], existing: Mapping[Key, Application]
+    applications: Sequence[Application], existing: Mapping[NamespacedName, Application]
 ) -> list[Application]:
     """Merge a removed and a new Application that deploy the same folder to the same destination.
 

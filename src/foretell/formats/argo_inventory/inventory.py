@@ -12,25 +12,25 @@ from typing import Any
 from foretell.domain.plan import JsonObject
 from foretell.formats.argo_inventory.affected import find_source_files
 from foretell.formats.argo_inventory.application import Application
-from foretell.formats.argo_inventory.repository import Tree
+from foretell.formats.argo_inventory.repository import FileTree
 from foretell.formats.pull_request.repository import READS_LABEL
 from foretell.formats.yaml import dump
 
 AGENT = "argo-cd"
 TOKEN_VARIABLE = "ARGOCD_AUTH_TOKEN"
 """The name that Argo CD's own command line uses."""
-REVISION = "{{ version.metadata.commit | default(version.tag) }}"
+_COMMIT_TEMPLATE = "{{ version.metadata.commit | default(version.tag) }}"
 BASE_BRANCH = "github/base"
 """The metadata of a version that names the branch it is going to be merged into."""
-BRANCH = f"{{{{ version.metadata['{BASE_BRANCH}'] | default('') }}}}"
-_EMPTY_TREE = Tree((), lambda _: None)
+_BRANCH_TEMPLATE = f"{{{{ version.metadata['{BASE_BRANCH}'] | default('') }}}}"
+_EMPTY_TREE = FileTree((), lambda _: None)
 _PATTERN_CHARACTERS = frozenset("*?[")
 _MAX_SLUG_LENGTH = 63
 _SLUG_START_LENGTH = 12
 _MAX_NAME_LENGTH = 253
 
 
-def write_inventory(
+def build_inventory(
     applications: Sequence[Application],
     *,
     server: str,
@@ -47,24 +47,28 @@ def write_inventory(
     header: dict[str, Any] = {"workspace": workspace} if workspace else {}
     return {
         **header,
-        "jobAgents": [_write_agent(server, repository, ca_file)],
+        "jobAgents": [_build_agent(server, repository, ca_file)],
         "environments": [
-            _write_environment(name) for name in sorted({app.project for app in ordered})
+            _build_environment(name) for name in sorted({app.project for app in ordered})
         ],
-        "resources": [_write_resource(application) for application in ordered],
+        "resources": [_build_resource(application) for application in ordered],
         "deployments": [
-            _write_deployment(path, slug, [app for app in ordered if app.path == path])
+            _build_deployment(path, slug, [app for app in ordered if app.path == path])
             for path, slug in zip(paths, make_slugs(paths), strict=True)
         ],
     }
 
 
-def _write_agent(server: str, repository: str, ca_file: str) -> dict[str, Any]:
+def _build_agent(server: str, repository: str, ca_file: str) -> dict[str, Any]:
     config: dict[str, Any] = {
         "serverUrl": server,
         "apiKey": {"env": TOKEN_VARIABLE},
         "template": "{{ resource.config.application }}",
-        "revision": {"repository": repository, "commit": REVISION, "branch": BRANCH},
+        "revision": {
+            "repository": repository,
+            "commit": _COMMIT_TEMPLATE,
+            "branch": _BRANCH_TEMPLATE,
+        },
         # Only revisions differ, so a token that may read Applications can plan most of them.
         "withoutTemporary": True,
     }
@@ -73,21 +77,21 @@ def _write_agent(server: str, repository: str, ca_file: str) -> dict[str, Any]:
     return {"name": AGENT, "type": "argo-cd", "config": config}
 
 
-def _write_environment(project: str) -> dict[str, Any]:
+def _build_environment(project: str) -> dict[str, Any]:
     return {
         "name": project,
-        "resourceSelector": _write_equals_selector("resource.metadata.project", project),
+        "resourceSelector": _format_equals_selector("resource.metadata.project", project),
     }
 
 
-def _write_deployment(path: str, slug: str, applications: Sequence[Application]) -> dict[str, Any]:
+def _build_deployment(path: str, slug: str, applications: Sequence[Application]) -> dict[str, Any]:
     """Return the inventory's deployment for the Applications that render the folder `path`."""
     source_paths = _list_source_paths(applications)
     return {
         "name": path[-_MAX_NAME_LENGTH:],
         "slug": slug,
-        "resourceSelector": _write_equals_selector("resource.metadata.path", path),
-        "jobAgentSelector": _write_equals_selector("jobAgent.name", AGENT),
+        "resourceSelector": _format_equals_selector("resource.metadata.path", path),
+        "jobAgentSelector": _format_equals_selector("jobAgent.name", AGENT),
         **({"metadata": {READS_LABEL: source_paths}} if source_paths else {}),
     }
 
@@ -103,12 +107,12 @@ def _list_source_paths(applications: Sequence[Application]) -> list[str]:
     return sorted(path for path in paths if not path.startswith(folders))
 
 
-def _write_resource(application: Application) -> dict[str, Any]:
+def _build_resource(application: Application) -> dict[str, Any]:
     metadata = {
         "project": application.project,
         "path": application.path,
         "madeBy": application.creator,
-        **_describe_destination(application),
+        **_get_destination_metadata(application),
     }
     return {
         "identifier": make_identifier(application),
@@ -116,7 +120,7 @@ def _write_resource(application: Application) -> dict[str, Any]:
         "kind": "ArgoCDApplication",
         # Stored as text, so that Helm values like {env: production} aren't taken for a secret
         # reference.
-        "config": {"application": dump(write_manifest(application))},
+        "config": {"application": dump(build_manifest(application))},
         "metadata": {key: value for key, value in metadata.items() if value},
     }
 
@@ -127,7 +131,7 @@ def make_identifier(application: Application) -> str:
     return f"{namespace}/{name}" if namespace else name
 
 
-def write_manifest(application: Application) -> dict[str, Any]:
+def build_manifest(application: Application) -> dict[str, Any]:
     """Return the Application without its status and other server-managed fields."""
     metadata = {
         "name": application.name,
@@ -144,7 +148,7 @@ def write_manifest(application: Application) -> dict[str, Any]:
     }
 
 
-def _describe_destination(application: Application) -> JsonObject:
+def _get_destination_metadata(application: Application) -> JsonObject:
     destination = application.spec.get("destination")
     if not isinstance(destination, dict):
         return {}
@@ -152,7 +156,7 @@ def _describe_destination(application: Application) -> JsonObject:
     return {"cluster": str(cluster), "namespace": str(destination.get("namespace") or "")}
 
 
-def _write_equals_selector(variable: str, text: str) -> str:
+def _format_equals_selector(variable: str, text: str) -> str:
     return f"{variable} == {json.dumps(text)}"
 
 

@@ -1,4 +1,4 @@
-"""Compare repository addresses, classify revisions, and read the files of a commit."""
+"""Compare repository URLs, classify revisions, and read the files of a commit."""
 
 import posixpath
 import re
@@ -10,33 +10,33 @@ from foretell.formats.address import Url, parse_address
 
 _OWNER_AND_NAME = re.compile(r"[\w.-]+(?:/[\w.-]+)+")
 # Argo CD treats names that look like a version, and version constraints, as tags.
-_FIXED = re.compile(
+_COMMIT_OR_TAG = re.compile(
     r"[0-9a-f]{40}(?:[0-9a-f]{24})?|refs/tags/.+|v?[0-9]+\.[0-9]+\.[0-9]+(?:[-+].*)?", re.DOTALL
 )
 _CONSTRAINT = re.compile(r"[\s*~^<>=]")
 """Characters of version constraints, most of which no branch name can contain."""
 
 
-def is_same_repository(repository: str, address: str) -> bool:
-    """Return whether `address` points to `repository` (an address, or OWNER/NAME on any host).
+def is_same_repository(repository: str, url: str) -> bool:
+    """Return whether `url` points to `repository` (a URL, or OWNER/NAME on any host).
 
     As in Argo CD's own comparison, user names, ports, case and a trailing `.git` are ignored. An
-    SSH address is the same as an HTTPS address of that server.
+    SSH URL is the same as an HTTPS URL of that server.
     """
-    host, path = _split_address(address)
+    host, path = _split_repo_url(url)
     is_owner_and_name = _OWNER_AND_NAME.fullmatch(repository)
     expected_host, expected_path = (
-        ("", _normalize_path(repository)) if is_owner_and_name else _split_address(repository)
+        ("", _normalize_path(repository)) if is_owner_and_name else _split_repo_url(repository)
     )
     return path == expected_path and (not expected_host or expected_host == host)
 
 
-def _split_address(address: str) -> tuple[str, str]:
+def _split_repo_url(url: str) -> tuple[str, str]:
     """Return the host ("" if there is none) and the normalized repository path."""
     try:
-        parsed = parse_address(address.strip())
+        parsed = parse_address(url.strip())
     except InvalidRequest:
-        return "", _normalize_path(address)
+        return "", _normalize_path(url)
     if isinstance(parsed, Url):
         return parsed.host, parsed.repository
     return "", _normalize_path(str(parsed))
@@ -46,9 +46,9 @@ def _normalize_path(path: str) -> str:
     return path.strip("/").removesuffix(".git").lower()
 
 
-def is_fixed(revision: str) -> bool:
+def is_pinned(revision: str) -> bool:
     """Return whether the revision is pinned: a full commit id, or a name that looks like a tag."""
-    return _FIXED.fullmatch(revision) is not None
+    return _COMMIT_OR_TAG.fullmatch(revision) is not None
 
 
 def tracks_branch(revision: str, branch: str) -> bool:
@@ -60,10 +60,10 @@ def tracks_branch(revision: str, branch: str) -> bool:
     if branch:
         name = revision.removeprefix("refs/heads/")
         return name in ("HEAD", branch.removeprefix("refs/heads/"))
-    return not is_fixed(revision) and _CONSTRAINT.search(revision) is None
+    return not is_pinned(revision) and _CONSTRAINT.search(revision) is None
 
 
-class Tree:
+class FileTree:
     """The files of a repository at one commit.
 
     `files` are all paths from the root, `links` the targets of symbolic links. `read` returns a
@@ -81,7 +81,7 @@ class Tree:
         self._read = read
         self._links = dict(links or {})
 
-    def list_below(self, folder: str) -> Sequence[str]:
+    def list_files(self, folder: str) -> Sequence[str]:
         """Return the files in `folder` and its subfolders. "" is the root."""
         if not folder:
             return self._sorted
@@ -94,9 +94,9 @@ class Tree:
 
     def is_folder(self, path: str) -> bool:
         """Return whether this folder has any files."""
-        return bool(self.list_below(path))
+        return bool(self.list_files(path))
 
-    def text(self, path: str) -> str | None:
+    def read_text(self, path: str) -> str | None:
         """Return the file's text, or None if it doesn't exist or isn't a text file."""
         return self._read(path) if path in self._files else None
 

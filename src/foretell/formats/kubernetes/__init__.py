@@ -16,7 +16,7 @@ from foretell.formats.kubernetes.comparison import (
 from foretell.formats.kubernetes.options import (
     CompareOptions,
     IgnoreRule,
-    Rendered,
+    ManifestInput,
 )
 from foretell.formats.kubernetes.secret_values import collect_secrets
 
@@ -25,7 +25,7 @@ __all__ = [
     "CompareOptions",
     "Comparison",
     "IgnoreRule",
-    "Rendered",
+    "ManifestInput",
     "collect_secrets",
     "collect_warnings",
     "compare",

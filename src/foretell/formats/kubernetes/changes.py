@@ -1,7 +1,6 @@
 """Describe the change to one object: its action, its diff and its tags."""
 
 from dataclasses import dataclass, replace
-from typing import Any
 
 from foretell.domain.diff import diff_texts
 from foretell.domain.impact import assess_change
@@ -13,8 +12,8 @@ from foretell.domain.result import (
     ResourceChange,
 )
 from foretell.formats.encoded_text import decode_for_display, name_encoding
-from foretell.formats.kubernetes.identity import Identity, read_hook_phases
-from foretell.formats.kubernetes.ignore import hide_ignored
+from foretell.formats.kubernetes.identity import Identity, KubeObject, read_hook_phases
+from foretell.formats.kubernetes.ignore import apply_ignore_rules
 from foretell.formats.kubernetes.immutable import find_immutable_changes
 from foretell.formats.kubernetes.minor_changes import (
     LINE_ENDINGS,
@@ -37,8 +36,6 @@ _MASKED_TAG = "a masked part changes"
 _DECODED_TAG = "binaryData decoded"
 _RESULT_KIND = "manifest"
 
-Value = dict[str, Any]
-
 
 @dataclass(frozen=True, slots=True)
 class ObjectDiff:
@@ -60,8 +57,8 @@ class ObjectDiff:
 class _MaskedPair:
     """Both versions of an object, safe to show."""
 
-    before: Value | None
-    after: Value | None
+    before: KubeObject | None
+    after: KubeObject | None
     has_leak: bool
 
 
@@ -78,11 +75,11 @@ class Differ:
         """Compare both versions of an object."""
         if pair.before is pair.after:
             masked = self._mask(pair.before, pair.after)
-            text = self._write_yaml(masked.before)
+            text = self._dump(masked.before)
             return ObjectDiff(pair.identity, text, text)
-        filtered = hide_ignored(pair.before, pair.after, pair.identity, self._options.ignore)
+        filtered = apply_ignore_rules(pair.before, pair.after, pair.identity, self._options.ignore)
         masked = self._mask(filtered.before, filtered.after)
-        before, after = self._write_yaml(masked.before), self._write_yaml(masked.after)
+        before, after = self._dump(masked.before), self._dump(masked.after)
         unstable_tags = self._unstable.make_tags(pair.identity)
         tags = [*_list_pair_tags(pair), *unstable_tags]
         if filtered.is_filtered:
@@ -94,20 +91,20 @@ class Differ:
             )
         # An object is also shown if all of its differences are ignored or random.
         elif before != after or filtered.is_filtered or unstable_tags:
-            action, minor_tags = self._choose_action(pair, masked, looks_equal=before == after)
+            action, minor_tags = self._choose_action(pair, masked, is_yaml_equal=before == after)
             tags = [*minor_tags, *tags]
-            texts = before, after
+            documents = before, after
             unified = unify_line_endings(masked.before, masked.after)
             if unified is not None:
-                texts = self._write_yaml(unified[0]), self._write_yaml(unified[1])
+                documents = self._dump(unified[0]), self._dump(unified[1])
                 tags.append(LINE_ENDINGS)
-            display_texts = texts
+            display_documents = documents
             if decoded := _decode_binary_data(*(unified or (masked.before, masked.after))):
-                display_texts = self._write_yaml(decoded[0]), self._write_yaml(decoded[1])
+                display_documents = self._dump(decoded[0]), self._dump(decoded[1])
                 tags.append(_DECODED_TAG)
-            change, is_approximate = self._make_change(pair, action, display_texts, tuple(tags))
+            change, is_approximate = self._make_change(pair, action, display_documents, tuple(tags))
             if decoded:  # rules read the object as the cluster gets it
-                change = replace(change, before=texts[0], after=texts[1])
+                change = replace(change, before=documents[0], after=documents[1])
         return ObjectDiff(
             identity=pair.identity,
             before="" if pair.renamed_from is not None else before,  # part of the deleted object
@@ -117,7 +114,7 @@ class Differ:
             is_approximate=is_approximate,
         )
 
-    def _mask(self, before: Value | None, after: Value | None) -> _MaskedPair:
+    def _mask(self, before: KubeObject | None, after: KubeObject | None) -> _MaskedPair:
         """Mask both versions, and record whether the new one has a secret outside of a Secret."""
         old_value, new_value = self._secrets.mask_value(before), self._secrets.mask_value(after)
         has_leak = new_value is not after and not is_secret_manifest(after)
@@ -125,11 +122,11 @@ class Differ:
             old_value, note_changes(self._secrets, before, after, old_value, new_value), has_leak
         )
 
-    def _write_yaml(self, value: Value | None) -> str:
-        return "" if value is None else self._writer.text(value)
+    def _dump(self, value: KubeObject | None) -> str:
+        return "" if value is None else self._writer.dump(value)
 
     def _choose_action(
-        self, pair: Pair, masked: _MaskedPair, *, looks_equal: bool
+        self, pair: Pair, masked: _MaskedPair, *, is_yaml_equal: bool
     ) -> tuple[Action, list[str]]:
         """Return the action, and tags that classify the modification."""
         before, after = masked.before, masked.after
@@ -137,11 +134,11 @@ class Differ:
             is_in_each_render = pair.identity not in self._unstable.objects
             action = Action.DELETE if after is None else Action.ADD
             return action if is_in_each_render else Action.NO_OP, []
-        if looks_equal:
+        if is_yaml_equal:
             return Action.NO_OP, []
         if pair.renamed_from is not None:
             return Action.ADD, []
-        kind = pair.identity[:2]
+        kind = pair.identity.group_kind
         tags = classify_minor_changes(kind, before, after)
         if tags and NO_EFFECT_TAGS.issuperset(tags):
             return Action.NO_OP, tags
@@ -150,17 +147,15 @@ class Differ:
         fields = find_immutable_changes(kind, before, after)
         if fields:  # unless only the spelling of a quantity differs
             fields = find_immutable_changes(
-                kind,
-                normalize_quantities(before, kind),
-                normalize_quantities(after, kind),
+                kind, normalize_quantities(before, kind), normalize_quantities(after, kind)
             )
         return Action.MODIFY, [*tags, *(f"{RECREATE_TAG_PREFIX}{field}" for field in fields)]
 
     def _make_change(
-        self, pair: Pair, action: Action, texts: tuple[str, str], tags: tuple[str, ...]
+        self, pair: Pair, action: Action, documents: tuple[str, str], tags: tuple[str, ...]
     ) -> tuple[ResourceChange, bool]:
         """Return the change, and whether a smaller diff may exist."""
-        before, after = texts
+        before, after = documents
         mask = self._secrets.mask_title
         if pair.renamed_to is not None:
             before = ""  # the diff is part of the added object
@@ -189,14 +184,16 @@ class Differ:
         return assess_change(change), diff.approximate
 
 
-def _decode_binary_data(before: Value | None, after: Value | None) -> tuple[Value, Value] | None:
-    """Return both masked objects with the changed texts in `binaryData` decoded, if any."""
+def _decode_binary_data(
+    before: KubeObject | None, after: KubeObject | None
+) -> tuple[KubeObject, KubeObject] | None:
+    """Return both masked objects with the changed values in `binaryData` decoded, if any."""
     if not (before and after):
         return None
     old, new = before.get("binaryData"), after.get("binaryData")
     if not (isinstance(old, dict) and isinstance(new, dict)):
         return None
-    old_texts, new_texts = {}, {}
+    old_decoded, new_decoded = {}, {}
     for key in old.keys() & new.keys():
         values = str(old[key]), str(new[key])
         old_value, new_value = map(decode_for_display, values)
@@ -206,10 +203,10 @@ def _decode_binary_data(before: Value | None, after: Value | None) -> tuple[Valu
             and old_value != new_value
             and name_encoding(values[0]) == name_encoding(values[1])
         ):
-            old_texts[key], new_texts[key] = old_value, new_value
-    if not old_texts:
+            old_decoded[key], new_decoded[key] = old_value, new_value
+    if not old_decoded:
         return None
-    return before | {"binaryData": old | old_texts}, after | {"binaryData": new | new_texts}
+    return before | {"binaryData": old | old_decoded}, after | {"binaryData": new | new_decoded}
 
 
 def _list_pair_tags(pair: Pair) -> list[str]:
@@ -221,10 +218,11 @@ def _list_pair_tags(pair: Pair) -> list[str]:
         tags.append(_make_rename_tag("to", pair.renamed_to, pair.identity))
     if pair.renamed_from is not None:
         tags.append(_make_rename_tag("from", pair.renamed_from, pair.identity))
-    if pair.after is None and _stays_in_cluster(pair.before or {}):
+    if pair.after is None and _has_keep_annotation(pair.before or {}):
         tags.append(KEPT_TAG)
     if pair.prerequisites:
-        names, verb = " and ".join(pair.prerequisites), "are" if pair.prerequisites[1:] else "is"
+        names = " and ".join(pair.prerequisites)
+        verb = "are" if len(pair.prerequisites) > 1 else "is"
         tags.append(f"not validated: its {names} {verb} created by this change")
     return tags
 
@@ -237,7 +235,7 @@ def _make_rename_tag(direction: str, other: Identity, identity: Identity) -> str
     return f"moved {direction} {namespace}"
 
 
-def _stays_in_cluster(value: Value) -> bool:
+def _has_keep_annotation(value: KubeObject) -> bool:
     """Return whether an annotation for Helm, Argo CD or Flux keeps the object after its removal."""
     match value.get("metadata"):
         case {"annotations": dict(annotations)}:

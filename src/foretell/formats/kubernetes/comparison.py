@@ -7,10 +7,10 @@ from typing import Any
 from foretell.domain.digest import Key, digest_with_key
 from foretell.domain.result import KEPT_TAG, Action, Kind, KindResult, ResourceChange
 from foretell.formats.kubernetes.changes import SUPPRESSED_TAG, Differ, ObjectDiff
-from foretell.formats.kubernetes.identity import join_titles
-from foretell.formats.kubernetes.options import CompareOptions, Rendered
+from foretell.formats.kubernetes.identity import summarize_titles
+from foretell.formats.kubernetes.options import CompareOptions, ManifestInput
 from foretell.formats.kubernetes.pairing import Pair, pair_objects
-from foretell.formats.kubernetes.secret_values import is_hidden_by_server
+from foretell.formats.kubernetes.secret_values import is_redacted_by_server
 from foretell.formats.kubernetes.sides import Sides, read_sides
 from foretell.formats.plural import pluralize
 from foretell.formats.secrets.masking import Secrets
@@ -69,15 +69,15 @@ class Comparison:
 
 
 def compare(
-    current: Rendered,
-    proposed: Rendered,
+    current: ManifestInput,
+    proposed: ManifestInput,
     options: CompareOptions | None = None,
     secrets: Secrets | None = None,
 ) -> Comparison:
-    """Compare two renders. Each of them is one text or several.
+    """Compare two renders. Each is a YAML stream, or a list of named streams.
 
     The secrets in both renders are added to `secrets`, and all of them are masked.
-    Raises InvalidRequest with the document, source and line if a text can't be read.
+    Raises InvalidRequest with the document, source and line if one can't be parsed.
     """
     options = options or CompareOptions()
     secrets = secrets or Secrets(options.names)
@@ -86,10 +86,10 @@ def compare(
     differ = Differ(options, sides)
     diffs = [differ.diff(pair) for pair in pairs]
     changes = tuple(diff.change for diff in diffs if diff.change is not None)
-    hidden_secrets = _find_hidden_secrets(sides)
+    redacted_secrets = _find_redacted_secrets(sides)
     warnings = (
         *sides.warnings,
-        *_warn_about_hidden_secrets(hidden_secrets),
+        *_warn_about_redacted_secrets(redacted_secrets),
         *_warn_about_uncertain(sides),
         *_warn_about_namespaces(pairs),
         *_warn_about_leaks(diffs),
@@ -108,33 +108,33 @@ def compare(
         suppressed=sum(
             change.action is Action.NO_OP and SUPPRESSED_TAG in change.tags for change in changes
         ),
-        incomparable=len(hidden_secrets) + len(sides.uncertain),
+        incomparable=len(redacted_secrets) + len(sides.uncertain),
         deletes_everything=not sides.new and any(map(_is_deleted, changes)),
         empty=not sides.old and not sides.new,
         objects=tuple(sides.new[identity] for identity in sorted(sides.new)),
     )
 
 
-def _join_documents(texts: Iterable[str]) -> str:
-    return "---\n".join(text for text in texts if text)
+def _join_documents(documents: Iterable[str]) -> str:
+    return "---\n".join(text for text in documents if text)
 
 
 def _is_deleted(change: ResourceChange) -> bool:
     return change.action is Action.DELETE and KEPT_TAG not in change.tags
 
 
-def _find_hidden_secrets(sides: Sides) -> list[str]:
+def _find_redacted_secrets(sides: Sides) -> list[str]:
     """Return the titles of the Secrets whose values Argo CD has masked."""
     identities = {
         identity
         for side in (sides.old, sides.new)
         for identity, value in side.items()
-        if is_secret_manifest(value) and is_hidden_by_server(value)
+        if is_secret_manifest(value) and is_redacted_by_server(value)
     }
     return [identity.title for identity in sorted(identities)]
 
 
-def _warn_about_hidden_secrets(titles: list[str]) -> Iterator[str]:
+def _warn_about_redacted_secrets(titles: list[str]) -> Iterator[str]:
     if titles:
         yield f"the server hides values, so they can't be compared: {', '.join(titles)}"
 
@@ -155,7 +155,7 @@ def _warn_about_namespaces(pairs: list[Pair]) -> Iterator[str]:
     ]
     if moved:
         yield (
-            f"only one side names the namespace of {join_titles(moved)}: set the default namespace"
+            f"only one side names the namespace of {summarize_titles(moved)}: set the default namespace"
             " (--namespace) to compare them as the same objects"
         )
 
@@ -163,23 +163,22 @@ def _warn_about_namespaces(pairs: list[Pair]) -> Iterator[str]:
 def _warn_about_leaks(diffs: list[ObjectDiff]) -> Iterator[str]:
     identities = [diff.identity for diff in diffs if diff.has_leak]
     if identities:
-        yield f"a secret is readable in {join_titles(identities)}; it is masked in this report"
+        yield f"a secret is readable in {summarize_titles(identities)}; it is masked in this report"
 
 
 # Results for agents
 
 
 def make_kind_result(
-    kind: Kind, comparison: Comparison, key: Key, *, new: bool = False
+    kind: Kind, comparison: Comparison, hmac_key: Key, *, is_new_target: bool = False
 ) -> KindResult:
     """Return the comparison as an agent's result of one kind.
 
-    Set `new` if the target's current state is unknown. Each added object is then tagged `new
-    target`. The content hash needs the key because it covers secrets, and these may be short enough
-    to guess.
+    Set `is_new_target` if the current state is unknown: added objects are then tagged `new target`.
+    The content hash is an HMAC because it covers secrets, which may be short enough to guess.
     """
     changes = (replace(change, result_kind=kind) for change in comparison.changes)
-    if new:
+    if is_new_target:
         changes = (
             replace(change, tags=(*change.tags, _NEW_TARGET_TAG))
             if change.action is Action.ADD
@@ -191,8 +190,8 @@ def make_kind_result(
         current=comparison.current,
         proposed=comparison.proposed,
         has_changes=comparison.has_changes,
-        content_hash=digest_with_key(SCHEME, key.secret, *comparison.objects),
-        plan_key_id=key.id,
+        content_hash=digest_with_key(SCHEME, hmac_key.secret, *comparison.objects),
+        plan_key_id=hmac_key.id,
         diff=comparison.diff,
         additions=comparison.additions,
         deletions=comparison.deletions,
@@ -201,15 +200,15 @@ def make_kind_result(
     )
 
 
-def collect_warnings(comparison: Comparison, renderer: str) -> Sequence[str]:
-    """Return the warnings for the report. `renderer` is a phrase such as "the chart"."""
+def collect_warnings(comparison: Comparison, subject: str) -> Sequence[str]:
+    """Return the warnings for the report. `subject` is a phrase such as "the chart"."""
     warnings = list(comparison.warnings)
     if comparison.suppressed:
         warnings.append(
             f"{pluralize(comparison.suppressed, 'object')} with only suppressed changes"
         )
     if comparison.empty:
-        warnings.append(f"{renderer} renders no objects on either side")
+        warnings.append(f"{subject} renders no objects on either side")
     if comparison.deletes_everything:
-        warnings.append(f"{renderer} no longer renders any objects: everything is deleted")
+        warnings.append(f"{subject} no longer renders any objects: everything is deleted")
     return warnings

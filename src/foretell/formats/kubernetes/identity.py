@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 
 from foretell.domain.result import format_object_title
 
+KubeObject = dict[str, Any]
+"""A parsed Kubernetes object."""
 GroupKind = tuple[str, str]
 
 GENERATED = "<generated>"
@@ -25,13 +27,23 @@ class Identity(NamedTuple):
     number: int = 1
 
     @property
+    def group_kind(self) -> GroupKind:
+        """The API group and the kind."""
+        return self.group, self.kind
+
+    @property
+    def scope(self) -> tuple[str, str, str]:
+        """The group, kind and namespace, within which a name is unique."""
+        return self.group, self.kind, self.namespace
+
+    @property
     def title(self) -> str:
         """The object's display name, such as `Deployment/shop/web`."""
         return format_object_title(self.kind, self.namespace, self.name)
 
 
-def join_titles(identities: Sequence[Identity]) -> str:
-    """Return `ConfigMap/shop/web and 2 more objects`."""
+def summarize_titles(identities: Sequence[Identity]) -> str:
+    """Name the first object and count the others: `ConfigMap/shop/web and 2 more objects`."""
     first, *others = identities
     if not others:
         return first.title
@@ -85,7 +97,7 @@ def read_group_kind(manifest: Mapping[str, Any]) -> GroupKind:
     return (_GROUP_AFTER_EXTENSIONS.get(kind, group) if group == "extensions" else group), kind
 
 
-def read_defined_kinds(manifests: Iterable[Mapping[str, Any]]) -> dict[GroupKind, bool]:
+def read_crd_scopes(manifests: Iterable[Mapping[str, Any]]) -> dict[GroupKind, bool]:
     """Return the kinds that CRDs among the manifests define, and whether they're cluster-scoped."""
     kinds = {}
     for manifest in manifests:

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from foretell.formats.kubernetes.identity import Identity
+from foretell.formats.kubernetes.identity import Identity, KubeObject
 from foretell.formats.kubernetes.options import IgnoreRule
 from foretell.formats.kubernetes.path import (
     MISSING,
-    Path,
+    FieldPath,
     find_by_name,
     find_by_pointer,
     find_differences,
@@ -20,27 +20,28 @@ from foretell.formats.secrets.members import is_secret_manifest
 
 SUPPRESSED = "<suppressed>"
 
-Value = dict[str, Any]
-
 
 @dataclass(frozen=True, slots=True)
 class FilteredPair:
     """Both versions of an object without ignored differences; `is_filtered` if there were any."""
 
-    before: Value | None
-    after: Value | None
+    before: KubeObject | None
+    after: KubeObject | None
     is_filtered: bool = False
 
 
-def hide_ignored(
-    before: Value | None, after: Value | None, identity: Identity, rules: tuple[IgnoreRule, ...]
+def apply_ignore_rules(
+    before: KubeObject | None,
+    after: KubeObject | None,
+    identity: Identity,
+    rules: tuple[IgnoreRule, ...],
 ) -> FilteredPair:
     """Hide the ignored differences. Unchanged fields and added or deleted objects stay visible."""
     if before is None or after is None:
         return FilteredPair(before, after)
     old, new, is_filtered = before, after, False
     for rule in rules:
-        if rule.selects(identity):
+        if rule.applies_to(identity):
             old, new, has_effect = _apply_rule(rule, old, new)
             is_filtered = is_filtered or has_effect
     if is_filtered:
@@ -49,52 +50,53 @@ def hide_ignored(
     return FilteredPair(old, new, is_filtered)
 
 
-def _apply_rule(rule: IgnoreRule, before: Value, after: Value) -> tuple[Value, Value, bool]:
+def _apply_rule(
+    rule: IgnoreRule, before: KubeObject, after: KubeObject
+) -> tuple[KubeObject, KubeObject, bool]:
     """Return both objects without the ignored differences, and whether there were any."""
     changes = _find_ignored_changes(before, after, rule)
     if changes:
         before, after = replace_at(before, changes), replace_at(after, changes)
-    if rule.edit is None:
+    if rule.transform is None:
         return before, after, bool(changes)
     difference_count = len(list(find_differences(before, after)))
-    before, after = rule.edit(before), rule.edit(after)
-    return (
-        before,
-        after,
-        bool(changes) or difference_count > len(list(find_differences(before, after))),
-    )
+    before, after = rule.transform(before), rule.transform(after)
+    remaining_count = len(list(find_differences(before, after)))
+    return before, after, bool(changes) or remaining_count < difference_count
 
 
-def _remove_emptied(value: Value, original: Value, paths: list[Path]) -> Value:
+def _remove_emptied(value: KubeObject, original: KubeObject, paths: list[FieldPath]) -> KubeObject:
     """Remove maps that are empty because of a rule, such as `annotations: {}`."""
-    emptied: dict[Path, Any] = {
+    emptied: dict[FieldPath, Any] = {
         path: MISSING
         for path in paths
         if get_at(value, path) in ({}, []) and get_at(original, path) not in ({}, [])
     }
-    result: Value = replace_at(value, emptied)
+    result: KubeObject = replace_at(value, emptied)
     return result
 
 
-def _find_ignored_changes(before: Value, after: Value, rule: IgnoreRule) -> dict[Path, Any]:
+def _find_ignored_changes(
+    before: KubeObject, after: KubeObject, rule: IgnoreRule
+) -> dict[FieldPath, Any]:
     """Return a marker for each changed path that the rule selects."""
     names = frozenset(rule.names)
-    paths: set[Path] = set()
+    paths: set[FieldPath] = set()
     for side in (before, after):
         for pointer in _list_pointers(rule, side):
             paths.update(find_by_pointer(side, pointer))
         if names:
             paths.update(find_by_name(side, names))
-    changes: dict[Path, Any] = {}
+    markers: dict[FieldPath, Any] = {}
     for path in sorted(paths, key=lambda path: (len(path), repr(path))):
         old, new = get_at(before, path), get_at(after, path)
-        is_inside_other = any(path[:length] in changes for length in range(len(path)))
-        if not is_inside_other and not is_equal(old, new):
-            changes[path] = MISSING if old is MISSING or new is MISSING else SUPPRESSED
-    return changes
+        has_ignored_parent = any(path[:length] in markers for length in range(len(path)))
+        if not has_ignored_parent and not is_equal(old, new):
+            markers[path] = MISSING if old is MISSING or new is MISSING else SUPPRESSED
+    return markers
 
 
-def _list_pointers(rule: IgnoreRule, value: Value) -> Iterator[str]:
+def _list_pointers(rule: IgnoreRule, value: KubeObject) -> Iterator[str]:
     """Yield the rule's JSON pointers. For a Secret, `/stringData/…` becomes `/data/…`."""
     for pointer in rule.pointers:
         is_string_data = pointer.startswith("/stringData/") and is_secret_manifest(value)

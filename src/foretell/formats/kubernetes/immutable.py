@@ -6,10 +6,12 @@ API reference calls these fields "immutable" or says that they "cannot be update
 
 from typing import Any
 
-from foretell.formats.kubernetes.identity import GroupKind
-from foretell.formats.kubernetes.minor_changes import MAPS, parse_quantity, remove_empty_fields
-
-Value = dict[str, Any]
+from foretell.formats.kubernetes.identity import GroupKind, KubeObject
+from foretell.formats.kubernetes.minor_changes import (
+    MAP_FIELDS,
+    parse_quantity,
+    remove_empty_fields,
+)
 
 _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {
     ("apps", "Deployment"): ("spec.selector",),
@@ -102,14 +104,14 @@ _NESTED_DEFAULTS: dict[str, Any] = {
 """Defaults that the server adds inside immutable fields, by field name."""
 
 
-def find_immutable_changes(kind: GroupKind, before: Value, after: Value) -> list[str]:
+def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObject) -> list[str]:
     """Return the changed fields, such as `spec.selector`, for which an update is refused."""
     before, after = (_remove_defaults(remove_empty_fields(side, kind)) for side in (before, after))
     fields = [
         field
         for field in _IMMUTABLE.get(kind, ())
         if _get_field(before, field) != _get_field(after, field)
-        and not _is_only_default(before, after, field)
+        and not _only_toggles_default(before, after, field)
         and not _is_elastic_job(after, field)
     ]
     if _get_field(before, "spec.type") != "ExternalName":
@@ -134,22 +136,18 @@ def find_immutable_changes(kind: GroupKind, before: Value, after: Value) -> list
 
 
 def _get_field(value: Any, field: str) -> Any:
-    for step in field.split("."):
-        value = value.get(step) if isinstance(value, dict) else None
+    for segment in field.split("."):
+        value = value.get(segment) if isinstance(value, dict) else None
     return value
 
 
-def _is_only_default(before: Value, after: Value, field: str) -> bool:
-    """Return whether one side writes the default value and the other side leaves it out."""
-    values = [
-        value
-        for value in (_get_field(before, field), _get_field(after, field))
-        if value is not None
-    ]
-    return len(values) == 1 and values[0] == _DEFAULTS.get(field)
+def _only_toggles_default(before: KubeObject, after: KubeObject, field: str) -> bool:
+    """Return whether one side sets the field to its default, and the other side omits it."""
+    old, new, default = _get_field(before, field), _get_field(after, field), _DEFAULTS.get(field)
+    return (old, new) in ((None, default), (default, None))
 
 
-def _is_elastic_job(after: Value, field: str) -> bool:
+def _is_elastic_job(after: KubeObject, field: str) -> bool:
     """Return whether an indexed Job changes its completions together with its parallelism."""
     return (
         field == "spec.completions"
@@ -158,27 +156,24 @@ def _is_elastic_job(after: Value, field: str) -> bool:
     )
 
 
-def _find_load_balancer_changes(before: Value, after: Value) -> list[str]:
+def _find_load_balancer_changes(before: KubeObject, after: KubeObject) -> list[str]:
     """Return the class field if it changes while the Service remains a LoadBalancer."""
     field = "spec.loadBalancerClass"
     is_load_balancer = all(
         _get_field(side, "spec.type") == "LoadBalancer" for side in (before, after)
     )
-    return (
-        [field]
-        if is_load_balancer and _get_field(before, field) != _get_field(after, field)
-        else []
-    )
+    is_changed = _get_field(before, field) != _get_field(after, field)
+    return [field] if is_load_balancer and is_changed else []
 
 
-def _find_storage_decrease(before: Value, after: Value) -> list[str]:
+def _find_storage_decrease(before: KubeObject, after: KubeObject) -> list[str]:
     """Return the storage field if the volume gets smaller, which Kubernetes rejects."""
     field = "spec.resources.requests.storage"
     old, new = parse_quantity(_get_field(before, field)), parse_quantity(_get_field(after, field))
     return [field] if old is not None and new is not None and new < old else []
 
 
-def _select_immutable_pod_spec(pod: Value) -> Any:
+def _select_immutable_pod_spec(pod: KubeObject) -> Any:
     """Return the spec without images, tolerations and the deadline, which can be updated."""
     spec = pod.get("spec")
     if not isinstance(spec, dict):
@@ -197,16 +192,16 @@ def _select_immutable_pod_spec(pod: Value) -> Any:
     return spec
 
 
-def _remove_defaults(value: Any, name: str = "") -> Any:
+def _remove_defaults(value: Any, parent_key: str = "") -> Any:
     """Remove the server's default values, so that adding one explicitly isn't a change."""
     if isinstance(value, list):
-        return [_remove_defaults(item, name) for item in value]
-    if not isinstance(value, dict) or name in MAPS:
+        return [_remove_defaults(item, parent_key) for item in value]
+    if not isinstance(value, dict) or parent_key in MAP_FIELDS:
         return value
     defaults = dict(_NESTED_DEFAULTS)
-    if name == "volumeClaimTemplates":
+    if parent_key == "volumeClaimTemplates":
         defaults |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-    if name == "spec":
+    if parent_key == "spec":
         defaults |= {"volumeMode": "Filesystem", "securityContext": {}}
     if isinstance(image := value.get("image"), str):
         defaults["imagePullPolicy"] = _choose_default_pull_policy(image)

@@ -5,8 +5,10 @@ so a plan would show them as removed if they were compared.
 """
 
 import json
+from collections.abc import Iterator
 from typing import Any
 
+from foretell.formats.kubernetes.identity import KubeObject
 from foretell.formats.kubernetes.normalize import remove_empty_metadata
 from foretell.formats.kubernetes.secret_values import normalize_secret
 from foretell.formats.secrets.members import is_secret_manifest
@@ -17,10 +19,8 @@ _SERVER_METADATA = (
     "managedFields", "resourceVersion", "selfLink", "uid",
 )  # fmt: skip
 
-Value = dict[str, Any]
 
-
-def has_controller(live: Value) -> bool:
+def has_controller(live: KubeObject) -> bool:
     """Return whether a controller owns the object, as a Deployment owns its ReplicaSets."""
     owners = live["metadata"].get("ownerReferences")
     return isinstance(owners, list) and any(
@@ -28,19 +28,18 @@ def has_controller(live: Value) -> bool:
     )
 
 
-def records_applied_fields(live: Value) -> bool:
+def records_applied_fields(live: KubeObject) -> bool:
     """Return whether `live` records which fields were applied, and which ones the server added."""
     annotations = live["metadata"].get("annotations")
     is_applied = isinstance(annotations, dict) and LAST_APPLIED in annotations
-    return is_applied or bool(_list_managed_parts(live)) or _has_only_applied_data(live)
+    return is_applied or bool(_list_managed_fields(live)) or _is_config_map_or_secret(live)
 
 
-def _has_only_applied_data(live: Value) -> bool:
-    """Return whether this is a ConfigMap or Secret, whose data gets no server defaults."""
+def _is_config_map_or_secret(live: KubeObject) -> bool:
     return live["apiVersion"] == "v1" and live["kind"] in ("ConfigMap", "Secret")
 
 
-def select_applied(live: Value, desired: Value | None) -> Value:
+def select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
     """Return the fields of `live` that were applied, or that `desired` has."""
     metadata = {key: item for key, item in live["metadata"].items() if key not in _SERVER_METADATA}
     annotations = metadata.get("annotations")
@@ -51,21 +50,24 @@ def select_applied(live: Value, desired: Value | None) -> Value:
             key: item for key, item in annotations.items() if key != LAST_APPLIED
         }
     value = {key: item for key, item in live.items() if key != "status"} | {"metadata": metadata}
-    recorded = [*([last_applied] if last_applied is not None else []), *_list_managed_parts(live)]
+    recorded = _list_managed_fields(live)
+    if last_applied is not None:
+        recorded.append(last_applied)
     if desired is None and not recorded:
         return remove_empty_metadata(value)
-    applied = [*([desired] if desired is not None else []), *recorded]
-    if not recorded and _has_only_applied_data(live):
+    applied = [*recorded] if desired is None else [desired, *recorded]
+    if not recorded and _is_config_map_or_secret(live):
+        # The server adds no defaults to their data, so all of it was applied.
         applied.append({key: value[key] for key in ("data", "binaryData") if key in value})
-    pruned: Value = {
+    pruned: KubeObject = {
         **{key: value[key] for key in ("apiVersion", "kind")},
-        **_prune(value, applied, is_complete=bool(recorded)),
+        **_prune(value, applied, drop_injected=bool(recorded)),
     }
     pruned["metadata"] = {"name": metadata.get("name")} | pruned.get("metadata", {})
     return remove_empty_metadata(pruned)
 
 
-def _parse_last_applied(text: Any) -> Value | None:
+def _parse_last_applied(text: Any) -> KubeObject | None:
     """Parse kubectl's last-applied-configuration annotation. Return None if it's invalid."""
     try:
         value = json.loads(text) if isinstance(text, str) else None
@@ -76,20 +78,20 @@ def _parse_last_applied(text: Any) -> Value | None:
     return normalize_secret(value) if is_secret_manifest(value) else value
 
 
-def _prune(live: Any, applied: list[Any], *, is_complete: bool) -> Any:
-    """Return the parts of `live` that are in one of the `applied` values.
+def _prune(live: Any, applied: list[Any], *, drop_injected: bool) -> Any:
+    """Return the fields of `live` that are in one of the `applied` values.
 
-    If `is_complete`, named list items that are in none of these values are removed too: the cluster
+    With `drop_injected`, also remove named list items that are in none of these values: the cluster
     added them, as it does the sidecar of a service mesh.
     """
-    is_complete = is_complete and all(part is not _ATOMIC for part in applied)
+    drop_injected = drop_injected and all(part is not _ATOMIC for part in applied)
     if isinstance(live, dict):
         mappings = [part for part in applied if isinstance(part, dict)]
         if not mappings:
             return live
         return {
             key: _prune(
-                item, [part[key] for part in mappings if key in part], is_complete=is_complete
+                item, [part[key] for part in mappings if key in part], drop_injected=drop_injected
             )
             for key, item in live.items()
             if any(key in part for part in mappings)
@@ -98,11 +100,13 @@ def _prune(live: Any, applied: list[Any], *, is_complete: bool) -> Any:
         lists = [part for part in applied if isinstance(part, list)]
         if not lists:
             return live
-        matches = [(item, _find_same_items(item, index, lists)) for index, item in enumerate(live)]
+        matches = [
+            (item, _find_matching_items(item, index, lists)) for index, item in enumerate(live)
+        ]
         return [
-            _prune(item, applied_items, is_complete=is_complete)
+            _prune(item, applied_items, drop_injected=drop_injected)
             for item, applied_items in matches
-            if applied_items or not is_complete or not _has_name(item)
+            if applied_items or not drop_injected or not _has_name(item)
         ]
     return live
 
@@ -111,7 +115,7 @@ def _has_name(item: Any) -> bool:
     return isinstance(item, dict) and "name" in item
 
 
-def _find_same_items(item: Any, index: int, lists: list[list[Any]]) -> list[Any]:
+def _find_matching_items(item: Any, index: int, lists: list[list[Any]]) -> list[Any]:
     """Find an item in other lists: by its name if it has one, otherwise by its index."""
     if not _has_name(item):
         return [other[index] for other in lists if index < len(other)]
@@ -135,7 +139,7 @@ _APPLYING_MANAGERS = (
 """Name prefixes of field managers that apply manifests without server-side apply."""
 
 
-def _list_managed_parts(live: Value) -> list[Any]:
+def _list_managed_fields(live: KubeObject) -> list[Any]:
     """Return the parts of `live` that were applied, one for each manager."""
     entries = live["metadata"].get("managedFields")
     return [
@@ -147,7 +151,7 @@ def _list_managed_parts(live: Value) -> list[Any]:
     ]
 
 
-def _is_applied(entry: Value) -> bool:
+def _is_applied(entry: KubeObject) -> bool:
     """Return whether a `managedFields` entry comes from applying a manifest."""
     if entry.get("subresource"):
         return False
@@ -155,7 +159,7 @@ def _is_applied(entry: Value) -> bool:
     return entry.get("operation") == "Apply" or manager.startswith(_APPLYING_MANAGERS)
 
 
-def _select_fields(value: Any, fields: Value) -> Any:
+def _select_fields(value: Any, fields: KubeObject) -> Any:
     """Return the parts of `value` that a `fieldsV1` tree of `managedFields` lists."""
     if not fields:
         return _ATOMIC if isinstance(value, dict | list) else value
@@ -166,19 +170,20 @@ def _select_fields(value: Any, fields: Value) -> Any:
             if isinstance(fields.get(f"f:{key}"), dict)
         }
     if isinstance(value, list):
-        return [part for item in value for part in _select_item(item, fields)]
+        return [part for item in value for part in _select_list_item(item, fields)]
     return value
 
 
-def _select_item(item: Any, fields: Value) -> list[Any]:
-    """Return [managed part of a list item], or [] if no `k:` or `v:` key selects the item."""
-    for step, inner in fields.items():
-        kind, _, text = step.partition(":")
-        if kind not in ("k", "v") or not isinstance(inner, dict):
+def _select_list_item(item: Any, fields: KubeObject) -> Iterator[Any]:
+    """Yield the managed fields of a list item, if a `k:` or `v:` entry of `fieldsV1` selects it."""
+    for key, subfields in fields.items():
+        prefix, _, selector_json = key.partition(":")
+        if prefix not in ("k", "v") or not isinstance(subfields, dict):
             continue
-        selector = json.loads(text)
-        if kind == "v" and selector == item:
-            return [item]
-        if kind == "k" and isinstance(item, dict) and selector.items() <= item.items():
-            return [_select_fields(item, inner)]
-    return []
+        selector = json.loads(selector_json)
+        if prefix == "v" and selector == item:
+            yield item
+            return
+        if prefix == "k" and isinstance(item, dict) and selector.items() <= item.items():
+            yield _select_fields(item, subfields)
+            return

@@ -13,15 +13,14 @@ from foretell.formats.kubernetes.identity import (
     GENERATED,
     GroupKind,
     Identity,
-    read_defined_kinds,
+    KubeObject,
+    read_crd_scopes,
     read_group_kind,
     read_hook_phases,
 )
-from foretell.formats.kubernetes.options import Rendered
-from foretell.formats.kubernetes.path import Path, get_at, replace_at
+from foretell.formats.kubernetes.options import ManifestInput
+from foretell.formats.kubernetes.path import FieldPath, get_at, replace_at
 from foretell.formats.yaml import Document, ParsedDocument, load_documents
-
-Value = dict[str, Any]
 
 _PULL_PROGRESS = re.compile(r"\A\s*Pulled: \S+\nDigest: sha256:\S*\n")
 """Helm prints this before the manifests of a chart that it pulls from an OCI registry."""
@@ -30,10 +29,10 @@ _MAX_LISTED_FIELDS = 4
 
 
 @dataclass(frozen=True, slots=True)
-class RenderedText:
+class RawRender:
     """The output of a renderer. `source` names it in messages."""
 
-    content: Rendered
+    content: ManifestInput
     source: str
     default_namespace: str
 
@@ -43,7 +42,7 @@ class Manifest:
     """One object. Never change `value` in place: equal documents share it."""
 
     identity: Identity
-    value: Value
+    value: KubeObject
     location: str
 
 
@@ -65,7 +64,9 @@ class Render:
 
     def select(self, kind: GroupKind) -> "Render":
         """Return only the objects of one kind."""
-        manifests = (manifest for manifest in self.manifests if manifest.identity[:2] == kind)
+        manifests = (
+            manifest for manifest in self.manifests if manifest.identity.group_kind == kind
+        )
         return replace(self, manifests=tuple(manifests))
 
     def rename(self, new_identity: Callable[[Manifest], Identity]) -> "Render":
@@ -76,7 +77,7 @@ class Render:
         return replace(self, manifests=tuple(manifests))
 
 
-def read_renders(texts: Sequence[RenderedText]) -> list[Render]:
+def parse_renders(raw_renders: Sequence[RawRender]) -> list[Render]:
     """Read the renders of one comparison.
 
     They are read together, because a CRD in one of them defines the scope of a kind for all, and
@@ -84,19 +85,19 @@ def read_renders(texts: Sequence[RenderedText]) -> list[Render]:
 
     Raises InvalidRequest with the document, source and line.
     """
-    parser = _Parser()
-    parsed = [parser.parse(text) for text in texts]
-    scopes = _Scopes([value for objects, _ in parsed for value, _ in objects])
+    parser = _ManifestParser()
+    parsed = [parser.parse(raw) for raw in raw_renders]
+    namespaces = _NamespaceResolver([value for objects, _ in parsed for value, _ in objects])
     return [
-        _read_render(objects, warnings, scopes, text.default_namespace)
-        for (objects, warnings), text in zip(parsed, texts, strict=True)
+        _read_render(objects, warnings, namespaces, raw.default_namespace)
+        for (objects, warnings), raw in zip(parsed, raw_renders, strict=True)
     ]
 
 
 def _read_render(
     objects: Sequence["_LocatedValue"],
     warnings: Sequence[str],
-    scopes: "_Scopes",
+    namespaces: "_NamespaceResolver",
     default_namespace: str,
 ) -> Render:
     """Identify the parsed objects. If one is defined twice, warn and use the last definition."""
@@ -106,7 +107,7 @@ def _read_render(
     warnings = list(warnings)
     for value, location in objects:
         manifest = Manifest(
-            _read_identity(value, location, scopes, default_namespace), value, location
+            _read_identity(value, location, namespaces, default_namespace), value, location
         )
         if manifest.identity.name.endswith(GENERATED) or read_hook_phases(value):
             hooks_and_generated.append(manifest)
@@ -127,7 +128,7 @@ def _read_render(
 
 
 def _read_identity(
-    value: Value, location: str, scopes: "_Scopes", default_namespace: str
+    value: KubeObject, location: str, namespaces: "_NamespaceResolver", default_namespace: str
 ) -> Identity:
     kind = read_group_kind(value)
     metadata = value.get("metadata")
@@ -139,20 +140,20 @@ def _read_identity(
             f"{subject}: metadata is {_describe_type(metadata)}, expected a mapping"
         )
     name, namespace, prefix = (
-        _read_text(metadata, field, f"metadata.{field}", subject)
+        _get_string(metadata, field, f"metadata.{field}", subject)
         for field in ("name", "namespace", "generateName")
     )
     if not name and not prefix:
         raise InvalidRequest(f"{subject}, has no metadata.name")
-    namespace = namespace or scopes.choose_namespace(kind, name, default_namespace)
+    namespace = namespace or namespaces.choose_namespace(kind, name, default_namespace)
     return Identity(*kind, namespace, name or prefix + GENERATED)
 
 
-class _Scopes:
-    """Stores which kinds have no namespace."""
+class _NamespaceResolver:
+    """Chooses the namespace of objects that set none."""
 
-    def __init__(self, values: Sequence[Value]) -> None:
-        crds = read_defined_kinds(values)
+    def __init__(self, values: Sequence[KubeObject]) -> None:
+        crds = read_crd_scopes(values)
         cluster_scoped = {kind for kind, is_cluster_scoped in crds.items() if is_cluster_scoped}
         self._cluster_scoped = CLUSTER_SCOPED | cluster_scoped
         self._explicit_namespaces: dict[tuple[GroupKind, str], set[str]] = {}
@@ -179,11 +180,11 @@ class _Scopes:
 
 # From text to objects
 
-_LocatedValue = tuple[Value, str]
+_LocatedValue = tuple[KubeObject, str]
 """An object and its location: document, source and line."""
 
 
-class _Parser:
+class _ManifestParser:
     """Parses the renders of one comparison.
 
     A document that several of them share is parsed once.
@@ -192,26 +193,26 @@ class _Parser:
     def __init__(self) -> None:
         self._cache: dict[str, list[ParsedDocument]] = {}
 
-    def parse(self, rendered: RenderedText) -> tuple[list[_LocatedValue], list[str]]:
+    def parse(self, raw: RawRender) -> tuple[list[_LocatedValue], list[str]]:
         """Return the objects, and warnings about them.
 
         Raises InvalidRequest with the document, source and line.
         """
-        content = rendered.content
-        texts = [(content, rendered.source)] if isinstance(content, str | bytes) else content
+        content = raw.content
+        streams = [(content, raw.source)] if isinstance(content, str | bytes) else content
         objects: list[_LocatedValue] = []
         warnings: list[str] = []
-        unquoted: list[str] = []
-        repeated: list[str] = []
-        for text, source in texts:
+        quoting_warnings: list[str] = []
+        duplicate_warnings: list[str] = []
+        for text, source in streams:
             for document in self._load(text, source, warnings):
                 location = f"document {document.number} of {source} (line {document.line})"
-                repeated += [
+                duplicate_warnings += [
                     f"document {document.number} of {source}, line {key.line}: the key {key.path!r}"
                     " is repeated; the last value wins"
-                    for key in document.repeated_keys
+                    for key in document.duplicate_keys
                 ]
-                value = _restore_boolean_names(document, location, unquoted)
+                value = _restore_boolean_names(document, location, quoting_warnings)
                 for item, item_location in _flatten_lists(value, _MAX_LIST_DEPTH, location):
                     if item["apiVersion"].startswith("kustomize.config.k8s.io/"):
                         warnings.append(
@@ -219,7 +220,11 @@ class _Parser:
                         )
                     else:
                         objects.append((item, item_location))
-        return objects, [*warnings, *_summarize_warnings(repeated), *_summarize_warnings(unquoted)]
+        return objects, [
+            *warnings,
+            *_summarize_warnings(duplicate_warnings),
+            *_summarize_warnings(quoting_warnings),
+        ]
 
     def _load(self, text: str | bytes, source: str, warnings: list[str]) -> list[Document]:
         """Parse YAML documents, skipping the progress lines that Helm prints for a pulled chart."""
@@ -245,7 +250,7 @@ def _flatten_lists(value: Any, depth: int, location: str) -> Iterator[_LocatedVa
             f"{location} is {_describe_type(value)}, not an object; the renderer must write only"
             " manifests to its standard output"
         )
-    kind, api_version = (_read_text(value, key, key, location) for key in ("kind", "apiVersion"))
+    kind, api_version = (_get_string(value, key, key, location) for key in ("kind", "apiVersion"))
     missing = [name for name, text in (("apiVersion", api_version), ("kind", kind)) if not text]
     if missing:
         raise InvalidRequest(f"{location} has no {' and '.join(missing)}{_describe_fields(value)}")
@@ -262,7 +267,7 @@ def _flatten_lists(value: Any, depth: int, location: str) -> Iterator[_LocatedVa
         )
 
 
-def _is_list(value: Value, kind: str) -> bool:
+def _is_list(value: KubeObject, kind: str) -> bool:
     """Return whether this is a list of objects, and not a custom kind that ends in `List`."""
     if not kind.endswith("List") or not isinstance(value.get("items", []), list | None):
         return False
@@ -271,14 +276,14 @@ def _is_list(value: Value, kind: str) -> bool:
     return kind == "List" or ("items" in value and not has_name and "spec" not in value)
 
 
-def _describe_fields(value: Value) -> str:
+def _describe_fields(value: KubeObject) -> str:
     """Return a suffix for an error message that lists the object's top-level keys."""
     fields = [field for field in sorted(value) if len(field) < 40][:_MAX_LISTED_FIELDS]
     ellipsis = ", …" if len(value) > len(fields) else ""
     return f"; its fields are {', '.join(fields)}{ellipsis}" if fields else ""
 
 
-def _read_text(mapping: Mapping[str, Any], key: str, path: str, location: str) -> str:
+def _get_string(mapping: Mapping[str, Any], key: str, path: str, location: str) -> str:
     """Return the string under `key`, or "". Raises InvalidRequest for any other type."""
     value = mapping.get(key)
     if value is None or isinstance(value, str):
@@ -320,7 +325,7 @@ def _restore_boolean_names(document: Document, location: str, warnings: list[str
         return document.value
     # Every scalar is text here. The document is well-formed and small: it was parsed before.
     source = yaml.load(document.text, Loader=yaml.CBaseLoader)
-    names: dict[Path, Any] = {}
+    names: dict[FieldPath, Any] = {}
     for path in paths:
         text = get_at(source, path)
         if isinstance(text, str):
@@ -332,7 +337,7 @@ def _restore_boolean_names(document: Document, location: str, warnings: list[str
     return replace_at(document.value, names)
 
 
-def _find_boolean_names(value: Any) -> Iterator[Path]:
+def _find_boolean_names(value: Any) -> Iterator[FieldPath]:
     """Yield the paths of names and namespaces that YAML parsed as booleans, such as `no`."""
     if not isinstance(value, dict):
         return

@@ -5,8 +5,14 @@ from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import Any
 
-from foretell.formats.kubernetes.identity import GroupKind
-from foretell.formats.kubernetes.path import Path, find_by_pointer, get_at, is_equal, replace_at
+from foretell.formats.kubernetes.identity import GroupKind, KubeObject
+from foretell.formats.kubernetes.path import (
+    FieldPath,
+    find_by_pointer,
+    get_at,
+    is_equal,
+    replace_at,
+)
 
 EQUAL_QUANTITY = "equal quantity"
 STATUS = "status"
@@ -30,12 +36,10 @@ _LEAST_SPECIFIC_FIRST = (
     EQUAL_QUANTITY,
 )
 
-Value = dict[str, Any]
 
-
-def classify_minor_changes(kind: GroupKind, before: Value, after: Value) -> list[str]:
+def classify_minor_changes(kind: GroupKind, before: KubeObject, after: KubeObject) -> list[str]:
     """Return the tags that explain the whole difference, or nothing if other differences remain."""
-    simplify: dict[str, Callable[[Value], Any]] = {
+    normalizers: dict[str, Callable[[KubeObject], Any]] = {
         EQUAL_QUANTITY: lambda value: normalize_quantities(value, kind),
         STATUS: lambda value: _remove_status(value, kind),
         EMPTY_FIELDS: lambda value: remove_empty_fields(value, kind),
@@ -45,22 +49,22 @@ def classify_minor_changes(kind: GroupKind, before: Value, after: Value) -> list
         REORDERED: _sort_lists,
     }
 
-    def explains_all(tags: Iterable[str]) -> bool:
+    def is_equal_without(tags: Iterable[str]) -> bool:
         old, new = before, after
         for tag in tags:
-            old, new = simplify[tag](old), simplify[tag](new)
+            old, new = normalizers[tag](old), normalizers[tag](new)
         return is_equal(old, new)
 
-    if not explains_all(simplify):
+    if not is_equal_without(normalizers):
         return []
-    needed = list(simplify)
+    needed = list(normalizers)
     for tag in _LEAST_SPECIFIC_FIRST:
         without_tag = [other for other in needed if other != tag]
-        needed = without_tag if explains_all(without_tag) else needed
+        needed = without_tag if is_equal_without(without_tag) else needed
     return needed
 
 
-def _remove_status(value: Value, kind: GroupKind) -> Value:
+def _remove_status(value: KubeObject, kind: GroupKind) -> KubeObject:
     """Remove the status from built-in kinds. For custom kinds, its effect depends on the CRD."""
     group = kind[0]
     if "." in group and not group.endswith(".k8s.io"):
@@ -68,23 +72,21 @@ def _remove_status(value: Value, kind: GroupKind) -> Value:
     return {key: item for key, item in value.items() if key != "status"}
 
 
-def _remove_labels(value: Value, kind: GroupKind) -> Value:
+def _remove_labels(value: KubeObject, kind: GroupKind) -> KubeObject:
     """Remove the object's own labels, which each new version of a chart changes.
 
     The labels of namespaces, nodes and pods stay: selectors depend on them.
     """
+    if kind in (("", "Namespace"), ("", "Node"), ("", "Pod")):
+        return value
     match value.get("metadata"):
-        case {"labels": _, **metadata} if kind not in (
-            ("", "Namespace"),
-            ("", "Node"),
-            ("", "Pod"),
-        ):
+        case {"labels": _, **metadata}:
             return value | {"metadata": metadata}
         case _:
             return value
 
 
-def _remove_pod_metadata(value: Value, kind: GroupKind) -> Value:
+def _remove_pod_metadata(value: KubeObject, kind: GroupKind) -> KubeObject:
     """Remove the metadata of a pod template. Changing it restarts the pods with the same spec."""
     if kind[0] not in ("apps", "batch"):
         return value
@@ -134,7 +136,7 @@ _BUILT_IN_GROUPS = frozenset(
     ]
 ) | {"", "apps", "autoscaling", "batch", "policy"}
 """Without `apiextensions.k8s.io`: in a schema, null and an empty list may be a default."""
-MAPS = frozenset(
+MAP_FIELDS = frozenset(
     [
         "annotations",
         "binaryData",
@@ -156,27 +158,27 @@ _ALWAYS_PRESENT = frozenset(("resources", "status", "strategy", "updateStrategy"
 """Structs that the server adds if they're missing."""
 
 
-def remove_empty_fields(value: Value, kind: GroupKind) -> Value:
+def remove_empty_fields(value: KubeObject, kind: GroupKind) -> KubeObject:
     """Remove the empty fields that the API server doesn't store. Custom kinds stay as they are."""
-    result: Value = _strip_empty(value) if kind[0] in _BUILT_IN_GROUPS else value
+    result: KubeObject = _strip_empty(value) if kind[0] in _BUILT_IN_GROUPS else value
     return result
 
 
-def _strip_empty(value: Any, name: str = "") -> Any:
-    """Remove empty fields at any depth. `name` is the key that holds `value`."""
+def _strip_empty(value: Any, parent_key: str = "") -> Any:
+    """Remove empty fields at any depth."""
     if isinstance(value, list):
         return [_strip_empty(item) for item in value]
     if not isinstance(value, dict):
         return value
     items = {key: _strip_empty(item, key) for key, item in value.items()}
-    return {key: item for key, item in items.items() if not _is_empty(item, key, name)}
+    return {key: item for key, item in items.items() if not _is_empty(item, key, parent_key)}
 
 
 def _is_empty(item: Any, key: str, parent: str) -> bool:
     """Return whether the API server treats this value of `parent.key` like a missing field."""
     if item is None:
-        return parent not in MAPS
-    return item == [] or (item == {} and (key in MAPS or key in _ALWAYS_PRESENT))
+        return parent not in MAP_FIELDS
+    return item == [] or (item == {} and (key in MAP_FIELDS or key in _ALWAYS_PRESENT))
 
 
 # Quantities
@@ -244,7 +246,7 @@ def normalize_quantities(value: Any, kind: GroupKind) -> Any:
     pointers = (*_POD_POINTERS, *_OTHER_POINTERS.get(kind, ()))
     paths = (path for pointer in pointers for path in find_by_pointer(value, pointer))
     quantities = {path: parse_quantity(get_at(value, path)) for path in paths}
-    changes: dict[Path, Any] = {
+    changes: dict[FieldPath, Any] = {
         path: str(number.normalize()) for path, number in quantities.items() if number is not None
     }
     return replace_at(value, changes) if changes else value

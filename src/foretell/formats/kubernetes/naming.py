@@ -17,38 +17,42 @@ from itertools import count
 
 from foretell.formats.kubernetes.identity import GENERATED, Identity, read_hook_phases
 from foretell.formats.kubernetes.manifests import Manifest, Render
-from foretell.formats.kubernetes.pairing import match_similar, split_content, write_without_name
+from foretell.formats.kubernetes.pairing import (
+    collect_nested_lines,
+    dump_without_name,
+    match_similar,
+)
 
 RANDOM = "<random>"
 """Replaces the random part of a name."""
 _SEPARATORS = re.compile(r"([^A-Za-z0-9]+)")
 _DATE = re.compile(r"[0-9]{6,}")
-_MAX_CHANCE_LENGTH = 3
+_MAX_COLLISION_LENGTH = 3
 """Random text of up to this length may be the same in two renders by chance."""
 
-Side = Sequence[Render]
+SideRenders = Sequence[Render]
 """One side of a comparison, rendered once or twice."""
 
 
-def unify_identities(sides: Sequence[Side]) -> list[list[Render]]:
+def unify_identities(sides: Sequence[SideRenders]) -> list[list[Render]]:
     """Return the renders with the same identity for matching objects."""
     return _number_duplicates(_replace_random_names(_replace_random_namespaces(sides)))
 
 
 def has_random_name(identity: Identity) -> bool:
     """Return whether the chart generates the object's name."""
-    return RANDOM[:-1] in identity.name
+    return RANDOM.removesuffix(">") in identity.name  # also `<random 2>`
 
 
 def has_generated_name(identity: Identity) -> bool:
     """Return whether each installation creates the object under a new name."""
-    return has_random_name(identity) or GENERATED[:-1] in identity.name
+    return has_random_name(identity) or GENERATED.removesuffix(">") in identity.name
 
 
 # Random names
 
 
-def _replace_random_names(sides: Sequence[Side]) -> Sequence[Side]:
+def _replace_random_names(sides: Sequence[SideRenders]) -> Sequence[SideRenders]:
     """Replace the random parts of names by `<random>`.
 
     The two renders of one side show which parts are random. The other side may be rendered only
@@ -63,8 +67,8 @@ def _replace_random_names(sides: Sequence[Side]) -> Sequence[Side]:
         return sides
     # Try the pattern with the most random parts first, so that both sides use the same one.
     compiled = {
-        scope: [re.compile(text) for text in sorted(texts, key=lambda text: -text.count("("))]
-        for scope, texts in ((scope, sorted(texts)) for scope, texts in patterns.items())
+        scope: sorted(map(re.compile, regexes), key=lambda regex: (-regex.groups, regex.pattern))
+        for scope, regexes in patterns.items()
     }
     in_all_renders = frozenset.intersection(
         *(render.identities for side in sides for render in side)
@@ -72,14 +76,14 @@ def _replace_random_names(sides: Sequence[Side]) -> Sequence[Side]:
     return [_replace_random_parts(side, compiled, in_all_renders) for side in sides]
 
 
-def _replace_random_namespaces(sides: Sequence[Side]) -> Sequence[Side]:
+def _replace_random_namespaces(sides: Sequence[SideRenders]) -> Sequence[SideRenders]:
     """Replace the random parts of namespaces that the manifests create."""
     namespaces = [[render.select(("", "Namespace")) for render in side] for side in sides]
     replaced = _replace_random_names(namespaces)
     if replaced is namespaces:
         return sides
 
-    def move(render: Render, old: Render, new: Render) -> Render:
+    def rename_namespaces(render: Render, old: Render, new: Render) -> Render:
         """Rename the namespaces in `render`. `old` and `new` list them before and after."""
         names = {
             before.identity.name: after.identity.name
@@ -92,7 +96,7 @@ def _replace_random_namespaces(sides: Sequence[Side]) -> Sequence[Side]:
         )
 
     return [
-        [move(*renders) for renders in zip(*side, strict=True)]
+        [rename_namespaces(*renders) for renders in zip(*side, strict=True)]
         for side in zip(sides, namespaces, replaced, strict=True)
     ]
 
@@ -104,12 +108,13 @@ def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hasha
     for index, render in enumerate((first, second)):
         for manifest in sorted(render.manifests, key=lambda manifest: manifest.identity):
             if manifest.identity not in in_both:
-                scopes[manifest.identity[:3]][index][id(manifest)] = manifest
+                scopes[manifest.identity.scope][index][id(manifest)] = manifest
     for scope, (old, new) in scopes.items():
-        contents = (
-            {key: _read_content(manifest) for key, manifest in side.items()} for side in (old, new)
+        signatures = (
+            {key: _compute_signature(manifest) for key, manifest in side.items()}
+            for side in (old, new)
         )
-        for old_key, new_key in _match_by_content(*contents).items():
+        for old_key, new_key in _match_by_content(*signatures).items():
             if pattern := _make_name_pattern(
                 old[old_key].identity.name, new[new_key].identity.name
             ):
@@ -119,7 +124,7 @@ def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hasha
 def _make_name_pattern(first: str, second: str) -> str:
     """Return a regular expression for both names, with a group for each random part."""
     first_parts, second_parts = _SEPARATORS.split(first), _SEPARATORS.split(second)
-    if first_parts[1::2] != second_parts[1::2]:
+    if _SEPARATORS.findall(first) != _SEPARATORS.findall(second):
         return ""
     return "".join(map(_make_part_pattern, first_parts, second_parts))
 
@@ -135,7 +140,7 @@ def _make_part_pattern(first: str, second: str) -> str:
 
 
 def _replace_random_parts(
-    side: Side,
+    side: SideRenders,
     patterns: Mapping[Hashable, Sequence[re.Pattern[str]]],
     in_all_renders: Set[Identity],
 ) -> list[Render]:
@@ -146,11 +151,11 @@ def _replace_random_parts(
         identity = manifest.identity
         if identity in in_all_renders:
             return identity
-        for pattern in patterns.get(identity[:3], ()):
+        for pattern in patterns.get(identity.scope, ()):
             match = pattern.fullmatch(identity.name)
             if match is None:
                 continue
-            if identity not in in_both or max(map(len, match.groups())) <= _MAX_CHANCE_LENGTH:
+            if identity not in in_both or max(map(len, match.groups())) <= _MAX_COLLISION_LENGTH:
                 return identity._replace(name=_replace_random_groups(match))
         return identity
 
@@ -158,12 +163,12 @@ def _replace_random_parts(
 
 
 def _replace_random_groups(match: re.Match[str]) -> str:
-    """Return `web-<random>` for `web-x7k2a`, and also for `web-` with a UUID."""
+    """Return the matched name with `<random>` for each group. Adjacent groups share one."""
     name, end = "", 0
     for group in range(1, match.re.groups + 1):
-        fixed = match.string[end : match.start(group)]
-        if not (name.endswith(RANDOM) and _SEPARATORS.fullmatch(fixed)):
-            name += fixed + RANDOM
+        literal = match.string[end : match.start(group)]
+        if not (name.endswith(RANDOM) and _SEPARATORS.fullmatch(literal)):
+            name += literal + RANDOM
         end = match.end(group)
     return name + match.string[end:]
 
@@ -172,66 +177,70 @@ def _replace_random_groups(match: re.Match[str]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class _Content:
+class _Signature:
     text: str
     lines: frozenset[str]
     phases: frozenset[str]
 
 
-def _read_content(manifest: Manifest) -> _Content:
+def _compute_signature(manifest: Manifest) -> _Signature:
     """Return what is compared to match objects: the text without the name, and hook phases."""
     name = manifest.value["metadata"].get("name")
-    text = write_without_name(manifest.value)
+    text = dump_without_name(manifest.value)
     text = text.replace(name, RANDOM) if name else text
-    phases = (phase for phases in read_hook_phases(manifest.value) for phase in phases.split(","))
-    return _Content(text, split_content(text), frozenset(map(str.strip, phases)))
+    annotations = read_hook_phases(manifest.value)
+    phases = (phase.strip() for annotation in annotations for phase in annotation.split(","))
+    return _Signature(text, collect_nested_lines(text), frozenset(phases))
 
 
-def _match_by_content(old: dict[int, _Content], new: dict[int, _Content]) -> dict[int, int]:
+def _match_by_content(old: dict[int, _Signature], new: dict[int, _Signature]) -> dict[int, int]:
     """Match the objects of two renders, the most similar first, until one render runs out."""
-    same_text: dict[str, list[int]] = defaultdict(list)
+    keys_by_text: dict[str, list[int]] = defaultdict(list)
     for key in reversed(new):
-        same_text[new[key].text].append(key)
+        keys_by_text[new[key].text].append(key)
     matches = {
-        key: same_text[content.text].pop()
-        for key, content in old.items()
-        if same_text[content.text]
+        key: keys_by_text[signature.text].pop()
+        for key, signature in old.items()
+        if keys_by_text[signature.text]
     }
     # Hooks of the same phases belong together, even if hooks of other phases are more similar.
-    for phases in (*dict.fromkeys(content.phases for content in old.values()), None):
+    for phases in (*dict.fromkeys(signature.phases for signature in old.values()), None):
         matched = set(matches.values())
         old_lines, new_lines = (
             {
-                key: content.lines
-                for key, content in side.items()
-                if key not in matched_keys and phases in (None, content.phases)
+                key: signature.lines
+                for key, signature in side.items()
+                if key not in matched_keys and phases in (None, signature.phases)
             }
             for side, matched_keys in ((old, matches), (new, matched))
         )
         similar = match_similar(old_lines, new_lines, minimum=0)
         matched = set(similar.values())
-        dissimilar = zip(
+        leftovers = zip(
             (key for key in old_lines if key not in similar),
             (key for key in new_lines if key not in matched),
             strict=False,
         )
-        matches |= similar | dict(dissimilar)
+        matches |= similar | dict(leftovers)
     return matches
 
 
-def _number_duplicates(sides: Sequence[Side]) -> list[list[Render]]:
+def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[Render]]:
     """Number the objects that share an identity, so that similar objects have the same number."""
     numbers: dict[int, int] = {}
     for manifests_by_render in _find_duplicates([render for side in sides for render in side]):
-        latest: dict[int, _Content] = {}
+        signature_by_number: dict[int, _Signature] = {}
         for manifests in manifests_by_render:
-            contents = {id(manifest): _read_content(manifest) for manifest in manifests}
-            contents = dict(sorted(contents.items(), key=lambda item: item[1].text))
-            matches = {key: number for number, key in _match_by_content(latest, contents).items()}
-            free_numbers = (number for number in count(1) if number not in latest)
-            for key, content in contents.items():
+            signatures = {id(manifest): _compute_signature(manifest) for manifest in manifests}
+            signatures = dict(sorted(signatures.items(), key=lambda item: item[1].text))
+            matches = {
+                key: number
+                for number, key in _match_by_content(signature_by_number, signatures).items()
+            }
+            free_numbers = (number for number in count(1) if number not in signature_by_number)
+            for key, signature in signatures.items():
                 numbers[key] = matches[key] if key in matches else next(free_numbers)
-                latest[numbers[key]] = content
+                signature_by_number[numbers[key]] = signature
 
     def add_number(manifest: Manifest) -> Identity:
         identity, number = manifest.identity, numbers.get(id(manifest), 1)

@@ -7,6 +7,7 @@ only by an ignore rule, and is counted.
 import re
 from typing import Any
 
+from foretell.formats.kubernetes.identity import KubeObject
 from foretell.formats.kubernetes.manifests import Manifest
 from foretell.formats.kubernetes.secret_values import normalize_secret
 from foretell.formats.secrets.members import is_secret_manifest
@@ -15,16 +16,14 @@ _TRACKING_ID = "argocd.argoproj.io/tracking-id"
 _TRACKING_ID_FORMAT = re.compile(r"[^:]+:[^:/]*/[^:/]+:[^:/]*/.*")
 _INSTALLATION_ID = "argocd.argoproj.io/installation-id"
 
-Value = dict[str, Any]
-
 
 class Normalizer:
     """Normalizes manifests. Results are cached, so a value that both sides share stays shared."""
 
     def __init__(self) -> None:
-        self._cache: dict[tuple[int, str], tuple[Value, Value]] = {}
+        self._cache: dict[tuple[int, str], tuple[KubeObject, KubeObject]] = {}
 
-    def normalize(self, manifest: Manifest) -> Value:
+    def normalize(self, manifest: Manifest) -> KubeObject:
         """Return the object with its namespace and without tracking annotations or empty metadata.
 
         In a Secret, `stringData` is merged into `data`.
@@ -35,7 +34,7 @@ class Normalizer:
             cached = self._cache[key] = (manifest.value, self._normalize(manifest))
         return cached[1]
 
-    def _normalize(self, manifest: Manifest) -> Value:
+    def _normalize(self, manifest: Manifest) -> KubeObject:
         metadata = dict(manifest.value["metadata"])
         if isinstance(annotations := metadata.get("annotations"), dict):
             metadata["annotations"] = {
@@ -56,7 +55,7 @@ def _is_tracking_annotation(annotation: str, text: Any) -> bool:
     return annotation == _INSTALLATION_ID
 
 
-def remove_empty_metadata(value: Value) -> Value:
+def remove_empty_metadata(value: KubeObject) -> KubeObject:
     """Remove metadata that the API server doesn't store, including in pod and Job templates.
 
     Some versions of generators write `creationTimestamp: null` and `labels: {}`.

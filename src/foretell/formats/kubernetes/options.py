@@ -8,7 +8,7 @@ from typing import Any
 from foretell.formats.kubernetes.identity import Identity
 from foretell.formats.secrets.names import DEFAULT_NAMES, Names
 
-Rendered = str | bytes | Sequence[tuple[str | bytes, str]]
+ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
 """Manifests: one text, or several texts with the name of each, such as the files of a folder."""
 
 
@@ -17,22 +17,22 @@ class IgnoreRule:
     """Differences to ignore, in the objects that the globs select.
 
     `pointers` are JSON pointers (RFC 6901), in which `*` matches any one segment. `names` are field
-    names at any depth. `edit` returns the object without the ignored fields, and must not change
+    names at any depth. `transform` returns the object without the ignored fields, and must not change
     its argument.
     """
 
     pointers: tuple[str, ...] = ()
     names: tuple[str, ...] = ()
-    edit: Callable[[dict[str, Any]], dict[str, Any]] | None = None
+    transform: Callable[[dict[str, Any]], dict[str, Any]] | None = None
     group: str = "*"
     kind: str = "*"
     namespace: str = "*"
     name: str = "*"
 
-    def selects(self, identity: Identity) -> bool:
+    def applies_to(self, identity: Identity) -> bool:
         """Return whether the rule applies to this object."""
         globs = (self.group, self.kind, self.namespace, self.name)
-        return all(map(fnmatchcase, identity[:4], globs))
+        return all(map(fnmatchcase, (*identity.scope, identity.name), globs))
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,8 +55,8 @@ class CompareOptions:
     current_namespace: str = ""
     ignore: tuple[IgnoreRule, ...] = ()
     names: Names = DEFAULT_NAMES
-    current_second_render: Rendered | None = None
-    proposed_second_render: Rendered | None = None
+    current_second_render: ManifestInput | None = None
+    proposed_second_render: ManifestInput | None = None
     live: bool = False
     context: int = 3
     current_source: str = "the current side"

@@ -8,10 +8,10 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from foretell.domain.result import KUSTOMIZE_HASH
-from foretell.formats.kubernetes.identity import Identity, read_defined_kinds
+from foretell.formats.kubernetes.identity import Identity, KubeObject, read_crd_scopes
 from foretell.formats.yaml import dump
 
 _VERSIONED_NAME = re.compile(
@@ -21,11 +21,10 @@ _VERSIONED_NAME = re.compile(
 _MAX_NAME_LENGTH = 253
 """The length of a DNS subdomain (RFC 1123), the longest name that the API server accepts."""
 _MIN_SIMILARITY = 0.6
-_MAX_LINE_OWNERS = 12
+_MAX_OBJECTS_PER_LINE = 12
 """Lines that occur in more objects are skipped: they say little about similarity, and are slow."""
 
 K = TypeVar("K", Identity, int)
-Value = dict[str, Any]
 Lines = frozenset[str]
 
 
@@ -39,15 +38,15 @@ class Pair:
     """
 
     identity: Identity
-    before: Value | None
-    after: Value | None
+    before: KubeObject | None
+    after: KubeObject | None
     renamed_from: Identity | None = None
     renamed_to: Identity | None = None
     prerequisites: tuple[str, ...] = ()
 
 
 def pair_objects(
-    old: Mapping[Identity, Value], new: Mapping[Identity, Value], uncertain: Set[Identity]
+    old: Mapping[Identity, KubeObject], new: Mapping[Identity, KubeObject], uncertain: Set[Identity]
 ) -> list[Pair]:
     """Return the pairs in the order of their identities.
 
@@ -60,7 +59,7 @@ def pair_objects(
         {identity: new[identity] for identity in added - uncertain},
     )
     renamed_from = {after: before for before, after in renamed_to.items()}
-    new_kinds = read_defined_kinds(new[identity] for identity in added)
+    new_kinds = read_crd_scopes(new[identity] for identity in added)
     return [
         Pair(
             identity,
@@ -70,7 +69,7 @@ def pair_objects(
             renamed_to=renamed_to.get(identity),
             prerequisites=(
                 _list_prerequisites(identity, added)
-                if identity[:2] in new_kinds and identity in added
+                if identity.group_kind in new_kinds and identity in added
                 else ()
             ),
         )
@@ -88,7 +87,7 @@ def _list_prerequisites(custom_resource: Identity, added: Set[Identity]) -> tupl
 
 
 def find_renamed(
-    deleted: Mapping[Identity, Value], added: Mapping[Identity, Value]
+    deleted: Mapping[Identity, KubeObject], added: Mapping[Identity, KubeObject]
 ) -> dict[Identity, Identity]:
     """Map deleted objects to the added ones that they became, whatever the order of the input.
 
@@ -99,7 +98,10 @@ def find_renamed(
     if not deleted or not added:
         return {}
     old, new = (
-        {identity: split_content(write_without_name(side[identity])) for identity in sorted(side)}
+        {
+            identity: collect_nested_lines(dump_without_name(side[identity]))
+            for identity in sorted(side)
+        }
         for side in (deleted, added)
     )
     old_by_scope, new_by_scope = _group_by_scope(old), _group_by_scope(new)
@@ -113,7 +115,7 @@ def _group_by_scope(objects: dict[Identity, Lines]) -> dict[Hashable, dict[Ident
     """Group objects by API group, kind and namespace."""
     groups: dict[Hashable, dict[Identity, Lines]] = defaultdict(dict)
     for identity, lines in objects.items():
-        groups[identity[:3]][identity] = lines
+        groups[identity.scope][identity] = lines
     return groups
 
 
@@ -123,7 +125,8 @@ def _match_in_namespace(
     """Match renamed objects by equal content, then by name without suffix, then by similarity."""
     matches = _match_by_key(old, new, lambda _, lines: lines or None)
     matches |= _match_by_key(
-        *_remove_matched(old, new, matches), lambda identity, _: _get_name_stem(identity.name)
+        *_remove_matched(old, new, matches),
+        lambda identity, _: _strip_version_suffix(identity.name),
     )
     return matches | match_similar(*_remove_matched(old, new, matches))
 
@@ -170,7 +173,7 @@ def _match_by_key(
     return matches
 
 
-def _get_name_stem(name: str) -> str | None:
+def _strip_version_suffix(name: str) -> str | None:
     """Return the name without the hash or version at its end, or None if it has neither."""
     if suffix := KUSTOMIZE_HASH.search(name):  # it may have no digit
         return name[: suffix.start()]
@@ -183,7 +186,7 @@ def _get_name_stem(name: str) -> str | None:
 # Similar objects
 
 
-def write_without_name(value: Value) -> str:
+def dump_without_name(value: KubeObject) -> str:
     """Return the manifest without its name and namespace."""
     metadata = {
         key: item for key, item in value["metadata"].items() if key not in ("name", "namespace")
@@ -191,7 +194,7 @@ def write_without_name(value: Value) -> str:
     return dump(value | {"metadata": metadata})
 
 
-def split_content(text: str) -> Lines:
+def collect_nested_lines(text: str) -> Lines:
     """Return the nested lines. Top-level lines such as `metadata:` are the same in all objects."""
     return frozenset(line for line in text.split("\n") if line[:1] in (" ", "-") and line)
 
@@ -200,11 +203,13 @@ def match_similar(
     old: Mapping[K, Lines], new: Mapping[K, Lines], minimum: float = _MIN_SIMILARITY
 ) -> dict[K, K]:
     """Match the most similar objects first. `minimum` is the fraction of lines in common."""
-    owners: dict[str, list[K]] = defaultdict(list)
+    keys_by_line: dict[str, list[K]] = defaultdict(list)
     for key, lines in old.items():
         for line in lines:
-            owners[line].append(key)
-    rare_lines = {line: keys for line, keys in owners.items() if len(keys) <= _MAX_LINE_OWNERS}
+            keys_by_line[line].append(key)
+    rare_lines = {
+        line: keys for line, keys in keys_by_line.items() if len(keys) <= _MAX_OBJECTS_PER_LINE
+    }
     candidates = [
         pair
         for key, lines in new.items()
@@ -220,19 +225,19 @@ def match_similar(
 
 
 def _score_candidates(
-    after: K,
+    new_key: K,
     lines: Lines,
     rare_lines: Mapping[str, Sequence[K]],
     old: Mapping[K, Lines],
     minimum: float,
 ) -> Iterator[tuple[float, K, K]]:
-    """Yield (similarity, old key, `after`) for old objects that share rare lines with `lines`."""
-    shared = Counter(before for line in lines for before in rare_lines.get(line, ()))
-    best = sorted(shared.items(), key=lambda pair: (-pair[1], pair[0]))[:_MAX_LINE_OWNERS]
-    for before, _ in best:
-        similarity = _measure_similarity(old[before], lines)
+    """Yield (similarity, old key, new key) for old objects that share rare lines with `lines`."""
+    shared = Counter(old_key for line in lines for old_key in rare_lines.get(line, ()))
+    best = sorted(shared.items(), key=lambda pair: (-pair[1], pair[0]))[:_MAX_OBJECTS_PER_LINE]
+    for old_key, _ in best:
+        similarity = _measure_similarity(old[old_key], lines)
         if similarity >= minimum:
-            yield similarity, before, after
+            yield similarity, old_key, new_key
 
 
 def _measure_similarity(before: Lines, after: Lines) -> float:

@@ -4,42 +4,47 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any
 
-Path = tuple[str | int, ...]
+FieldPath = tuple[str | int, ...]
 """Keys and indexes from the top of a value."""
 MISSING: Any = object()
 """A sentinel for a missing value."""
 
 
-def get_at(value: Any, path: Path) -> Any:
+def get_at(value: Any, path: FieldPath) -> Any:
     """Return the value at `path`, or MISSING."""
-    for step in path:
+    for segment in path:
         try:
-            value = value[step]
+            value = value[segment]
         except (KeyError, IndexError, TypeError):
             return MISSING
     return value
 
 
-def replace_at(value: Any, changes: dict[Path, Any]) -> Any:
+def replace_at(value: Any, changes: dict[FieldPath, Any]) -> Any:
     """Return a copy of `value` with `changes` at their paths.
 
     A path that doesn't exist is ignored. MISSING removes the value at its path.
     """
-    changes_by_step: dict[str | int, dict[Path, Any]] = {}
+    changes_by_segment: dict[str | int, dict[FieldPath, Any]] = {}
     for path, new_value in changes.items():
         if not path:
             return new_value
-        changes_by_step.setdefault(path[0], {})[path[1:]] = new_value
+        changes_by_segment.setdefault(path[0], {})[path[1:]] = new_value
     items = [
-        (step, replace_at(item, changes_by_step[step]) if step in changes_by_step else item)
-        for step, item in _list_items(value)
+        (
+            segment,
+            replace_at(item, changes_by_segment[segment])
+            if segment in changes_by_segment
+            else item,
+        )
+        for segment, item in _iter_children(value)
     ]
     if isinstance(value, dict):
-        return {step: item for step, item in items if item is not MISSING}
+        return {segment: item for segment, item in items if item is not MISSING}
     return [item for _, item in items if item is not MISSING] if isinstance(value, list) else value
 
 
-def find_differences(before: Any, after: Any, path: Path = ()) -> Iterator[Path]:
+def find_differences(before: Any, after: Any, path: FieldPath = ()) -> Iterator[FieldPath]:
     """Find the innermost paths at which two values differ.
 
     Lists of different lengths differ as a whole. 1, 1.0 and true are equal in Python, but different
@@ -61,60 +66,63 @@ def is_equal(before: Any, after: Any) -> bool:
     return next(find_differences(before, after), None) is None
 
 
-def find_by_pointer(value: Any, pointer: str) -> Iterator[Path]:
+def find_by_pointer(value: Any, pointer: str) -> Iterator[FieldPath]:
     """Find the paths of a JSON pointer (RFC 6901), in which `*` matches any one segment."""
-    if steps := _split_pointer(pointer):
-        yield from _expand_pointer_segments(value, steps, ())
+    if segments := _split_pointer(pointer):
+        yield from _expand_pointer_segments(value, segments, ())
 
 
 @lru_cache(maxsize=1024)
 def _split_pointer(pointer: str) -> tuple[str, ...]:
     if pointer in ("", "/"):
         return ()
-    steps = pointer.removeprefix("/").split("/")
-    return tuple(step.replace("~1", "/").replace("~0", "~") for step in steps)
+    segments = pointer.removeprefix("/").split("/")
+    return tuple(segment.replace("~1", "/").replace("~0", "~") for segment in segments)
 
 
-def _expand_pointer_segments(value: Any, segments: tuple[str, ...], path: Path) -> Iterator[Path]:
+def _expand_pointer_segments(
+    value: Any, segments: tuple[str, ...], path: FieldPath
+) -> Iterator[FieldPath]:
     """Yield the existing paths that match a JSON pointer's segments, each appended to `path`."""
     if not segments:
         yield path
         return
-    for step, item in _list_items(value) if segments[0] == "*" else _find_child(value, segments[0]):
-        yield from _expand_pointer_segments(item, segments[1:], (*path, step))
+    children = _iter_children(value) if segments[0] == "*" else _find_child(value, segments[0])
+    for segment, item in children:
+        yield from _expand_pointer_segments(item, segments[1:], (*path, segment))
 
 
-def _find_child(value: Any, step: str) -> Iterator[tuple[str | int, Any]]:
+def _find_child(value: Any, segment: str) -> Iterator[tuple[str | int, Any]]:
     """Yield (key or index, value) of the child that a JSON pointer segment names, if any."""
     if isinstance(value, dict):
-        if step in value:
-            yield step, value[step]
+        if segment in value:
+            yield segment, value[segment]
     elif isinstance(value, list):
-        yield from ((index, item) for index, item in enumerate(value) if step == str(index))
+        yield from ((index, item) for index, item in enumerate(value) if segment == str(index))
 
 
-def find_by_name(value: Any, names: frozenset[str], path: Path = ()) -> Iterator[Path]:
+def find_by_name(value: Any, names: frozenset[str], path: FieldPath = ()) -> Iterator[FieldPath]:
     """Find the fields with one of `names`, at any depth. Matches aren't searched further."""
-    for step, item in _list_items(value):
-        if step in names:
-            yield (*path, step)
+    for segment, item in _iter_children(value):
+        if segment in names:
+            yield (*path, segment)
         else:
-            yield from find_by_name(item, names, (*path, step))
+            yield from find_by_name(item, names, (*path, segment))
 
 
-def _list_items(value: Any) -> Iterator[tuple[str | int, Any]]:
+def _iter_children(value: Any) -> Iterator[tuple[str | int, Any]]:
     if isinstance(value, dict):
         yield from value.items()
     elif isinstance(value, list):
         yield from enumerate(value)
 
 
-def format_path(path: Path) -> str:
+def format_path(path: FieldPath) -> str:
     """Return a path such as `spec.template.metadata.annotations[checksum/config]`."""
     text = ""
-    for step in path:
-        if isinstance(step, int) or not step.replace("_", "").replace("-", "").isalnum():
-            text += f"[{step}]"
+    for segment in path:
+        if isinstance(segment, int) or not segment.replace("_", "").replace("-", "").isalnum():
+            text += f"[{segment}]"
         else:
-            text += f".{step}" if text else step
+            text += f".{segment}" if text else segment
     return text

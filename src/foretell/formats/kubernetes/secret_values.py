@@ -7,10 +7,9 @@ from contextlib import suppress
 from typing import Any
 
 from foretell.domain.errors import InvalidRequest
+from foretell.formats.kubernetes.identity import KubeObject
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.yaml import load_documents
-
-Value = dict[str, Any]
 
 _SERVER_MASK = re.compile(r"\+{3,}")
 
@@ -22,13 +21,13 @@ def collect_secrets(text: str, secrets: Secrets) -> None:
             secrets.collect(document.value)
 
 
-def normalize_secret(secret: Value) -> Value:
+def normalize_secret(secret: KubeObject) -> KubeObject:
     """Merge `stringData` into `data` as the API server does, and remove line breaks in base64."""
     string_data, data = secret.get("stringData"), secret.get("data")
     if not isinstance(string_data, dict | None) or not isinstance(data, dict | None):
         return secret
     joined = {
-        key: "".join(item.split()) if isinstance(decode_value(item), bytes) else item
+        key: "".join(item.split()) if isinstance(decode_secret_value(item), bytes) else item
         for key, item in (data or {}).items()
     }
     encoded = {
@@ -39,14 +38,14 @@ def normalize_secret(secret: Value) -> Value:
     return {**merged, "data": joined | encoded} if joined or encoded else merged
 
 
-def is_hidden_by_server(secret: Value) -> bool:
+def is_redacted_by_server(secret: KubeObject) -> bool:
     """Return whether the values are masked with `+++`, as in responses from Argo CD's API."""
     data = secret.get("data")
     values = data.values() if isinstance(data, dict) else ()
     return any(isinstance(item, str) and _SERVER_MASK.fullmatch(item) for item in values)
 
 
-def decode_value(item: Any) -> Any:
+def decode_secret_value(item: Any) -> Any:
     """Return the bytes of a value under `data`, or the value itself if it isn't base64."""
     if not isinstance(item, str):
         return item

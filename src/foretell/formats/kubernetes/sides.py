@@ -7,15 +7,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from foretell.formats.kubernetes.identity import GroupKind, Identity, join_titles
+from foretell.formats.kubernetes.identity import GroupKind, Identity, summarize_titles
 from foretell.formats.kubernetes.live import has_controller, records_applied_fields, select_applied
-from foretell.formats.kubernetes.manifests import Render, RenderedText, read_renders
+from foretell.formats.kubernetes.manifests import RawRender, Render, parse_renders
 from foretell.formats.kubernetes.naming import RANDOM, has_random_name, unify_identities
 from foretell.formats.kubernetes.normalize import Normalizer
-from foretell.formats.kubernetes.options import CompareOptions, Rendered
+from foretell.formats.kubernetes.options import CompareOptions, ManifestInput
 from foretell.formats.kubernetes.path import (
     MISSING,
-    Path,
+    FieldPath,
     find_differences,
     format_path,
     get_at,
@@ -28,7 +28,7 @@ from foretell.formats.secrets.members import is_secret_manifest
 Objects = dict[Identity, dict[str, Any]]
 
 UNSTABLE_TAG = "non-deterministic"
-_UNSTABLE_VALUE = "<differs on each render>"
+_RANDOM_VALUE = "<differs on each render>"
 _WORD = re.compile(r"[^\s,;&\"']+")
 _MAYBE_RANDOM = re.compile(
     r"[0-9TZ:./+-]+|(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)"
@@ -36,10 +36,10 @@ _MAYBE_RANDOM = re.compile(
 )
 """Words that may be part of a timestamp, or equal by chance."""
 _PEM_BLOCK = re.compile(r"-----BEGIN [^-]+-----[^-]+-----END [^-]+-----")
-_MARK = "\0"
-_MARKS = re.compile(r"(?<![,;&\"'])[,;&\"']*\0(?:[\s,;&\"']*\0)*[,;&\"']*")
+_SENTINEL = "\0"
+_ADJACENT_SENTINELS = re.compile(r"(?<![,;&\"'])[,;&\"']*\0(?:[\s,;&\"']*\0)*[,;&\"']*")
 """A random text may also begin and end with a separator."""
-_NAME = ("metadata", "name")
+_NAME_PATH = ("metadata", "name")
 _WITH_POD_TEMPLATE: frozenset[GroupKind] = frozenset(
     {("apps", "Deployment"), ("apps", "StatefulSet"), ("apps", "DaemonSet")}
 )
@@ -54,21 +54,21 @@ class Sides:
 
     old: Objects
     new: Objects
-    unstable: "Unstable"
+    unstable: "UnstableValues"
     secrets: Secrets
     warnings: tuple[str, ...]
     uncertain: dict[Identity, str]
 
 
 def read_sides(
-    current: Rendered, proposed: Rendered, options: CompareOptions, secrets: Secrets
+    current: ManifestInput, proposed: ManifestInput, options: CompareOptions, secrets: Secrets
 ) -> Sides:
     """Read both sides, and add their secrets to `secrets`.
 
     Raises InvalidRequest with the document, source and line.
     """
-    before, after, *second_renders = read_renders(
-        list(_list_rendered_texts(current, proposed, options))
+    before, after, *second_renders = parse_renders(
+        list(_list_raw_renders(current, proposed, options))
     )
     second_before = [second_renders.pop(0)] if options.current_second_render is not None else []
     sides = unify_identities([[before, *second_before], [after, *second_renders]])
@@ -80,7 +80,7 @@ def read_sides(
         ]
         for side in sides
     ]
-    unstable = find_unstable(objects)
+    unstable = find_unstable_values(objects)
     values = {id(value): value for side in objects for render in side for value in render.values()}
     for key in ("name", "namespace"):
         secrets.add_object_names(value["metadata"].get(key) for value in values.values())
@@ -91,20 +91,9 @@ def read_sides(
     for manifest in (*before.manifests, *after.manifests):
         if "stringData" in manifest.value:  # it may override a value under `data`
             secrets.collect(manifest.value)
-    # An object that only the second render has comes from the same input.
-    old, new = (
-        {
-            identity: unstable.mark(
-                identity,
-                value,
-                # A side that was rendered once is compared with both renders of the other one.
-                [render.get(identity) for render in (side[1:] or other_side)],
-                secrets,
-            )
-            for identity, value in (side[-1] | side[0]).items()
-        }
-        for side, other_side in (objects, objects[::-1])
-    )
+    old_renders, new_renders = objects
+    old = unstable.mark_objects(old_renders, new_renders, secrets)
+    new = unstable.mark_objects(new_renders, old_renders, secrets)
     warnings = [*before.warnings, *after.warnings]
     if options.live:
         warnings += _warn_about_removed_fields(old, new)
@@ -131,20 +120,20 @@ def read_sides(
     )
 
 
-def _list_rendered_texts(
-    current: Rendered, proposed: Rendered, options: CompareOptions
-) -> Iterator[RenderedText]:
+def _list_raw_renders(
+    current: ManifestInput, proposed: ManifestInput, options: CompareOptions
+) -> Iterator[RawRender]:
     """Yield the current and the proposed side, then the second renders."""
     namespace = options.default_namespace
     current_namespace = options.current_namespace or namespace
-    yield RenderedText(current, options.current_source, current_namespace)
-    yield RenderedText(proposed, options.proposed_source, namespace)
+    yield RawRender(current, options.current_source, current_namespace)
+    yield RawRender(proposed, options.proposed_source, namespace)
     if options.current_second_render is not None:
         source = f"{options.current_source}, rendered again"
-        yield RenderedText(options.current_second_render, source, current_namespace)
+        yield RawRender(options.current_second_render, source, current_namespace)
     if options.proposed_second_render is not None:
         source = f"{options.proposed_source}, rendered again"
-        yield RenderedText(options.proposed_second_render, source, namespace)
+        yield RawRender(options.proposed_second_render, source, namespace)
 
 
 def _find_overridden_changes(
@@ -167,16 +156,16 @@ def _find_overridden_changes(
 
 def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]:
     """Warn about live objects in which removed fields look the same as server defaults."""
-    unclear = [
+    untracked = [
         identity
         for identity in sorted(live.keys() & desired)
         if not records_applied_fields(live[identity])
         and select_applied(live[identity], desired[identity])
         != select_applied(live[identity], None)
     ]
-    if unclear:
+    if untracked:
         yield (
-            f"removed fields of {join_titles(unclear)} can't be found, because it is unknown which"
+            f"removed fields of {summarize_titles(untracked)} can't be found, because it is unknown which"
             " fields were applied: read the objects with kubectl get --show-managed-fields"
         )
 
@@ -185,18 +174,31 @@ def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]
 
 
 @dataclass(frozen=True, slots=True)
-class Unstable:
+class UnstableValues:
     """Values that differ on each render, such as new passwords, certificates and timestamps.
 
     `fields` are the paths that differ in each object. `keys` are those paths that exist in only one
     of the two renders, and `objects` are the objects that exist in only one.
     """
 
-    fields: dict[Identity, frozenset[Path]] = field(default_factory=dict)
+    fields: dict[Identity, frozenset[FieldPath]] = field(default_factory=dict)
     objects: frozenset[Identity] = frozenset()
-    keys: dict[Identity, frozenset[Path]] = field(default_factory=dict)
+    keys: dict[Identity, frozenset[FieldPath]] = field(default_factory=dict)
 
-    def mark(
+    def mark_objects(
+        self, renders: Sequence[Objects], other_side: Sequence[Objects], secrets: Secrets
+    ) -> Objects:
+        """Return the objects in any render of one side, with markers for random values."""
+        # A side that was rendered once is compared with both renders of the other side.
+        others = renders[1:] or other_side
+        return {
+            identity: self._mark_object(
+                identity, value, [other.get(identity) for other in others], secrets
+            )
+            for identity, value in (renders[-1] | renders[0]).items()
+        }
+
+    def _mark_object(
         self,
         identity: Identity,
         value: dict[str, Any],
@@ -204,17 +206,17 @@ class Unstable:
         secrets: Secrets,
     ) -> dict[str, Any]:
         """Return the object with a marker in place of each unstable field, key or word."""
-        marks: dict[Path, Any] = {}
+        markers: dict[FieldPath, Any] = {}
         for path in self.fields.get(identity, ()):
-            if path == _NAME:
-                marks[path] = identity.name
+            if path == _NAME_PATH:
+                markers[path] = identity.name
             else:
                 others = [get_at(render, path) for render in other_renders]
-                marks[path] = _mark_random_text(value, path, others, secrets)
-        if not marks:
+                markers[path] = _mark_random_value(value, path, others, secrets)
+        if not markers:
             return value
         random_keys = self.keys.get(identity, frozenset())
-        return _merge_random_keys(replace_at(value, marks), random_keys)
+        return _merge_random_keys(replace_at(value, markers), random_keys)
 
     def make_tags(self, identity: Identity) -> list[str]:
         """Return a tag for each unstable field of the object, or one for the whole object."""
@@ -231,7 +233,7 @@ class Unstable:
         restarting = sorted(
             identity.title
             for identity, paths in self.fields.items()
-            if identity[:2] in _WITH_POD_TEMPLATE
+            if identity.group_kind in _WITH_POD_TEMPLATE
             and any(path[:2] == ("spec", "template") for path in paths)
         )
         fields = "1 field differs" if count == 1 else f"{count} fields differ"
@@ -239,14 +241,14 @@ class Unstable:
         return [f"{fields} on each render{effect}"]
 
 
-def find_unstable(sides: Iterable[Sequence[Objects]]) -> Unstable:
+def find_unstable_values(sides: Iterable[Sequence[Objects]]) -> UnstableValues:
     """Compare the renders of each side that was rendered twice."""
-    fields: dict[Identity, frozenset[Path]] = defaultdict(frozenset)
-    keys: dict[Identity, frozenset[Path]] = defaultdict(frozenset)
+    fields: dict[Identity, frozenset[FieldPath]] = defaultdict(frozenset)
+    keys: dict[Identity, frozenset[FieldPath]] = defaultdict(frozenset)
     objects: set[Identity] = set()
     for first, *second_renders in sides:
         for identity in filter(has_random_name, first):
-            fields[identity] |= {_NAME}
+            fields[identity] |= {_NAME_PATH}
         for second in second_renders:
             objects |= first.keys() ^ second.keys()
             for identity in first.keys() & second.keys():
@@ -258,23 +260,23 @@ def find_unstable(sides: Iterable[Sequence[Objects]]) -> Unstable:
                         for path in paths
                         if any(get_at(render, path) is MISSING for render in renders)
                     }
-    return Unstable(dict(fields), frozenset(objects), dict(keys))
+    return UnstableValues(dict(fields), frozenset(objects), dict(keys))
 
 
-def _merge_random_keys(value: dict[str, Any], paths: Iterable[Path]) -> dict[str, Any]:
+def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dict[str, Any]:
     """Replace all random keys of a map with a single placeholder key."""
-    keys: dict[Path, set[Any]] = defaultdict(set)
+    keys: dict[FieldPath, set[Any]] = defaultdict(set)
     for path in paths:
         if get_at(value, path) is not MISSING:
             keys[path[:-1]].add(path[-1])
     for parent, random_keys in keys.items():
         stable = {k: item for k, item in get_at(value, parent).items() if k not in random_keys}
-        value = replace_at(value, {parent: stable | {RANDOM: _UNSTABLE_VALUE}})
+        value = replace_at(value, {parent: stable | {RANDOM: _RANDOM_VALUE}})
     return value
 
 
-def _mark_random_text(
-    value: dict[str, Any], path: Path, others: Sequence[Any], secrets: Secrets
+def _mark_random_value(
+    value: dict[str, Any], path: FieldPath, others: Sequence[Any], secrets: Secrets
 ) -> str:
     """Return the value at `path` with a placeholder for the parts that vary between renders.
 
@@ -282,7 +284,7 @@ def _mark_random_text(
     """
     text = get_at(value, path)
     if not isinstance(text, str):
-        return _UNSTABLE_VALUE
+        return _RANDOM_VALUE
     if is_secret_manifest(value):
         return _mark_random_words_in_base64(text, others)
     return _mark_random_words(text, others, secrets)
@@ -293,9 +295,9 @@ def _mark_random_words_in_base64(text: str, others: Sequence[Any]) -> str:
     try:
         decoded, *others = (b64decode(item).decode() for item in (text, *others))
     except (TypeError, ValueError):
-        return _UNSTABLE_VALUE
+        return _RANDOM_VALUE
     marked = _mark_random_words(decoded, others)
-    is_random = marked == _UNSTABLE_VALUE
+    is_random = marked == _RANDOM_VALUE
     return marked if is_random else b64encode(marked.encode()).decode()
 
 
@@ -305,22 +307,25 @@ def _mark_random_words(text: str, others: Sequence[Any], secrets: Secrets | None
     Numbers and days in the same line are marked too: they may be part of a timestamp.
     """
     for start, end in reversed(secrets.find_spans(text) if secrets else []):
-        text = text[:start] + _MARK + text[end:]
-    texts = [other for other in others if isinstance(other, str)]
-    if not texts:
-        return _UNSTABLE_VALUE
+        text = text[:start] + _SENTINEL + text[end:]
+    other_strings = [other for other in others if isinstance(other, str)]
+    if not other_strings:
+        return _RANDOM_VALUE
     # Some lines of two random certificates may be equal.
     text = _PEM_BLOCK.sub(
-        lambda block: block[0] if all(block[0] in other for other in texts) else _MARK, text
+        lambda block: block[0] if all(block[0] in other for other in other_strings) else _SENTINEL,
+        text,
     )
-    stable = set.intersection(*(set(_WORD.findall(other)) for other in texts))
+    stable_words = set.intersection(*(set(_WORD.findall(other)) for other in other_strings))
     lines = text.split("\n")
     for index, line in enumerate(lines):
-        if not stable.issuperset(_WORD.findall(line)):
+        if not stable_words.issuperset(_WORD.findall(line)):
             lines[index] = _WORD.sub(
                 lambda word: (
-                    word[0] if word[0] in stable and not _MAYBE_RANDOM.fullmatch(word[0]) else _MARK
+                    word[0]
+                    if word[0] in stable_words and not _MAYBE_RANDOM.fullmatch(word[0])
+                    else _SENTINEL
                 ),
                 line,
             )
-    return _MARKS.sub(_UNSTABLE_VALUE, "\n".join(lines)).strip()
+    return _ADJACENT_SENTINELS.sub(_RANDOM_VALUE, "\n".join(lines)).strip()

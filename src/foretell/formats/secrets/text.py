@@ -40,12 +40,12 @@ def _find_yaml_members(text: str, names: Names) -> list[Span] | None:
     If it seems to be the template of a Kubernetes Secret, all of it is secret.
     """
     try:
-        documents = list(parse_yaml(text, _LIMITS, placed=True))
+        documents = list(parse_yaml(text, _LIMITS, with_positions=True))
     except ParseError:
         documents = []
     values = [document.value for document in documents]
     if any(isinstance(value, dict | list) for value in values) and not any(
-        document.repeated_keys for document in documents
+        document.duplicate_keys for document in documents
     ):
         return [
             span

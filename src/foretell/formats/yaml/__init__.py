@@ -4,7 +4,13 @@ kubectl, Helm and the API server use `sigs.k8s.io/yaml`, a fork of go-yaml v2, a
 values to JSON. `tests/real/test_yaml_oracle.py` compares this package with helm.
 """
 
-from foretell.formats.yaml.parser import Limits, ParsedDocument, ParseError, PlacedText, parse_yaml
+from foretell.formats.yaml.parser import (
+    Limits,
+    ParsedDocument,
+    ParseError,
+    PositionedScalar,
+    parse_yaml,
+)
 from foretell.formats.yaml.reading import Document, load_documents
 from foretell.formats.yaml.writing import Writer, dump
 
@@ -13,7 +19,7 @@ __all__ = [
     "Limits",
     "ParseError",
     "ParsedDocument",
-    "PlacedText",
+    "PositionedScalar",
     "Writer",
     "dump",
     "load_documents",

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import yaml
 from yaml.cyaml import CParser  # type: ignore[attr-defined]
 
-from foretell.formats.yaml.scalar import Scalar, resolve_scalar, to_json_number, write_key
+from foretell.formats.yaml.scalar import Scalar, format_json_key, resolve_scalar, to_json_number
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,14 +32,14 @@ class Limits:
     alias_nodes: int = 200_000
 
 
-class RepeatedKey(NamedTuple):
+class DuplicateKey(NamedTuple):
     """A key that a mapping has more than once, by its path such as `data.mode`, and its line."""
 
     path: str
     line: int
 
 
-MAX_REPEATED_KEYS = 100
+MAX_DUPLICATE_KEYS = 100
 """The number of repeated keys that are reported for one document."""
 
 
@@ -48,20 +48,20 @@ class ParsedDocument(NamedTuple):
 
     value: Any
     line: int
-    repeated_keys: tuple[RepeatedKey, ...] = ()
+    duplicate_keys: tuple[DuplicateKey, ...] = ()
 
 
 class ParseError(Exception):
-    """An error at `line`, counted from 0, after `preceding` valid documents of the same text."""
+    """An error at `line`, counted from 0, after `documents_before` valid documents of the same text."""
 
-    def __init__(self, line: int, message: str, *, preceding: int = 0) -> None:
+    def __init__(self, line: int, message: str, *, documents_before: int = 0) -> None:
         super().__init__(message)
         self.line = line
         self.message = message
-        self.preceding = preceding
+        self.documents_before = documents_before
 
 
-class PlacedText(str):
+class PositionedScalar(str):
     """A scalar with its start and end offsets in the parsed text, including any quotes."""
 
     __slots__ = ("end", "start")
@@ -69,19 +69,21 @@ class PlacedText(str):
     end: int
 
 
-def parse_yaml(text: str, limits: Limits, *, placed: bool = False) -> Iterator[ParsedDocument]:
+def parse_yaml(
+    text: str, limits: Limits, *, with_positions: bool = False
+) -> Iterator[ParsedDocument]:
     """Parse each document. The value of an empty one is None. Raises ParseError.
 
-    With `placed`, each scalar is a `PlacedText`.
+    With `with_positions`, each scalar is a `PositionedScalar`.
     """
     parser: Any = CParser(text)
     try:
         while (event := parser.get_event()) is not None:
             kind = type(event)
             if kind is yaml.DocumentStartEvent:
-                builder = (_PlacingBuilder if placed else _DocumentBuilder)(limits)
+                builder = (_PositionTrackingBuilder if with_positions else _DocumentBuilder)(limits)
                 value = builder.build(parser)
-                yield ParsedDocument(value, event.start_mark.line, tuple(builder.repeated_keys))
+                yield ParsedDocument(value, event.start_mark.line, tuple(builder.duplicate_keys))
     except yaml.MarkedYAMLError as error:
         problem = " ".join(part for part in (error.context, error.problem) if part)
         is_unfinished = error.problem == "found unexpected end of stream"
@@ -144,7 +146,7 @@ class _DocumentBuilder:
         self._plain_scalars: dict[str, Scalar] = {}
         self._alias_nodes = 0
         self._root: Any = None
-        self.repeated_keys: list[RepeatedKey] = []
+        self.duplicate_keys: list[DuplicateKey] = []
 
     def build(self, parser: Any) -> Any:
         next_event = parser.get_event
@@ -169,7 +171,7 @@ class _DocumentBuilder:
         line = event.start_mark.line
         if len(self._stack) >= self._limits.depth:
             raise ParseError(line, f"nested deeper than {self._limits.depth} levels")
-        _refuse_python_tag(event.tag, line)
+        _reject_python_tag(event.tag, line)
         if self._expects_key():
             raise ParseError(line, _KEY_IS_COLLECTION)
         key = _NO_KEY if type(value) is dict else None
@@ -238,21 +240,21 @@ class _DocumentBuilder:
             return
         if isinstance(key, dict | list):
             raise ParseError(line, _KEY_IS_COLLECTION)
-        text = key if type(key) is str else write_key(key)
+        text = key if type(key) is str else format_json_key(key)
         if text is None:
             raise ParseError(line, "a key must be text, not null or a number beyond 64 bits")
         mapping.key = text
-        if text in mapping.keys and len(self.repeated_keys) < MAX_REPEATED_KEYS:
-            self.repeated_keys.append(RepeatedKey(self._get_path(), line))
+        if text in mapping.keys and len(self.duplicate_keys) < MAX_DUPLICATE_KEYS:
+            self.duplicate_keys.append(DuplicateKey(self._get_path(), line))
         mapping.keys.add(text)
 
     def _get_path(self) -> str:
         """Return the path of the current key, such as `data.mode`."""
-        steps = (
+        segments = (
             str(len(collection.value)) if type(collection.value) is list else collection.key
             for collection in self._stack
         )
-        return ".".join("<<" if step is _MERGE_KEY else step for step in steps)
+        return ".".join("<<" if segment is _MERGE_KEY else segment for segment in segments)
 
     def _add_value(self, value: Any, size: int, line: int) -> None:
         """Add a value to the open collection. `size` is its cost if an alias repeats it."""
@@ -265,20 +267,20 @@ class _DocumentBuilder:
             collection.value.append(value)
             return
         if collection.key is _MERGE_KEY:
-            _merge(collection.value, value, line)
+            _apply_merge_key(collection.value, value, line)
         else:
             collection.value[collection.key] = value
         collection.key = _NO_KEY
 
 
-class _PlacingBuilder(_DocumentBuilder):
+class _PositionTrackingBuilder(_DocumentBuilder):
     def _read_scalar(self, event: Any) -> Scalar:
-        text = PlacedText(event.value)
+        text = PositionedScalar(event.value)
         text.start, text.end = event.start_mark.index, event.end_mark.index
         return text
 
 
-def _merge(target: dict[str, Any], value: Any, line: int) -> None:
+def _apply_merge_key(target: dict[str, Any], value: Any, line: int) -> None:
     """Merge the value of `<<`.
 
     As in go-yaml v2, it replaces the keys before it, and in a list of mappings the first one wins.
@@ -292,7 +294,7 @@ def _merge(target: dict[str, Any], value: Any, line: int) -> None:
 
 # Tags such as `!!int`
 
-_CORE = "tag:yaml.org,2002:"
+_CORE_TAG_PREFIX = "tag:yaml.org,2002:"
 _TYPES_BY_TAG: dict[str, tuple[type, ...]] = {
     "int": (int,),
     "float": (int, float),
@@ -303,11 +305,11 @@ _TYPES_BY_TAG: dict[str, tuple[type, ...]] = {
 
 def _convert_tagged(tag: str, text: str, line: int) -> Scalar:
     """Convert a scalar to the type of its tag. With a custom tag, it stays a string."""
-    _refuse_python_tag(tag, line)
-    name = tag.removeprefix(_CORE)
+    _reject_python_tag(tag, line)
+    name = tag.removeprefix(_CORE_TAG_PREFIX)
     if name == "binary":
         return _decode_binary(text, line)
-    if name not in _TYPES_BY_TAG or not tag.startswith(_CORE):
+    if name not in _TYPES_BY_TAG or not tag.startswith(_CORE_TAG_PREFIX):
         return text
     value = resolve_scalar(text)
     if type(value) not in _TYPES_BY_TAG[name]:
@@ -315,8 +317,8 @@ def _convert_tagged(tag: str, text: str, line: int) -> Scalar:
     return value
 
 
-def _refuse_python_tag(tag: str | None, line: int) -> None:
-    if tag and tag.startswith(_CORE + "python/"):
+def _reject_python_tag(tag: str | None, line: int) -> None:
+    if tag and tag.startswith(_CORE_TAG_PREFIX + "python/"):
         raise ParseError(line, "the tag would run Python code; Kubernetes has no such tag")
 
 

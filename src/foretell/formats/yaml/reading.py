@@ -18,14 +18,14 @@ from typing import Any
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.yaml.parser import (
-    MAX_REPEATED_KEYS,
+    MAX_DUPLICATE_KEYS,
+    DuplicateKey,
     Limits,
     ParsedDocument,
     ParseError,
-    RepeatedKey,
     parse_yaml,
 )
-from foretell.formats.yaml.scalar import limit_integer, to_json_number
+from foretell.formats.yaml.scalar import overflow_to_float, to_json_number
 
 _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
@@ -57,7 +57,7 @@ class Document:
     number: int
     line: int
     text: str = ""
-    repeated_keys: tuple[RepeatedKey, ...] = ()
+    duplicate_keys: tuple[DuplicateKey, ...] = ()
 
 
 def load_documents(
@@ -79,21 +79,21 @@ def load_documents(
     cache = {} if cache is None else cache
     documents: list[Document] = []
     number = 0
-    for part in _split_stream(_decode_text(text, source, limits)):
-        parsed = cache.get(part.text)
+    for chunk in _split_stream(_decode_text(text, source, limits)):
+        parsed = cache.get(chunk.text)
         if parsed is None:
-            parsed = cache[part.text] = _parse_part(part, source, limits, number)
-        document_text = part.text if len(parsed) == 1 else ""
-        for value, line, repeated in parsed:
+            parsed = cache[chunk.text] = _parse_chunk(chunk, source, limits, number)
+        document_text = chunk.text if len(parsed) == 1 else ""
+        for value, line, duplicates in parsed:
             number += 1
-            keys = tuple(RepeatedKey(key.path, part.line + key.line) for key in repeated)
+            keys = tuple(DuplicateKey(key.path, chunk.line + key.line) for key in duplicates)
             if keys and unique_keys:
                 raise InvalidRequest(
                     f"document {number} of {source}, line {keys[0].line}: the key {keys[0].path!r}"
                     " is repeated; remove one of the two"
                 )
             if value is not None:
-                documents.append(Document(value, number, part.line + line, document_text, keys))
+                documents.append(Document(value, number, chunk.line + line, document_text, keys))
         if len(documents) > limits.documents:
             raise InvalidRequest(f"{source} has more than {limits.documents:,} documents")
     return documents
@@ -121,12 +121,12 @@ def _decode_text(text: str | bytes, source: str, limits: Limits) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class _Part:
+class _Chunk:
     text: str
     line: int
 
 
-def _split_stream(text: str) -> Iterator[_Part]:
+def _split_stream(text: str) -> Iterator[_Chunk]:
     """Split the stream at each line that begins with `---`, even inside quotes.
 
     A stream with a directive (`%YAML`) stays whole, because the directive belongs to the `---`
@@ -137,35 +137,35 @@ def _split_stream(text: str) -> Iterator[_Part]:
     )
     head = text[: starts[0]] if starts else text
     if not _EMPTY_LINES.match(head):
-        yield _Part(head, 1)
+        yield _Chunk(head, 1)
     line = 1 + head.count("\n")
     for start, end in pairwise([*starts, len(text)]):
-        part = text[start:end]
-        yield _Part(part, line)
-        line += part.count("\n")
+        chunk = text[start:end]
+        yield _Chunk(chunk, line)
+        line += chunk.count("\n")
 
 
-def _parse_part(
-    part: _Part, source: str, limits: Limits, documents_before: int
+def _parse_chunk(
+    chunk: _Chunk, source: str, limits: Limits, documents_before: int
 ) -> list[ParsedDocument]:
     """Parse the text between two `---` lines as JSON or YAML. Raises InvalidRequest."""
     documents: list[ParsedDocument] = []
     try:
-        start = _JSON_START.match(part.text)
-        parsed = _parse_json(part.text, start.end(), limits) if start else None
-        for document in parse_yaml(part.text, limits) if parsed is None else parsed:
+        start = _JSON_START.match(chunk.text)
+        parsed = _parse_json(chunk.text, start.end(), limits) if start else None
+        for document in parse_yaml(chunk.text, limits) if parsed is None else parsed:
             documents.append(document)
     except ParseError as error:
-        number = documents_before + len(documents) + error.preceding + 1
+        number = documents_before + len(documents) + error.documents_before + 1
         raise InvalidRequest(
-            f"document {number} of {source}, line {part.line + error.line}: {error.message}"
+            f"document {number} of {source}, line {chunk.line + error.line}: {error.message}"
         ) from None
     return documents
 
 
 # JSON
 
-_BLANK = re.compile(r"[ \t\n\r]*")
+_WHITESPACE = re.compile(r"[ \t\n\r]*")
 _SURROGATES = re.compile("[\ud800-\udfff]")
 
 
@@ -174,17 +174,17 @@ def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] |
 
     The line of a repeated key is that of its document, since Python's decoder reports no positions.
     """
-    repeating: list[_RepeatingObject] = []
+    with_duplicates: list[_ObjectWithDuplicates] = []
     decoder = json.JSONDecoder(
-        object_pairs_hook=partial(_make_object, repeating),
+        object_pairs_hook=partial(_build_json_object, with_duplicates),
         parse_int=_parse_integer,
         parse_float=lambda number: to_json_number(float(number)),
-        parse_constant=_refuse_constant,
+        parse_constant=_reject_constant,
     )
     documents: list[ParsedDocument] = []
-    line, counted = 0, 0
+    line, previous_start = 0, 0
     while start < len(text):
-        line, counted = line + text.count("\n", counted, start), start
+        line, previous_start = line + text.count("\n", previous_start, start), start
         try:
             value, end = decoder.raw_decode(text, start)
         except RecursionError:
@@ -193,62 +193,64 @@ def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] |
             if not documents:
                 return None
             raise ParseError(
-                error.lineno - 1, f"invalid JSON: {error.msg}", preceding=len(documents)
+                error.lineno - 1, f"invalid JSON: {error.msg}", documents_before=len(documents)
             ) from None
-        checked = _check_json(value, limits.depth, line, limits)
-        paths = islice(_find_repeated_keys(value), MAX_REPEATED_KEYS) if repeating else ()
-        repeated = tuple(RepeatedKey(path, line) for path in paths)
-        documents.append(ParsedDocument(checked, line, repeated))
-        blank = _BLANK.match(text, end)
+        checked = _sanitize_json(value, limits.depth, line, limits)
+        paths = islice(_find_duplicate_keys(value), MAX_DUPLICATE_KEYS) if with_duplicates else ()
+        duplicates = tuple(DuplicateKey(path, line) for path in paths)
+        documents.append(ParsedDocument(checked, line, duplicates))
+        blank = _WHITESPACE.match(text, end)
         start = blank.end() if blank else end
     return documents
 
 
-class _RepeatingObject(dict[str, Any]):
+class _ObjectWithDuplicates(dict[str, Any]):
     """A JSON object with repeated keys."""
 
-    repeated: Sequence[str] = ()
+    duplicates: Sequence[str] = ()
 
 
-def _make_object(repeating: list[_RepeatingObject], pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Build a JSON object from its pairs. If a key repeats, also append it to `repeating`."""
+def _build_json_object(
+    with_duplicates: list[_ObjectWithDuplicates], pairs: list[tuple[str, Any]]
+) -> dict[str, Any]:
+    """Build a JSON object. If it has duplicate keys, also append it to `with_duplicates`."""
     value = dict(pairs)
     if len(value) == len(pairs):
         return value
-    value = _RepeatingObject(value)
-    value.repeated = [key for key, times in Counter(key for key, _ in pairs).items() if times > 1]
-    repeating.append(value)
+    value = _ObjectWithDuplicates(value)
+    value.duplicates = [key for key, times in Counter(key for key, _ in pairs).items() if times > 1]
+    with_duplicates.append(value)
     return value
 
 
-def _find_repeated_keys(value: Any, path: str = "") -> Iterator[str]:
+def _find_duplicate_keys(value: Any, path: str = "") -> Iterator[str]:
     """Yield the paths of the repeated keys in `value`."""
-    if isinstance(value, _RepeatingObject):
-        yield from (path + key for key in value.repeated)
+    if isinstance(value, _ObjectWithDuplicates):
+        yield from (path + key for key in value.duplicates)
     if isinstance(value, dict | list):
-        for step, item in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from _find_repeated_keys(item, f"{path}{step}.")
+        for segment, item in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from _find_duplicate_keys(item, f"{path}{segment}.")
 
 
 def _parse_integer(text: str) -> int | float:
-    return to_json_number(float(text)) if len(text) > 20 else limit_integer(int(text))
+    return to_json_number(float(text)) if len(text) > 20 else overflow_to_float(int(text))
 
 
-def _refuse_constant(name: str) -> None:
+def _reject_constant(name: str) -> None:
     raise json.JSONDecodeError(f"{name} is not a JSON number", "", 0)
 
 
-def _check_json(value: Any, depth: int, line: int, limits: Limits) -> Any:
+def _sanitize_json(value: Any, depth_left: int, line: int, limits: Limits) -> Any:
     """Check depth and numbers, and replace lone surrogates as Go does."""
-    if depth < 0:
+    if depth_left < 0:
         raise ParseError(line, f"nested deeper than {limits.depth} levels")
     if isinstance(value, dict):
         return {
-            _SURROGATES.sub("\ufffd", key): _check_json(item, depth - 1, line, limits)
+            _SURROGATES.sub("\ufffd", key): _sanitize_json(item, depth_left - 1, line, limits)
             for key, item in value.items()
         }
     if isinstance(value, list):
-        return [_check_json(item, depth - 1, line, limits) for item in value]
+        return [_sanitize_json(item, depth_left - 1, line, limits) for item in value]
     if isinstance(value, str):
         return _SURROGATES.sub("\ufffd", value)
     if isinstance(value, float) and value in (float("inf"), float("-inf")):

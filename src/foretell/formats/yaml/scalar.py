@@ -11,7 +11,7 @@ import struct
 
 Scalar = str | int | float | bool | None
 
-_WORDS: dict[str, Scalar] = {
+_KEYWORDS: dict[str, Scalar] = {
     **dict.fromkeys(
         ["y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"], True
     ),
@@ -36,8 +36,8 @@ _UINT64 = range(2**64)
 
 def resolve_scalar(text: str) -> Scalar:
     """Return the value of an unquoted scalar without a tag. A whole float stays a float."""
-    if text in _WORDS:
-        return _WORDS[text]
+    if text in _KEYWORDS:
+        return _KEYWORDS[text]
     first = text[0]
     if first == ".":
         return _parse_float(text, text) if _FLOAT_WITHOUT_ZERO.fullmatch(text) else text
@@ -60,8 +60,9 @@ def _parse_integer(digits: str) -> int | None:
     if base == 10 and len(text) > 20:
         return None  # beyond 64 bits, and Python refuses more than 4,300 digits
     value = int(text or "0", base)
-    if (-value if sign == "-" else value) in _INT64:
-        return -value if sign == "-" else value
+    signed = -value if sign == "-" else value
+    if signed in _INT64:
+        return signed
     return value if not sign and value in _UINT64 else None
 
 
@@ -78,7 +79,7 @@ def to_json_number(value: float) -> int | float:
     return value
 
 
-def limit_integer(value: int) -> int | float:
+def overflow_to_float(value: int) -> int | float:
     """Return an integer beyond 64 bits as a float, as in Go."""
     if value in _INT64 or value in _UINT64:
         return value
@@ -88,7 +89,7 @@ def limit_integer(value: int) -> int | float:
         return math.inf
 
 
-def write_key(key: Scalar) -> str | None:
+def format_json_key(key: Scalar) -> str | None:
     """Return the text of a mapping's key in JSON, or None if Kubernetes refuses the key."""
     if isinstance(key, str):
         return key
@@ -101,23 +102,25 @@ def write_key(key: Scalar) -> str | None:
 
 def _format_float_key(value: float) -> str:
     """Format like Go's `strconv.FormatFloat(value, 'g', -1, 32)`, with YAML's infinities."""
-    single = _round_to_32_bits(value)
-    if not math.isfinite(single):
-        return ".nan" if math.isnan(single) else "-.inf" if single < 0 else ".inf"
-    texts = (f"{single:.{precision}e}" for precision in range(9))
-    text = next(text for text in texts if _round_to_32_bits(float(text)) == single)
+    float32 = _round_to_float32(value)
+    if math.isnan(float32):
+        return ".nan"
+    if math.isinf(float32):
+        return "-.inf" if float32 < 0 else ".inf"
+    candidates = (f"{single:.{precision}e}" for precision in range(9))
+    text = next(text for text in candidates if _round_to_float32(float(text)) == float32)
     mantissa, exponent = text.split("e")
     if -4 <= int(exponent) < 6:
         return _expand_exponent(mantissa, int(exponent))
     return text
 
 
-def _round_to_32_bits(value: float) -> float:
+def _round_to_float32(value: float) -> float:
     try:
-        (single,) = struct.unpack("<f", struct.pack("<f", value))
+        (float32,) = struct.unpack("<f", struct.pack("<f", value))
     except OverflowError:
         return math.copysign(math.inf, value)
-    return float(single)
+    return float(float32)
 
 
 def _expand_exponent(mantissa: str, exponent: int) -> str:

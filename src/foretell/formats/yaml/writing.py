@@ -23,24 +23,24 @@ _ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\t": "\\t", "\r": "\\r", "\0
 _NEEDS_ESCAPE = re.compile(r'["\\]|[^ -~]')
 _LINE = re.compile(r"[^\n]*\n|[^\n]+")
 _LEADING_SPACE = re.compile(r"\A ")
-_MAX_SIMPLE_KEY = 128
-_MAX_PLAIN = 4096
+_MAX_SIMPLE_KEY_LENGTH = 128
+_MAX_PLAIN_LENGTH = 4096
 """Longer text is always quoted: the pattern for plain text takes memory for each character."""
 
 
 def dump(value: Any) -> str:
-    """Return the canonical text of one document. It ends with a newline."""
-    return Writer().text(value)
+    """Return the canonical YAML of one document. It ends with a newline."""
+    return Writer().dump(value)
 
 
 class Writer:
     """Writes many documents. It caches the quoted form of each string."""
 
     def __init__(self) -> None:
-        self._quoted: dict[str, str] = {}
+        self._quote_cache: dict[str, str] = {}
 
-    def text(self, value: Any) -> str:
-        """Return the canonical text of `value`. It ends with a newline."""
+    def dump(self, value: Any) -> str:
+        """Return the canonical YAML of `value`. It ends with a newline."""
         lines: list[str] = []
         if type(value) is dict and value:
             self._write_mapping(value, lines, "", "")
@@ -84,7 +84,7 @@ class Writer:
                 lines.append(line + self._format_scalar(item, indent))
 
     def _format_key(self, key: str, indent: str) -> str:
-        if len(key) > _MAX_SIMPLE_KEY:
+        if len(key) > _MAX_SIMPLE_KEY_LENGTH:
             return f"? {self._quote(key)}\n{indent}:"
         return self._quote(key) + ":"
 
@@ -104,9 +104,9 @@ class Writer:
         return repr(value)
 
     def _quote(self, text: str) -> str:
-        quoted = self._quoted.get(text)
+        quoted = self._quote_cache.get(text)
         if quoted is None:
-            quoted = self._quoted[text] = _quote(text)
+            quoted = self._quote_cache[text] = _quote(text)
         return quoted
 
 
@@ -114,7 +114,7 @@ def _quote(text: str) -> str:
     """Return the text on one line, with quotes if it needs them."""
     if not text.isprintable():
         return _quote_with_escapes(text)
-    if len(text) > _MAX_PLAIN or not _PLAIN.fullmatch(text):
+    if len(text) > _MAX_PLAIN_LENGTH or not _PLAIN.fullmatch(text):
         has_quote = "'" in text
         return f"'{text}'" if text and not has_quote else _quote_with_escapes(text)
     if type(resolve_scalar(text)) is not str or _SPECIAL_IN_YAML_1_1.fullmatch(text):
@@ -139,9 +139,9 @@ def _escape(match: re.Match[str]) -> str:
 
 
 def _format_quoted_lines(text: str, indent: str) -> str:
-    """Format a text as a double-quoted YAML string that spans several lines.
+    """Format `text` as a double-quoted YAML string that spans several lines.
 
-    This keeps diffs small for texts that can't be written as a block scalar (`|`).
+    This keeps diffs small for strings that can't be written as a block scalar (`|`).
     A backslash at the end of a line joins it with the next one.
     """
     lines = [_quote_with_escapes(line)[1:-1] for line in _LINE.findall(text)]

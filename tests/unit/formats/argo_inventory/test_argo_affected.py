@@ -8,7 +8,7 @@ import pytest
 from foretell.formats.argo_inventory import (
     Application,
     Change,
-    Tree,
+    FileTree,
     find_affected_applications,
     read_application,
 )
@@ -42,9 +42,9 @@ FILES: Mapping[str, str] = {
 }
 
 
-def tree(links: Mapping[str, str] | None = None, **more: str) -> Tree:
+def tree(links: Mapping[str, str] | None = None, **more: str) -> FileTree:
     files = {**FILES, **more}
-    return Tree([*files, *(links or {})], files.get, links)
+    return FileTree([*files, *(links or {})], files.get, links)
 
 
 def here(path: str, **more: Any) -> dict[str, Any]:
@@ -220,14 +220,14 @@ def test_a_changed_submodule_affects_everything_in_it() -> None:
 
 def test_a_cycle_of_overlays_ends() -> None:
     files = {"a/kustomization.yaml": "resources: [../b]\n", "b/kustomization.yaml": "[../a]\n"}
-    change = Change(("b/x",), Tree(files, files.get), "main")
+    change = Change(("b/x",), FileTree(files, files.get), "main")
     assert find_affected_applications([app(here("a"))], change)
 
 
 def test_a_file_with_invalid_yaml_is_ignored() -> None:
     files = {"a/kustomization.yaml": "resources: [", "b/Chart.yaml": "- x"}
     application, other = app(here("a")), app(here("b"))
-    change = Change(("a/kustomization.yaml",), Tree(files, files.get), "main")
+    change = Change(("a/kustomization.yaml",), FileTree(files, files.get), "main")
     assert [
         chosen.application for chosen in find_affected_applications([application, other], change)
     ] == [application]

@@ -8,7 +8,7 @@ from foretell.formats.argo_inventory.application import (
     has_multiple_sources,
     list_dry_sources,
     list_sources,
-    move_to_commit,
+    pin_git_generators,
     replace_sources,
 )
 
@@ -81,6 +81,6 @@ def test_git_generators_that_follow_the_branch_read_the_commit(
     generator: dict[str, Any], moved: bool
 ) -> None:
     application_set = {"kind": "ApplicationSet", "spec": {"generators": [generator]}}
-    source = move_to_commit(application_set, "shop/platform", "abc", "main")
+    source = pin_git_generators(application_set, "shop/platform", "abc", "main")
     assert ("'revision': 'abc'" in str(source)) is moved
     assert (source != application_set) is moved

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.formats.argo_inventory import Application, read_application, write_inventory
+from foretell.formats.argo_inventory import Application, build_inventory, read_application
 from foretell.formats.argo_inventory.inventory import make_slugs
 from foretell.formats.argo_inventory.repository import is_same_repository
 from foretell.formats.yaml import dump, load_documents
@@ -62,7 +62,7 @@ def test_each_path_is_a_deployment_and_each_application_a_target() -> None:
         app("web-us", WEB, project="us"),
         app("config", {**WEB, "path": "plain"}, project="eu"),
     ]
-    document = write_inventory(
+    document = build_inventory(
         applications, server="https://argo.example.com", repository="shop/platform"
     )
     loaded = parse_inventory({"inventory.yaml": dump(document)}).inventory
@@ -94,7 +94,7 @@ def test_a_deployment_lists_the_paths_that_it_reads_if_they_are_known() -> None:
         app("made", {**WEB, "path": "made", "plugin": {"name": "any"}}),
         app("root", {**WEB, "path": "."}),
     ]
-    document = write_inventory(
+    document = build_inventory(
         applications, server="https://argo.example.com", repository="shop/platform"
     )
     reads = {
@@ -110,7 +110,7 @@ def test_a_deployment_lists_the_paths_that_it_reads_if_they_are_known() -> None:
 def test_text_in_an_application_is_not_read_as_a_reference_or_template() -> None:
     values = {"global": {"env": "FORETELL_SECRET_KEY"}, "text": "{{ .Values.x }}"}
     application = app("web", {**WEB, "helm": {"valuesObject": values}})
-    document = write_inventory(
+    document = build_inventory(
         [application], server="https://argo.example.com", repository="shop/platform"
     )
     (resource,) = parse_inventory({"inventory.yaml": dump(document)}).inventory.resources
@@ -121,7 +121,7 @@ def test_text_in_an_application_is_not_read_as_a_reference_or_template() -> None
 
 
 def test_the_token_is_a_reference() -> None:
-    document = write_inventory(
+    document = build_inventory(
         [app("web", WEB)], server="https://argo.example.com", repository="x/y"
     )
     assert document["jobAgents"][0]["config"]["apiKey"] == {"env": "ARGOCD_AUTH_TOKEN"}
@@ -140,7 +140,7 @@ def test_fields_added_by_the_server_are_removed() -> None:
         finalizers=["resources-finalizer.argocd.argoproj.io"],
         ownerReferences=[{"kind": "ApplicationSet", "name": "fleet"}],
     )
-    document = write_inventory(
+    document = build_inventory(
         [application], server="https://argo.example.com", repository="shop/platform"
     )
     (resource,) = document["resources"]
