@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench import Line
-from foretell.agents.charts.program import find_helm
+from foretell.agents.charts.client import find_helm
 from foretell.agents.helm.agent import HelmAgent
 from foretell.cli.demo.helm_wheel import find_configured_helm, find_or_download_helm
 from foretell.cli.demo.repository import DemoRepository, make_repository

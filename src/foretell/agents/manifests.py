@@ -50,51 +50,49 @@ class Manifests:
 
     `second_render` has the same input as `text`. Fields that differ between the two are random, and
     don't count as changes. `namespace` is the default namespace. `name` identifies the render in
-    errors. `key` is a cache key; by default, the text is hashed. `values` are the renderer's input,
-    and `related` has other objects of the same target. Secrets in both are masked in `text` too.
+    errors. Without a `cache_key`, the content is hashed. `values` are the renderer's input, and
+    `related` has other objects of the same target. Secrets in both are masked in `text` too.
     """
 
     text: str = field(repr=False)
     second_render: str | None = field(default=None, repr=False)
     namespace: str = ""
     name: str = ""
-    key: str = ""
+    cache_key: str = ""
     values: Any = field(default=None, repr=False)
     related: str = field(default="", repr=False)
 
     def digest(self) -> str:
         """Return a cache key for the render, valid in this process."""
-        content = (
-            [self.key] if self.key else [self.text, self.second_render, self.values, self.related]
-        )
-        return digest("manifests", *content)
+        if self.cache_key:
+            return digest("manifests", self.cache_key)
+        return digest("manifests", self.text, self.second_render, self.values, self.related)
 
 
-Adjust = Callable[[Comparison, str, str], Comparison]
-"""Corrects a comparison for the deployment tool's behavior. Takes the current and proposed text."""
+PostProcessor = Callable[[Comparison, str, str], Comparison]
+"""Corrects a comparison for the deployment tool's behavior, given both sides' YAML."""
 
 
-def _keep_comparison(comparison: Comparison, current: str, proposed: str) -> Comparison:
+def _no_post_processing(comparison: Comparison, current: str, proposed: str) -> Comparison:
     return comparison
 
 
 @dataclass(frozen=True, slots=True)
-class CompareTerms:
+class DiffConfig:
     """How to compare two renders.
 
-    `placeholders` stand for secrets, and are masked. `renderer` is the subject of messages, as in
-    "the chart renders no objects". `adjust` must be a function at the top of its module, or a
-    static method, because it runs in a child process. Set `is_shared` to False if no two targets
-    have the same objects: then a cache would only fill up. `related` are YAML or JSON texts of the
-    same target: their secrets are masked too.
+    `placeholders` stand for secrets, and are masked. `subject` names the source in messages, as in
+    "the chart renders no objects". `post_process` must be picklable, because it runs in a child
+    process. Turn off `use_cache` if no two targets have the same objects. `related` has other
+    manifests of the same target: their secrets are masked too.
     """
 
     settings: CompareSettings
     placeholders: frozenset[str]
-    renderer: str
+    subject: str
     kind: Kind = MANIFEST
-    adjust: Adjust = _keep_comparison
-    is_shared: bool = True
+    post_process: PostProcessor = _no_post_processing
+    use_cache: bool = True
     related: tuple[str, ...] = field(default=(), repr=False)
 
 
@@ -107,69 +105,78 @@ class ManifestDiff:
 
 
 async def compare_manifests(
-    tools: AgentTools, current: Manifests | None, proposed: Manifests | None, terms: CompareTerms
+    tools: AgentTools,
+    current: Manifests | None,
+    proposed: Manifests | None,
+    diff_config: DiffConfig,
 ) -> ManifestDiff:
     """Compare two renders object by object, once for all targets that render the same.
 
-    `current` None: it is unknown what is deployed, so everything is an add with the tag
-    `new target`. `proposed` None: the target is being removed, so everything is deleted.
+    If `current` is None, it is unknown what is deployed, so everything is an add with the tag `new
+    target`. If `proposed` is None, the target is being removed, so everything is deleted.
 
-    Raises AgentRejected if Kubernetes could not read one of the texts.
+    Raises AgentRejected if a side isn't valid Kubernetes YAML.
     """
 
     def compare_in_child() -> Awaitable[ManifestDiff]:
         # Check this here, because a child process gets two separate copies.
         is_same_render = current is proposed
-        key = derive_key_with_id(tools.key, "content")
+        hmac_key = derive_key_with_id(tools.key, "content")
         return tools.isolation.run(
-            compare_renders, current, proposed, terms, key, is_same_render=is_same_render
+            compare_renders, current, proposed, diff_config, hmac_key, is_same_render=is_same_render
         )
 
-    if not terms.is_shared:
+    if not diff_config.use_cache:
         return await compare_in_child()
-    key = digest(
+    cache_key = digest(
         "manifest-diff",
         [None if side is None else (side.digest(), side.namespace) for side in (current, proposed)],
         current is proposed,
-        sorted(terms.placeholders),
-        terms.related,
-        asdict(terms.settings),
-        (terms.renderer, terms.kind, f"{terms.adjust.__module__}.{terms.adjust.__qualname__}"),
+        sorted(diff_config.placeholders),
+        diff_config.related,
+        asdict(diff_config.settings),
+        (
+            diff_config.subject,
+            diff_config.kind,
+            f"{diff_config.post_process.__module__}.{diff_config.post_process.__qualname__}",
+        ),
     )
-    return await tools.renders.once(key, compare_in_child)
+    return await tools.renders.once(cache_key, compare_in_child)
 
 
 def compare_renders(
     current: Manifests | None,
     proposed: Manifests | None,
-    terms: CompareTerms,
-    key: Key,
+    diff_config: DiffConfig,
+    hmac_key: Key,
     *,
     is_same_render: bool,
 ) -> ManifestDiff:
-    """Compare both sides. If they are the same render, hidden values count as equal too."""
+    """Compare both sides. If they are the same render, redacted values count as equal too."""
 
     async def compare_with_rules() -> ManifestDiff:
-        async with open_compare_options(terms.settings) as (options, rules):
+        async with open_compare_options(diff_config.settings) as (options, rules):
             # In a thread, because a rule with jq waits for this loop.
-            diff = await asyncio.to_thread(_diff, current, proposed, terms, options, key)
-            rule_warnings = map(Secrets(values=terms.placeholders).mask_text, rules.warnings)
+            diff = await asyncio.to_thread(
+                _diff_manifests, current, proposed, diff_config, options, hmac_key
+            )
+            rule_warnings = map(Secrets(values=diff_config.placeholders).mask_text, rules.warnings)
             return replace(diff, warnings=(*diff.warnings, *rule_warnings))
 
-    if terms.settings.ignore:
+    if diff_config.settings.ignore:
         diff = asyncio.run(compare_with_rules())
     else:
-        options = CompareOptions(names=choose_names(terms.settings))
-        diff = _diff(current, proposed, terms, options, key)
+        options = CompareOptions(names=choose_names(diff_config.settings))
+        diff = _diff_manifests(current, proposed, diff_config, options, hmac_key)
     return replace(diff, result=replace(diff.result, has_changes=False)) if is_same_render else diff
 
 
-def _diff(
+def _diff_manifests(
     current: Manifests | None,
     proposed: Manifests | None,
-    terms: CompareTerms,
+    diff_config: DiffConfig,
     options: CompareOptions,
-    key: Key,
+    hmac_key: Key,
 ) -> ManifestDiff:
     namespace = (proposed or current or Manifests("")).namespace
     before, after = (side or Manifests("", namespace=namespace) for side in (current, proposed))
@@ -182,28 +189,28 @@ def _diff(
         current_source=before.name or "the current side",
         proposed_source=after.name or "the proposed side",
     )
-    secrets = Secrets(options.names, terms.placeholders)
+    secrets = Secrets(options.names, diff_config.placeholders)
     for side in (before, after):
         secrets.collect(side.values)
-    for text in filter(None, (*terms.related, before.related, after.related)):
+    for text in filter(None, (*diff_config.related, before.related, after.related)):
         collect_secrets(text, secrets)
     try:
         comparison = compare(before.text, after.text, options, secrets)
     except InvalidRequest as error:
-        message = secrets.mask_text(f"cannot read what {terms.renderer} renders: {error}")
+        message = secrets.mask_text(f"cannot read what {diff_config.subject} renders: {error}")
         raise AgentRejected(message) from error
     if current is not None:
-        comparison = terms.adjust(comparison, before.text, after.text)
+        comparison = diff_config.post_process(comparison, before.text, after.text)
     if proposed is None:
         # Nothing was rendered, so "the chart renders no objects" would be wrong.
         comparison = replace(comparison, deletes_everything=False)
-    result = make_kind_result(terms.kind, comparison, key, is_new_target=current is None)
+    result = make_kind_result(diff_config.kind, comparison, hmac_key, is_new_target=current is None)
     # Placeholders are masked on every target that gets them.
-    result = replace(result, secrets=secrets.list_values() - terms.placeholders)
+    result = replace(result, secrets=secrets.list_values() - diff_config.placeholders)
     if comparison.incomparable:
-        # Two Secrets with hidden values may differ, so they must not have the same hash.
+        # Two Secrets with redacted values may differ, so they must not have the same hash.
         result = replace(result, content_hash="", plan_key_id="")
-    warnings = map(secrets.mask_text, collect_warnings(comparison, terms.renderer))
+    warnings = map(secrets.mask_text, collect_warnings(comparison, diff_config.subject))
     return ManifestDiff(result, (*warnings, *_describe_deleted_crds(result)))
 
 
@@ -227,7 +234,7 @@ class ConfiguredSide(Generic[C]):
     """
 
     config: C
-    side: Side
+    raw: Side
     context: DispatchContext
     secrets: frozenset[str] = field(repr=False)
     hidden: Mapping[str, HiddenSecret] = field(repr=False)
@@ -245,14 +252,14 @@ class TargetDiff:
 class ManifestAgent(Agent, Generic[C]):
     """An agent that renders the manifests of both sides and compares them.
 
-    A subclass sets `type`, `config_reader` and `renderer`, and implements `render`. It leaves
+    A subclass sets `type`, `config_reader` and `subject`, and implements `render`. It leaves
     nothing behind, so there is nothing to sweep.
     """
 
     config_reader: ConfigReader[C]
-    renderer: str
+    subject: str
     """The subject of messages, as in "the chart renders no objects"."""
-    unknown_current_advice = "record the current version, or compare with a base revision"
+    unknown_current_hint = "record the current version, or compare with a base revision"
     """What to do if it is unknown what a target has now."""
 
     def __init__(self, tools: AgentTools) -> None:
@@ -274,7 +281,7 @@ class ManifestAgent(Agent, Generic[C]):
         return None
 
     @staticmethod
-    def adjust(comparison: Comparison, current: str, proposed: str) -> Comparison:
+    def post_process(comparison: Comparison, current: str, proposed: str) -> Comparison:
         """Correct the comparison for behavior of the deployment tool, such as hooks."""
         return comparison
 
@@ -298,23 +305,25 @@ class ManifestAgent(Agent, Generic[C]):
 
         `placeholders` are those that the renderer got in place of secrets.
         """
-        terms = CompareTerms(context.compare, placeholders, self.renderer, adjust=self.adjust)
-        diff = await compare_manifests(self.tools, current, proposed, terms)
+        diff_config = DiffConfig(
+            context.compare, placeholders, self.subject, post_process=self.post_process
+        )
+        diff = await compare_manifests(self.tools, current, proposed, diff_config)
         warnings = diff.warnings
         if proposed is None and _deletes_objects(diff.result):
             warnings = (REMOVED, *warnings)
         if current is None:
-            warnings = (*warnings, f"{UNKNOWN_CURRENT}: {self.unknown_current_advice}")
+            warnings = (*warnings, f"{UNKNOWN_CURRENT}: {self.unknown_current_hint}")
         return TargetDiff((diff.result,), warnings)
 
     async def _plan(self, context: DispatchContext) -> Done:
         phases = Phases(self.tools.clock)
         phases.begin("config")
-        proposed = await self._configure(context.proposed, context, "")
-        current = await self._configure(context.current, context, _CURRENT_PREFIX)
+        proposed = await self._resolve_config(context.proposed, context, "")
+        current = await self._resolve_config(context.current, context, _CURRENT_PREFIX)
         sides = [side for side in (current, proposed) if side]
         # Masking the request's own text would confirm a guessed secret.
-        request_text = str([(side.side.version, side.side.request_config) for side in sides])
+        request_text = str([(side.raw.version, side.raw.request_config) for side in sides])
         connection_secrets = {
             secret for side in sides for secret in side.secrets if secret not in request_text
         }
@@ -329,7 +338,7 @@ class ManifestAgent(Agent, Generic[C]):
             diff = await self.compare_sides(before, after, context, placeholders)
         return Done(diff.results, join_notes(diff.warnings), phases.list_phases(), diff.failure)
 
-    async def _configure(
+    async def _resolve_config(
         self, side: Side | None, context: DispatchContext, prefix: str
     ) -> ConfiguredSide[C] | None:
         if side is None:

@@ -23,35 +23,38 @@ class Registry:
 
     def __init__(self, tools: AgentTools, installed: Iterable[EntryPoint] | None = None) -> None:
         self._tools = tools
-        self._points: dict[str, EntryPoint] = {}
+        self._entry_points: dict[str, EntryPoint] = {}
         self._agents: dict[str, Agent] = {}
-        self._problems: dict[str, str] = {}
-        points = find_entry_points(GROUP) if installed is None else installed
-        for point in sorted(points, key=lambda point: (point.name, point.value)):
-            if point.name in self._points:
-                self._problems[_make_title(point)] = (
-                    f"another agent already has the type {point.name!r}: uninstall one of them"
+        self._load_errors: dict[str, str] = {}
+        entry_points = find_entry_points(GROUP) if installed is None else installed
+        for entry_point in sorted(
+            entry_points, key=lambda entry_point: (entry_point.name, entry_point.value)
+        ):
+            if entry_point.name in self._entry_points:
+                self._load_errors[_format_entry_point(entry_point)] = (
+                    f"another agent already has the type {entry_point.name!r}: "
+                    "uninstall one of them"
                 )
             else:
-                self._points[point.name] = point
+                self._entry_points[entry_point.name] = entry_point
 
     def find(self, type: str) -> Agent | None:
         """Return the agent for a job agent's `type`, or None if there is none that works."""
-        point = self._points.get(type)
-        if point is None or _make_title(point) in self._problems:
+        entry_point = self._entry_points.get(type)
+        if entry_point is None or _format_entry_point(entry_point) in self._load_errors:
             return None
         if type not in self._agents:
-            self._load(point)
+            self._load(entry_point)
         return self._agents.get(type)
 
     def list_types(self) -> Sequence[str]:
         """Return the types of all agents that work, in alphabetical order."""
-        return [type for type in sorted(self._points) if self.find(type)]
+        return [type for type in sorted(self._entry_points) if self.find(type)]
 
     def list_problems(self) -> Mapping[str, str]:
         """Return why an entry point can't be loaded, for each one that can't."""
-        self.list_types()
-        return dict(self._problems)
+        self.list_types()  # loads all agents
+        return dict(self._load_errors)
 
     async def __aenter__(self) -> Self:
         return self
@@ -69,24 +72,26 @@ class Registry:
             if error is not None:
                 _log.warning("agent.not_closed", type=type, error=mask_credentials(str(error)))
 
-    def _load(self, point: EntryPoint) -> None:
+    def _load(self, entry_point: EntryPoint) -> None:
         try:
-            self._agents[point.name] = _make_agent(point, self._tools)
+            self._agents[entry_point.name] = _make_agent(entry_point, self._tools)
         except Exception as error:  # a plug-in may raise anything
             message = mask_credentials(str(error)) or "no message"
-            self._problems[_make_title(point)] = f"{type(error).__name__}: {message}"
+            self._load_errors[_format_entry_point(entry_point)] = (
+                f"{type(error).__name__}: {message}"
+            )
 
 
-def _make_title(point: EntryPoint) -> str:
-    return f"{point.name} = {point.value}"
+def _format_entry_point(entry_point: EntryPoint) -> str:
+    return f"{entry_point.name} = {entry_point.value}"
 
 
-def _make_agent(point: EntryPoint, tools: AgentTools) -> Agent:
-    agent = point.load()(tools)
+def _make_agent(entry_point: EntryPoint, tools: AgentTools) -> Agent:
+    agent = entry_point.load()(tools)
     if not isinstance(agent, Agent):
-        raise TypeError(f"{point.value} is not a subclass of foretell.ports.Agent")
-    if agent.type != point.name:
+        raise TypeError(f"{entry_point.value} is not a subclass of foretell.ports.Agent")
+    if agent.type != entry_point.name:
         raise TypeError(
-            f"its type is {agent.type!r}, but its entry point is {point.name!r}: use one name"
+            f"its type is {agent.type!r}, but its entry point is {entry_point.name!r}: use one name"
         )
     return agent

@@ -19,7 +19,7 @@ from foretell.ports import Agent, AgentTools
 
 KIND = Kind("plan")
 _MAX_BYTES = 20_000_000
-_FILLER = "line {:08d}: unchanged\n"
+_PADDING_LINE = "line {:08d}: unchanged\n"
 
 
 class TestRunnerConfig(BaseModel):
@@ -55,7 +55,7 @@ class TestRunner(Agent):
         return CONFIG.find_errors(config, partial=partial)
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        """Wait for `delay`, return Pending `pendingRounds` times, then answer or fail."""
+        """Wait for `delay`, return Pending `pendingRounds` times, then succeed or fail."""
         config = CONFIG.read(await self._render_config(context.side))
         rounds = int((state or {}).get("round", 0))
         if rounds < config.pending_rounds:
@@ -76,8 +76,8 @@ class TestRunner(Agent):
 
 
 def _make_result(context: DispatchContext, size: int) -> KindResult:
-    current = _write_text(context.current, size)
-    proposed = _write_text(context.proposed, size)
+    current = _make_content(context.current, size)
+    proposed = _make_content(context.proposed, size)
     diff = diff_texts(current, proposed)
     return KindResult(
         kind=KIND,
@@ -92,14 +92,14 @@ def _make_result(context: DispatchContext, size: int) -> KindResult:
     )
 
 
-def _write_text(side: Side | None, size: int) -> str:
-    """Return the target, the version's tag, and lines up to about `size` bytes."""
+def _make_content(side: Side | None, size: int) -> str:
+    """Return the target's name and version, padded to about `size` bytes."""
     if side is None:
         return ""
     target = f"{side.environment.get('name')}/{side.resource.get('identifier')}"
     text = f"target: {target}\nversion: {side.version.tag}\n"
-    lines = (size - len(text)) // len(_FILLER.format(0))
-    return text + "".join(_FILLER.format(number) for number in range(lines))
+    lines = (size - len(text)) // len(_PADDING_LINE.format(0))
+    return text + "".join(_PADDING_LINE.format(number) for number in range(lines))
 
 
 def _make_changes(
@@ -108,7 +108,9 @@ def _make_changes(
     """Return the target as the one object that changes."""
     if current == proposed:
         return ()
-    action = Action.MODIFY if current and proposed else Action.DELETE if current else Action.ADD
+    action = Action.MODIFY
+    if not (current and proposed):
+        action = Action.DELETE if current else Action.ADD
     return (
         ResourceChange(
             kind="Target",

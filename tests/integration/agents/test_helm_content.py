@@ -11,9 +11,14 @@ from pathlib import Path
 import pytest
 
 from foretell.agents.charts.chart import Chart, add_dependencies, read_chart
+from foretell.agents.charts.client import HelmBinary, pull_chart
 from foretell.agents.charts.config import ChartReference, HelmConfig
-from foretell.agents.charts.program import HelmProgram, pull_chart
-from foretell.agents.charts.render import Inputs, Renderer, read_live_release, read_values_file
+from foretell.agents.charts.render import (
+    HelmInputs,
+    HelmRenderer,
+    read_live_release,
+    read_values_file,
+)
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.formats.address import parse_url
 from foretell.kit.network import EVERYWHERE
@@ -40,7 +45,9 @@ def test_each_dependency_has_the_version_that_its_lock_file_pins(
 
     (tmp_path / "Chart.yaml").write_text(listed([("redis", "^19"), ("redis", "^20")]))
     (tmp_path / "Chart.lock").write_text(listed(locked))
-    assert [dependency.version for dependency in read_chart(tmp_path).missing] == versions
+    assert [
+        dependency.version for dependency in read_chart(tmp_path).missing_dependencies
+    ] == versions
 
 
 @pytest.mark.parametrize(
@@ -61,7 +68,7 @@ def test_only_questions_about_other_apis_need_a_cluster(
     (tmp_path / "Chart.yaml").write_text("name: web\n")
     (tmp_path / "templates").mkdir()
     (tmp_path / "templates" / "budget.yaml").write_text(f"{{{{ if {question} }}}}{{{{ end }}}}")
-    assert read_chart(tmp_path).queries_apis is asks
+    assert read_chart(tmp_path).uses_capabilities is asks
 
 
 def write_chart(folder: Path, file: str, template: str) -> None:
@@ -101,8 +108,8 @@ async def test_a_random_value_that_is_the_same_twice_by_chance_is_still_found(
     # Prints 0 for the first three renders, then 1.
     helm.write_text(f"#!/bin/sh\necho >> {renders}\nexpr $(wc -l < {renders}) '>' 3\ntrue\n")
     helm.chmod(0o755)
-    inputs = Inputs(Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), {})
-    rendered = await Renderer().render(HelmProgram(helm, "v3"), inputs)
+    inputs = HelmInputs(Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), {})
+    rendered = await HelmRenderer().render(HelmBinary(helm, "v3"), inputs)
     assert rendered.second_render != rendered.text
 
 
@@ -114,8 +121,10 @@ async def test_values_are_passed_to_helm_without_a_file(tmp_path: Path) -> None:
     helm.write_text("#!/bin/sh\n! grep -rq canary . && cat\n")
     helm.chmod(0o755)
     values = {"password": "canary"}
-    inputs = Inputs(Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), values)
-    rendered = await Renderer().render(HelmProgram(helm, "v3"), inputs)
+    inputs = HelmInputs(
+        Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), values
+    )
+    rendered = await HelmRenderer().render(HelmBinary(helm, "v3"), inputs)
     assert json.loads(rendered.text) == values
 
 
@@ -132,7 +141,7 @@ exit 1
     helm.chmod(0o755)
     reference = ChartReference(parse_url("https://charts.example.test"), "web", "1.0.0")
     with pytest.raises(AgentUnavailable) as caught:
-        await pull_chart(HelmProgram(helm, "3.18.6"), reference, tmp_path / "cache", EVERYWHERE)
+        await pull_chart(HelmBinary(helm, "3.18.6"), reference, tmp_path / "cache", EVERYWHERE)
     assert caught.value.message == (
         "helm could not pull chart web 1.0.0 of https://charts.example.test: the server sleeps"
     )
@@ -250,7 +259,7 @@ async def test_credentials_are_passed_to_helm_without_a_file_on_the_disk(tmp_pat
         "#!/bin/sh\n! grep -rq canary . && grep -Rq canary . && echo 'in memory' >&2\nexit 1\n"
     )
     helm.chmod(0o755)
-    program = HelmProgram(helm, "4.0.0")
+    program = HelmBinary(helm, "4.0.0")
     reference = ChartReference(parse_url("https://me:canary@charts.example.test"), "web", "")
     with pytest.raises(AgentUnavailable, match="in memory"):
         await pull_chart(program, reference, tmp_path / "cache", EVERYWHERE)
@@ -272,7 +281,7 @@ def test_too_many_values_are_an_error(tmp_path: Path) -> None:
 def test_local_dependencies_are_counted_before_they_are_copied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("foretell.agents.charts.chart.CHART_BYTES", 1_000)
+    monkeypatch.setattr("foretell.agents.charts.chart.MAX_CHART_BYTES", 1_000)
     for name in ("web", "first", "second"):
         write_chart(tmp_path / name, "data", "x" * 400)
     entries = [{"name": name, "repository": f"file://../{name}"} for name in ("first", "second")]

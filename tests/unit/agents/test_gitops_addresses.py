@@ -2,8 +2,8 @@
 
 import pytest
 
-from foretell.agents.gitops.parts import Location
 from foretell.agents.gitops.remotes import parse_remote
+from foretell.agents.gitops.specs import GitPath
 
 
 @pytest.mark.parametrize(
@@ -19,4 +19,4 @@ from foretell.agents.gitops.remotes import parse_remote
 def test_an_address_has_a_repository_a_folder_and_a_revision(
     reference, url, path, revision
 ) -> None:
-    assert parse_remote(reference) == Location(path, url, revision)
+    assert parse_remote(reference) == GitPath(path, url, revision)

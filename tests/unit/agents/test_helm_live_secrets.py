@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.agents.helm.live_secrets import hide_live_secrets
+from foretell.agents.helm.live_secrets import mask_live_secrets
 from foretell.ports import HiddenSecret
 
 CONFIG_MAP = "{kind: ConfigMap, metadata: {name: web}, data: {a: '%s'}}"
@@ -13,11 +13,11 @@ SECRET = "{kind: Secret, metadata: {name: web}, stringData: {user: postgres}}"
 @pytest.mark.parametrize("rendered", ["", CONFIG_MAP % "overridden"])
 def test_a_secret_stays_hidden_if_the_chart_no_longer_uses_it(secret: str, rendered: str) -> None:
     hidden = {"PLACEHOLDER": HiddenSecret(secret, "")}
-    live = hide_live_secrets(CONFIG_MAP % f"login {secret}", rendered, hidden)
+    live = mask_live_secrets(CONFIG_MAP % f"login {secret}", rendered, hidden)
     assert "a: login PLACEHOLDER" in live
 
 
 def test_a_word_that_both_sides_have_is_not_taken_for_the_secret() -> None:
     live = f"{CONFIG_MAP % 'postgres:15'}\n---\n{SECRET}"
     for hidden in ({}, {"PLACEHOLDER": HiddenSecret("postgres", "")}):
-        assert "postgres:15" in hide_live_secrets(live, CONFIG_MAP % "postgres:16", hidden)
+        assert "postgres:15" in mask_live_secrets(live, CONFIG_MAP % "postgres:16", hidden)

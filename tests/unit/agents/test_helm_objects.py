@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from foretell.agents.charts.chart import Chart, ChartContent
-from foretell.agents.charts.render import Inputs
+from foretell.agents.charts.chart import Chart, ChartInfo
+from foretell.agents.charts.render import HelmInputs
 from foretell.agents.helm.agent import ChartRender, HelmAgent
 from foretell.agents.manifests import TargetDiff
 from foretell.domain.result import KEPT_TAG, Impact, KindResult
@@ -18,12 +18,12 @@ IN_CRDS_FOLDER = f"---\n# Source: web/crds/all.yaml\n{CRD}metadata: {{name: a.te
 IN_CRDS_FOLDER += "metadata: {name: b.test}\nspec: {scope: Namespaced}\n"
 IN_TEMPLATES = f"---\n# Source: web/templates/crds/c.yaml\n{CRD}metadata: {{name: c.test}}\n"
 CHART = f"{IN_CRDS_FOLDER}{IN_TEMPLATES}spec: {{scope: Namespaced}}\n"
-CONTENT = ChartContent("", {}, is_random=False, dependencies=(), vendored=frozenset())
-INPUTS = Inputs(Chart("web", Path("web"), None, CONTENT), "web", "shop", None, (), {})
+CONTENT = ChartInfo("", {}, is_random=False, dependencies=(), vendored=frozenset())
+INPUTS = HelmInputs(Chart("web", Path("web"), None, CONTENT), "web", "shop", None, (), {})
 
 
 def a_render(text: str) -> ChartRender:
-    return ChartRender(text, key=text, inputs=INPUTS)
+    return ChartRender(text, cache_key=text, inputs=INPUTS)
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from foretell.agents.manifests import CompareTerms, ManifestDiff, Manifests, compare_manifests
+from foretell.agents.manifests import DiffConfig, ManifestDiff, Manifests, compare_manifests
 from foretell.domain.errors import AgentRejected
 from foretell.domain.inventory import CompareSettings, IgnoreEntry
 from foretell.domain.result import Action
@@ -41,8 +41,8 @@ async def compare(
     proposed: Manifests | None,
     settings: CompareSettings | None = None,
 ) -> ManifestDiff:
-    terms = CompareTerms(settings or CompareSettings(), frozenset(), "the chart")
-    return await compare_manifests(tools, current, proposed, terms)
+    diff_config = DiffConfig(settings or CompareSettings(), frozenset(), "the chart")
+    return await compare_manifests(tools, current, proposed, diff_config)
 
 
 async def test_by_default_only_secrets_are_hidden(tools: AgentTools) -> None:

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.agents.manifests import CompareTerms, Manifests, compare_renders
+from foretell.agents.manifests import DiffConfig, Manifests, compare_renders
 from foretell.domain.digest import Key
 from foretell.domain.inventory import CompareSettings
 from foretell.domain.result import KindResult
@@ -31,8 +31,8 @@ MASK = "(sensitive value 1)"
 
 def make_manifest_result(current: list[Any], proposed: list[Any]) -> KindResult:
     before, after = Manifests(stream(*current)), Manifests(stream(*proposed))
-    terms = CompareTerms(CompareSettings(), frozenset(), "the chart")
-    return compare_renders(before, after, terms, Key(KEY), is_same_render=False).result
+    diff_config = DiffConfig(CompareSettings(), frozenset(), "the chart")
+    return compare_renders(before, after, diff_config, Key(KEY), is_same_render=False).result
 
 
 def make_terraform_result(*changes: Any) -> KindResult:

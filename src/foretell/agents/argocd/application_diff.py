@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from foretell.agents.argocd.client import Application
 from foretell.agents.argocd.config import API_VERSION, JsonMap
-from foretell.agents.manifests import CompareTerms, ManifestDiff, Manifests, compare_manifests
+from foretell.agents.manifests import DiffConfig, ManifestDiff, Manifests, compare_manifests
 from foretell.domain.digest import derive_key_with_id, digest_with_key
 from foretell.domain.result import Kind
 from foretell.formats.argo_inventory.application import normalize_spec
@@ -28,7 +28,7 @@ async def diff_applications(
     tools: AgentTools,
     original: Application | None,
     desired: JsonMap | None,
-    terms: CompareTerms,
+    diff_config: DiffConfig,
 ) -> ManifestDiff:
     """Compare the existing Application with the desired one; None means there is none."""
     current = None if original is None else _normalize(_make_document(original))
@@ -40,7 +40,9 @@ async def diff_applications(
         None if side is None else Manifests(json.dumps(side), namespace=namespace)
         for side in (current, proposed)
     )
-    diff = await compare_manifests(tools, before, after, replace(terms, kind=CR, is_shared=False))
+    diff = await compare_manifests(
+        tools, before, after, replace(diff_config, kind=CR, use_cache=False)
+    )
     # The hash covers masked values too, so it is keyed.
     key = derive_key_with_id(tools.key, "content")
     content_hash = digest_with_key(SCHEME, key.secret, proposed)

@@ -21,7 +21,7 @@ from foretell.agents.argocd.query import (
 )
 from foretell.agents.argocd.render import RenderedApplication, Renderer, list_deleted_objects
 from foretell.agents.argocd.sources import prefix_with_source
-from foretell.agents.manifests import CompareTerms, ManifestDiff, compare_manifests
+from foretell.agents.manifests import DiffConfig, ManifestDiff, compare_manifests
 from foretell.domain.context import DispatchContext
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.impact import assess_change
@@ -150,19 +150,23 @@ class Planner:
         query: ManifestQuery | None,
     ) -> tuple[tuple[KindResult, ...], list[str]]:
         """Return the diffs of the manifests and of the Application itself, and notes on them."""
-        terms = CompareTerms(
+        diff_config = DiffConfig(
             target.context.compare, frozenset(target.side.hidden), "the Application"
         )
         # Parameters end up in the objects, so both kinds must mask the same secrets.
         parameters = tuple(map(json.dumps, _list_parameters(target)))
         manifest = await self._compare_manifests(
-            target, before, after, query, replace(terms, related=parameters)
+            target, before, after, query, replace(diff_config, related=parameters)
         )
         if parameters:
-            terms = replace(terms, related=tuple(side.text for side in (before, after) if side))
+            diff_config = replace(
+                diff_config, related=tuple(side.text for side in (before, after) if side)
+            )
         with raise_agent_errors(target.side.secrets):
             document = None if target.is_removed else target.desired.document
-            application = await diff_applications(self._tools, target.original, document, terms)
+            application = await diff_applications(
+                self._tools, target.original, document, diff_config
+            )
         notes = [
             *manifest.warnings,
             *_warn_about_temporary_name(before, after),
@@ -187,10 +191,10 @@ class Planner:
         before: RenderedApplication | None,
         after: RenderedApplication | None,
         query: ManifestQuery | None,
-        terms: CompareTerms,
+        diff_config: DiffConfig,
     ) -> ManifestDiff:
         """Compare the manifests. If a change looks random, render the proposed side again."""
-        diff = await compare_manifests(self._tools, before, after, terms)
+        diff = await compare_manifests(self._tools, before, after, diff_config)
         revisions = [str(source.get("targetRevision")) for source in target.desired.sources]
         revisions.append(before.revision if before else "")
         if after is None or query is None or not _has_random_change(diff.result, revisions):
@@ -199,7 +203,7 @@ class Planner:
         if second_render is None:
             return replace(diff, warnings=(*diff.warnings, _MAY_BE_RANDOM))
         return await compare_manifests(
-            self._tools, before, replace(after, second_render=second_render.text), terms
+            self._tools, before, replace(after, second_render=second_render.text), diff_config
         )
 
     async def _render_again(

@@ -26,15 +26,15 @@ from foretell.kit.sources import Sources, SourceTree
 from foretell.kit.tree import remove, resolve_tree_inside
 from foretell.ports import Isolation
 
-CHART_BYTES = 64 * 1024 * 1024
+MAX_CHART_BYTES = 64 * 1024 * 1024
 """Limit for all files of a chart, unpacked. Helm's own limit is 100 MB."""
-VALUES_BYTES = 5 * 1024 * 1024
+MAX_VALUES_BYTES = 5 * 1024 * 1024
 """Limit for a file with values. Helm reads no larger file of a chart."""
 _MAX_VALUES = 20_000
 _MAX_FILES = 20_000
-_KEEP_UNUSED_FOR = timedelta(days=7)
-_PACKED = (".tgz", ".tar.gz")
-_DOCUMENTATION = (".md", "NOTES.txt")
+_CACHE_TTL = timedelta(days=7)
+_ARCHIVE_SUFFIXES = (".tgz", ".tar.gz")
+_DOCUMENTATION_SUFFIXES = (".md", "NOTES.txt")
 """Files that aren't searched for template functions. `tpl (.Files.Get …)` can render any other."""
 _MAX_DEPTH = 8
 """Limit for dependencies of dependencies."""
@@ -55,17 +55,20 @@ _KUBERNETES_APIS = (
     rb"|rbac\.authorization|scheduling|storage)\.k8s\.io/"
 )
 """Helm knows the APIs of Kubernetes itself without a cluster."""
-_CLUSTER_QUERY = re.compile(
+_CAPABILITIES = re.compile(
     rb"\.Capabilities\.APIVersions\b(?!\.Has\s+[\"`](?:" + _KUBERNETES_APIS + rb"))"
-    rb"|\{\{[^{}]*\blookup\b"
 )
-_SCHEMA = "values.schema.json"
+_LOOKUP_FUNCTION = re.compile(rb"\{\{[^{}]*\blookup\b")
+_TEMPLATE_PATTERNS = frozenset(
+    {_RANDOM_FUNCTION, LOW_ENTROPY_FUNCTION, CLOCK_FUNCTION, _CAPABILITIES, _LOOKUP_FUNCTION}
+)
+_SCHEMA_FILE = "values.schema.json"
 _EXTERNAL_REFERENCE = re.compile(
     rb'"\$(?:ref|dynamicRef|recursiveRef)"\s*:\s*"(?!#)'
     rb'|"\$schema"\s*:\s*"(?!https?://json-schema\.org/)'
     rb"|\\u"
 )
-"""An address or a file in a schema, or an escaped character that may hide one."""
+"""A URL or a file in a schema, or an escaped character that may hide one."""
 _METADATA_FILES = (
     "Chart.yaml",
     "Chart.lock",
@@ -86,7 +89,7 @@ class Dependency:
     version: str = ""
 
     @property
-    def address(self) -> Address | None:
+    def location(self) -> Address | None:
         """Return the parsed `repository`, None if it's an alias such as `@stable`."""
         with suppress(InvalidRequest):
             return parse_address(self.repository) if "://" in self.repository else None
@@ -94,15 +97,13 @@ class Dependency:
 
 
 @dataclass(frozen=True, slots=True)
-class ChartContent:
+class ChartInfo:
     """The properties of a chart that Foretell reads from its files.
 
     `fingerprint` is a digest of all files. `vendored` has `NAME` and `NAME-VERSION` of everything
-    in `charts/`. `is_random`: a template may render differently each time. `has_low_entropy`: two
-    renders may be equal by chance. `reads_clock`: a template uses the time. `queries_apis` and
-    `queries_objects`: a template asks the cluster for APIs beyond those of Kubernetes, or for
-    objects. `has_external_schema`: the schema of the values refers to an address or a file, which
-    Helm would open.
+    in `charts/`. `has_low_entropy` means that two random renders may be equal by chance.
+    `uses_capabilities` ignores the APIs of Kubernetes itself. An external schema refers to a URL or
+    a file, which Helm would open.
     """
 
     fingerprint: str
@@ -110,14 +111,14 @@ class ChartContent:
     is_random: bool
     dependencies: tuple[Dependency, ...]
     vendored: frozenset[str]
-    queries_apis: bool = False
-    queries_objects: bool = False
+    uses_capabilities: bool = False
+    uses_lookup: bool = False
     reads_clock: bool = False
     has_low_entropy: bool = False
     has_external_schema: bool = False
 
     @property
-    def missing(self) -> tuple[Dependency, ...]:
+    def missing_dependencies(self) -> tuple[Dependency, ...]:
         """Return the dependencies that are not in `charts/`."""
         return tuple(entry for entry in self.dependencies if not self._is_vendored(entry))
 
@@ -144,7 +145,7 @@ class Chart:
     name: str
     path: Path
     root: Path | None
-    content: ChartContent
+    info: ChartInfo
 
 
 PulledCharts = Mapping[Dependency, Path]
@@ -152,11 +153,11 @@ PulledCharts = Mapping[Dependency, Path]
 
 
 @dataclass(frozen=True, slots=True)
-class Charts:
+class ChartLoader:
     """Finds charts in repositories, registries and folders of this machine.
 
     A chart names the servers that its dependencies come from. `pulls_dependencies` is false on a
-    server, where the author of a pull request must not choose the addresses to connect to.
+    server, where the author of a pull request must not choose the hosts to connect to.
     """
 
     sources: Sources
@@ -172,9 +173,9 @@ class Charts:
         """
         if reference := make_chart_reference(config):
             path = await self.pull(reference)
-            content = await self.isolation.run(read_chart, path)
+            info = await self.isolation.run(read_chart, path)
             root = None if source is None else await self.sources.check_out_source(source)
-            return Chart(reference.name, path, root, content)
+            return Chart(reference.name, path, root, info)
         tree = await self.sources.find(
             config.chart, repo_url=config.repo_url, revision=config.revision, source=source
         )
@@ -196,62 +197,59 @@ def open_chart(tree: SourceTree, cache: Path, pulled: PulledCharts) -> Chart:
     """Return the chart of a source tree with its dependencies, see `add_dependencies`."""
     path = tree.resolve()
     if path.is_file():
-        if not path.name.endswith(_PACKED):
+        if not path.name.endswith(_ARCHIVE_SUFFIXES):
             raise AgentRejected(
                 f"{tree.name} is a file: expected a folder or a packed chart (.tgz)"
             )
         return Chart(tree.name, path, tree.root, read_chart(path))
     if not path.is_dir():
         raise AgentRejected(f"there is no chart {tree.name}: check the path and the revision")
-    path, content = add_dependencies(path, tree.root.resolve(), cache, pulled)
-    return Chart(tree.name, path, tree.root, content)
+    path, info = add_dependencies(path, tree.root.resolve(), cache, pulled)
+    return Chart(tree.name, path, tree.root, info)
 
 
-def read_chart(path: Path, reader: "_Reader | None" = None) -> ChartContent:
+def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     """Read a folder or a packed chart. Raises AgentRejected if it's invalid or too large."""
     digest = hashlib.sha256()
     metadata: dict[str, bytes] = {}
-    vendored, queries = set[str](), set[bytes]()
-    is_random, has_low_entropy, reads_clock, has_external_schema = False, False, False, False
-    reader = reader or _Reader()
+    vendored: set[str] = set()
+    matched: set[re.Pattern[bytes]] = set()
+    reader = reader or _ChartReader()
     for name, data in reader.read_files(path):
         digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
         digest.update(data)
         for inner_name, template in reader.expand(name, data):
-            if inner_name.endswith(_SCHEMA):
-                is_external = _EXTERNAL_REFERENCE.search(template) is not None
-                has_external_schema = has_external_schema or is_external
-            if inner_name.endswith(_DOCUMENTATION):
-                continue
-            is_random = is_random or _RANDOM_FUNCTION.search(template) is not None
-            has_low_entropy = has_low_entropy or LOW_ENTROPY_FUNCTION.search(template) is not None
-            reads_clock = reads_clock or CLOCK_FUNCTION.search(template) is not None
-            queries.update(match[0][:1] for match in _CLUSTER_QUERY.finditer(template))
+            if inner_name.endswith(_SCHEMA_FILE) and _EXTERNAL_REFERENCE.search(template):
+                matched.add(_EXTERNAL_REFERENCE)
+            if not inner_name.endswith(_DOCUMENTATION_SUFFIXES):
+                matched |= {
+                    pattern for pattern in _TEMPLATE_PATTERNS - matched if pattern.search(template)
+                }
         if name.startswith("charts/"):
             vendored.update(_list_vendored_names(name, data))
         if name in _METADATA_FILES:
             metadata[name] = data
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
-    return ChartContent(
+    return ChartInfo(
         fingerprint=digest.hexdigest(),
-        values=_read_map(metadata.get("values.yaml", b""), "values.yaml"),
-        is_random=is_random or has_low_entropy,
+        values=_parse_yaml_map(metadata.get("values.yaml", b""), "values.yaml"),
+        is_random=_RANDOM_FUNCTION in matched or LOW_ENTROPY_FUNCTION in matched,
         dependencies=_read_dependencies(metadata),
         vendored=frozenset(vendored),
-        queries_apis=b"." in queries,
-        queries_objects=b"{" in queries,
-        reads_clock=reads_clock,
-        has_low_entropy=has_low_entropy,
-        has_external_schema=has_external_schema,
+        uses_capabilities=_CAPABILITIES in matched,
+        uses_lookup=_LOOKUP_FUNCTION in matched,
+        reads_clock=CLOCK_FUNCTION in matched,
+        has_low_entropy=LOW_ENTROPY_FUNCTION in matched,
+        has_external_schema=_EXTERNAL_REFERENCE in matched,
     )
 
 
-class _Reader:
+class _ChartReader:
     """Reads the files of a chart. The limits also cover its packed dependencies."""
 
     def __init__(self) -> None:
-        self._bytes_left, self._files_left = CHART_BYTES, _MAX_FILES
+        self._bytes_left, self._files_left = MAX_CHART_BYTES, _MAX_FILES
 
     def read_files(self, path: Path) -> Iterator[tuple[str, bytes]]:
         """Yield the name and content of each file of a folder or packed chart."""
@@ -259,12 +257,12 @@ class _Reader:
             # Helm follows links to folders. Folders count too, because links can form loops.
             for folder, folders, files in os.walk(path, followlinks=True):
                 folders.sort()
-                self._count(0, path.name)
+                self._consume_quota(0, path.name)
                 for file in filter(Path.is_file, (Path(folder, name) for name in sorted(files))):
-                    self._count(file.stat().st_size, path.name)
+                    self._consume_quota(file.stat().st_size, path.name)
                     yield file.relative_to(path).as_posix(), file.read_bytes()
             return
-        self._count(path.stat().st_size, path.name)
+        self._consume_quota(path.stat().st_size, path.name)
         yield from self._unpack(path.read_bytes(), path.name)
 
     def expand(self, name: str, data: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
@@ -282,10 +280,10 @@ class _Reader:
         try:
             with gzip.open(io.BytesIO(data)) as file:
                 content = file.read(self._bytes_left + 1)
-            self._count(len(content), name)
+            self._consume_quota(len(content), name)
             with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as archive:
                 for member in archive:
-                    self._count(0, name)
+                    self._consume_quota(0, name)
                     if member.issparse():
                         raise AgentRejected(f"chart {name} has a sparse file: pack it again")
                     is_link = member.issym() or member.islnk()
@@ -298,11 +296,13 @@ class _Reader:
         except (tarfile.TarError, EOFError, OSError, ValueError, zlib.error) as error:
             raise AgentRejected(f"{name} is not a packed chart: {error}") from error
 
-    def _count(self, size: int, name: str) -> None:
+    def _consume_quota(self, size: int, name: str) -> None:
         self._bytes_left -= size
         self._files_left -= 1
         if self._bytes_left < 0:
-            raise AgentRejected(f"chart {name} unpacks to more than {CHART_BYTES // 1024**2} MB")
+            raise AgentRejected(
+                f"chart {name} unpacks to more than {MAX_CHART_BYTES // 1024**2} MB"
+            )
         if self._files_left < 0:
             raise AgentRejected(f"chart {name} has more than {_MAX_FILES:,} files")
 
@@ -313,9 +313,9 @@ def _read_member_path(member: tarfile.TarInfo) -> str:
     return os.path.normpath("/".join(member.name.split(separator)[1:]))
 
 
-def _read_map(data: bytes, name: str) -> dict[str, Any]:
-    if len(data) > VALUES_BYTES:
-        raise AgentRejected(f"the chart's {name} is over {VALUES_BYTES // 1024**2} MB")
+def _parse_yaml_map(data: bytes, name: str) -> dict[str, Any]:
+    if len(data) > MAX_VALUES_BYTES:
+        raise AgentRejected(f"the chart's {name} is over {MAX_VALUES_BYTES // 1024**2} MB")
     try:
         documents = load_documents(data, source=f"the chart's {name}")
     except InvalidRequest as error:
@@ -328,7 +328,7 @@ def _read_map(data: bytes, name: str) -> dict[str, Any]:
 
 
 def check_value_count(values: dict[str, Any], source: str) -> None:
-    """Raise AgentRejected for too many values. The worker itself merges them, for each target."""
+    """Raise AgentRejected for too many values: merging them would block the worker."""
     pending: list[Any] = [values]
     for _ in range(_MAX_VALUES + 1):
         value = pending.pop()
@@ -347,19 +347,21 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
     locked = _list_dependencies(metadata, "Chart.lock")
     locked = locked or _list_dependencies(metadata, "requirements.lock")
     # Compare by position: a chart may have a dependency several times, under aliases.
-    is_current = [entry.get("name") for entry in locked] == [entry.get("name") for entry in entries]
+    is_lock_current = [entry.get("name") for entry in locked] == [
+        entry.get("name") for entry in entries
+    ]
     return tuple(
         Dependency(
             name=str(entry.get("name", "")),
             repository=str(entry.get("repository") or ""),
             version=str(pinned.get("version") or ""),
         )
-        for entry, pinned in zip(entries, locked if is_current else entries, strict=True)
+        for entry, pinned in zip(entries, locked if is_lock_current else entries, strict=True)
     )
 
 
 def _list_dependencies(metadata: dict[str, bytes], name: str) -> list[dict[str, Any]]:
-    entries = _read_map(metadata.get(name, b""), name).get("dependencies")
+    entries = _parse_yaml_map(metadata.get(name, b""), name).get("dependencies")
     return (
         [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
     )
@@ -376,7 +378,7 @@ def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
         parts = folder.removesuffix(".tgz").split("-")
         yield from ("-".join(parts[:end]) for end in range(1, len(parts) + 1))
     elif path == f"charts/{folder}/Chart.yaml":
-        chart = _read_map(data, path)
+        chart = _parse_yaml_map(data, path)
         yield from (str(chart.get("name")), f"{chart.get('name')}-{chart.get('version')}")
 
 
@@ -390,47 +392,47 @@ def _list_remote_dependencies(
     chart: Path, root: Path, parents: Sequence[Path]
 ) -> Iterator[tuple[Dependency, ChartReference]]:
     _check_cycle(chart, parents)
-    for dependency in read_chart(chart).missing:
-        name, address = dependency.name, dependency.address
-        if isinstance(address, Path):
+    for dependency in read_chart(chart).missing_dependencies:
+        name, location = dependency.name, dependency.location
+        if isinstance(location, Path):
             yield from _list_remote_dependencies(
                 _find_local_chart(chart, root, dependency), root, (*parents, chart)
             )
-        elif address is not None and address.scheme == "oci":
-            yield dependency, ChartReference(address.add_path(name), "", dependency.version)
-        elif address is not None and address.scheme in HTTP_SCHEMES:
-            yield dependency, ChartReference(address, name, dependency.version)
+        elif location is not None and location.scheme == "oci":
+            yield dependency, ChartReference(location.add_path(name), "", dependency.version)
+        elif location is not None and location.scheme in HTTP_SCHEMES:
+            yield dependency, ChartReference(location, name, dependency.version)
 
 
 def add_dependencies(
     chart: Path, root: Path, cache: Path, pulled: PulledCharts
-) -> tuple[Path, ChartContent]:
+) -> tuple[Path, ChartInfo]:
     """Return the chart with all dependencies in `charts/`, as after `helm dependency build`.
 
     The repository isn't changed: if anything is missing, the result is a copy in `cache`.
 
     Raises AgentRejected for a remote dependency that was not pulled.
     """
-    content = read_chart(chart)
-    if not content.missing:
-        return chart, content
+    info = read_chart(chart)
+    if not info.missing_dependencies:
+        return chart, info
     with make_draft(cache) as draft:
         copy = draft / "chart"
-        _copy_with_dependencies(chart, root, copy, pulled, (), _Reader())
-        content = read_chart(copy)
-        complete = cache / content.fingerprint
-        if not complete.is_dir():
-            _move_into_cache(copy, complete)
-    os.utime(complete)
+        _copy_with_dependencies(chart, root, copy, pulled, (), _ChartReader())
+        info = read_chart(copy)
+        cached = cache / info.fingerprint
+        if not cached.is_dir():
+            _move_into_cache(copy, cached)
+    os.utime(cached)
     prune_charts(cache)
-    return complete, content
+    return cached, info
 
 
 def prune_charts(cache: Path) -> None:
     """Delete the cached charts that were unused for a week."""
     for path in cache.iterdir():
         with suppress(OSError):  # another process deleted it first
-            if time.time() - path.stat().st_mtime > _KEEP_UNUSED_FOR.total_seconds():
+            if time.time() - path.stat().st_mtime > _CACHE_TTL.total_seconds():
                 remove(path)
 
 
@@ -440,11 +442,11 @@ def _copy_with_dependencies(
     copy: Path,
     pulled: PulledCharts,
     parents: Sequence[Path],
-    reader: _Reader,
+    reader: _ChartReader,
 ) -> None:
     _check_cycle(chart, parents)
     # Read it first, with one limit for all copies: otherwise they could fill the disk.
-    missing = read_chart(chart, reader).missing
+    missing = read_chart(chart, reader).missing_dependencies
     shutil.copytree(chart, copy, symlinks=False)
     for folder, _, files in os.walk(copy):
         os.chmod(folder, 0o700)
@@ -453,9 +455,9 @@ def _copy_with_dependencies(
     charts = copy / "charts"
     local_charts: set[Path] = set()
     for dependency in missing:
-        if packed := pulled.get(dependency):
+        if archive_path := pulled.get(dependency):
             charts.mkdir(exist_ok=True)
-            shutil.copyfile(packed, charts / f"{dependency.name}-{packed.name}")
+            shutil.copyfile(archive_path, charts / f"{dependency.name}-{archive_path.name}")
         else:
             local_charts.add(_find_local_chart(chart, root, dependency))
     # One copy serves all aliases. Helm reads names from Chart.yaml, so any folder name will do.
@@ -470,13 +472,13 @@ def _check_cycle(chart: Path, parents: Sequence[Path]) -> None:
 
 
 def _find_local_chart(chart: Path, root: Path, dependency: Dependency) -> Path:
-    if not isinstance(dependency.address, Path):
+    if not isinstance(dependency.location, Path):
         raise AgentRejected(
             f"chart {chart.name} needs {dependency.name} from "
             f"{dependency.repository or 'an unknown repository'}, which is not in its charts/ "
             "folder: run 'helm dependency build' and commit charts/, or use a packed chart"
         )
-    relative = os.path.relpath(chart / dependency.address, root)
+    relative = os.path.relpath(chart / dependency.location, root)
     path = resolve_tree_inside(root, relative)
     if not path.is_dir():
         raise AgentRejected(

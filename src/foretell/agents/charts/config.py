@@ -91,7 +91,7 @@ class ChartReference:
 def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     """Return the chart to pull, or None if `chart` is a path.
 
-    An http(s) `repoURL` is a chart repository if `chart` is a bare name and the address doesn't end
+    An http(s) `repoURL` is a chart repository if `chart` is a bare name and the URL doesn't end
     in .git. `./name` is the folder of that name in a git repository.
     """
     version, chart, url = config.revision or "", config.chart, config.repository

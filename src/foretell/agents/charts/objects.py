@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from foretell.agents.charts.chart import Chart
 from foretell.agents.charts.config import HelmConfig
@@ -20,9 +20,9 @@ from foretell.kit.tree import resolve_inside
 NOT_APPLIED = "not applied by Helm"
 """Tag of a change that an upgrade doesn't make."""
 _CRD = "CustomResourceDefinition"
-_VOLUME = "PersistentVolumeClaim"
+_PVC = "PersistentVolumeClaim"
 # Helm names the source file once, before its first document.
-_FILES = re.compile(r"^(?=---\n# Source: )", re.MULTILINE)
+_FILE_START = re.compile(r"^(?=---\n# Source: )", re.MULTILINE)
 _HOOK = re.compile(r"^    helm\.sh/hook: ", re.MULTILINE)
 _HOOK_ANNOTATION = "helm.sh/hook"
 _KEPT_BY_UPGRADE = re.compile(r"^    helm\.sh/resource-policy: keep$", re.MULTILINE)
@@ -31,11 +31,11 @@ _KEPT_BY_UNINSTALL = re.compile(
 )
 _DELETE_POLICY = "helm.sh/hook-delete-policy"
 _UPGRADE_PHASES = frozenset({"pre-upgrade", "post-upgrade"})
-_DOCUMENTS = re.compile(r"^(?=---(?:\s|$))", re.MULTILINE)
-_REMOVED = "# not created by the upgrade\n"
+_DOCUMENT_START = re.compile(r"^(?=---(?:\s|$))", re.MULTILINE)
+_REMOVED_COMMENT = "# not created by the upgrade\n"
 _HEADER = re.compile(r"---\n(?:# Source: .*\n)?")
 _IN_CRDS_FOLDER = re.compile(r"---\n# Source: [^/\n]+/(?:charts/[^/\n]+/)*crds/")
-_SOURCE = "# Source: "
+_SOURCE_COMMENT = "# Source: "
 
 TemplateFiles = Mapping[tuple[str, str], str]
 """The path of the template by the kind and name of its object."""
@@ -43,25 +43,27 @@ TemplateFiles = Mapping[tuple[str, str], str]
 
 def remove_crds_folder(text: str) -> str:
     """Remove the objects of `crds/` from a render. The manifest of a release never has them."""
-    return "".join(part for part in _FILES.split(text) if not _IN_CRDS_FOLDER.match(part))
+    return "".join(file for file in _FILE_START.split(text) if not _IN_CRDS_FOLDER.match(file))
 
 
-def mark_unmanaged(comparison: Comparison, current: str, proposed: str) -> Comparison:
+def tag_unmanaged_changes(comparison: Comparison, current: str, proposed: str) -> Comparison:
     """Tag the changes that an upgrade of the release doesn't make.
 
     Helm installs `crds/` only with a new release, and never changes or deletes it (Helm's docs,
     "Custom Resource Definitions"). It leaves hooks behind too (docs, "Chart Hooks").
     """
-    crds = {(_CRD, "", change.name) for change in comparison.changes if change.kind == _CRD}
+    crds = {
+        ObjectKey(_CRD, "", change.name) for change in comparison.changes if change.kind == _CRD
+    }
     names = set[str]()
     if crds:
         names = _list_crds_folder_names(current) | _list_crds_folder_names(proposed)
         # A CRD that is also a template belongs to the release.
-        parts = _split_documents(current, "") + _split_documents(proposed, "")
-        managed = _find_managed(parts, [], [key for key in crds if key[2] in names])
+        documents = _split_documents(current, "") + _split_documents(proposed, "")
+        managed = _find_managed(documents, [key for key in crds if key.name in names])
         names -= {name for _, _, name in managed}
     changes = tuple(
-        _mark(change)
+        _tag_as_skipped(change)
         if (change.kind == _CRD and change.name in names) or _is_removed_hook(change)
         else _remove_non_helm_keep_tag(change, _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL)
         for change in comparison.changes
@@ -72,7 +74,9 @@ def mark_unmanaged(comparison: Comparison, current: str, proposed: str) -> Compa
     return replace(
         comparison,
         changes=changes,
-        deletes_everything=comparison.deletes_everything and deletes and _REMOVED not in proposed,
+        deletes_everything=comparison.deletes_everything
+        and deletes
+        and _REMOVED_COMMENT not in proposed,
     )
 
 
@@ -80,14 +84,17 @@ def _is_removed_hook(change: ResourceChange) -> bool:
     return change.action is Action.DELETE and _HOOK.search(change.before) is not None
 
 
-def _remove_non_helm_keep_tag(change: ResourceChange, keep: re.Pattern[str]) -> ResourceChange:
+def _remove_non_helm_keep_tag(
+    change: ResourceChange, keep_pattern: re.Pattern[str]
+) -> ResourceChange:
     """Remove the tag `kept` if it comes from an Argo CD or Flux annotation, which Helm ignores."""
-    if KEPT_TAG not in change.tags or not change.before or keep.search(change.before):
+    if KEPT_TAG not in change.tags or not change.before or keep_pattern.search(change.before):
         return change
     return assess_change(replace(change, tags=tuple(tag for tag in change.tags if tag != KEPT_TAG)))
 
 
-def _mark(change: ResourceChange) -> ResourceChange:
+def _tag_as_skipped(change: ResourceChange) -> ResourceChange:
+    """Tag a change that Helm doesn't make: a deletion as kept, any other as not applied."""
     tag = KEPT_TAG if change.action is Action.DELETE else NOT_APPLIED
     marked = replace(change, tags=tuple(dict.fromkeys((*change.tags, tag))))
     return assess_change(marked) if tag == KEPT_TAG else marked
@@ -95,8 +102,8 @@ def _mark(change: ResourceChange) -> ResourceChange:
 
 def _list_crds_folder_names(text: str) -> set[str]:
     names = set()
-    for part in filter(_IN_CRDS_FOLDER.match, _FILES.split(text)):
-        for document in load_documents(part, source="crds"):
+    for file in filter(_IN_CRDS_FOLDER.match, _FILE_START.split(text)):
+        for document in load_documents(file, source="crds"):
             match document.value:
                 case {"metadata": {"name": str(name)}}:
                     names.add(name)
@@ -105,17 +112,21 @@ def _list_crds_folder_names(text: str) -> set[str]:
     return names
 
 
-ObjectKey = tuple[str, str, str]
-"""Kind, namespace and name."""
+class ObjectKey(NamedTuple):
+    """Identifies an object of a release."""
+
+    kind: str
+    namespace: str
+    name: str
 
 
 @dataclass(frozen=True, slots=True)
-class Moves:
+class OwnershipChanges:
     """Objects that are in the release on one side, and in `crds/` or a hook on the other.
 
     An upgrade deletes objects that leave the manifest of the release, whatever else the chart does
     with them. Of the `leaving` objects, a keep annotation protects all but the `deleted` ones. A
-    hook creates the `replaced` ones again. `blocked` objects still exist when their hook runs:
+    hook creates the `replaced` ones again. `conflicting` objects still exist when their hook runs:
     Helm 3 fails then, while Helm 4 applies the hook server-side and continues.
 
     An upgrade refuses to create objects that exist outside of the release. Of the `entering` ones,
@@ -125,7 +136,7 @@ class Moves:
     leaving: frozenset[ObjectKey] = frozenset()
     deleted: frozenset[ObjectKey] = frozenset()
     replaced: frozenset[ObjectKey] = frozenset()
-    blocked: frozenset[ObjectKey] = frozenset()
+    conflicting: frozenset[ObjectKey] = frozenset()
     entering: frozenset[ObjectKey] = frozenset()
     may_exist: frozenset[ObjectKey] = frozenset()
 
@@ -136,11 +147,11 @@ class Moves:
                 f"the upgrade deletes {_join_titles(self.deleted)}, although the chart "
                 "still has it: Helm deletes what becomes a hook or moves to crds/"
             )
-        if crds := [key for key in self.replaced if key[0] == _CRD]:
+        if crds := [key for key in self.replaced if key.kind == _CRD]:
             yield f"replacing {_join_titles(crds)} deletes all its custom resources"
-        if self.blocked:
+        if self.conflicting:
             yield (
-                f"the hook {_join_titles(self.blocked)} already exists, so the upgrade fails "
+                f"the hook {_join_titles(self.conflicting)} already exists, so the upgrade fails "
                 "unless it uses Helm 4's server-side apply. Keep it an ordinary object"
             )
         if self.may_exist:
@@ -149,13 +160,13 @@ class Moves:
                 "because it was not part of the release: run the upgrade with --take-ownership"
             )
 
-    def mark(self, result: KindResult) -> KindResult:
+    def apply(self, result: KindResult) -> KindResult:
         """Return the result with the actions that Helm takes on moved objects."""
         if not self.deleted and not self.replaced:
             return result
-        return replace(result, resources=tuple(map(self._mark, result.resources)))
+        return replace(result, resources=tuple(map(self._apply_to_change, result.resources)))
 
-    def _mark(self, change: ResourceChange) -> ResourceChange:
+    def _apply_to_change(self, change: ResourceChange) -> ResourceChange:
         key = (change.kind, change.namespace, change.name)
         if change.action is Action.DELETE and key in self.deleted:
             return assess_change(
@@ -171,7 +182,7 @@ def _join_titles(keys: Collection[ObjectKey]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class _Object:
+class _HelmObject:
     """An object in helm's output. `is_managed`: it is neither in `crds/` nor a hook."""
 
     key: ObjectKey
@@ -188,14 +199,14 @@ class _Object:
         return self._split_annotation(_HOOK_ANNOTATION) & _UPGRADE_PHASES
 
     @property
-    def is_deleted_after_use(self) -> bool:
-        return self.key[0] != _CRD and "hook-succeeded" in self._split_annotation(_DELETE_POLICY)
+    def is_deleted_on_success(self) -> bool:
+        return self.key.kind != _CRD and "hook-succeeded" in self._split_annotation(_DELETE_POLICY)
 
     @property
-    def is_deleted_before_use(self) -> bool:
+    def is_deleted_before_creation(self) -> bool:
         """Return whether the hook replaces an existing object. Helm never deletes CRDs for it."""
         policies = self._split_annotation(_DELETE_POLICY) or {"before-hook-creation"}
-        return self.key[0] != _CRD and "before-hook-creation" in policies
+        return self.key.kind != _CRD and "before-hook-creation" in policies
 
     def _split_annotation(self, annotation: str) -> set[str]:
         text = str(self.annotations.get(annotation) or "")
@@ -214,7 +225,7 @@ class _Document:
     def may_be_unmanaged(self) -> bool:
         return self.is_in_crds or _HOOK_ANNOTATION in self.text
 
-    def read(self) -> list[_Object]:
+    def parse(self) -> list[_HelmObject]:
         """Return the object, or the items of a `List`. The comparison reports invalid YAML."""
         try:
             (render,) = parse_renders([RawRender(self.text, "the render", self.namespace)])
@@ -225,32 +236,30 @@ class _Document:
             _, kind, namespace, name, _ = manifest.identity
             annotations = manifest.value["metadata"].get("annotations") or {}
             is_managed = not self.is_in_crds and _HOOK_ANNOTATION not in annotations
-            objects.append(_Object((kind, namespace, name), annotations, is_managed))
+            objects.append(_HelmObject(ObjectKey(kind, namespace, name), annotations, is_managed))
         return objects
 
 
-def find_moves(
+def find_ownership_changes(
     current: str, proposed: str, *, current_namespace: str = "", namespace: str = ""
-) -> Moves:
+) -> OwnershipChanges:
     """Return the objects that an upgrade moves between the release, `crds/` and the hooks."""
-    before, after = (
-        _split_documents(current, current_namespace),
-        _split_documents(proposed, namespace),
-    )
+    before = _split_documents(current, current_namespace)
+    after = _split_documents(proposed, namespace)
     unmanaged_before, unmanaged_after = _find_changed_unmanaged(before, after)
     # Hooks on both sides are compared with each other, not with a release object of that name.
-    shared_keys = {key for key in unmanaged_before.keys() & unmanaged_after if key[0] != _CRD}
-    leaving = _find_managed(before, after, unmanaged_after.keys() - shared_keys)
-    entering = _find_managed(after, before, unmanaged_before.keys() - shared_keys).keys()
+    shared_keys = {key for key in unmanaged_before.keys() & unmanaged_after if key.kind != _CRD}
+    leaving = _find_managed_only_in(before, after, unmanaged_after.keys() - shared_keys)
+    entering = _find_managed_only_in(after, before, unmanaged_before.keys() - shared_keys).keys()
     hooks = {key: unmanaged_after[key] for key in leaving}
-    blocked = {key for key, hook in hooks.items() if _is_blocked(leaving[key], hook)}
+    conflicting = {key for key, hook in hooks.items() if _conflicts_with_hook(leaving[key], hook)}
     remaining = {key for key, hook in hooks.items() if _exists_after_upgrade(hook)}
     updated = {
         key
-        for key in blocked
+        for key in conflicting
         if hooks[key].has_keep_policy or hooks[key].phases == {"post-upgrade"}
     }
-    return Moves(
+    return OwnershipChanges(
         leaving=frozenset(leaving.keys() - remaining),
         deleted=frozenset(
             key
@@ -260,60 +269,62 @@ def find_moves(
         replaced=frozenset(
             key
             for key in remaining - updated
-            if key[0] == _VOLUME
-            or not (leaving[key].has_keep_policy and hooks[key].has_keep_policy)
+            if key.kind == _PVC or not (leaving[key].has_keep_policy and hooks[key].has_keep_policy)
         ),
-        blocked=frozenset(blocked),
+        conflicting=frozenset(conflicting),
         entering=frozenset(entering),
         may_exist=frozenset(
-            key for key in entering if not unmanaged_before[key].is_deleted_after_use
+            key for key in entering if not unmanaged_before[key].is_deleted_on_success
         ),
     )
 
 
-def _is_blocked(released: _Object, hook: _Object) -> bool:
+def _conflicts_with_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
     """Return whether the object is still there when Helm creates the hook."""
-    exists = "pre-upgrade" in hook.phases or (bool(hook.phases) and released.has_keep_policy)
-    return exists and not hook.is_deleted_before_use
+    exists = "pre-upgrade" in hook.phases or (bool(hook.phases) and existing.has_keep_policy)
+    return exists and not hook.is_deleted_before_creation
 
 
-def _exists_after_upgrade(hook: _Object) -> bool:
+def _exists_after_upgrade(hook: _HelmObject) -> bool:
     """Return whether the hook's object exists after the upgrade.
 
     After the `pre-upgrade` hooks, Helm deletes what left the release, unless the object in the
     cluster has a keep annotation (`update` in Helm's pkg/kube/client.go). At that point, the hook
     has already replaced the object.
     """
-    if not hook.phases or hook.is_deleted_after_use:
+    if not hook.phases or hook.is_deleted_on_success:
         return False
     return "post-upgrade" in hook.phases or hook.has_keep_policy
 
 
 def _split_documents(text: str, namespace: str) -> list[_Document]:
     """Split helm's output. Only the first document of a file in `crds/` names that file."""
-    parts, is_in_crds = [], False
-    for part in _DOCUMENTS.split(text):
-        if part.startswith(f"---\n{_SOURCE}"):
-            is_in_crds = _IN_CRDS_FOLDER.match(part) is not None
-        parts.append(_Document(part, is_in_crds, namespace))
-    return parts
+    documents, is_in_crds = [], False
+    for chunk in _DOCUMENT_START.split(text):
+        if chunk.startswith(f"---\n{_SOURCE_COMMENT}"):
+            is_in_crds = _IN_CRDS_FOLDER.match(chunk) is not None
+        documents.append(_Document(chunk, is_in_crds, namespace))
+    return documents
 
 
 def _find_changed_unmanaged(
     before: list[_Document], after: list[_Document]
-) -> tuple[dict[ObjectKey, _Object], dict[ObjectKey, _Object]]:
+) -> tuple[dict[ObjectKey, _HelmObject], dict[ObjectKey, _HelmObject]]:
     """Read the objects in `crds/` and the hooks that may have moved."""
     changed = {*before} ^ {*after}
     # An unchanged file in `crds/` matters if its copy in `templates/` is added or removed.
-    has_crd_template = any(_CRD in part.text and not part.is_in_crds for part in changed)
+    has_crd_template = any(
+        _CRD in document.text and not document.is_in_crds for document in changed
+    )
 
-    def read_unmanaged(parts: list[_Document]) -> dict[ObjectKey, _Object]:
+    def read_unmanaged(documents: list[_Document]) -> dict[ObjectKey, _HelmObject]:
         """Return the hooks and objects in `crds/`, which Helm doesn't track in the release."""
         objects = [
             candidate
-            for part in parts
-            if part.may_be_unmanaged and (part in changed or (part.is_in_crds and has_crd_template))
-            for candidate in part.read()
+            for document in documents
+            if document.may_be_unmanaged
+            and (document in changed or (document.is_in_crds and has_crd_template))
+            for candidate in document.parse()
             if not candidate.is_managed
         ]
         # Of several hooks with one name, the last to run decides what remains.
@@ -324,61 +335,53 @@ def _find_changed_unmanaged(
 
 
 def _find_managed(
-    parts: list[_Document], other_side: list[_Document], keys: Collection[ObjectKey]
-) -> dict[ObjectKey, _Object]:
-    """Return the objects with these keys that are in the release on this side only."""
-    own_objects, other_objects = (
-        {
-            candidate.key: candidate
-            for part in side
-            if not part.is_in_crds
-            and any(kind in part.text and name in part.text for kind, _, name in keys)
-            for candidate in part.read()
-            if candidate.is_managed and candidate.key in keys
-        }
-        for side in (parts, other_side)
-    )
-    return {key: released for key, released in own_objects.items() if key not in other_objects}
+    documents: list[_Document], keys: Collection[ObjectKey]
+) -> dict[ObjectKey, _HelmObject]:
+    """Return the objects with these keys that Helm tracks in the release."""
+    return {
+        item.key: item
+        for document in documents
+        if not document.is_in_crds
+        and any(key.kind in document.text and key.name in document.text for key in keys)
+        for item in document.parse()
+        if item.is_managed and item.key in keys
+    }
 
 
-def remove_unmanaged(
-    renders: Sequence[str | None], keys: Collection[ObjectKey], namespace: str = ""
-) -> list[str | None]:
-    """Remove objects in `crds/` and hooks from each output of helm."""
-    return [
-        None if text is None else _remove_from_render(text, keys, namespace) for text in renders
-    ]
+def _find_managed_only_in(
+    side: list[_Document], other_side: list[_Document], keys: Collection[ObjectKey]
+) -> dict[ObjectKey, _HelmObject]:
+    return _find_managed(side, set(keys).difference(_find_managed(other_side, keys)))
 
 
-def _remove_from_render(text: str, keys: Collection[ObjectKey], namespace: str) -> str:
+def remove_unmanaged(text: str, keys: Collection[ObjectKey], namespace: str) -> str:
+    """Remove the hooks and objects in `crds/` that have these keys from helm's output."""
     names = {name for _, _, name in keys}
-    texts = []
-    for part in _split_documents(text, namespace):
-        may_match = part.may_be_unmanaged and any(name in part.text for name in names)
-        objects = part.read() if may_match else []
+    chunks = []
+    for document in _split_documents(text, namespace):
+        may_match = document.may_be_unmanaged and any(name in document.text for name in names)
+        objects = document.parse() if may_match else []
         if objects and all(not item.is_managed and item.key in keys for item in objects):
             # Keep the name of the file, which may have more documents.
-            header = _HEADER.match(part.text)
-            texts.append((header[0] if header else "") + _REMOVED)
+            header = _HEADER.match(document.text)
+            chunks.append((header[0] if header else "") + _REMOVED_COMMENT)
         else:
-            texts.append(part.text)
-    return "".join(texts)
+            chunks.append(document.text)
+    return "".join(chunks)
 
 
 def find_chart_folder(config: HelmConfig, chart: Chart, context: DispatchContext) -> str:
     """Return the chart's folder if it is in the pull request's repository, else ""."""
-    address, head = config.repository, context.head
+    repository, head = config.repository, context.head
     if head is None or chart.root is None:
         return ""
-    if isinstance(address, Url):
-        is_own = address.repository == f"{head.owner}/{head.repo}".lower()
+    if isinstance(repository, Url):
+        is_same_repository = repository.repository == f"{head.owner}/{head.repo}".lower()
     else:
-        is_own = address is None and context.side.source is not None
-    return (
-        config.chart.removeprefix("./").strip("/")
-        if is_own and resolve_inside(chart.root, config.chart).is_dir()
-        else ""
-    )
+        is_same_repository = repository is None and context.side.source is not None
+    if is_same_repository and resolve_inside(chart.root, config.chart).is_dir():
+        return config.chart.removeprefix("./").strip("/")
+    return ""
 
 
 def find_template_files(text: str, chart: Chart, folder: str) -> TemplateFiles:
@@ -392,11 +395,11 @@ def find_template_files(text: str, chart: Chart, folder: str) -> TemplateFiles:
     for document in load_documents(text, source=chart.name):
         # A document begins with `---`. Helm's comment is on the next line.
         comment = lines[document.line] if document.line < len(lines) else ""
+        if not comment.startswith(_SOURCE_COMMENT):
+            continue
         match document.value:
-            case {"kind": str(kind), "metadata": {"name": str(name)}} if comment.startswith(
-                _SOURCE
-            ):
-                path = f"{folder}/{comment.removeprefix(_SOURCE).partition('/')[2]}"
+            case {"kind": str(kind), "metadata": {"name": str(name)}}:
+                path = f"{folder}/{comment.removeprefix(_SOURCE_COMMENT).partition('/')[2]}"
                 if resolve_inside(chart.root, path).is_file():
                     files[kind, name] = path
             case _:
@@ -404,7 +407,9 @@ def find_template_files(text: str, chart: Chart, folder: str) -> TemplateFiles:
     return files
 
 
-def add_files(results: Sequence[KindResult], files: TemplateFiles) -> tuple[KindResult, ...]:
+def attach_template_files(
+    results: Sequence[KindResult], files: TemplateFiles
+) -> tuple[KindResult, ...]:
     """Return the results with the template file of each change."""
     return tuple(
         replace(

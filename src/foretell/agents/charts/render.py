@@ -7,18 +7,19 @@ import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from foretell.agents.charts.chart import (
     CLOCK_FUNCTION,
     LOW_ENTROPY_FUNCTION,
-    VALUES_BYTES,
+    MAX_VALUES_BYTES,
     Chart,
     check_value_count,
 )
+from foretell.agents.charts.client import RENDER_TIMEOUT, HelmBinary, HelmClient, format_helm_error
 from foretell.agents.charts.config import HelmConfig
-from foretell.agents.charts.program import RENDER_TIMEOUT, HelmCall, HelmProgram, read_error
 from foretell.domain.context import merge_config
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest
@@ -30,14 +31,15 @@ from foretell.kit.tree import resolve_inside
 
 _LOW_ENTROPY_RENDERS = 6
 """Renders of a chart whose random values are often equal by chance."""
-_PROGRAM_KEYS = ("exec", "auth-provider")
+_KUBECONFIG = "kubeconfig"
+_EXEC_KEYS = ("exec", "auth-provider")
 _FILE_KEYS = ("tokenFile", "client-certificate", "client-key", "certificate-authority")
 _PERMANENT_ERRORS = ("unauthorized", "forbidden", "invalid configuration", "x509")
 """Parts of helm's messages for errors that a retry doesn't fix."""
 
 
 @dataclass(frozen=True, slots=True)
-class Inputs:
+class HelmInputs:
     """Everything that a render depends on."""
 
     chart: Chart
@@ -51,14 +53,14 @@ class Inputs:
     @property
     def computed_values(self) -> dict[str, Any]:
         """Merge the given values over the chart's defaults. Null removes a default."""
-        return merge_config(self.chart.content.values, self.values)
+        return merge_config(self.chart.info.values, self.values)
 
-    def digest(self, program: HelmProgram) -> str:
+    def digest(self, binary: HelmBinary) -> str:
         """Return a digest that is equal for inputs that render the same."""
         return digest(
             "helm-render",
-            program.version,
-            self.chart.content.fingerprint,
+            binary.version,
+            self.chart.info.fingerprint,
             self.release_name,
             self.namespace,
             self.kube_version,
@@ -68,7 +70,7 @@ class Inputs:
 
 
 @dataclass(frozen=True, slots=True)
-class Rendered:
+class HelmOutput:
     """The output of helm. `second_render` is set if the chart may render random values."""
 
     text: str = field(repr=False)
@@ -77,12 +79,12 @@ class Rendered:
 
 def make_inputs(
     config: HelmConfig, chart: Chart, release_name: str, values_files: Sequence[dict[str, Any]]
-) -> Inputs:
+) -> HelmInputs:
     """Return the inputs, with the contents of the values files merged."""
     values: dict[str, Any] = {}
     for content in values_files:
         values = _merge_values(values, content)
-    return Inputs(
+    return HelmInputs(
         chart=chart,
         release_name=release_name,
         namespace=config.namespace,
@@ -116,8 +118,8 @@ def read_values_file(chart: Chart, name: str) -> dict[str, Any]:
         raise AgentRejected(
             f"there is no values file {name} in the repository of chart {chart.name}"
         )
-    if path.stat().st_size > VALUES_BYTES:
-        raise AgentRejected(f"values file {name} is over {VALUES_BYTES // 1024**2} MB")
+    if path.stat().st_size > MAX_VALUES_BYTES:
+        raise AgentRejected(f"values file {name} is over {MAX_VALUES_BYTES // 1024**2} MB")
     try:
         documents = load_documents(path.read_bytes(), source=f"values file {name}")
     except InvalidRequest as error:
@@ -129,39 +131,38 @@ def read_values_file(chart: Chart, name: str) -> dict[str, Any]:
     return value
 
 
-class Renderer:
+class HelmRenderer:
     """Runs `helm template`, with at most one process per core. `runs` counts all runs."""
 
     def __init__(self) -> None:
-        self._slots = asyncio.Semaphore(os.cpu_count() or 1)
+        self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
         self.runs = 0
 
-    async def render(self, program: HelmProgram, inputs: Inputs) -> Rendered:
+    async def render(self, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
         """Render a chart. Raises AgentRejected with helm's message."""
-        text = await self._run_template(program, inputs)
+        text = await self._run_template(binary, inputs)
         if not _may_be_random(inputs):
-            return Rendered(text)
+            return HelmOutput(text)
         if _reads_clock(inputs):
             # Charts often write the time in seconds, so render in another second.
             await asyncio.sleep(1)
-        renders = _LOW_ENTROPY_RENDERS if _has_low_entropy(inputs) else 2
+        render_count = _LOW_ENTROPY_RENDERS if _has_low_entropy(inputs) else 2
         others = await asyncio.gather(
-            *(self._run_template(program, inputs) for _ in range(renders - 1))
+            *(self._run_template(binary, inputs) for _ in range(render_count - 1))
         )
         lines = set(text.splitlines())
-        return Rendered(
-            text, second_render=max(others, key=lambda other: len(lines ^ set(other.splitlines())))
-        )
+        most_different = max(others, key=lambda other: len(lines ^ set(other.splitlines())))
+        return HelmOutput(text, second_render=most_different)
 
-    async def _run_template(self, program: HelmProgram, inputs: Inputs) -> str:
-        async with self._slots:
+    async def _run_template(self, binary: HelmBinary, inputs: HelmInputs) -> str:
+        async with self._semaphore:
             with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
                 self.runs += 1
-                call = HelmCall(program, Path(folder), inputs.timeout)
-                completed = await _run_template(call, inputs)
+                helm = HelmClient(binary, Path(folder), inputs.timeout)
+                completed = await _run_template(helm, inputs)
             if completed.returncode != 0:
-                paths = {inputs.chart.path: inputs.chart.path.name, call.folder: ""}
-                reason = read_error(completed, paths)
+                paths = {inputs.chart.path: inputs.chart.path.name, helm.folder: ""}
+                reason = format_helm_error(completed, paths)
                 raise AgentRejected(
                     f"helm could not render chart {inputs.chart.name} as release "
                     f"{inputs.release_name}: {reason or f'status {completed.returncode}'}"
@@ -169,31 +170,32 @@ class Renderer:
             return completed.stdout.decode("utf-8", "replace")
 
 
-def _may_be_random(inputs: Inputs) -> bool:
+def _may_be_random(inputs: HelmInputs) -> bool:
     """Return whether two renders may differ. A chart may render templates in its values (`tpl`)."""
-    return inputs.chart.content.is_random or "{{" in json.dumps(inputs.values)
+    return inputs.chart.info.is_random or "{{" in json.dumps(inputs.values)
 
 
-def _has_low_entropy(inputs: Inputs) -> bool:
+def _has_low_entropy(inputs: HelmInputs) -> bool:
+    """Return whether two renders may have the same random values by chance."""
     values = json.dumps(inputs.values).encode()
-    return inputs.chart.content.has_low_entropy or LOW_ENTROPY_FUNCTION.search(values) is not None
+    return inputs.chart.info.has_low_entropy or LOW_ENTROPY_FUNCTION.search(values) is not None
 
 
-def _reads_clock(inputs: Inputs) -> bool:
+def _reads_clock(inputs: HelmInputs) -> bool:
     values = json.dumps(inputs.values).encode()
-    return inputs.chart.content.reads_clock or CLOCK_FUNCTION.search(values) is not None
+    return inputs.chart.info.reads_clock or CLOCK_FUNCTION.search(values) is not None
 
 
-async def _run_template(call: HelmCall, inputs: Inputs) -> Completed:
+async def _run_template(helm: HelmClient, inputs: HelmInputs) -> Completed:
     """Run helm. The values have secrets, so they're never on the disk."""
-    return await call.run(
+    return await helm.run(
         "template",
         inputs.release_name,
         str(inputs.chart.path),
         f"--namespace={inputs.namespace}",
         "--include-crds",
         "--values=-",
-        *(["--skip-schema-validation"] if inputs.chart.content.has_external_schema else []),
+        *(["--skip-schema-validation"] if inputs.chart.info.has_external_schema else []),
         *([f"--kube-version={inputs.kube_version}"] if inputs.kube_version else []),
         *(f"--api-versions={version}" for version in inputs.api_versions),
         stdin=json.dumps(inputs.values).encode(),
@@ -213,7 +215,7 @@ class LiveRelease:
 
 
 async def read_live_release(
-    program: HelmProgram, release_name: str, config: HelmConfig, network: Network
+    binary: HelmBinary, release_name: str, config: HelmConfig, network: Network
 ) -> LiveRelease | None:
     """Return the release from the cluster of `config.kubeconfig`, or None if there is none.
 
@@ -222,24 +224,19 @@ async def read_live_release(
     kubeconfig = config.kubeconfig or ""
     check_kubeconfig(kubeconfig)
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
-        folder = Path(name)
-        file = folder / "kubeconfig"
-        call = HelmCall(program, folder, config.timeout).allow_network(network)
-        call = call.add_credentials(file, kubeconfig)
-        target = (release_name, f"--namespace={config.namespace}", f"--kubeconfig={file}")
-        history = json.loads(await _query_release(call, target, "history", "--output=json") or "[]")
+        helm = HelmClient(binary, Path(name), config.timeout).with_network(network)
+        helm = helm.with_credentials(helm.folder / _KUBECONFIG, kubeconfig)
+        query = partial(_query_release, helm, release_name, config.namespace)
+        history = json.loads(await query("history", "--output=json") or "[]")
         if not history or history[-1]["status"] == "uninstalled":
             return None
         latest = history[-1]
         deployed = [revision for revision in history if revision["status"] == "deployed"]
         number = (deployed or history)[-1]["revision"]
         revision = f"--revision={number}"
-        texts = [
-            await _query_release(call, target, "get", part, revision)
-            for part in ("manifest", "hooks")
-        ]
-        values = await _query_release(call, target, "get", "values", revision, "--output=json")
-    text = "\n---\n".join(text for text in texts if text is not None)
+        manifests = [await query("get", part, revision) for part in ("manifest", "hooks")]
+        values = await query("get", "values", revision, "--output=json")
+    text = "\n---\n".join(text for text in manifests if text is not None)
     release = LiveRelease(text, json.loads(values or "null") or {})
     if latest["status"] == "deployed":
         return release
@@ -251,21 +248,22 @@ async def read_live_release(
 
 
 async def _query_release(
-    call: HelmCall, target: tuple[str, ...], command: str, *options: str
+    helm: HelmClient, release: str, namespace: str, *arguments: str
 ) -> str | None:
     """Return helm's output for a release, or None if there is no such release."""
-    completed = await call.run(command, *options, *target)
+    completed = await helm.run(
+        *arguments, release, f"--namespace={namespace}", f"--kubeconfig={helm.folder / _KUBECONFIG}"
+    )
     if completed.returncode == 0:
         return completed.stdout.decode("utf-8", "replace")
-    text = read_error(completed, [call.folder])
-    if "release: not found" in text:
+    reason = format_helm_error(completed, [helm.folder])
+    if "release: not found" in reason:
         return None
-    release, namespace = target[0], target[1].partition("=")[2]
     message = (
         f"helm could not read the live release {release} in namespace {namespace}: "
-        f"{text or f'status {completed.returncode}'}"
+        f"{reason or f'status {completed.returncode}'}"
     )
-    if any(part in text.lower() for part in _PERMANENT_ERRORS):
+    if any(phrase in reason.lower() for phrase in _PERMANENT_ERRORS):
         raise AgentRejected(f"{message}; check the kubeconfig and its permissions")
     raise AgentUnavailable(message)
 
@@ -281,7 +279,7 @@ def check_kubeconfig(text: str) -> None:
         raise AgentRejected("the kubeconfig is invalid: expected one map")
     keys = _list_entry_keys(value, "user") | _list_entry_keys(value, "cluster")
     for key in sorted(keys):
-        if key in _PROGRAM_KEYS:
+        if key in _EXEC_KEYS:
             raise AgentRejected(
                 f"the kubeconfig must not run a program ({key}): use a token or a certificate"
             )

@@ -6,6 +6,6 @@ from pydantic import BaseModel
 
 
 class HelmSettings(BaseModel):
-    """`helm` is the program to run. Without it, the agent uses the first `helm` on PATH."""
+    """`helm` is the executable. Without it, the agent uses the first `helm` on PATH."""
 
     helm: Path | None = None

@@ -11,9 +11,9 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from foretell.agents.gitops.fields import Fields
-from foretell.agents.gitops.folders import Files
-from foretell.agents.gitops.objects import Source
-from foretell.agents.gitops.parts import Location, NotRenderable
+from foretell.agents.gitops.folders import RepositoryReader
+from foretell.agents.gitops.objects import YamlDocument
+from foretell.agents.gitops.specs import GitPath, NotRenderable
 from foretell.domain.context import merge_config
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import dump, load_documents
@@ -25,21 +25,21 @@ _PARAMETER = re.compile(r"\{\{([^{}]*)\}\}")
 Parameters = Mapping[str, Any]
 
 
-def list_repositories(generator: Fields) -> list[Location]:
+def list_repositories(generator: Fields) -> list[GitPath]:
     """Return the repositories that a generator reads."""
-    generators = (generator, *generator.map("matrix").maps("generators"))
-    return [_locate(entry.map("git")) for entry in generators if "git" in entry]
+    generators = (generator, *generator.get_map("matrix").get_maps("generators"))
+    return [_get_repository_root(entry.get_map("git")) for entry in generators if "git" in entry]
 
 
-def _locate(git: Fields) -> Location:
-    return Location(".", git.text("repoURL"), git.text("revision"))
+def _get_repository_root(git: Fields) -> GitPath:
+    return GitPath(".", git.get_str("repoURL"), git.get_str("revision"))
 
 
 def generate_parameters(
-    spec: Fields, generator: Fields, roots: Mapping[Location, Path]
+    spec: Fields, generator: Fields, checkouts: Mapping[GitPath, Path]
 ) -> list[Parameters]:
-    """Return the parameters of each Application. `roots` has the checkout of each repository."""
-    generated = _Generators(roots, spec.flag("goTemplate")).generate(generator)
+    """Return the parameters of each Application. `checkouts` has each repository's root."""
+    generated = _ParameterGenerator(checkouts, spec.get_bool("goTemplate")).generate(generator)
     parameters = list(islice(generated, _MAX_APPLICATIONS + 1))
     if len(parameters) > _MAX_APPLICATIONS:
         raise AgentRejected(f"it generates more than {_MAX_APPLICATIONS:,} Applications: split it")
@@ -47,24 +47,24 @@ def generate_parameters(
 
 
 @dataclass(frozen=True, slots=True)
-class _Generators:
-    roots: Mapping[Location, Path]
+class _ParameterGenerator:
+    checkouts: Mapping[GitPath, Path]
     uses_go_template: bool
 
     def generate(self, generator: Fields) -> Iterator[Parameters]:
         generator.reject_unsupported("selector", "merge")
         kind = next(iter(generator.value), "")
-        fields = generator.map(kind)
+        fields = generator.get_map(kind)
         fields.reject_unsupported("elementsYaml", "template")
         if kind == "list":
-            return (element.value for element in fields.maps("elements"))
+            return (element.value for element in fields.get_maps("elements"))
         if kind == "git":
             return self._generate_from_git(fields)
         if kind == "matrix":
-            return self._combine(fields.maps("generators"))
+            return self._generate_matrix(fields.get_maps("generators"))
         raise NotRenderable(f"only Argo CD knows what its generator {kind} finds")
 
-    def _combine(self, generators: Sequence[Fields]) -> Iterator[Parameters]:
+    def _generate_matrix(self, generators: Sequence[Fields]) -> Iterator[Parameters]:
         if len(generators) != 2 or any("matrix" in generator for generator in generators):
             raise NotRenderable("only a matrix of two generators of type list or git is supported")
         if "{{" in json.dumps(generators[1].value):
@@ -75,15 +75,15 @@ class _Generators:
     def _generate_from_git(self, git: Fields) -> Iterator[Parameters]:
         if "{{" in json.dumps(git.value):
             raise NotRenderable("templates in a git generator aren't supported")
-        files = Files(self.roots[_locate(git)].resolve())
-        folder_rules, file_rules = git.maps("directories"), git.maps("files")
-        for path in sorted(files.root.rglob("*")):
-            name = PurePosixPath(files.name(path))
+        reader = RepositoryReader(self.checkouts[_get_repository_root(git)].resolve())
+        folder_rules, file_rules = git.get_maps("directories"), git.get_maps("files")
+        for path in sorted(reader.root.rglob("*")):
+            name = PurePosixPath(reader.relative_path(path))
             if path.is_dir() and not path.is_symlink():
                 if _is_selected(folder_rules, partial(_matches_folder, name)):
                     yield self._make_path_parameters(git, name)
             elif _is_selected(file_rules, partial(fnmatchcase, str(name))):
-                for content in _read_parameter_file(files, path):
+                for content in _read_parameter_file(reader, path):
                     yield {
                         **content.value,
                         **self._make_path_parameters(git, name.parent, name.name),
@@ -93,19 +93,20 @@ class _Generators:
         self, git: Fields, folder: PurePosixPath, file: str = ""
     ) -> Parameters:
         names = {"basename": folder.name or "."} | ({"filename": file} if file else {})
-        names |= {f"{key}Normalized": _normalize(name) for key, name in names.items()}
+        names |= {f"{key}Normalized": _to_dns_name(name) for key, name in names.items()}
         parameters: dict[str, Any]
         if self.uses_go_template:
             parameters = {"path": {**names, "path": str(folder), "segments": list(folder.parts)}}
         else:
             parameters = {"path": str(folder), **dict(_flatten(names, "path."))}
             parameters |= {f"path[{index}]": part for index, part in enumerate(folder.parts)}
-        prefix = git.text("pathParamPrefix")
+        prefix = git.get_str("pathParamPrefix")
         return ({prefix: parameters} if prefix else parameters) | git.pick("values")
 
 
 def _is_selected(rules: Sequence[Fields], matches: Callable[[str], bool]) -> bool:
-    exclusions = [rule.flag("exclude") for rule in rules if matches(rule.text("path"))]
+    """Return whether a path matches a rule of a git generator, and no rule with `exclude`."""
+    exclusions = [rule.get_bool("exclude") for rule in rules if matches(rule.get_str("path"))]
     return bool(exclusions) and not any(exclusions)
 
 
@@ -118,14 +119,14 @@ def _matches_folder(folder: PurePosixPath, pattern: str) -> bool:
     )
 
 
-def _read_parameter_file(files: Files, path: Path) -> list[Fields]:
-    name = files.name(path)
-    documents = load_documents(files.read(path), source=name)
+def _read_parameter_file(reader: RepositoryReader, path: Path) -> list[Fields]:
+    name = reader.relative_path(path)
+    documents = load_documents(reader.read(path), source=name)
     content = documents[0].value if documents else {}
-    return Fields({name: content if isinstance(content, list) else [content]}).maps(name)
+    return Fields({name: content if isinstance(content, list) else [content]}).get_maps(name)
 
 
-def _normalize(name: str) -> str:
+def _to_dns_name(name: str) -> str:
     return re.sub(r"[^-a-z0-9.]", "-", name.lower())[:253].strip("-.")
 
 
@@ -139,41 +140,42 @@ def _flatten(value: Any, prefix: str = "") -> Iterator[tuple[str, str]]:
 
 def make_template_values(spec: Fields, parameters: Sequence[Parameters]) -> dict[str, str]:
     """Return the values for `GO_TEMPLATE_CHART`."""
-    texts: list[str] = []
-    _map_templates(spec.pick("template", "templatePatch"), texts.append)
-    return {"input": json.dumps({"texts": texts, "parameters": parameters})}
+    templates: list[str] = []
+    _map_templates(spec.pick("template", "templatePatch"), templates.append)
+    return {"input": json.dumps({"templates": templates, "parameters": parameters})}
 
 
-def fill_go_templates(spec: Fields, output: str) -> list[Source]:
+def parse_go_template_output(spec: Fields, output: str) -> list[YamlDocument]:
     """Return the Applications for the output of `GO_TEMPLATE_CHART`."""
-    applications = Fields.parse(output, "the rendered template").maps("applications")
-    return [_make_application(spec, texts.text) for texts in applications]
+    applications = Fields.parse(output, "the rendered template").get_maps("applications")
+    return [_make_application(spec, rendered.get_str) for rendered in applications]
 
 
-def fill_plain_templates(spec: Fields, parameters: Sequence[Parameters]) -> list[Source]:
+def render_plain_templates(spec: Fields, parameters: Sequence[Parameters]) -> list[YamlDocument]:
     """Return the Applications of a set without `goTemplate`. Unknown parameters stay."""
 
-    def fill(values: Mapping[str, str], text: str) -> str:
+    def render(values: Mapping[str, str], text: str) -> str:
         return _PARAMETER.sub(lambda match: values.get(match[1].strip(), match[0]), text)
 
-    return [_make_application(spec, partial(fill, dict(_flatten(entry)))) for entry in parameters]
+    return [_make_application(spec, partial(render, dict(_flatten(entry)))) for entry in parameters]
 
 
-def _make_application(spec: Fields, fill: Callable[[str], str]) -> Source:
-    filled = Fields(_map_templates(spec.pick("template", "templatePatch"), fill), "spec.")
-    application = filled.map("template").value
-    if patch := Fields.parse(filled.text("templatePatch"), "templatePatch").value:
+def _make_application(spec: Fields, render: Callable[[str], str]) -> YamlDocument:
+    rendered = Fields(_map_templates(spec.pick("template", "templatePatch"), render), "spec.")
+    application = rendered.get_map("template").value
+    if patch := Fields.parse(rendered.get_str("templatePatch"), "templatePatch").value:
         application = merge_config(application, patch)
     header = {"apiVersion": "argoproj.io/v1alpha1", "kind": "Application"}
-    metadata = {**Fields(application).map("metadata").value, "namespace": None}
-    return Source(dump({**application, **header, "metadata": metadata}))
+    metadata = {**Fields(application).get_map("metadata").value, "namespace": None}
+    return YamlDocument(dump({**application, **header, "metadata": metadata}))
 
 
-def _map_templates(value: Any, fill: Callable[[str], Any]) -> Any:
+def _map_templates(value: Any, render: Callable[[str], Any]) -> Any:
+    """Apply `render` to every key and string that contains a template, at any depth."""
     if isinstance(value, dict):
         return {
-            _map_templates(key, fill): _map_templates(item, fill) for key, item in value.items()
+            _map_templates(key, render): _map_templates(item, render) for key, item in value.items()
         }
     if isinstance(value, list):
-        return [_map_templates(item, fill) for item in value]
-    return fill(value) if isinstance(value, str) and "{{" in value else value
+        return [_map_templates(item, render) for item in value]
+    return render(value) if isinstance(value, str) and "{{" in value else value

@@ -6,19 +6,19 @@ An application is an Argo CD Application or a Flux Kustomization, identified by 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from foretell.agents.gitops.follow import Tree
-from foretell.agents.gitops.objects import Object
+from foretell.agents.gitops.follow import ObjectTree
+from foretell.agents.gitops.objects import RenderedObject
 
 
 @dataclass(frozen=True, slots=True)
-class Scope:
+class TargetScope:
     """The objects of one target. `titles` has theirs, and those of the objects that deploy them."""
 
     keys: Collection[tuple[str, ...]]
     titles: Collection[str]
     is_application: bool
 
-    def shares_secrets(self, title: str) -> bool:
+    def masks_secrets_of(self, title: str) -> bool:
         """Return whether secrets of the object `title` must be masked in this target.
 
         An application gets values from the objects that deploy it. The target for objects outside
@@ -27,7 +27,9 @@ class Scope:
         return title in self.titles or not self.is_application
 
 
-def select_scope(trees: Sequence[Tree], applications: Collection[str], name: str) -> Scope:
+def select_scope(
+    trees: Sequence[ObjectTree], applications: Collection[str], name: str
+) -> TargetScope:
     """Return the objects of the application `name`.
 
     If `name` is empty, return the objects that belong to none of the `applications`. An object
@@ -41,19 +43,19 @@ def select_scope(trees: Sequence[Tree], applications: Collection[str], name: str
     keys = {key for key, application in innermost.items() if application == name}
     titles = {title for item in objects if item.key in keys for title in (*item.owners, item.title)}
     if name and not keys:
-        # Any of the missing parts may define the application.
+        # Any of the missing sources may define the application.
         titles = {gap.owner for tree in trees for gap in tree.gaps}
-    return Scope(keys, {"", *titles}, bool(name))
+    return TargetScope(keys, {"", *titles}, bool(name))
 
 
-def list_leaf_applications(tree: Tree) -> list[str]:
+def list_leaf_applications(tree: ObjectTree) -> list[str]:
     """Return the names of the applications that deploy no other application."""
     chains = list(map(_list_applications, tree.objects))
     parents = {name for chain in chains for name in chain[1:]}
     return sorted({chain[0] for chain in chains if chain} - parents)
 
 
-def _list_applications(item: Object) -> list[str]:
+def _list_applications(item: RenderedObject) -> list[str]:
     """Return the names of the applications that the object belongs to, the innermost first."""
     return [
         title.rpartition("/")[2]

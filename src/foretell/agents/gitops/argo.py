@@ -7,78 +7,86 @@ from typing import Any
 
 from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.kustomization import parse_image
-from foretell.agents.gitops.objects import Object
-from foretell.agents.gitops.parts import (
+from foretell.agents.gitops.objects import RenderedObject
+from foretell.agents.gitops.releases import parse_set_value
+from foretell.agents.gitops.specs import (
     ApplicationSet,
     DeploySpec,
     Folder,
-    Location,
+    GitPath,
     NotRenderable,
-    Part,
     Release,
     RemoteChart,
+    SourceSpec,
 )
-from foretell.agents.gitops.releases import parse_parameter
 
-_OWN_CLUSTER = ("https://kubernetes.default.svc", "in-cluster")
+_IN_CLUSTER_NAMES = ("https://kubernetes.default.svc", "in-cluster")
 _MAX_GENERATORS = 200
 """Limits a loop that runs in the worker, without the limits of a child process."""
 
 
-def read_application_set(owner: Object, objects: Sequence[Object]) -> DeploySpec:
+def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what an ApplicationSet deploys: Applications in its own namespace."""
-    spec = owner.parse().map("spec")
-    count = sum(1 + len(item.map("matrix").maps("generators")) for item in spec.maps("generators"))
+    spec = owner.parse().get_map("spec")
+    count = sum(
+        1 + len(item.get_map("matrix").get_maps("generators"))
+        for item in spec.get_maps("generators")
+    )
     if count > _MAX_GENERATORS:
         raise NotRenderable(f"it has more than {_MAX_GENERATORS} generators. Split it")
     return DeploySpec((ApplicationSet(spec.value),), owner.namespace)
 
 
-def read_application(owner: Object, objects: Sequence[Object]) -> DeploySpec:
+def read_application(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what an Application deploys."""
-    spec = owner.parse().map("spec")
+    spec = owner.parse().get_map("spec")
     spec.reject_unsupported("sourceHydrator")
-    sources, destination = spec.maps("sources") or [spec.map("source")], spec.map("destination")
-    namespace = destination.text("namespace") or "default"
-    cluster = destination.text("name") or destination.text("server").rstrip("/")
-    refs = {f"${source.text('ref')}": _locate(source) for source in sources if "ref" in source}
-    parts = tuple(
-        _read_source(source, _read_release(source, owner.name, namespace, refs))
-        for source in sources
-        if "ref" not in source or source.pick("path", "chart")
+    entries, destination = (
+        spec.get_maps("sources") or [spec.get_map("source")],
+        spec.get_map("destination"),
     )
-    return DeploySpec(parts, namespace, "" if cluster in _OWN_CLUSTER else cluster)
+    namespace = destination.get_str("namespace") or "default"
+    cluster = destination.get_str("name") or destination.get_str("server").rstrip("/")
+    refs = {
+        f"${entry.get_str('ref')}": _read_git_path(entry) for entry in entries if "ref" in entry
+    }
+    sources = tuple(
+        _read_source(entry, _read_release(entry, owner.name, namespace, refs))
+        for entry in entries
+        if "ref" not in entry or entry.pick("path", "chart")
+    )
+    return DeploySpec(sources, namespace, "" if cluster in _IN_CLUSTER_NAMES else cluster)
 
 
-def _locate(source: Fields) -> Location:
-    if not source.text("repoURL"):
+def _read_git_path(source: Fields) -> GitPath:
+    if not source.get_str("repoURL"):
         raise NotRenderable(f"{source.prefix}repoURL is missing")
-    path = posixpath.normpath(source.text("path"))
-    return Location(path, source.text("repoURL"), source.text("targetRevision"))
+    path = posixpath.normpath(source.get_str("path"))
+    return GitPath(path, source.get_str("repoURL"), source.get_str("targetRevision"))
 
 
-def _read_source(source: Fields, release: Release) -> Part:
+def _read_source(source: Fields, release: Release) -> SourceSpec:
     if "plugin" in source:
         raise NotRenderable("only Argo CD can run its plug-in")
     if any(variable in str(source.value) for variable in ("$ARGOCD_", "${ARGOCD_")):
         raise NotRenderable("only Argo CD knows the variables of its build environment")
     if isinstance(release.chart, RemoteChart):
         return release
-    directory = source.map("directory")
+    directory = source.get_map("directory")
     return Folder(
-        _locate(source),
-        overrides=_read_overrides(source.map("kustomize")),
+        _read_git_path(source),
+        overrides=_read_kustomize_options(source.get_map("kustomize")),
         needs_chart=bool(source.pick("helm")),
         is_directory=bool(directory.pick("recurse", "include", "exclude")),
-        recurse=directory.flag("recurse"),
-        include=_expand_braces(directory.text("include")),
-        exclude=_expand_braces(directory.text("exclude")),
+        recurse=directory.get_bool("recurse"),
+        include=_expand_braces(directory.get_str("include")),
+        exclude=_expand_braces(directory.get_str("exclude")),
         release=release,
     )
 
 
 def _expand_braces(pattern: str) -> tuple[str, ...]:
-    """Return `a.yaml` and `b.yaml` for `{a,b}.yaml`."""
+    """Expand alternatives as a shell does: `{a,b}.yaml` becomes `a.yaml` and `b.yaml`."""
     if pattern.count("{") > 1:
         raise NotRenderable("patterns with several pairs of braces aren't supported")
     prefix, _, remainder = pattern.partition("{")
@@ -86,21 +94,21 @@ def _expand_braces(pattern: str) -> tuple[str, ...]:
     return tuple(prefix + choice + suffix for choice in choices.split(",") if pattern)
 
 
-def _read_overrides(kustomize: Fields) -> dict[str, Any]:
+def _read_kustomize_options(kustomize: Fields) -> dict[str, Any]:
     kustomize.reject_unsupported("kubeVersion", "apiVersions")
     overrides = kustomize.pick(
         "namePrefix", "nameSuffix", "namespace", "commonAnnotations", "patches", "components"
     )
-    if images := kustomize.texts("images"):
+    if images := kustomize.get_strs("images"):
         overrides["images"] = list(map(parse_image, images))
-    if replicas := kustomize.maps("replicas"):
+    if replicas := kustomize.get_maps("replicas"):
         overrides["replicas"] = [
-            {**entry.value, **parse_parameter("count", str(entry.value.get("count")))}
+            {**entry.value, **parse_set_value("count", str(entry.value.get("count")))}
             for entry in replicas
         ]
-    if labels := kustomize.map("commonLabels").value:
-        if kustomize.flag("labelWithoutSelector"):
-            in_templates = kustomize.flag("labelIncludeTemplates")
+    if labels := kustomize.get_map("commonLabels").value:
+        if kustomize.get_bool("labelWithoutSelector"):
+            in_templates = kustomize.get_bool("labelIncludeTemplates")
             overrides["labels"] = [{"pairs": labels, "includeTemplates": in_templates}]
         else:
             overrides["commonLabels"] = labels
@@ -108,15 +116,15 @@ def _read_overrides(kustomize: Fields) -> dict[str, Any]:
 
 
 def _read_release(
-    source: Fields, name: str, namespace: str, refs: Mapping[str, Location]
+    source: Fields, name: str, namespace: str, refs: Mapping[str, GitPath]
 ) -> Release:
-    helm, location = source.map("helm"), _locate(source)
+    helm, location = source.get_map("helm"), _read_git_path(source)
     helm.reject_unsupported("fileParameters")
-    chart: Location | RemoteChart = location
-    files = helm.texts("valueFiles")
-    if source.text("chart"):
+    chart: GitPath | RemoteChart = location
+    files = helm.get_strs("valueFiles")
+    if source.get_str("chart"):
         url = location.url if "://" in location.url else f"oci://{location.url}"
-        chart = RemoteChart(url, source.text("chart"), location.revision)
+        chart = RemoteChart(url, source.get_str("chart"), location.revision)
     elif location.url.startswith("oci://"):
         if location.path != ".":
             raise NotRenderable("of OCI artifacts, only charts are supported")
@@ -124,27 +132,33 @@ def _read_release(
         chart = RemoteChart(registry, chart_name, location.revision)
     if isinstance(chart, RemoteChart) and files[:1] == ["values.yaml"]:
         files = files[1:]  # the chart's defaults, which apply anyway
-    inline = helm.map("valuesObject").value or Fields.parse(helm.text("values"), "values").value
+    inline = (
+        helm.get_map("valuesObject").value or Fields.parse(helm.get_str("values"), "values").value
+    )
     parameters = (
-        parse_parameter(entry.text("name"), entry.text("value"), is_text=entry.flag("forceString"))
-        for entry in helm.maps("parameters")
+        parse_set_value(
+            entry.get_str("name"),
+            entry.get_str("value"),
+            force_string=entry.get_bool("forceString"),
+        )
+        for entry in helm.get_maps("parameters")
     )
     return Release(
         chart=chart,
-        name=helm.text("releaseName") or name,
-        namespace=helm.text("namespace") or namespace,
-        values=(*(_locate_values(file, chart, refs) for file in files), inline, *parameters),
-        ignores_missing_files=helm.flag("ignoreMissingValueFiles"),
-        includes_crds=not helm.flag("skipCrds"),
+        name=helm.get_str("releaseName") or name,
+        namespace=helm.get_str("namespace") or namespace,
+        values=(*(_resolve_values_file(file, chart, refs) for file in files), inline, *parameters),
+        ignores_missing_files=helm.get_bool("ignoreMissingValueFiles"),
+        includes_crds=not helm.get_bool("skipCrds"),
         capabilities=helm.pick("kubeVersion", "apiVersions"),
     )
 
 
-def _locate_values(
-    file: str, chart: Location | RemoteChart, refs: Mapping[str, Location]
-) -> Location:
+def _resolve_values_file(
+    file: str, chart: GitPath | RemoteChart, refs: Mapping[str, GitPath]
+) -> GitPath:
     if "://" in file or set(file) & set("*?["):
-        raise NotRenderable("addresses and patterns in valueFiles aren't supported")
+        raise NotRenderable("URLs and patterns in valueFiles aren't supported")
     ref, _, path = file.partition("/")
     if ref in refs:
         return replace(refs[ref], path=path)

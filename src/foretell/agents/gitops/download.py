@@ -3,7 +3,7 @@
 from dataclasses import replace
 from urllib.parse import urljoin
 
-from foretell.agents.charts.program import OUTPUT_BYTES
+from foretell.agents.charts.client import MAX_OUTPUT_BYTES
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.formats.address import Url, parse_url
 from foretell.kit.http import Http, Options, Response, RetryPolicy
@@ -30,7 +30,9 @@ async def download_file(url: Url, network: Network) -> bytes:
 
 
 async def _follow_redirects(url: Url, network: Network) -> Response:
-    options = Options(retry_policy=RetryPolicy(attempts=2), max_bytes=OUTPUT_BYTES, network=network)
+    options = Options(
+        retry_policy=RetryPolicy(attempts=2), max_bytes=MAX_OUTPUT_BYTES, network=network
+    )
     for _ in range(_MAX_REDIRECTS + 1):
         async with Http(str(replace(url, path="")), options) as http:
             response = await http.request("GET", url.path)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from foretell.agents.gitops.parts import NotRenderable
+from foretell.agents.gitops.specs import NotRenderable
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import load_documents
 
@@ -23,7 +23,7 @@ class Fields:
 
     @classmethod
     def parse(cls, text: str | bytes, source: str) -> "Fields":
-        """Parse a text that has one map, or nothing."""
+        """Parse YAML that has one map, or is empty."""
         values = [document.value for document in load_documents(text, source=source)] or [{}]
         if len(values) > 1 or not isinstance(values[0], dict):
             raise AgentRejected(f"{source}: expected one map")
@@ -32,22 +32,22 @@ class Fields:
     def __contains__(self, key: str) -> bool:
         return self.value.get(key) is not None
 
-    def text(self, key: str) -> str:
+    def get_str(self, key: str) -> str:
         return self._get(key, "", "text")
 
-    def flag(self, key: str) -> bool:
+    def get_bool(self, key: str) -> bool:
         return self._get(key, False, "true or false")
 
-    def map(self, key: str) -> "Fields":
+    def get_map(self, key: str) -> "Fields":
         return Fields(self._get(key, {}, "a map"), f"{self.prefix}{key}.")
 
-    def texts(self, key: str) -> list[str]:
-        items = self._index(key)
-        return [items.text(index) for index in items.value]
+    def get_strs(self, key: str) -> list[str]:
+        items = self._get_list_items(key)
+        return [items.get_str(index) for index in items.value]
 
-    def maps(self, key: str) -> list["Fields"]:
-        items = self._index(key)
-        return [items.map(index) for index in items.value]
+    def get_maps(self, key: str) -> list["Fields"]:
+        items = self._get_list_items(key)
+        return [items.get_map(index) for index in items.value]
 
     def pick(self, *keys: str) -> dict[str, Any]:
         """Return the named fields, without empty ones."""
@@ -58,12 +58,13 @@ class Fields:
         for key in self.pick(*keys):
             raise NotRenderable(f"{self.prefix}{key} isn't supported")
 
-    def _index(self, key: str) -> "Fields":
+    def _get_list_items(self, key: str) -> "Fields":
+        """Return a list's items under keys such as `images[0]`, which errors then show."""
         items: list[Any] = self._get(key, [], "a list")
         return Fields({f"{key}[{index}]": item for index, item in enumerate(items)}, self.prefix)
 
-    def _get(self, key: str, empty: T, expected: str) -> T:
-        value = self.value[key] if key in self else empty
-        if not isinstance(value, type(empty)):
+    def _get(self, key: str, default: T, expected: str) -> T:
+        value = self.value[key] if key in self else default
+        if not isinstance(value, type(default)):
             raise AgentRejected(f"{self.prefix}{key}: expected {expected}")
         return value

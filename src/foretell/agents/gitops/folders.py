@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from foretell.agents.charts.chart import CHART_BYTES
-from foretell.agents.gitops.parts import Folder, NotRenderable, Omission
+from foretell.agents.charts.chart import MAX_CHART_BYTES
+from foretell.agents.gitops.specs import Folder, NotRenderable, Omission
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import load_documents
 from foretell.kit.tree import resolve_inside
@@ -18,7 +18,7 @@ _MAX_FILES = 20_000
 
 
 @dataclass(slots=True)
-class Files:
+class RepositoryReader:
     """Reads files of the repository at `root`, a real path, up to the limits of a chart."""
 
     root: Path
@@ -26,67 +26,75 @@ class Files:
     usage: Counter[str] = field(default_factory=Counter)
     """The `bytes` and `files` read so far. A copy for a remote base shares it."""
 
-    def omit(self, reason: str) -> None:
+    def record_omission(self, reason: str) -> None:
         """Record why some objects are missing."""
         self.omissions.append(Omission(reason))
 
-    def name(self, path: Path) -> str:
+    def relative_path(self, path: Path) -> str:
         """Return the path from the top of the repository."""
         return path.relative_to(self.root).as_posix()
 
-    def find(self, folder: Path, relative: str) -> Path:
+    def resolve(self, folder: Path, relative: str) -> Path:
         """Return the real path. Raises AgentRejected if it's missing or outside the repository."""
-        path = resolve_inside(self.root, str(Path(self.name(folder), relative)))
+        path = resolve_inside(self.root, str(Path(self.relative_path(folder), relative)))
         if not path.exists():
-            raise AgentRejected(f"{self.name(path)} doesn't exist: check the path")
+            raise AgentRejected(f"{self.relative_path(path)} doesn't exist: check the path")
         return path
 
     def read(self, path: Path) -> bytes:
         """Return the content of a file."""
-        path = self.find(path.parent, path.name)
+        path = self.resolve(path.parent, path.name)
         if not path.is_file():
-            raise AgentRejected(f"{self.name(path)} is a folder: expected a file")
-        self.add_usage(path.stat().st_size)
+            raise AgentRejected(f"{self.relative_path(path)} is a folder: expected a file")
+        self.consume_quota(path.stat().st_size)
         return path.read_bytes()
 
-    def add_usage(self, size_bytes: int) -> None:
+    def consume_quota(self, size_bytes: int) -> None:
         """Count one more file. Raises AgentRejected if that exceeds a limit."""
         self.usage.update(bytes=size_bytes, files=1)
-        if self.usage["bytes"] > CHART_BYTES or self.usage["files"] > _MAX_FILES:
+        if self.usage["bytes"] > MAX_CHART_BYTES or self.usage["files"] > _MAX_FILES:
             raise AgentRejected(
-                f"cannot read more than {_MAX_FILES:,} files or {CHART_BYTES // 1024**2} MB: "
+                f"cannot read more than {_MAX_FILES:,} files or {MAX_CHART_BYTES // 1024**2} MB: "
                 "plan a smaller folder"
             )
 
-    def list_resources(self, top: Path, folder: Folder, subfolder: Path = Path()) -> Iterator[Path]:
+    def list_resources(
+        self, base: Path, folder: Folder, subfolder: Path = Path()
+    ) -> Iterator[Path]:
         """Yield the files with manifests and the folders with a kustomization, as Flux does."""
-        paths = sorted((top / subfolder).iterdir())
+        paths = sorted((base / subfolder).iterdir())
         if not paths:
-            self.omit(f"{self.name(top / subfolder)} is empty: submodules aren't read")
+            self.record_omission(
+                f"{self.relative_path(base / subfolder)} is empty: submodules aren't read"
+            )
         for path in paths:
             name = subfolder / path.name
             # Argo CD's patterns match only files, so they must cover everything in a folder.
             subject = name / "*" if folder.is_directory and path.is_dir() else name
-            if path.name.startswith(".git") or _matches(subject, folder.exclude):
+            if path.name.startswith(".git") or _matches_any(subject, folder.exclude):
                 continue
-            if not self.find(path.parent, path.name).is_dir():
-                if _matches(name, folder.include or ("*",)) and self._has_manifests(path, folder):
+            if not self.resolve(path.parent, path.name).is_dir():
+                if _matches_any(name, folder.include or ("*",)) and self._has_manifests(
+                    path, folder
+                ):
                     yield path
             elif folder.recurse:
-                yield from self._list_subfolder(top, folder, name)
+                yield from self._list_subfolder(base, folder, name)
 
-    def _list_subfolder(self, top: Path, folder: Folder, name: Path) -> Iterator[Path]:
-        path = top / name
+    def _list_subfolder(self, base: Path, folder: Folder, name: Path) -> Iterator[Path]:
+        path = base / name
         if not folder.is_directory and find_kustomization(path):
             yield path
         elif path.is_symlink() or is_chart(path):
-            self.omit(f"{self.name(path)} is a chart or a link: plan it separately")
+            self.record_omission(
+                f"{self.relative_path(path)} is a chart or a link: plan it separately"
+            )
         else:
-            yield from self.list_resources(top, folder, name)
+            yield from self.list_resources(base, folder, name)
 
     def _has_manifests(self, path: Path, folder: Folder) -> bool:
         if path.suffix == ".jsonnet":
-            self.omit(f"{self.name(path)} needs Jsonnet")
+            self.record_omission(f"{self.relative_path(path)} needs Jsonnet")
         if path.suffix not in (".yaml", ".yml", ".json"):
             return False
         content = self.read(path)
@@ -94,11 +102,11 @@ class Files:
             return False
         return any(
             isinstance(document.value, dict) and document.value.keys() & {"apiVersion", "kind"}
-            for document in load_documents(content, source=self.name(path))
+            for document in load_documents(content, source=self.relative_path(path))
         )
 
 
-def _matches(name: Path, patterns: tuple[str, ...]) -> bool:
+def _matches_any(name: Path, patterns: tuple[str, ...]) -> bool:
     return any(fnmatchcase(name.as_posix(), pattern) for pattern in patterns)
 
 

@@ -6,203 +6,227 @@ from dataclasses import astuple, dataclass, field, replace
 from typing import Any
 
 from foretell.agents.gitops import argo, flux
-from foretell.agents.gitops.objects import Object, Output, Source, find_variables, read_objects
-from foretell.agents.gitops.parts import (
+from foretell.agents.gitops.objects import (
+    RenderedObject,
+    RenderResult,
+    YamlDocument,
+    find_variables,
+    read_objects,
+)
+from foretell.agents.gitops.render import SourceRenderer, check_size
+from foretell.agents.gitops.specs import (
     DeploySpec,
     NotRenderable,
     Omission,
     Variables,
-    add_inputs,
+    extend_input_digests,
 )
-from foretell.agents.gitops.render import PartRenderer, check_size
 from foretell.domain.errors import AgentRejected, AgentUnavailable, ForetellError
 
-READERS = {
+SPEC_READERS = {
     ("kustomize.toolkit.fluxcd.io", "Kustomization"): flux.read_kustomization,
     ("helm.toolkit.fluxcd.io", "HelmRelease"): flux.read_helm_release,
     ("argoproj.io", "Application"): argo.read_application,
     ("argoproj.io", "ApplicationSet"): argo.read_application_set,
 }
-_BATCH = 8
+_BATCH_SIZE = 8
 """How many objects are followed at the same time."""
 _MAX_DEPTH = 20
 
 
 @dataclass(frozen=True, slots=True)
 class RenderGap:
-    """Why a render is incomplete. `owner` deploys the missing part, and is "" for the planned path.
+    """Why a render is incomplete. `owner` deploys the missing objects, and is "" for the root.
 
     `is_error`: the deployment would fail too. Without `lacks_objects`, only values are missing.
-    For `inputs` and `plugin`, see `Omission`.
+    For the digests, see `Omission`.
     """
 
     owner: str
     reason: str
     is_error: bool = False
     lacks_objects: bool = True
-    inputs: str = field(default="", compare=False, repr=False)
-    plugin: str = field(default="", compare=False, repr=False)
+    input_digest: str = field(default="", compare=False, repr=False)
+    plugin_digest: str = field(default="", compare=False, repr=False)
 
 
 @dataclass(slots=True)
-class Tree:
+class ObjectTree:
     """All objects of one side. `second_render` is used to detect random values.
 
     `values` has the values of charts and variables, and `generators` the names of Kustomize's
-    generators, each after the title of its owner. `unresolved` has the Flux variables that only the
-    cluster knows, by the title of their Kustomization.
+    generators, each paired with the title of its owner. `unresolved_variables` has the Flux
+    variables that only the cluster knows, by the title of their Kustomization.
     """
 
-    objects: list[Object] = field(default_factory=list)
-    second_render: list[Object] = field(default_factory=list)
+    objects: list[RenderedObject] = field(default_factory=list)
+    second_render: list[RenderedObject] = field(default_factory=list)
     gaps: list[RenderGap] = field(default_factory=list)
     values: list[tuple[str, Mapping[str, Any]]] = field(default_factory=list, repr=False)
     generators: list[tuple[str, str]] = field(default_factory=list)
-    unresolved: dict[str, list[str]] = field(default_factory=dict)
+    unresolved_variables: dict[str, list[str]] = field(default_factory=dict)
 
-    def extend(self, other: "Tree") -> None:
+    def extend(self, other: "ObjectTree") -> None:
         """Add another tree. Raises AgentRejected if the result is too large."""
         self.objects += other.objects
         self.second_render += other.second_render
         self.gaps += other.gaps
         self.values += other.values
         self.generators += other.generators
-        self.unresolved |= other.unresolved
+        self.unresolved_variables |= other.unresolved_variables
         for objects in (self.objects, self.second_render):
             check_size(sum(len(item.text) for item in objects))
 
 
-async def render_tree(renderer: PartRenderer, deploy_spec: DeploySpec) -> Tree:
+async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
     """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
 
     Raises ForetellError if the spec itself fails. Later failures are gaps.
     """
     try:
-        tree = await _render(renderer, deploy_spec, None)
+        tree = await _render_spec(renderer, deploy_spec, None)
     except NotRenderable as error:
-        return Tree(gaps=[RenderGap("", error.message)])
-    followed: set[tuple[str, str]] = set()
-    while renderer.config.follow and (owners := _list_owners(tree, followed)):
+        return ObjectTree(gaps=[RenderGap("", error.message)])
+    visited: set[tuple[str, str]] = set()
+    while renderer.config.follow and (owners := _list_unvisited_owners(tree, visited)):
         referable = list(filter(flux.can_be_referenced, tree.objects))
         deploy_specs = await renderer.tools.isolation.run(_read_deploy_specs, owners, referable)
         # Render complete specs first: they may define the sources that the others need.
         best_rank = min(map(_rank_completeness, deploy_specs))
         ready = [
-            pair
-            for pair in zip(owners, deploy_specs, strict=True)
-            if _rank_completeness(pair[1]) == best_rank
+            (owner, spec)
+            for owner, spec in zip(owners, deploy_specs, strict=True)
+            if _rank_completeness(spec) == best_rank
         ]
-        followed.update((owner.cluster, owner.text) for owner, _ in ready)
-        for start in range(0, len(ready), _BATCH):
+        visited.update((owner.cluster, owner.text) for owner, _ in ready)
+        for start in range(0, len(ready), _BATCH_SIZE):
             batch = (
-                _render_deployed_objects(renderer, *pair) for pair in ready[start : start + _BATCH]
+                _render_deployed_objects(renderer, *pair)
+                for pair in ready[start : start + _BATCH_SIZE]
             )
             for subtree in await asyncio.gather(*batch):
                 tree.extend(subtree)
     return tree
 
 
-def _list_owners(tree: Tree, followed: set[tuple[str, str]]) -> list[Object]:
+def _list_unvisited_owners(tree: ObjectTree, visited: set[tuple[str, str]]) -> list[RenderedObject]:
+    """Return the Flux and Argo CD objects whose sources haven't been rendered yet."""
     owners = {
         (item.cluster, item.text): item
         for item in tree.objects
-        if (item.group, item.kind) in READERS
+        if (item.group, item.kind) in SPEC_READERS
     }
-    return [owner for key, owner in owners.items() if key not in followed]
+    return [owner for key, owner in owners.items() if key not in visited]
 
 
 def _read_deploy_specs(
-    owners: Sequence[Object], objects: Sequence[Object]
+    owners: Sequence[RenderedObject], objects: Sequence[RenderedObject]
 ) -> list[DeploySpec | RenderGap]:
     deploy_specs: list[DeploySpec | RenderGap] = []
     for owner in owners:
         cluster_objects = [item for item in objects if item.cluster == owner.cluster]
         try:
-            deploy_specs.append(READERS[owner.group, owner.kind](owner, cluster_objects))
+            deploy_specs.append(SPEC_READERS[owner.group, owner.kind](owner, cluster_objects))
         except ForetellError as error:
             deploy_specs.append(_make_gap(owner, error))
     return deploy_specs
 
 
-def _rank_completeness(deploy_spec: DeploySpec | RenderGap) -> tuple[bool, bool]:
-    """Sort complete specs first, then incomplete ones, then gaps."""
-    return (
-        (True, True) if isinstance(deploy_spec, RenderGap) else (False, bool(deploy_spec.unknown))
-    )
+def _rank_completeness(deploy_spec: DeploySpec | RenderGap) -> int:
+    """Return a sort key: complete specs, then those that lack variables, then unreadable ones."""
+    if isinstance(deploy_spec, RenderGap):
+        return 2
+    return 1 if deploy_spec.variable_errors else 0
 
 
-def _make_gap(owner: Object, error: ForetellError) -> RenderGap:
+def _make_gap(owner: RenderedObject, error: ForetellError) -> RenderGap:
+    """Record why the sources of a Flux or Argo CD object couldn't be rendered."""
     # With a variable that only the cluster knows, the object may be valid there.
     is_error = not isinstance(error, NotRenderable) and "${" not in owner.text
     return RenderGap(owner.title, str(error), is_error)
 
 
 async def _render_deployed_objects(
-    renderer: PartRenderer, owner: Object, deploy_spec: DeploySpec | RenderGap
-) -> Tree:
+    renderer: SourceRenderer, owner: RenderedObject, deploy_spec: DeploySpec | RenderGap
+) -> ObjectTree:
     """Render what a Flux or Argo CD object deploys. A failure is recorded in the tree's `gaps`."""
     if isinstance(deploy_spec, RenderGap):
-        return Tree(gaps=[deploy_spec])
-    if deploy_spec.variables and (names := renderer.unresolved.get(owner.title)) is not None:
+        return ObjectTree(gaps=[deploy_spec])
+    if (
+        deploy_spec.variables
+        and (names := renderer.unresolved_variables.get(owner.title)) is not None
+    ):
         values = {
             key: text for key, text in deploy_spec.variables.values.items() if key not in names
         }
         deploy_spec = replace(deploy_spec, variables=Variables(values))
     try:
-        return await _render(renderer, deploy_spec, owner)
+        return await _render_spec(renderer, deploy_spec, owner)
     except AgentUnavailable:
         raise
     except ForetellError as error:
-        return Tree(gaps=[_make_gap(owner, error)])
+        return ObjectTree(gaps=[_make_gap(owner, error)])
 
 
-async def _render(renderer: PartRenderer, deploy_spec: DeploySpec, owner: Object | None) -> Tree:
+async def _render_spec(
+    renderer: SourceRenderer, deploy_spec: DeploySpec, owner: RenderedObject | None
+) -> ObjectTree:
+    """Render the sources of one spec. `owner` is the object that has it, None for the root."""
     owners = (*owner.owners, owner.title) if owner else ("",)
     title, config = owners[-1], renderer.config
     cluster, file = (deploy_spec.cluster or owner.cluster, owner.file) if owner else ("", "")
     if len(owners) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
 
-    async def read(sources: Sequence[Source], affixes: tuple[str, ...]) -> list[Object]:
+    async def read(
+        documents: Sequence[YamlDocument], affixes: tuple[str, ...]
+    ) -> list[RenderedObject]:
         return [
             replace(
                 item, owners=owners, cluster=cluster, file=item.file or file, name_affixes=affixes
             )
-            for item in await renderer.tools.isolation.run(read_objects, sources, deploy_spec)
+            for item in await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
         ]
 
-    tree = Tree(
-        gaps=[RenderGap(title, reason, lacks_objects=False) for reason in deploy_spec.unknown]
+    tree = ObjectTree(
+        gaps=[
+            RenderGap(title, reason, lacks_objects=False) for reason in deploy_spec.variable_errors
+        ]
     )
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
-    for position, part in enumerate(deploy_spec.parts):
+    for position, source in enumerate(deploy_spec.sources):
         try:
-            output = await renderer.render(part)
+            output = await renderer.render(source)
         except NotRenderable as error:
-            output = Output((), omissions=(Omission(error.message),))
-        objects = await read(output.sources, output.name_affixes)
+            output = RenderResult((), omissions=(Omission(error.message),))
+        objects = await read(output.documents, output.name_affixes)
         second_render = (
             objects
             if output.second_render is None
             else await read(output.second_render, output.name_affixes)
         )
-        omissions = add_inputs(
+        omissions = extend_input_digests(
             output.omissions,
             title,
             cluster,
             position,
-            astuple(replace(deploy_spec, parts=())),
+            astuple(replace(deploy_spec, sources=())),
             config.kube_version,
             config.api_versions,
         )
         gaps = [
-            RenderGap(title, entry.reason, inputs=entry.inputs, plugin=entry.plugin)
+            RenderGap(
+                title,
+                entry.reason,
+                input_digest=entry.input_digest,
+                plugin_digest=entry.plugin_digest,
+            )
             for entry in omissions
         ]
         values = [(title, chart_values) for chart_values in output.values]
         generators = [(title, name) for name in output.generators]
-        tree.extend(Tree(objects, second_render, gaps, values, generators))
-    if deploy_spec.unknown:
-        tree.unresolved[title] = find_variables(tree.objects)
+        tree.extend(ObjectTree(objects, second_render, gaps, values, generators))
+    if deploy_spec.variable_errors:
+        tree.unresolved_variables[title] = find_variables(tree.objects)
     return tree

@@ -5,22 +5,22 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from foretell.agents.gitops.follow import RenderGap, Tree
-from foretell.agents.gitops.objects import Object
+from foretell.agents.gitops.follow import ObjectTree, RenderGap
+from foretell.agents.gitops.objects import RenderedObject
 from foretell.domain.result import KUSTOMIZE_HASH
 from foretell.formats.yaml import dump
 
 _MAX_LISTED_GAPS = 10
 
 
-def find_incomparable(tree: Tree, other: Tree) -> set[Object]:
+def find_incomparable(tree: ObjectTree, other: ObjectTree) -> set[RenderedObject]:
     """Return the objects of `tree` that may differ only because one side is less complete."""
     new_gaps = Counter(other.gaps) - Counter(tree.gaps)
     incomplete = {gap.owner for gap in new_gaps if gap.lacks_objects}
     generators = _find_replaced_generators(tree, other) | _find_replaced_generators(other, tree)
-    keys, texts = {item.key for item in other.objects}, {item.text for item in other.objects}
+    keys, manifests = {item.key for item in other.objects}, {item.text for item in other.objects}
 
-    def has_replaced_generator(item: Object) -> bool:
+    def has_replaced_generator(item: RenderedObject) -> bool:
         # Kustomize adds prefixes, suffixes and a hash to the generator's name.
         return item.kind in ("ConfigMap", "Secret") and any(
             owner == item.owners[-1] and name in item.name for owner, name in generators
@@ -30,21 +30,29 @@ def find_incomparable(tree: Tree, other: Tree) -> set[Object]:
         item
         for item in (*tree.objects, *tree.second_render)
         if (item.key not in keys and not incomplete.isdisjoint(item.owners))
-        or (item.text not in texts and has_replaced_generator(item))
+        or (item.text not in manifests and has_replaced_generator(item))
     }
 
 
-def _find_replaced_generators(tree: Tree, other: Tree) -> set[tuple[str, str]]:
-    """Return owner and name of each generator that a changed plug-in of `other` may replace."""
-    plugins = {(gap.owner, gap.plugin) for gap in tree.gaps}
+def _find_replaced_generators(tree: ObjectTree, other: ObjectTree) -> set[tuple[str, str]]:
+    """Find Kustomize generators that may have moved into a plug-in, such as ksops.
+
+    Return (owner, name) of each one that `other` lacks, if its owner has a new or edited plug-in
+    there.
+    """
+    plugins = {(gap.owner, gap.plugin_digest) for gap in tree.gaps}
     owners = {
-        gap.owner for gap in other.gaps if gap.plugin and (gap.owner, gap.plugin) not in plugins
+        gap.owner
+        for gap in other.gaps
+        if gap.plugin_digest and (gap.owner, gap.plugin_digest) not in plugins
     }
     removed = Counter(tree.generators) - Counter(other.generators)
     return {(owner, name) for owner, name in removed if owner in owners}
 
 
-def align_references(current: Tree, proposed: Tree, incomparable: Collection[Object]) -> Tree:
+def align_references(
+    current: ObjectTree, proposed: ObjectTree, incomparable: Collection[RenderedObject]
+) -> ObjectTree:
     """Return `proposed` without the name changes that kustomize made on one side only.
 
     Kustomize adds a prefix, a suffix or a hash to a reference only if it has built the referenced
@@ -53,7 +61,7 @@ def align_references(current: Tree, proposed: Tree, incomparable: Collection[Obj
     current_objects = {item.key: item for item in current.objects}
     gaps = list(proposed.gaps)
 
-    def align(item: Object) -> Object:
+    def align(item: RenderedObject) -> RenderedObject:
         before = current_objects.get(item.key, item)
         if before.text == item.text:
             return item
@@ -69,7 +77,9 @@ def align_references(current: Tree, proposed: Tree, incomparable: Collection[Obj
     return replace(proposed, objects=objects, second_render=second_render, gaps=gaps)
 
 
-def _revert_names(before: Any, after: Any, objects: Sequence[Object], field: str = "") -> Any:
+def _revert_names(
+    before: Any, after: Any, objects: Sequence[RenderedObject], field: str = ""
+) -> Any:
     """Return `after`, with the old name wherever both names refer to the same one of `objects`."""
     match before, after:
         case dict(), dict():
@@ -91,7 +101,7 @@ def _revert_names(before: Any, after: Any, objects: Sequence[Object], field: str
             return after
 
 
-def _is_original_name(name: str, item: Object) -> bool:
+def _is_original_name(name: str, item: RenderedObject) -> bool:
     """Return whether kustomize may have renamed the object from `name`."""
     original, final = KUSTOMIZE_HASH.sub("", name), KUSTOMIZE_HASH.sub("", item.name)
     if original not in final:
@@ -101,7 +111,7 @@ def _is_original_name(name: str, item: Object) -> bool:
     return original == final
 
 
-def list_incomparable_gaps(current: Tree, proposed: Tree) -> Iterator[RenderGap]:
+def list_incomparable_gaps(current: ObjectTree, proposed: ObjectTree) -> Iterator[RenderGap]:
     """Yield a gap for each object that is left out of the comparison."""
     for tree, other, action in ((proposed, current, "added"), (current, proposed, "deleted")):
         keys = {item.key for item in other.objects}
@@ -110,28 +120,32 @@ def list_incomparable_gaps(current: Tree, proposed: Tree) -> Iterator[RenderGap]
             yield RenderGap(item.title, f"may be {change}, but one side is incomplete")
 
 
-def list_duplicate_gaps(trees: Sequence[Tree]) -> Iterator[RenderGap]:
+def list_duplicate_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
     """Yield a gap for each changed object with several definitions. Only the last is compared."""
     definitions = list(map(_group_definitions, trees))
-    for key, texts in (entry for side in definitions for entry in side.items()):
-        if len(texts) > 1 and any(side.get(key) != texts for side in definitions):
-            yield RenderGap(
-                key[-1], "it has several definitions. Plan each cluster as its own target"
-            )
+    for side in definitions:
+        for (key, title), manifests in side.items():
+            if len(manifests) > 1 and any(
+                other.get((key, title)) != manifests for other in definitions
+            ):
+                yield RenderGap(
+                    title, "it has several definitions. Plan each cluster as its own target"
+                )
 
 
-def _group_definitions(tree: Tree) -> Mapping[tuple[str, ...], set[str]]:
-    texts = defaultdict(set)
+def _group_definitions(tree: ObjectTree) -> Mapping[tuple[tuple[str, ...], str], set[str]]:
+    """Return the distinct manifests of each object, by its key and title."""
+    manifests = defaultdict(set)
     for item in tree.objects:
         if not item.is_hook:  # hooks can share a name
-            texts[*item.key, item.title].add(item.text)
-    return texts
+            manifests[item.key, item.title].add(item.text)
+    return manifests
 
 
-def find_unchanged_inputs(current: Tree, proposed: Tree) -> set[str]:
-    """Return the `inputs` of the gaps that are pinned, and equal on both sides."""
-    before, after = (Counter(gap.inputs for gap in tree.gaps) for tree in (current, proposed))
-    return {inputs for inputs, count in before.items() if inputs and after[inputs] == count}
+def find_unchanged_digests(current: ObjectTree, proposed: ObjectTree) -> set[str]:
+    """Return the input digests of the unrendered sources that are the same on both sides."""
+    before, after = (Counter(gap.input_digest for gap in tree.gaps) for tree in (current, proposed))
+    return {digest for digest, count in before.items() if digest and after[digest] == count}
 
 
 def describe_gaps(gaps: Iterable[RenderGap], prefix: str) -> Iterator[str]:

@@ -1,6 +1,6 @@
 """Prepare the input of kustomize, so that it reads nothing but checked files.
 
-Kustomize opens any folder and address that a kustomization names, and has no option against that.
+Kustomize opens any folder and URL that a kustomization names, and has no option against that.
 So it gets copies: each kustomization is rewritten into a numbered folder, and each reference in
 it points to a copy. See docs/adr/0019-kustomize-builds-a-checked-copy.md.
 """
@@ -14,28 +14,29 @@ from typing import Any
 
 from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.folders import (
-    Files,
+    RepositoryReader,
     find_kustomization,
     is_chart,
     reject_parameter_overrides,
 )
-from foretell.agents.gitops.objects import Output, Source
-from foretell.agents.gitops.parts import (
+from foretell.agents.gitops.objects import RenderResult, YamlDocument
+from foretell.agents.gitops.remotes import Remote, parse_remote
+from foretell.agents.gitops.specs import (
     Folder,
-    Location,
+    GitPath,
     NotRenderable,
     Omission,
     Release,
     RemoteChart,
     RemoteFile,
-    add_inputs,
+    extend_input_digests,
 )
-from foretell.agents.gitops.remotes import Remote, parse_remote
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import dump, load_documents
 from foretell.kit.tree import resolve_inside
 
+ROOT_FOLDER = "k0"
 _MAX_KUSTOMIZATIONS = 1000
 _MAX_DEPTH = 40
 _SSH_USER = re.compile(r"[\w-]+@[^/]*/")
@@ -54,7 +55,7 @@ _BUILT_IN_PLUGINS = re.compile(
 
 
 @dataclass(slots=True)
-class Build:
+class KustomizeBuild:
     """The input of one run of kustomize, which starts in the folder `k0`.
 
     `files` has the content for each path, and `charts` the release to render into it. `folders`
@@ -80,65 +81,69 @@ class _NeedsFetch(Exception):
 
 def prepare_folder(
     root: Path, folder: Folder, fetched: Fetched
-) -> Build | Release | Output | Remote:
+) -> KustomizeBuild | Release | RenderResult | Remote:
     """Return the input for kustomize or helm, or the manifests if they need neither.
 
     If a remote base or file isn't in `fetched`, return it. The caller fetches it and calls again.
     """
-    files = Files(root.resolve())
-    path = files.find(files.root, folder.location.path)
+    reader = RepositoryReader(root.resolve())
+    path = reader.resolve(reader.root, folder.location.path)
     if folder.release:
         reject_parameter_overrides(path)
-    detects_tool = not (folder.needs_chart or folder.is_directory)
-    if folder.needs_kustomization or (detects_tool and find_kustomization(path)):
-        kustomization = _read_kustomization(files, path)
+    auto_detect = not (folder.needs_chart or folder.is_directory)
+    if folder.needs_kustomization or (auto_detect and find_kustomization(path)):
+        kustomization = _read_kustomization(reader, path)
     elif folder.needs_chart or is_chart(path):
         if folder.release is None:
-            raise AgentRejected(f"{files.name(path)} is a chart: use the agent helm, or set `helm`")
+            raise AgentRejected(
+                f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
+            )
         return folder.release
     else:
-        resources = list(files.list_resources(path, folder)) if path.is_dir() else [path]
+        resources = list(reader.list_resources(path, folder)) if path.is_dir() else [path]
         if not resources or (not folder.overrides and all(map(Path.is_file, resources))):
-            sources = tuple(_read_source(files, file) for file in resources)
-            return Output(sources, omissions=tuple(files.omissions))
+            documents = tuple(_read_document(reader, file) for file in resources)
+            return RenderResult(documents, omissions=tuple(reader.omissions))
         path = path if path.is_dir() else path.parent
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
-    build = Build(omissions=files.omissions)
-    kustomization = _track_origins(_override(kustomization, Fields(folder.overrides)), files)
+    build = KustomizeBuild(omissions=reader.omissions)
+    kustomization = _track_origins(
+        _apply_overrides(kustomization, Fields(folder.overrides)), reader
+    )
     try:
-        _Copier(build, files, folder.location, (path,), fetched).copy(kustomization)
+        _KustomizationCopier(build, reader, folder.location, (path,), fetched).copy(kustomization)
     except _NeedsFetch as error:
         return error.remote
     return build
 
 
-def _track_origins(kustomization: Fields, files: Files) -> Fields:
+def _track_origins(kustomization: Fields, reader: RepositoryReader) -> Fields:
     """Make kustomize annotate each object with its file.
 
     If the kustomization asks for such annotations itself, their values count as unknown, because
     they would contain the paths of temporary copies.
     """
     options = ["originAnnotations"]
-    for option in kustomization.texts("buildMetadata"):
+    for option in kustomization.get_strs("buildMetadata"):
         if option.endswith("Annotations"):
-            files.omit(f"{kustomization.prefix}buildMetadata {option} isn't supported")
+            reader.record_omission(f"{kustomization.prefix}buildMetadata {option} isn't supported")
         else:
             options.append(option)
     return replace(kustomization, value={**kustomization.value, "buildMetadata": options})
 
 
-def prepare_post_renderer(release: Release) -> Build:
+def prepare_post_renderer(release: Release) -> KustomizeBuild:
     """Return the build that applies the last post-renderer to the rest of the release."""
     *earlier, last = release.post_renderers
     fields = Fields(last)
     kustomization = {
         "resources": ["release.yaml"],
-        "patches": [patch.pick("patch", "target") for patch in fields.maps("patches")],
+        "patches": [patch.pick("patch", "target") for patch in fields.get_maps("patches")],
         **fields.pick("images"),
     }
-    return Build(
-        files={"k0/kustomization.yaml": dump(kustomization).encode()},
-        charts={"k0/release.yaml": replace(release, post_renderers=tuple(earlier))},
+    return KustomizeBuild(
+        files={f"{ROOT_FOLDER}/kustomization.yaml": dump(kustomization).encode()},
+        charts={f"{ROOT_FOLDER}/release.yaml": replace(release, post_renderers=tuple(earlier))},
         folders=["the post-renderer"],
     )
 
@@ -153,28 +158,30 @@ def parse_image(text: str) -> dict[str, str]:
     return {key: value for key, value in entry.items() if value}
 
 
-def _read_source(files: Files, file: Path) -> Source:
+def _read_document(reader: RepositoryReader, file: Path) -> YamlDocument:
     try:
-        return Source(files.read(file).decode("utf-8-sig"), files.name(file))
+        return YamlDocument(reader.read(file).decode("utf-8-sig"), reader.relative_path(file))
     except UnicodeDecodeError:
-        raise AgentRejected(f"cannot read {files.name(file)}: save it as UTF-8") from None
+        raise AgentRejected(f"cannot read {reader.relative_path(file)}: save it as UTF-8") from None
 
 
-def _read_kustomization(files: Files, folder: Path) -> Fields:
+def _read_kustomization(reader: RepositoryReader, folder: Path) -> Fields:
     file = find_kustomization(folder)
     if file is None:
-        raise AgentRejected(f"{files.name(folder)} has no kustomization.yaml: check the path")
-    return Fields.parse(files.read(file), files.name(file))
+        raise AgentRejected(
+            f"{reader.relative_path(folder)} has no kustomization.yaml: check the path"
+        )
+    return Fields.parse(reader.read(file), reader.relative_path(file))
 
 
-def _override(kustomization: Fields, overrides: Fields) -> Fields:
+def _apply_overrides(kustomization: Fields, overrides: Fields) -> Fields:
     """Edit a kustomization as Flux and Argo CD do: extend lists and maps, and replace the rest."""
     edited = dict(kustomization.value)
     for key, value in overrides.value.items():
         if key in ("images", "replicas"):
-            names = {entry.text("name") for entry in overrides.maps(key)}
-            entries = kustomization.maps(key)
-            edited[key] = [entry.value for entry in entries if entry.text("name") not in names]
+            names = {entry.get_str("name") for entry in overrides.get_maps(key)}
+            entries = kustomization.get_maps(key)
+            edited[key] = [entry.value for entry in entries if entry.get_str("name") not in names]
         match edited.get(key), value:
             case list(existing), list():
                 edited[key] = existing + value
@@ -185,35 +192,45 @@ def _override(kustomization: Fields, overrides: Fields) -> Fields:
     return replace(kustomization, value=edited)
 
 
-class _Copier:
-    """Adds one kustomization to a build. `chain` leads from the first folder to its own."""
+class _KustomizationCopier:
+    """Copies one kustomization into a build. `include_stack` ends with its own folder."""
 
     def __init__(
         self,
-        build: Build,
-        files: Files,
-        location: Location,
-        chain: Sequence[Path],
+        build: KustomizeBuild,
+        reader: RepositoryReader,
+        location: GitPath,
+        include_stack: Sequence[Path],
         fetched: Fetched,
     ) -> None:
-        self._build, self._files, self._location, self._chain = build, files, location, chain
-        self._folder, self._fetched = chain[-1], fetched
-        self._is_remote = not chain[0].is_relative_to(files.root)
-        self._name = files.name(self._folder)
-        self._copy_folder = f"k{len(build.folders)}"
+        self._build = build
+        self._reader = reader
+        self._location = location
+        self._include_stack = include_stack
+        self._folder = include_stack[-1]
+        self._fetched = fetched
+        self._is_remote = not include_stack[0].is_relative_to(reader.root)
+        self._relative_path = reader.relative_path(self._folder)
+        self._destination = f"k{len(build.folders)}"
 
     def copy(self, kustomization: Fields) -> str:
-        """Copy it with everything that it refers to. Return the path for other kustomizations."""
-        if self._folder in self._chain[:-1]:
-            raise AgentRejected(f"kustomization {self._name} includes itself: remove the cycle")
-        if len(self._build.folders) >= _MAX_KUSTOMIZATIONS or len(self._chain) > _MAX_DEPTH:
+        """Copy the kustomization and everything that it refers to. Return the copy's path."""
+        if self._folder in self._include_stack[:-1]:
+            raise AgentRejected(
+                f"kustomization {self._relative_path} includes itself: remove the cycle"
+            )
+        if len(self._build.folders) >= _MAX_KUSTOMIZATIONS or len(self._include_stack) > _MAX_DEPTH:
             raise AgentRejected(
                 f"cannot build more than {_MAX_KUSTOMIZATIONS:,} kustomizations or {_MAX_DEPTH} "
                 "levels: plan a smaller folder"
             )
-        self._build.folders.append(f"{self._name} (remote)" if self._is_remote else self._name)
+        self._build.folders.append(
+            f"{self._relative_path} (remote)" if self._is_remote else self._relative_path
+        )
         for key in ("configMapGenerator", "secretGenerator"):
-            self._build.generators += (entry.text("name") for entry in kustomization.maps(key))
+            self._build.generators += (
+                entry.get_str("name") for entry in kustomization.get_maps(key)
+            )
         content = self._rewrite(kustomization)
         content.pop("helmGlobals", None)
         if content.pop("helmCharts", None):
@@ -221,72 +238,85 @@ class _Copier:
         kustomization.reject_unsupported(
             *(key for key in content if not _SUPPORTED_FIELDS.fullmatch(key))
         )
-        self._write("kustomization.yaml", dump(content).encode())
-        return f"../{self._copy_folder}"
+        self._add_file("kustomization.yaml", dump(content).encode())
+        return f"../{self._destination}"
 
     def _rewrite(self, fields: Fields) -> dict[str, Any]:
         """Return a kustomization, one of its entries or a plug-in, with references to copies."""
         return {key: self._rewrite_field(fields, key) for key in fields.value if key in fields}
 
     def _rewrite_field(self, fields: Fields, key: str) -> Any:
+        """Copy the files that a field refers to, and return its value with the new paths."""
         # Kustomize ignores the case of keys, and matches some Unicode letters as ASCII.
         if not (key.isascii() and key.isalnum()):
             raise AgentRejected(f"{fields.prefix}{key}: unknown field")
         name = key.lower()
         if name in ("nameprefix", "namesuffix", "prefix", "suffix"):
             self._build.name_affixes.append(str(fields.value[key]))
-        if copy := _LISTS_OF_PATHS.get(name):
-            return list(filter(None, (copy(self, entry) for entry in fields.texts(key) if entry)))
-        if name in _LISTS_OF_ENTRIES and not isinstance(fields.value[key], str):
-            return [self._rewrite(entry) for entry in fields.maps(key)]
-        if name in ("path", "env") and fields.text(key):
-            return self.copy_file(fields.text(key))
-        return self._rewrite(fields.map(key)) if name == "openapi" else fields.value[key]
+        if copy := _PATH_LIST_COPIERS.get(name):
+            paths = [copy(self, entry) for entry in fields.get_strs(key) if entry]
+            return [path for path in paths if path]
+        if name in _NESTED_LIST_FIELDS and not isinstance(fields.value[key], str):
+            return [self._rewrite(entry) for entry in fields.get_maps(key)]
+        if name in ("path", "env") and fields.get_str(key):
+            return self.copy_file(fields.get_str(key))
+        return self._rewrite(fields.get_map(key)) if name == "openapi" else fields.value[key]
 
     def copy_file(self, reference: str) -> str:
         if isinstance(remote := parse_remote(reference), RemoteFile):
             content = self._require_fetched(remote)
             assert isinstance(content, bytes)
-            self._files.add_usage(len(content))
-            return self._write(f"download-{list(self._fetched).index(remote)}.yaml", content)
-        path = self._find(reference)
-        # Changes name only the files in `files/`.
+            self._reader.consume_quota(len(content))
+            return self._add_file(f"download-{list(self._fetched).index(remote)}.yaml", content)
+        path = self._resolve_local(reference)
+        # Reports link a change to its file only if that is in `files/`.
         folder = "remote" if self._is_remote else "files"
-        return self._write(f"{folder}/{self._files.name(path)}", self._files.read(path))
+        return self._add_file(
+            f"{folder}/{self._reader.relative_path(path)}", self._reader.read(path)
+        )
 
     def copy_named_file(self, entry: str) -> str:
+        """Copy the file of a generator's `[KEY=]PATH` entry, and return the new entry."""
         key, _, reference = entry.rpartition("=")
         return f"{key or posixpath.basename(reference)}={self.copy_file(reference)}"
 
     def copy_patch(self, entry: str) -> str:
-        return self._write_inline(entry) if _is_inline(entry) else self.copy_file(entry)
+        return self._add_inline_file(entry) if _is_inline(entry) else self.copy_file(entry)
 
     def copy_folder(self, reference: str) -> str:
-        if isinstance(location := parse_remote(reference), Location):
+        if isinstance(location := parse_remote(reference), GitPath):
             root = self._require_fetched(location)
             assert isinstance(root, Path)
-            files = replace(self._files, root=root.resolve())
-            path = files.find(files.root, location.path)
+            reader = replace(self._reader, root=root.resolve())
+            path = reader.resolve(reader.root, location.path)
         elif _SSH_USER.match(reference):
             raise NotRenderable(
-                f"{self._name} has a base that may be an address or a folder. Write "
+                f"{self._relative_path} has a base that may be a URL or a folder. Write "
                 "USER@HOST:PATH or ./FOLDER"
             )
         else:
-            files, location, path = self._files, self._location, self._find(reference)
-        copier = _Copier(self._build, files, location, (*self._chain, path), self._fetched)
-        return copier.copy(_read_kustomization(files, path))
+            reader, location, path = self._reader, self._location, self._resolve_local(reference)
+        copier = _KustomizationCopier(
+            self._build, reader, location, (*self._include_stack, path), self._fetched
+        )
+        return copier.copy(_read_kustomization(reader, path))
 
     def copy_resource(self, reference: str) -> str:
+        """Copy a file or a base, and return its new path, or "" if it couldn't be fetched."""
         remote = parse_remote(reference)
-        # Kustomize prefers a local file with that name, except for a web address.
+        # Kustomize prefers a local file with that name, except for an HTTP URL.
         may_be_file = remote and not reference.lower().startswith(("http://", "https://"))
-        if may_be_file and resolve_inside(self._files.root, f"{self._name}/{reference}").is_file():
+        if (
+            may_be_file
+            and resolve_inside(self._reader.root, f"{self._relative_path}/{reference}").is_file()
+        ):
             return self.copy_file(f"./{reference}")
         if remote and isinstance(omission := self._fetched.get(remote), Omission):
-            self._build.omissions += add_inputs([omission], self._copy_folder)
+            self._build.omissions += extend_input_digests([omission], self._destination)
             return ""
-        is_folder = isinstance(remote, Location) if remote else self._find(reference).is_dir()
+        is_folder = (
+            isinstance(remote, GitPath) if remote else self._resolve_local(reference).is_dir()
+        )
         return self.copy_folder(reference) if is_folder else self.copy_file(reference)
 
     def _require_fetched(self, remote: Remote) -> Path | bytes:
@@ -297,75 +327,93 @@ class _Copier:
         return content
 
     def copy_generator(self, entry: str) -> str:
+        """Copy a generator plug-in. If it isn't built in, record an omission and return ""."""
         try:
             return self.copy_plugin(entry)
         except NotRenderable as error:
-            is_file = not (_is_inline(entry) or parse_remote(entry)) and self._find(entry).is_file()
-            plugin = digest("plugin", self._files.read(self._find(entry)) if is_file else entry)
-            self._build.omissions.append(Omission(error.message, plugin=plugin))
+            is_file = (
+                not (_is_inline(entry) or parse_remote(entry))
+                and self._resolve_local(entry).is_file()
+            )
+            plugin = digest(
+                "plugin", self._reader.read(self._resolve_local(entry)) if is_file else entry
+            )
+            self._build.omissions.append(Omission(error.message, plugin_digest=plugin))
             return ""
 
     def copy_plugin(self, entry: str) -> str:
-        if not _is_inline(entry) and self._find(entry).is_dir():
-            raise NotRenderable(f"{self._name} has plug-ins in a folder, which isn't supported")
-        text = entry if _is_inline(entry) else self._files.read(self._find(entry))
+        """Copy the config of built-in plug-ins. Raises NotRenderable for any other plug-in."""
+        if not _is_inline(entry) and self._resolve_local(entry).is_dir():
+            raise NotRenderable(
+                f"{self._relative_path} has plug-ins in a folder, which isn't supported"
+            )
+        text = entry if _is_inline(entry) else self._reader.read(self._resolve_local(entry))
         plugins = []
-        for document in load_documents(text, source=f"a plug-in of {self._name}"):
+        for document in load_documents(text, source=f"a plug-in of {self._relative_path}"):
             match document.value:
                 case {"apiVersion": "builtin", "kind": str(kind)} if _BUILT_IN_PLUGINS.fullmatch(
                     kind
                 ):
                     plugins.append(dump(self._rewrite(Fields(document.value, f"{kind}: "))))
                 case _:
-                    raise NotRenderable(f"{self._name} needs a plug-in, and plug-ins don't run")
-        return self._write_inline("---\n".join(plugins))
+                    raise NotRenderable(
+                        f"{self._relative_path} needs a plug-in, and plug-ins don't run"
+                    )
+        return self._add_inline_file("---\n".join(plugins))
 
     def _add_charts(self, kustomization: Fields) -> Iterator[str]:
-        home = kustomization.map("helmGlobals").text("chartHome") or "charts"
-        for number, entry in enumerate(kustomization.maps("helmCharts")):
+        """Add the `helmCharts` to the build, and yield the file that each is rendered into."""
+        chart_home = kustomization.get_map("helmGlobals").get_str("chartHome") or "charts"
+        for number, entry in enumerate(kustomization.get_maps("helmCharts")):
             file = f"chart-{number}.yaml"
-            self._build.charts[f"{self._copy_folder}/{file}"] = self._read_release(entry, home)
+            self._build.charts[f"{self._destination}/{file}"] = self._read_release(
+                entry, chart_home
+            )
             yield file
 
-    def _read_release(self, entry: Fields, home: str) -> Release:
+    def _read_release(self, entry: Fields, chart_home: str) -> Release:
         """Translate an entry of `helmCharts` (kustomize's HelmChartInflationGenerator)."""
         entry.reject_unsupported("nameTemplate", "devel")
-        name, repository, version = map(entry.text, ("name", "repo", "version"))
+        name, repository, version = map(entry.get_str, ("name", "repo", "version"))
         if repository and version:
-            home = f"{home}/{name}-{version}"
-        local = replace(self._location, path=posixpath.join(self._name, home, name))
-        is_local = not repository or resolve_inside(self._files.root, local.path).is_dir()
-        values: list[Location | Mapping[str, Any]] = []
-        inline, mode = entry.map("valuesInline").value, entry.text("valuesMerge")
-        if entry.text("valuesFile") and not (inline and mode == "replace"):
-            values.append(self._locate(entry.text("valuesFile")))
+            chart_home = f"{chart_home}/{name}-{version}"
+        local = replace(self._location, path=posixpath.join(self._relative_path, chart_home, name))
+        is_local = not repository or resolve_inside(self._reader.root, local.path).is_dir()
+        values: list[GitPath | Mapping[str, Any]] = []
+        inline, mode = entry.get_map("valuesInline").value, entry.get_str("valuesMerge")
+        if entry.get_str("valuesFile") and not (inline and mode == "replace"):
+            values.append(self._to_git_path(entry.get_str("valuesFile")))
         elif inline and mode == "merge":
             raise NotRenderable(f"{entry.prefix}valuesMerge: merge needs a valuesFile here")
         values.insert(0 if mode == "merge" else len(values), inline)
-        tests = "test" if entry.flag("skipTests") else None
         return Release(
             chart=local if is_local else RemoteChart(repository, name, version),
-            name=entry.text("releaseName") or "release-name",
-            namespace=entry.text("namespace"),
-            values=(*values, *map(self._locate, entry.texts("additionalValuesFiles"))),
-            includes_crds=entry.flag("includeCRDs"),
-            skipped_hooks="" if entry.flag("skipHooks") else tests,
+            name=entry.get_str("releaseName") or "release-name",
+            namespace=entry.get_str("namespace"),
+            values=(*values, *map(self._to_git_path, entry.get_strs("additionalValuesFiles"))),
+            includes_crds=entry.get_bool("includeCRDs"),
+            skips_hooks=entry.get_bool("skipHooks"),
+            skips_tests=entry.get_bool("skipTests"),
             capabilities=entry.pick("kubeVersion", "apiVersions"),
         )
 
-    def _locate(self, reference: str) -> Location:
-        return replace(self._location, path=self._files.name(self._find(reference)))
+    def _to_git_path(self, reference: str) -> GitPath:
+        return replace(
+            self._location, path=self._reader.relative_path(self._resolve_local(reference))
+        )
 
-    def _find(self, reference: str) -> Path:
+    def _resolve_local(self, reference: str) -> Path:
         if parse_remote(reference):
-            raise NotRenderable(f"{self._name} has an address where only a local file is supported")
-        return self._files.find(self._folder, reference)
+            raise NotRenderable(
+                f"{self._relative_path} has a URL where only a local file is supported"
+            )
+        return self._reader.resolve(self._folder, reference)
 
-    def _write_inline(self, text: str) -> str:
-        return self._write(f"inline-{len(self._build.files)}.yaml", text.encode())
+    def _add_inline_file(self, text: str) -> str:
+        return self._add_file(f"inline-{len(self._build.files)}.yaml", text.encode())
 
-    def _write(self, name: str, content: bytes) -> str:
-        self._build.files[f"{self._copy_folder}/{name}"] = content
+    def _add_file(self, name: str, content: bytes) -> str:
+        self._build.files[f"{self._destination}/{name}"] = content
         return name
 
 
@@ -373,21 +421,21 @@ def _is_inline(entry: str) -> bool:
     return "\n" in entry or entry.startswith("{")
 
 
-_LISTS_OF_PATHS: Mapping[str, Callable[[_Copier, str], str]] = {
-    "resources": _Copier.copy_resource,
-    "bases": _Copier.copy_resource,
-    "components": _Copier.copy_folder,
-    "crds": _Copier.copy_file,
-    "configurations": _Copier.copy_file,
-    "envs": _Copier.copy_file,
-    "files": _Copier.copy_named_file,
-    "patchesstrategicmerge": _Copier.copy_patch,
-    "paths": _Copier.copy_patch,
-    "generators": _Copier.copy_generator,
-    "transformers": _Copier.copy_plugin,
-    "validators": _Copier.copy_plugin,
+_PATH_LIST_COPIERS: Mapping[str, Callable[[_KustomizationCopier, str], str]] = {
+    "resources": _KustomizationCopier.copy_resource,
+    "bases": _KustomizationCopier.copy_resource,
+    "components": _KustomizationCopier.copy_folder,
+    "crds": _KustomizationCopier.copy_file,
+    "configurations": _KustomizationCopier.copy_file,
+    "envs": _KustomizationCopier.copy_file,
+    "files": _KustomizationCopier.copy_named_file,
+    "patchesstrategicmerge": _KustomizationCopier.copy_patch,
+    "paths": _KustomizationCopier.copy_patch,
+    "generators": _KustomizationCopier.copy_generator,
+    "transformers": _KustomizationCopier.copy_plugin,
+    "validators": _KustomizationCopier.copy_plugin,
 }
 """Each method returns the new entry, or "" to leave it out."""
-_LISTS_OF_ENTRIES = frozenset(
+_NESTED_LIST_FIELDS = frozenset(
     {"patches", "patchesjson6902", "replacements", "configmapgenerator", "secretgenerator"}
 )

@@ -6,18 +6,18 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.agents.gitops.fields import Fields
-from foretell.agents.gitops.parts import DeploySpec, NotRenderable, Omission, Variables
+from foretell.agents.gitops.specs import DeploySpec, NotRenderable, Omission, Variables
 from foretell.domain.context import merge_config
 from foretell.formats.kubernetes.identity import read_hook_phases
 from foretell.formats.kubernetes.manifests import RawRender, parse_renders
 from foretell.formats.yaml import dump
 
 _VARIABLE = re.compile(r"\$\$|\$\{(?P<name>\w++)(?P<operator>:?[-=])?(?P<argument>[^}\n]{0,999})\}")
-_SUBSTITUTE = "kustomize.toolkit.fluxcd.io/substitute"
+_SUBSTITUTE_ANNOTATION = "kustomize.toolkit.fluxcd.io/substitute"
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class YamlDocument:
     """YAML documents, and the file that they come from, "" if that is unknown."""
 
     text: str = field(repr=False)
@@ -25,15 +25,15 @@ class Source:
 
 
 @dataclass(frozen=True, slots=True)
-class Output:
-    """The objects of a part. `second_render` differs only in random values.
+class RenderResult:
+    """The objects of a source. `second_render` differs only in random values.
 
     `values` are the values of its charts. `generators` has the names of its ConfigMap and Secret
     generators.
     """
 
-    sources: tuple[Source, ...]
-    second_render: tuple[Source, ...] | None = None
+    documents: tuple[YamlDocument, ...]
+    second_render: tuple[YamlDocument, ...] | None = None
     omissions: tuple[Omission, ...] = ()
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     generators: tuple[str, ...] = ()
@@ -41,8 +41,12 @@ class Output:
 
 
 @dataclass(frozen=True, slots=True)
-class Object:
-    """A Kubernetes object. `owners` has "", then the titles of the objects that led to it."""
+class RenderedObject:
+    """A Kubernetes object.
+
+    `owners` has the titles of the Flux and Argo CD objects that deploy it, outermost first, after
+    "" for the root.
+    """
 
     group: str
     kind: str
@@ -71,7 +75,7 @@ class Object:
         return Fields(Fields.parse(self.text, self.title).value)
 
 
-def join_texts(documents: Iterable[Source | Object]) -> str:
+def join_documents(documents: Iterable[YamlDocument | RenderedObject]) -> str:
     """Return one YAML stream."""
     return "---\n".join(document.text for document in documents)
 
@@ -82,22 +86,24 @@ def parse_objects(text: str, source: str) -> list[dict[str, Any]]:
     return [manifest.value for manifest in render.manifests]
 
 
-def read_objects(sources: Sequence[Source], deploy_spec: DeploySpec) -> list[Object]:
+def read_objects(
+    documents: Sequence[YamlDocument], deploy_spec: DeploySpec
+) -> list[RenderedObject]:
     """Return the objects with the variables, namespace and metadata of the spec."""
     if variables := deploy_spec.variables:
-        sources = [
-            replace(source, text=_substitute(value, variables))
-            for source in sources
-            for value in parse_objects(source.text, source.file or "the render")
+        documents = [
+            replace(document, text=_substitute(value, variables))
+            for document in documents
+            for value in parse_objects(document.text, document.file or "the render")
         ]
     renders = parse_renders(
         [
-            RawRender(source.text, source.file or "the render", deploy_spec.namespace)
-            for source in sources
+            RawRender(document.text, document.file or "the render", deploy_spec.namespace)
+            for document in documents
         ]
     )
     objects = []
-    for source, render in zip(sources, renders, strict=True):
+    for document, render in zip(documents, renders, strict=True):
         for manifest in render.manifests:
             group, kind, namespace, name, _ = manifest.identity
             metadata = merge_config(
@@ -105,11 +111,13 @@ def read_objects(sources: Sequence[Source], deploy_spec: DeploySpec) -> list[Obj
             )
             text = dump({**manifest.value, "metadata": metadata})
             is_hook = bool(read_hook_phases(manifest.value))
-            objects.append(Object(group, kind, namespace, name, text, source.file, is_hook))
+            objects.append(
+                RenderedObject(group, kind, namespace, name, text, document.file, is_hook)
+            )
     return objects
 
 
-def find_variables(objects: Iterable[Object]) -> list[str]:
+def find_variables(objects: Iterable[RenderedObject]) -> list[str]:
     """Return the names of the variables that are still in the objects."""
     names = {match["name"] for item in objects for match in _VARIABLE.finditer(item.text)}
     return sorted(filter(None, names))
@@ -130,7 +138,10 @@ def _substitute(value: dict[str, Any], variables: Variables) -> str:
             )
         return variables.values.get(name, "").replace("\n", "") or match["argument"]
 
-    metadata = Fields(value).map("metadata")
-    if any(metadata.map(key).text(_SUBSTITUTE) == "disabled" for key in ("labels", "annotations")):
+    metadata = Fields(value).get_map("metadata")
+    if any(
+        metadata.get_map(key).get_str(_SUBSTITUTE_ANNOTATION) == "disabled"
+        for key in ("labels", "annotations")
+    ):
         return dump(value)
     return _VARIABLE.sub(expand, dump(value))

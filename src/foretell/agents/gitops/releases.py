@@ -9,23 +9,23 @@ from typing import Any
 from foretell.agents.charts.chart import Chart, check_value_count
 from foretell.agents.charts.config import HelmConfig
 from foretell.agents.charts.objects import find_template_files, remove_crds_folder
-from foretell.agents.charts.render import Inputs, make_inputs, read_values_file
+from foretell.agents.charts.render import HelmInputs, make_inputs, read_values_file
 from foretell.agents.gitops.fields import Fields
-from foretell.agents.gitops.folders import Files
-from foretell.agents.gitops.objects import Source, parse_objects
-from foretell.agents.gitops.parts import Location, NotRenderable, Release
+from foretell.agents.gitops.folders import RepositoryReader
+from foretell.agents.gitops.objects import YamlDocument, parse_objects
+from foretell.agents.gitops.specs import GitPath, NotRenderable, Release
 from foretell.formats.yaml import dump
 from foretell.kit.tree import resolve_inside
 
 _CONSTANTS = {"true": True, "false": False, "null": None}
 
 
-def parse_parameter(name: str, text: str, *, is_text: bool = False) -> dict[str, Any]:
+def parse_set_value(name: str, text: str, *, force_string: bool = False) -> dict[str, Any]:
     """Return the values for `helm --set name=text`. Raises NotRenderable for lists and escapes."""
     if "[" in name or text.startswith("{") or "\\" in text:
         raise NotRenderable(f"parameter {name} has a list or an escape, which isn't supported")
     value: Any = text
-    if not is_text:
+    if not force_string:
         is_number = re.fullmatch(r"0|-?[1-9][0-9]{0,17}", text)
         value = int(text) if is_number else _CONSTANTS.get(text.lower(), text)
     for key in reversed(re.split(r"(?<!\\)\.", name)):
@@ -34,41 +34,44 @@ def parse_parameter(name: str, text: str, *, is_text: bool = False) -> dict[str,
 
 
 def read_inputs(
-    release: Release, config: HelmConfig, chart: Chart, roots: Mapping[Location, Path]
-) -> Inputs:
-    """Return the inputs of helm. `roots` has the checkout of each values file."""
+    release: Release, config: HelmConfig, chart: Chart, checkouts: Mapping[GitPath, Path]
+) -> HelmInputs:
+    """Return the inputs of helm. `checkouts` has the repository root of each values file."""
     layers = []
     for layer in release.values:
-        if not isinstance(layer, Location):
+        if not isinstance(layer, GitPath):
             layers.append(dict(layer))
-        elif resolve_inside(roots[layer], layer.path).exists() or not release.ignores_missing_files:
-            layers.append(read_values_file(replace(chart, root=roots[layer]), layer.path))
+        elif (
+            resolve_inside(checkouts[layer], layer.path).exists()
+            or not release.ignores_missing_files
+        ):
+            layers.append(read_values_file(replace(chart, root=checkouts[layer]), layer.path))
     inputs = make_inputs(config, chart, release.name, layers)
     check_value_count(inputs.values, f"release {release.name}")
     return inputs
 
 
-def read_values_bytes(roots: Mapping[Location, Path]) -> list[bytes | None]:
+def read_values_bytes(checkouts: Mapping[GitPath, Path]) -> list[bytes | None]:
     """Return the content of each values file in its checkout, or None if it doesn't exist."""
-    paths = ((root.resolve(), resolve_inside(root, file.path)) for file, root in roots.items())
-    return [Files(root).read(path) if path.exists() else None for root, path in paths]
+    paths = ((root.resolve(), resolve_inside(root, file.path)) for file, root in checkouts.items())
+    return [RepositoryReader(root).read(path) if path.exists() else None for root, path in paths]
 
 
-def read_release_output(text: str, release: Release, chart: Chart) -> tuple[Source, ...]:
+def read_release_output(text: str, release: Release, chart: Chart) -> tuple[YamlDocument, ...]:
     """Return the objects that the release deploys, each with its template if that is in git."""
     files: Mapping[tuple[str, str], str] = {}
-    if isinstance(release.chart, Location):
+    if isinstance(release.chart, GitPath):
         files = find_template_files(text, chart, release.chart.path)
     if not release.includes_crds:
         text = remove_crds_folder(text)
-    skipped = () if release.skipped_hooks is None else release.skipped_hooks
     return tuple(
-        Source(dump(value), files.get((value["kind"], value["metadata"].get("name")), ""))
+        YamlDocument(dump(value), files.get((value["kind"], value["metadata"].get("name")), ""))
         for value in parse_objects(text, f"the output of chart {chart.name}")
-        if not _has_only_phases(value, skipped)
+        if not _is_skipped_hook(value, release)
     )
 
 
-def _has_only_phases(value: Mapping[str, Any], prefix: str | tuple[()]) -> bool:
-    hook = Fields(value).map("metadata").map("annotations").text("helm.sh/hook")
-    return bool(hook) and all(phase.strip().startswith(prefix) for phase in hook.split(","))
+def _is_skipped_hook(value: Mapping[str, Any], release: Release) -> bool:
+    phases = Fields(value).get_map("metadata").get_map("annotations").get_str("helm.sh/hook")
+    is_test = all(phase.strip().startswith("test") for phase in phases.split(","))
+    return bool(phases) and (release.skips_hooks or (release.skips_tests and is_test))

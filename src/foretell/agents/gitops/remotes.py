@@ -1,4 +1,4 @@
-"""Decide which of the addresses in a repository's files may be opened."""
+"""Decide which of the URLs in a repository's files may be opened."""
 
 import re
 from contextlib import suppress
@@ -7,8 +7,8 @@ from urllib.parse import parse_qsl
 
 from foretell.agents.charts.config import ChartReference
 from foretell.agents.gitops.config import FolderConfig
-from foretell.agents.gitops.parts import (
-    Location,
+from foretell.agents.gitops.specs import (
+    GitPath,
     NotRenderable,
     RemoteChart,
     RemoteFile,
@@ -27,36 +27,36 @@ _NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
 _INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
 _BRANCH_SEGMENTS = frozenset({"main", "master", "HEAD", "heads", ".."})
-"""In a file's address with one of these, a version may only be the name of a folder."""
+"""In a file's URL with one of these, a version may only be the name of a folder."""
 
-Remote = Location | RemoteFile
+Remote = GitPath | RemoteFile
 
 
 def parse_remote(reference: str) -> Remote | None:
     """Parse a remote base or file of a kustomization. Return None for a local path.
 
-    Source: kustomize's examples/remoteBuild.md. Raises NotRenderable for an invalid address.
+    Source: kustomize's examples/remoteBuild.md. Raises NotRenderable for an invalid URL.
     """
     if not _REMOTE.match(reference):
         return None
-    address, _, query = reference.removeprefix("git::").partition("?")
+    raw_url, _, query = reference.removeprefix("git::").partition("?")
     pairs = parse_qsl(query, keep_blank_values=True)
     parameters = dict(pairs)
     if "#" in reference or len(parameters) < len(pairs) or _INVALID_IN_QUERY.search(query):
         # Kustomize would fetch another revision or file than the one that is planned.
-        raise NotRenderable("an address has a `#`, or a repeated or invalid parameter. Remove it")
-    if address.lower().startswith(("github.com/", "github.com:")):
-        address = f"https://github.com/{address[len('github.com/') :]}"
-    url = _parse(address)
+        raise NotRenderable("a URL has a `#`, or a repeated or invalid parameter. Remove it")
+    if raw_url.lower().startswith(("github.com/", "github.com:")):
+        raw_url = f"https://github.com/{raw_url[len('github.com/') :]}"
+    url = _require_url(raw_url)
     if url.scheme in HTTP_SCHEMES and url.path.endswith((".yaml", ".yml", ".json")) and not query:
         return RemoteFile(str(url))
     path = _find_folder_in_url(url.path.lstrip("/"))
     revision = parameters.get("ref") or parameters.get("version", "")
-    return Location(path or ".", address.removesuffix(path).rstrip("/"), revision)
+    return GitPath(path or ".", raw_url.removesuffix(path).rstrip("/"), revision)
 
 
 def _find_folder_in_url(path: str) -> str:
-    """Return what follows the repository, which is `OWNER/NAME` unless its end is marked."""
+    """Return the subfolder in the path of a git URL: after `//`, `.git/` or `OWNER/NAME`."""
     if "_git/" in path:  # Azure DevOps
         return path.partition("_git/")[2].partition("/")[2].lstrip("/")
     if "//" in path:
@@ -73,47 +73,47 @@ def is_immutable(source: Remote | RemoteChart) -> bool:
             return bool(_IMMUTABLE_URL.fullmatch(source.url))
         case RemoteChart():
             return bool(_DIGEST_OR_VERSION.fullmatch(source.version))
-        case Location():
+        case GitPath():
             return bool(_COMMIT_OR_TAG.fullmatch(source.revision))
 
 
 def _looks_pinned(source: Remote) -> bool:
     """Guess from its name whether the source is at a commit or a tag."""
-    if isinstance(source, Location):
+    if isinstance(source, GitPath):
         return bool(_PINNED.fullmatch(source.revision))
-    segments = _parse(source.url).path.split("/")[:-1]
+    segments = _require_url(source.url).path.split("/")[:-1]
     return _BRANCH_SEGMENTS.isdisjoint(segments) and any(map(_PINNED.fullmatch, segments))
 
 
-def allow_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> Url:
-    """Return the address to download. Raises NotRenderable if the config doesn't allow it."""
+def authorize_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> Url:
+    """Return the URL to download. Raises NotRenderable if the config doesn't allow it."""
     if file.url not in config.allowed_sources and not (trusted and _looks_pinned(file)):
         raise NotRenderable(f"it uses {file.url}. To download that, add it to allowedSources")
-    return _parse(file.url)
+    return _require_url(file.url)
 
 
-def choose_repository(location: Location, config: FolderConfig, *, trusted: bool) -> str | None:
-    """Return the address to check out, or None for the planned files.
+def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool) -> str | None:
+    """Return the URL to check out, or None for the planned files.
 
     Raises NotRenderable if the config doesn't have the repository. If `trusted`, a pinned revision
-    needs no entry. A branch does, because it may be the planned branch under another address.
+    needs no entry. A branch does, because it may be the planned branch under another URL.
     """
     if not location.url:
         return None
-    url = _parse(location.url)
-    own_addresses = list(filter(None, (config.repo_url, *config.repo_aliases)))
-    if any(is_same_repository(url, address) for address in own_addresses):
+    url = _require_url(location.url)
+    own_urls = list(filter(None, (config.repo_url, *config.repo_aliases)))
+    if any(is_same_repository(url, candidate) for candidate in own_urls):
         branches = (config.branch,) if config.branch else ("main", "master")
         if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
             return None
         if _looks_pinned(location):
-            return own_addresses[0]
+            return own_urls[0]
         raise NotRenderable(
             f"it follows {location.revision}. If you merge into that branch, set it as `branch`"
         )
-    for address in config.allowed_sources:
-        if is_same_repository(url, address):
-            return address
+    for candidate in config.allowed_sources:
+        if is_same_repository(url, candidate):
+            return candidate
     if trusted and _looks_pinned(location):
         return location.url
     raise NotRenderable(
@@ -122,9 +122,9 @@ def choose_repository(location: Location, config: FolderConfig, *, trusted: bool
     )
 
 
-def is_same_repository(url: Url, address: str) -> bool:
+def is_same_repository(url: Url, other_url: str) -> bool:
     """Return whether both name one repository, over any protocol."""
-    other = parse_address(address)
+    other = parse_address(other_url)
     if not isinstance(other, Url) or url.repository != other.repository:
         return False
     # Another port is another server, but SSH and HTTPS never share one.
@@ -132,16 +132,18 @@ def is_same_repository(url: Url, address: str) -> bool:
     return url.server == other.server if is_same_protocol else url.host == other.host
 
 
-def make_reference(chart: RemoteChart) -> ChartReference:
+def to_chart_reference(chart: RemoteChart) -> ChartReference:
     """Return the chart in the form that `helm pull` takes."""
-    url = _parse(chart.url)
+    url = _require_url(chart.url)
     if url.scheme == "oci":
         return ChartReference(url.add_path(chart.name), "", chart.version)
     return ChartReference(url, chart.name, chart.version)
 
 
-def allow_chart(chart: ChartReference, config: FolderConfig, *, trusted: bool) -> ChartReference:
-    """Return the chart with the address and credentials from `allowedSources`.
+def authorize_chart(
+    chart: ChartReference, config: FolderConfig, *, trusted: bool
+) -> ChartReference:
+    """Return the chart with the URL and credentials from `allowedSources`.
 
     Raises NotRenderable if it isn't there, unless the files are `trusted`.
     """
@@ -159,8 +161,8 @@ def allow_chart(chart: ChartReference, config: FolderConfig, *, trusted: bool) -
     return chart
 
 
-def _parse(text: str) -> Url:
+def _require_url(text: str) -> Url:
     with suppress(InvalidRequest):
-        if isinstance(address := parse_address(text), Url):
-            return address
-    raise NotRenderable("its source isn't the address of a server")
+        if isinstance(url := parse_address(text), Url):
+            return url
+    raise NotRenderable("its source isn't the URL of a server")

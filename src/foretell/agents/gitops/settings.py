@@ -6,6 +6,6 @@ from pydantic import BaseModel
 
 
 class KustomizeSettings(BaseModel):
-    """`kustomize` is the program to run. Default: `kustomize` on PATH, else `kubectl`."""
+    """`kustomize` is the executable. Default: `kustomize` on PATH, else `kubectl`."""
 
     kustomize: Path | None = None

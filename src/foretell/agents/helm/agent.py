@@ -8,38 +8,38 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
-from foretell.agents.charts.chart import Charts
+from foretell.agents.charts.chart import ChartLoader
+from foretell.agents.charts.client import HelmBinary, find_helm, pull_chart
 from foretell.agents.charts.config import CONFIG, ChartReference, HelmConfig
 from foretell.agents.charts.objects import (
-    Moves,
     ObjectKey,
-    add_files,
+    OwnershipChanges,
+    attach_template_files,
     find_chart_folder,
-    find_moves,
+    find_ownership_changes,
     find_template_files,
-    mark_unmanaged,
     remove_crds_folder,
     remove_unmanaged,
+    tag_unmanaged_changes,
 )
-from foretell.agents.charts.program import HelmProgram, find_helm, pull_chart
 from foretell.agents.charts.render import (
-    Inputs,
-    Rendered,
-    Renderer,
+    HelmInputs,
+    HelmOutput,
+    HelmRenderer,
     make_inputs,
     read_live_release,
     read_values_file,
 )
 from foretell.agents.charts.settings import HelmSettings
 from foretell.agents.helm.live_secrets import (
-    change_placeholders,
     has_same_secrets,
-    hide_live_secrets,
+    mask_live_secrets,
     restore_placeholders,
+    swap_placeholders,
 )
 from foretell.agents.helm.values import compare_values
 from foretell.agents.manifests import ConfiguredSide, ManifestAgent, Manifests, TargetDiff
-from foretell.domain.context import DispatchContext, Side
+from foretell.domain.context import DispatchContext
 from foretell.domain.digest import Key, derive_key_with_id, digest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import KindResult
@@ -64,7 +64,7 @@ Values = dict[str, object]
 class ChartRender(Manifests):
     """The objects of a chart or a live release. `inputs` is None for a live release."""
 
-    inputs: Inputs | None = None
+    inputs: HelmInputs | None = None
     folder: str = ""
     """The chart's folder in the pull request's repository, "" if it is elsewhere."""
     uses_latest_chart: bool = False
@@ -82,19 +82,19 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     request_keys = frozenset({"revision", "values"})
     optional_request_keys = frozenset({"apiVersions", "kubeVersion", "namespace", "releaseName"})
     config_reader = CONFIG
-    renderer = "the chart"
-    unknown_current_advice = (
+    subject = "the chart"
+    unknown_current_hint = (
         "record the current version, compare with a base revision, or give a kubeconfig"
     )
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
-        self._cache = tools.settings.cache_dir
+        self._cache_dir = tools.settings.cache_dir
         self._network = Network.of(tools.settings)
-        self.helm_renderer = Renderer()
-        self._charts = Charts(
+        self.helm_renderer = HelmRenderer()
+        self._charts = ChartLoader(
             sources=self.sources,
-            cache=self._cache / "charts",
+            cache=self._cache_dir / "charts",
             pull=self._pull_chart,
             isolation=tools.isolation,
             pulls_dependencies=tools.settings.trusted,
@@ -102,34 +102,34 @@ class HelmAgent(ManifestAgent[HelmConfig]):
 
     async def render(self, side: ConfiguredSide[HelmConfig]) -> Manifests:
         """Render the chart, once for all targets with equal inputs."""
-        config, source = side.config, side.side.source
+        config, source = side.config, side.raw.source
         # One chart for all targets of a plan, even if a branch moves meanwhile.
         origin = (source.repository, source.revision) if source else None
-        plan = side.context.plan_id
+        plan_id = side.context.plan_id
         chart_key = digest(
-            "helm-chart", plan, config.chart, config.repo_url, config.revision, origin
+            "helm-chart", plan_id, config.chart, config.repo_url, config.revision, origin
         )
-        chart, program = await asyncio.gather(
+        chart, binary = await asyncio.gather(
             self.tools.renders.once(chart_key, lambda: self._charts.find(config, source)),
-            self._find_program(),
+            self._find_helm(),
         )
-        files = [
+        values_files = [
             await self.tools.renders.once(
                 digest("helm-values-file", chart_key, name),
                 partial(self.tools.isolation.run, read_values_file, chart, name),
             )
             for name in config.values_files
         ]
-        inputs = make_inputs(config, chart, _choose_release_name(side), files)
-        key = inputs.digest(program)
+        inputs = make_inputs(config, chart, _choose_release_name(side), values_files)
+        key = inputs.digest(binary)
         try:
-            rendered: Rendered = await self.tools.renders.once(
-                key, lambda: self.helm_renderer.render(program, inputs)
+            rendered: HelmOutput = await self.tools.renders.once(
+                key, lambda: self.helm_renderer.render(binary, inputs)
             )
         except AgentRejected as error:
-            names = choose_names(side.context.compare)
+            secret_names = choose_names(side.context.compare)
             message = await self.tools.isolation.run(
-                mask_values, error.message, inputs.computed_values, names
+                mask_values, error.message, inputs.computed_values, secret_names
             )
             message = Secrets(values=side.hidden).mask_text(message)
             if MASK in message and any(name in str(inputs.values) for name in side.hidden):
@@ -140,7 +140,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             second_render=rendered.second_render,
             namespace=inputs.namespace,
             name=chart.name,
-            key=key,
+            cache_key=key,
             inputs=inputs,
             folder=find_chart_folder(config, chart, side.context),
             uses_latest_chart=config.revision is None and source is None,
@@ -153,9 +153,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         if side.config.kubeconfig is None:
             return None
         name = _choose_release_name(side)
-        release = await read_live_release(
-            await self._find_program(), name, side.config, self._network
-        )
+        release = await read_live_release(await self._find_helm(), name, side.config, self._network)
         if release is None:
             return None
         return ChartRender(
@@ -166,7 +164,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             values=release.values,
         )
 
-    adjust = staticmethod(mark_unmanaged)
+    post_process = staticmethod(tag_unmanaged_changes)
 
     async def compare_sides(
         self,
@@ -180,19 +178,19 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         assert isinstance(proposed, ChartRender | None)
         is_live = current is not None and current.inputs is None
         if is_live and current is not None and proposed is not None:
-            second_render = await self._render_with_other_placeholders(current, proposed)
+            second_render = await self._render_with_alternate_placeholders(current, proposed)
             proposed = _make_release_manifest(replace(proposed, second_render=second_render))
             text = await self.tools.isolation.run(
-                hide_live_secrets, current.text, proposed.text, proposed.hidden
+                mask_live_secrets, current.text, proposed.text, proposed.hidden
             )
             current = replace(current, text=text)
-        moves = await self._find_moves(current, proposed)
-        before = await self._remove_unmanaged(moves.entering, current)
-        after = await self._remove_unmanaged(moves.leaving, proposed)
+        ownership_changes = await self._find_ownership_changes(current, proposed)
+        before = await self._remove_unmanaged(ownership_changes.entering, current)
+        after = await self._remove_unmanaged(ownership_changes.leaving, proposed)
         diff = await super().compare_sides(before, after, context, placeholders)
-        results, warnings = tuple(map(moves.mark, diff.results)), list(diff.warnings)
+        results, warnings = tuple(map(ownership_changes.apply, diff.results)), list(diff.warnings)
         mask = Secrets(values=placeholders).mask_text
-        warnings.extend(map(mask, moves.make_warnings()))
+        warnings.extend(map(mask, ownership_changes.make_warnings()))
         if renamed := _describe_renamed_release(current, proposed):
             results = tuple(replace(result, has_changes=True) for result in results)
             warnings.append(mask(renamed))
@@ -203,9 +201,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             results = (*results, values)
         if current is not None and current.note:
             warnings.append(mask(current.note))
-        return TargetDiff(results, (*warnings, *_write_chart_notes(current, proposed, context)))
+        return TargetDiff(results, (*warnings, *_list_chart_warnings(current, proposed, context)))
 
-    async def _render_with_other_placeholders(
+    async def _render_with_alternate_placeholders(
         self, live: ChartRender, proposed: ChartRender
     ) -> str | None:
         """Return a second render that shows what the chart computes from secrets.
@@ -217,24 +215,26 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         assert inputs is not None, "the proposed side is rendered"
         if not has_same_secrets(live.values, inputs.values, hidden):
             return proposed.second_render
-        program = await self._find_program()
-        inputs = replace(inputs, values=change_placeholders(inputs.values, hidden))
-        rendered: Rendered = await self.tools.renders.once(
-            inputs.digest(program), lambda: self.helm_renderer.render(program, inputs)
+        binary = await self._find_helm()
+        inputs = replace(inputs, values=swap_placeholders(inputs.values, hidden))
+        rendered: HelmOutput = await self.tools.renders.once(
+            inputs.digest(binary), lambda: self.helm_renderer.render(binary, inputs)
         )
         text = rendered.second_render or rendered.text
         return await self.tools.isolation.run(restore_placeholders, text, hidden)
 
-    async def _find_moves(self, current: ChartRender | None, proposed: ChartRender | None) -> Moves:
+    async def _find_ownership_changes(
+        self, current: ChartRender | None, proposed: ChartRender | None
+    ) -> OwnershipChanges:
         """Find the objects that move between the release's manifest and hooks or `crds/`."""
         if current is None or proposed is None:
-            return Moves()
+            return OwnershipChanges()
         return await self.tools.renders.once(
             digest(
                 "helm-moves", *((side.digest(), side.namespace) for side in (current, proposed))
             ),
             lambda: self.tools.isolation.run(
-                find_moves,
+                find_ownership_changes,
                 current.text,
                 proposed.text,
                 current_namespace=current.namespace,
@@ -248,12 +248,13 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         """Remove the objects in `keys` from a render. They are hooks, or come from `crds/`."""
         if side is None or not keys:
             return side
-        text, second_render = await self.tools.isolation.run(
-            remove_unmanaged, [side.text, side.second_render], keys, side.namespace
+        remove = partial(self.tools.isolation.run, remove_unmanaged)
+        text = await remove(side.text, keys, side.namespace)
+        second_render = side.second_render and await remove(
+            side.second_render, keys, side.namespace
         )
-        assert text is not None
         key = digest("without", side.digest(), sorted(keys))
-        return replace(side, text=text, second_render=second_render, key=key)
+        return replace(side, text=text, second_render=second_render, cache_key=key)
 
     async def _compare_values(
         self,
@@ -262,14 +263,17 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         context: DispatchContext,
         placeholders: frozenset[str],
     ) -> KindResult:
-        names, key = choose_names(context.compare), derive_key_with_id(self.tools.key, "content")
-        texts = [side.text for side in (current, proposed) if side]
-        sides = _get_values(current), _get_values(proposed)
-        keys = [side.key if side else "" for side in (current, proposed)]
+        secret_names, hmac_key = (
+            choose_names(context.compare),
+            derive_key_with_id(self.tools.key, "content"),
+        )
+        manifests = [side.text for side in (current, proposed) if side]
+        values = _get_values(current), _get_values(proposed)
+        cache_keys = [side.cache_key if side else "" for side in (current, proposed)]
         return await self.tools.renders.once(
-            digest("helm-values", keys, asdict(names), sorted(placeholders)),
+            digest("helm-values", cache_keys, asdict(secret_names), sorted(placeholders)),
             lambda: self.tools.isolation.run(
-                _mask_and_compare, sides, texts, names, placeholders, key
+                _compare_masked_values, values, manifests, secret_names, placeholders, hmac_key
             ),
         )
 
@@ -280,28 +284,28 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         assert proposed.inputs is not None
         chart = proposed.inputs.chart
         files = await self.tools.renders.once(
-            digest("helm-files", proposed.key, proposed.folder),
+            digest("helm-files", proposed.cache_key, proposed.folder),
             lambda: self.tools.isolation.run(
                 find_template_files, proposed.text, chart, proposed.folder
             ),
         )
-        return add_files(results, files)
+        return attach_template_files(results, files)
 
     async def _pull_chart(self, reference: ChartReference) -> Path:
-        program = await self._find_program()
+        binary = await self._find_helm()
         return await pull_chart(
-            program, reference, self._cache / "charts", self._network, self.sources.cache_limit
+            binary, reference, self._cache_dir / "charts", self._network, self.sources.cache_limit
         )
 
-    async def _find_program(self) -> HelmProgram:
+    async def _find_helm(self) -> HelmBinary:
         configured = self.tools.settings.of(HelmSettings).helm
         return await self.tools.renders.once(
-            "helm-program", lambda: find_helm(configured, self._cache)
+            "helm-program", lambda: find_helm(configured, self._cache_dir)
         )
 
 
 def _choose_release_name(side: ConfiguredSide[HelmConfig]) -> str:
-    return side.config.release_name or str(side.side.deployment.get("slug", "release"))
+    return side.config.release_name or str(side.raw.deployment.get("slug", "release"))
 
 
 def _make_release_manifest(side: ChartRender) -> ChartRender:
@@ -311,7 +315,7 @@ def _make_release_manifest(side: ChartRender) -> ChartRender:
         side,
         text=remove_crds_folder(side.text),
         second_render=second_render,
-        key=digest("released", side.key),
+        cache_key=digest("released", side.cache_key),
     )
 
 
@@ -319,18 +323,18 @@ def _get_values(side: ChartRender | None) -> Values | None:
     return side.values if side and side.inputs else None
 
 
-def _mask_and_compare(
+def _compare_masked_values(
     values: tuple[Values | None, Values | None],
     manifests: Sequence[str],
-    names: Names,
+    secret_names: Names,
     placeholders: frozenset[str],
-    key: Key,
+    hmac_key: Key,
 ) -> KindResult:
     """Compare the values of both sides. Secrets of the manifests are masked too."""
-    secrets = Secrets(names, placeholders)
+    secrets = Secrets(secret_names, placeholders)
     for manifest in manifests:
         collect_secrets(manifest, secrets)
-    return compare_values(*values, secrets, key)
+    return compare_values(*values, secrets, hmac_key)
 
 
 def _describe_renamed_release(current: ChartRender | None, proposed: ChartRender | None) -> str:
@@ -348,20 +352,20 @@ def _describe_renamed_release(current: ChartRender | None, proposed: ChartRender
     )
 
 
-def _write_chart_notes(
+def _list_chart_warnings(
     current: ChartRender | None, proposed: ChartRender | None, context: DispatchContext
 ) -> Iterator[str]:
     if proposed is None or proposed.inputs is None:
         return
     chart = proposed.inputs.chart
     if current and current.uses_latest_chart and proposed.uses_latest_chart:
-        sides: tuple[Side | None, ...] = (context.current, context.proposed)
-        if len({side.version.tag for side in sides if side}) > 1:
+        tags = {side.version.tag for side in (context.current, context.proposed) if side}
+        if len(tags) > 1:
             yield (
                 f"both versions are rendered from {chart.name} as it is now: to see what changes "
                 "in the chart, set repoURL and a revision such as {{ version.tag }}"
             )
-    if chart.content.queries_apis and not proposed.inputs.api_versions:
+    if chart.info.uses_capabilities and not proposed.inputs.api_versions:
         yield (
             "the chart asks which APIs the cluster has, and only those of Kubernetes itself are "
             "known here: list the others in apiVersions, or objects may be missing on both sides"
@@ -371,10 +375,10 @@ def _write_chart_notes(
             "the chart has Flux or Argo CD objects. To compare what they deploy, use the agent "
             "`manifests` with its key `helm`"
         )
-    if chart.content.has_external_schema:
+    if chart.info.has_external_schema:
         yield (
-            "the chart's values.schema.json refers to an address or a file, which isn't opened: the"
+            "the chart's values.schema.json refers to a URL or a file, which isn't opened: the"
             " values are not validated"
         )
-    if chart.content.queries_objects:
+    if chart.info.uses_lookup:
         yield "the chart looks up objects in the cluster, and finds none here"

@@ -12,33 +12,42 @@ from foretell.inventory.placeholders import hide_deployed_secrets
 from foretell.ports import HiddenSecret
 
 
-def hide_live_secrets(live: str, rendered: str, hidden: Mapping[str, HiddenSecret]) -> str:
+def mask_live_secrets(live: str, rendered: str, hidden: Mapping[str, HiddenSecret]) -> str:
     """Return the objects of a live release without secrets that the render doesn't have.
 
     `hidden` has the secret for each placeholder in the render. Raises InvalidRequest if `live`
     isn't valid YAML.
     """
     try:
-        proposed = {_get_kind_and_name(value): value for value in _read_objects(rendered)}
+        proposed = {_get_kind_and_name(value): value for value in _parse_objects(rendered)}
     except InvalidRequest:
         proposed = {}  # the comparison reports the error
     objects = [
         hide_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), hidden)
-        for value in _read_objects(live)
+        for value in _parse_objects(live)
     ]
     # Replace the live values that differ. Masking them in the render would confirm a guess.
     changed = dict.fromkeys(
         text
         for value in objects
-        for key, text in _read_secret_texts(value).items()
-        if text != _read_secret_texts(proposed.get(_get_kind_and_name(value), {})).get(key)
+        for key, text in _get_string_data(value).items()
+        if text != _get_string_data(proposed.get(_get_kind_and_name(value), {})).get(key)
     )
-    names = {text: f"live-secret-{number}" for number, text in enumerate(changed, 1)}
-    copies = {name: HiddenSecret(text, "") for text, name in names.items()}
+    placeholders = {text: f"live-secret-{number}" for number, text in enumerate(changed, 1)}
+    live_secrets = {name: HiddenSecret(text, "") for text, name in placeholders.items()}
     return "\n---\n".join(
-        dump({**value, "stringData": {key: names.get(text, text) for key, text in texts.items()}})
-        if (texts := _read_secret_texts(value))
-        else dump(hide_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), copies))
+        dump(
+            {
+                **value,
+                "stringData": {
+                    key: placeholders.get(text, text) for key, text in string_data.items()
+                },
+            }
+        )
+        if (string_data := _get_string_data(value))
+        else dump(
+            hide_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), live_secrets)
+        )
         for value in objects
     )
 
@@ -53,7 +62,7 @@ def has_same_secrets(live: Any, values: Any, hidden: Mapping[str, HiddenSecret])
 def _find_placeholders(
     value: Any, path: tuple[Any, ...], hidden: Mapping[str, HiddenSecret]
 ) -> dict[Any, str]:
-    """Return the texts with placeholders by their path."""
+    """Return the strings that contain a placeholder, by their path."""
     if isinstance(value, str):
         return {path: value} if any(name in value for name in hidden) else {}
     items = dict(enumerate(value)) if isinstance(value, list | tuple) else value
@@ -64,10 +73,8 @@ def _find_placeholders(
     }
 
 
-def change_placeholders(
-    values: dict[str, Any], hidden: Mapping[str, HiddenSecret]
-) -> dict[str, Any]:
-    """Return the values with another placeholder in place of each one."""
+def swap_placeholders(values: dict[str, Any], hidden: Mapping[str, HiddenSecret]) -> dict[str, Any]:
+    """Return the values with each placeholder replaced by its alternate."""
     text = json.dumps(values)
     for placeholder, secret in hidden.items():
         text = text.replace(placeholder, secret.other_placeholder)
@@ -76,9 +83,9 @@ def change_placeholders(
 
 
 def restore_placeholders(rendered: str, hidden: Mapping[str, HiddenSecret]) -> str:
-    """Undo `change_placeholders` in a render, including the data of Secrets."""
+    """Undo `swap_placeholders` in a render, including the data of Secrets."""
     try:
-        text = "\n---\n".join(map(dump, _read_objects(remove_crds_folder(rendered))))
+        text = "\n---\n".join(map(dump, _parse_objects(remove_crds_folder(rendered))))
     except InvalidRequest:
         return rendered  # the comparison reports the error
     for placeholder, secret in hidden.items():
@@ -92,29 +99,31 @@ def _get_kind_and_name(value: dict[str, Any]) -> tuple[str, str]:
     return str(value.get("kind")), str(name)
 
 
-def _read_objects(text: str) -> Iterator[dict[str, Any]]:
-    """Yield the objects, with the texts of Secrets decoded."""
+def _parse_objects(text: str) -> Iterator[dict[str, Any]]:
+    """Yield the objects, with the values of Secrets decoded."""
     for document in load_documents(text, source="the live release"):
         if isinstance(document.value, dict):
             yield _decode_secret(document.value)
 
 
-def _read_secret_texts(value: Mapping[str, Any]) -> dict[str, str]:
-    """Return the texts of a Secret that `_read_objects` read."""
-    texts = value.get("stringData") if value.get("kind") == "Secret" else None
-    items = texts.items() if isinstance(texts, Mapping) else ()
+def _get_string_data(value: Mapping[str, Any]) -> dict[str, str]:
+    """Return the `stringData` of a Secret, or {} for any other object."""
+    string_data = value.get("stringData") if value.get("kind") == "Secret" else None
+    items = string_data.items() if isinstance(string_data, Mapping) else ()
     return {key: str(text) for key, text in items}
 
 
 def _decode_secret(value: dict[str, Any]) -> dict[str, Any]:
     """Move a Secret's text values from `data` to `stringData`. Other objects are unchanged."""
-    data, texts = value.get("data"), value.get("stringData") or {}
-    if value.get("kind") != "Secret" or not (isinstance(data, dict) and isinstance(texts, dict)):
+    data, string_data = value.get("data"), value.get("stringData") or {}
+    if value.get("kind") != "Secret" or not (
+        isinstance(data, dict) and isinstance(string_data, dict)
+    ):
         return value
     plain = {key: _decode_base64_text(item) for key, item in data.items()}
     decoded = {key: item for key, item in plain.items() if item is not None}
     binary = {key: item for key, item in data.items() if key not in decoded}
-    return {**value, "data": binary, "stringData": {**decoded, **texts}}
+    return {**value, "data": binary, "stringData": {**decoded, **string_data}}
 
 
 def _decode_base64_text(item: Any) -> str | None:

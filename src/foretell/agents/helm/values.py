@@ -17,7 +17,7 @@ def compare_values(
     current: Mapping[str, Any] | None,
     proposed: Mapping[str, Any] | None,
     secrets: Secrets,
-    key: Key,
+    hmac_key: Key,
 ) -> KindResult:
     """Compare the values of both sides as canonical YAML.
 
@@ -39,8 +39,8 @@ def compare_values(
         current=before,
         proposed=after,
         has_changes=_dump_values(current) != _dump_values(proposed),
-        content_hash=digest_with_key("k1", key.secret, proposed),
-        plan_key_id=key.id,
+        content_hash=digest_with_key("k1", hmac_key.secret, proposed),
+        plan_key_id=hmac_key.id,
         diff=diff.text,
         additions=diff.additions,
         deletions=diff.deletions,

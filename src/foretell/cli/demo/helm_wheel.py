@@ -36,7 +36,7 @@ async def find_or_download_helm(cache_dir: Path, configured: Path | None = None)
 
     Raises InvalidRequest if there is none for this machine, Unavailable if the download fails.
     """
-    from foretell.agents.charts.program import find_helm
+    from foretell.agents.charts.client import find_helm
 
     if configured:
         return configured

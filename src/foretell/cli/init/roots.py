@@ -11,20 +11,20 @@ from typing import Any, NoReturn
 
 from foretell.agents.gitops.applications import list_leaf_applications
 from foretell.agents.gitops.config import FolderConfig
-from foretell.agents.gitops.follow import READERS, Tree, render_tree
-from foretell.agents.gitops.kustomization import Build
-from foretell.agents.gitops.objects import Output
-from foretell.agents.gitops.parts import (
+from foretell.agents.gitops.follow import SPEC_READERS, ObjectTree, render_tree
+from foretell.agents.gitops.kustomization import KustomizeBuild
+from foretell.agents.gitops.objects import RenderResult
+from foretell.agents.gitops.remotes import is_same_repository
+from foretell.agents.gitops.render import SharedState, SourceRenderer
+from foretell.agents.gitops.specs import (
     DeploySpec,
     Folder,
-    Location,
+    GitPath,
     NotRenderable,
-    Part,
     Release,
     RemoteChart,
+    SourceSpec,
 )
-from foretell.agents.gitops.remotes import is_same_repository
-from foretell.agents.gitops.render import PartRenderer, Programs
 from foretell.cli.init.inventory import make_slug
 from foretell.cli.layout import Layout, Target
 from foretell.domain.errors import ForetellError, InvalidRequest
@@ -69,23 +69,23 @@ def _parse_url(text: str) -> Url | None:
 
 
 @dataclass
-class _PathRecorder(PartRenderer):
+class _PathRecorder(SourceRenderer):
     """Records which folders and charts of the repository are deployed."""
 
     paths: set[Path] = field(default_factory=set)
 
-    async def render(self, part: Part) -> Output:
-        match part:
+    async def render(self, source: SourceSpec) -> RenderResult:
+        match source:
             case Release(chart=RemoteChart()):
-                return Output(())
-            case Folder(location=location) | Release(chart=Location() as location):
-                if self.is_planned(location):
+                return RenderResult(())
+            case Folder(location=location) | Release(chart=GitPath() as location):
+                if self.is_in_planned_revision(location):
                     self.paths.add(Path(os.path.normpath(location.path)))
             case _:
                 pass
-        return await super().render(part)
+        return await super().render(source)
 
-    async def build(self, build: Build) -> Output:
+    async def build(self, build: KustomizeBuild) -> RenderResult:
         self.paths.update(map(Path, build.folders))
         return await super().build(build)
 
@@ -112,11 +112,11 @@ async def select_roots(
     for target in sorted(folders, key=lambda target: target.path not in owner_paths):
         if target not in targets:
             continue
-        recorder = _PathRecorder(tools, Sources(tools.settings), Programs(), config, root)
-        has_owners, tree = target.path in owner_paths, Tree()
+        recorder = _PathRecorder(tools, Sources(tools.settings), SharedState(), config, root)
+        has_owners, tree = target.path in owner_paths, ObjectTree()
         with suppress(ForetellError):  # the first plan shows the error
-            tree = await render_tree(recorder, DeploySpec((_make_part(target),), "default"))
-            has_owners = any((item.group, item.kind) in READERS for item in tree.objects)
+            tree = await render_tree(recorder, DeploySpec((_make_source(target),), "default"))
+            has_owners = any((item.group, item.kind) in SPEC_READERS for item in tree.objects)
             recorder.paths |= {Path(item.file) for item in tree.objects if item.file}
             recorder.paths.update(_list_plugin_folders(tree, recorder))
         if has_owners or "helm" in target.config:
@@ -132,13 +132,13 @@ async def select_roots(
     return targets
 
 
-def _list_plugin_folders(tree: Tree, renderer: PartRenderer) -> Iterator[Path]:
+def _list_plugin_folders(tree: ObjectTree, renderer: SourceRenderer) -> Iterator[Path]:
     """Yield the folders that Argo CD renders with a plug-in. They may not build without it."""
     for application in (item for item in tree.objects if item.kind == "Application"):
-        source = application.parse().map("spec").map("source")
-        location = Location(*map(source.text, ("path", "repoURL", "targetRevision")))
+        source = application.parse().get_map("spec").get_map("source")
+        location = GitPath(*map(source.get_str, ("path", "repoURL", "targetRevision")))
         with suppress(NotRenderable):
-            if "plugin" in source and renderer.is_planned(location):
+            if "plugin" in source and renderer.is_in_planned_revision(location):
                 yield Path(location.path)
 
 
@@ -148,11 +148,11 @@ def _make_app_of_apps(chart: Target) -> Target:
     return replace(chart, agent="manifests", config={"path": helm.pop("chart"), "helm": helm})
 
 
-def _make_part(target: Target) -> Part:
+def _make_source(target: Target) -> SourceSpec:
     """Return the Helm release or the folder to render for a target."""
-    location = Location(str(target.path))
+    location = GitPath(str(target.path))
     if helm := target.config.get("helm"):
-        values = tuple(Location(str(file)) for file in target.files)
+        values = tuple(GitPath(str(file)) for file in target.files)
         return Release(location, helm["releaseName"], "default", values)
     return Folder(location, exclude=tuple(target.config.get("exclude", ())))
 

@@ -155,8 +155,8 @@ def _warn_about_namespaces(pairs: list[Pair]) -> Iterator[str]:
     ]
     if moved:
         yield (
-            f"only one side names the namespace of {summarize_titles(moved)}: set the default namespace"
-            " (--namespace) to compare them as the same objects"
+            f"only one side names the namespace of {summarize_titles(moved)}: set the"
+            " default namespace (--namespace) to compare them as the same objects"
         )
 
 

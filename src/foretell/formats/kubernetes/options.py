@@ -9,7 +9,7 @@ from foretell.formats.kubernetes.identity import Identity
 from foretell.formats.secrets.names import DEFAULT_NAMES, Names
 
 ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
-"""Manifests: one text, or several texts with the name of each, such as the files of a folder."""
+"""Manifests: one YAML stream, or several with the name of each, such as the files of a folder."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,8 +17,8 @@ class IgnoreRule:
     """Differences to ignore, in the objects that the globs select.
 
     `pointers` are JSON pointers (RFC 6901), in which `*` matches any one segment. `names` are field
-    names at any depth. `transform` returns the object without the ignored fields, and must not change
-    its argument.
+    names at any depth. `transform` returns the object without the ignored fields, and must not
+    change its argument.
     """
 
     pointers: tuple[str, ...] = ()

@@ -165,8 +165,9 @@ def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]
     ]
     if untracked:
         yield (
-            f"removed fields of {summarize_titles(untracked)} can't be found, because it is unknown which"
-            " fields were applied: read the objects with kubectl get --show-managed-fields"
+            f"removed fields of {summarize_titles(untracked)} can't be found, because it is"
+            " unknown which fields were applied: read the objects with kubectl get"
+            " --show-managed-fields"
         )
 
 

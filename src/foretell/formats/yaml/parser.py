@@ -52,7 +52,7 @@ class ParsedDocument(NamedTuple):
 
 
 class ParseError(Exception):
-    """An error at `line`, counted from 0, after `documents_before` valid documents of the same text."""
+    """An error at `line`, counted from 0, after `documents_before` valid documents."""
 
     def __init__(self, line: int, message: str, *, documents_before: int = 0) -> None:
         super().__init__(message)

@@ -107,7 +107,7 @@ def _format_float_key(value: float) -> str:
         return ".nan"
     if math.isinf(float32):
         return "-.inf" if float32 < 0 else ".inf"
-    candidates = (f"{single:.{precision}e}" for precision in range(9))
+    candidates = (f"{float32:.{precision}e}" for precision in range(9))
     text = next(text for text in candidates if _round_to_float32(float(text)) == float32)
     mantissa, exponent = text.split("e")
     if -4 <= int(exponent) < 6:

@@ -1,10 +1,10 @@
 {{- $input := fromJson .Values.input }}
 {{- $applications := list }}
 {{- range $parameters := $input.parameters }}
-  {{- $texts := dict }}
-  {{- range $text := $input.texts }}
-    {{- $_ := set $texts $text (tpl $text $parameters) }}
+  {{- $rendered := dict }}
+  {{- range $template := $input.templates }}
+    {{- $_ := set $rendered $template (tpl $template $parameters) }}
   {{- end }}
-  {{- $applications = append $applications $texts }}
+  {{- $applications = append $applications $rendered }}
 {{- end }}
 applications: {{ toJson $applications }}

@@ -8,10 +8,10 @@ import tempfile
 from datetime import timedelta
 from pathlib import Path
 
-from foretell.agents.charts.program import MEMORY_BYTES, OUTPUT_BYTES
+from foretell.agents.charts.client import MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.agents.gitops.fields import Fields
-from foretell.agents.gitops.kustomization import Build
-from foretell.agents.gitops.objects import Source, parse_objects
+from foretell.agents.gitops.kustomization import ROOT_FOLDER, KustomizeBuild
+from foretell.agents.gitops.objects import YamlDocument, parse_objects
 from foretell.agents.gitops.settings import KustomizeSettings
 from foretell.domain.errors import AgentRejected
 from foretell.formats.kubernetes import collect_secrets
@@ -33,55 +33,58 @@ _NOISE = re.compile(
 )
 
 
-async def run_kustomize(tools: AgentTools, build: Build, timeout: timedelta) -> tuple[Source, ...]:
+async def run_kustomize(
+    tools: AgentTools, build: KustomizeBuild, timeout: timedelta
+) -> tuple[YamlDocument, ...]:
     """Return each object with its file. Raises AgentRejected with kustomize's message."""
     argv = _find_command(tools.settings.of(KustomizeSettings).kustomize)
-    limits = Limits(timeout, MEMORY_BYTES, OUTPUT_BYTES, network=False, stop=signal.SIGKILL)
+    limits = Limits(timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop=signal.SIGKILL)
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         folder = Path(name).resolve()
         await asyncio.to_thread(_write_files, folder, build)
-        env = {"HOME": name, "TMPDIR": name, "GOMEMLIMIT": str(MEMORY_BYTES * 9 // 10)}
+        env = {"HOME": name, "TMPDIR": name, "GOMEMLIMIT": str(MAX_MEMORY_BYTES * 9 // 10)}
         try:
-            completed = await run([*argv, "k0"], limits=limits, cwd=folder, env=env)
+            completed = await run([*argv, ROOT_FOLDER], limits=limits, cwd=folder, env=env)
         except TimedOut as error:
             raise AgentRejected(error.message, reason="timeout") from error
     if completed.returncode != 0:
-        reason = await tools.isolation.run(_read_error, completed.stderr, folder, build)
+        reason = await tools.isolation.run(_format_error, completed.stderr, folder, build)
         raise RendererError(f"kustomize could not build {build.folders[0]}: {reason}")
-    return await tools.isolation.run(_read_output, completed.stdout, list(build.files))
+    return await tools.isolation.run(_parse_output, completed.stdout, list(build.files))
 
 
 def _find_command(configured: Path | None) -> list[str]:
-    program = configured or shutil.which("kustomize") or shutil.which("kubectl")
-    if program is None:
+    binary = configured or shutil.which("kustomize") or shutil.which("kubectl")
+    if binary is None:
         raise AgentRejected(
             "kustomize not found: install kustomize 5 or kubectl, or set FORETELL_KUSTOMIZE"
         )
-    return [str(program), "kustomize" if Path(program).name.startswith("kubectl") else "build"]
+    return [str(binary), "kustomize" if Path(binary).name.startswith("kubectl") else "build"]
 
 
-def _write_files(folder: Path, build: Build) -> None:
+def _write_files(folder: Path, build: KustomizeBuild) -> None:
     for name, content in build.files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_bytes(content)
 
 
-def _read_output(output: bytes, copies: list[str]) -> tuple[Source, ...]:
+def _parse_output(output: bytes, copied_paths: list[str]) -> tuple[YamlDocument, ...]:
+    """Parse kustomize's output, and take each object's file from its origin annotation."""
     # A patch can write any path into the annotation.
-    files = {copy.partition("/files/")[2] for copy in copies}
-    sources = []
+    files = {copy.partition("/files/")[2] for copy in copied_paths}
+    documents = []
     for value in parse_objects(output.decode("utf-8", "replace"), "the output of kustomize"):
-        annotations = dict(Fields(value).map("metadata").map("annotations").value)
+        annotations = dict(Fields(value).get_map("metadata").get_map("annotations").value)
         origin = _COPIED_FILE.search(str(annotations.pop(_ORIGIN, "")))
         metadata = {**value["metadata"], "annotations": annotations}
         if not annotations:
             del metadata["annotations"]
         file = origin[1] if origin and origin[1] in files else ""
-        sources.append(Source(dump({**value, "metadata": metadata}), file))
-    return tuple(sources)
+        documents.append(YamlDocument(dump({**value, "metadata": metadata}), file))
+    return tuple(documents)
 
 
-def _read_error(output: bytes, folder: Path, build: Build) -> str:
+def _format_error(output: bytes, folder: Path, build: KustomizeBuild) -> str:
     """Return the message with the paths of the repository, and without the content of files."""
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", output.decode("utf-8", "replace")))
     for number, original in reversed(list(enumerate(build.folders))):

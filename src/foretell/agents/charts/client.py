@@ -1,4 +1,4 @@
-"""Run the helm program: with limits, and without the server's environment."""
+"""Run helm with limits, and without the server's environment."""
 
 import asyncio
 import json
@@ -9,7 +9,7 @@ import signal
 import sys
 import tempfile
 from base64 import b64encode
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
@@ -25,15 +25,15 @@ from foretell.kit.output import tail
 from foretell.kit.process import Completed, Limits, ProgramMissing, ProgramStopped, TimedOut, run
 from foretell.kit.scratch import get_scratch_folder, make_draft
 
-OUTPUT_BYTES = 20 * 1024 * 1024
-MEMORY_BYTES = 1024**3
+MAX_OUTPUT_BYTES = 20 * 1024 * 1024
+MAX_MEMORY_BYTES = 1024**3
 RENDER_TIMEOUT = timedelta(seconds=60)
 _PULL_TIMEOUT = timedelta(minutes=2)
 _MINIMUM_VERSION = (3, 17)
 _DEBUG_HINT = "Use --debug flag to render out invalid YAML"
 """An option of helm's command line, which users of Foretell don't have."""
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+\S*)")
-_REPOSITORY = "r"
+_REPOSITORY_ALIAS = "r"
 """The name of the one chart repository that helm knows while it pulls."""
 _PROGRESS = re.compile(r"(?:Hang tight while we grab|\.\.\.Unable to get an update from ).*\s*")
 _PERMANENT_ERRORS = (
@@ -53,7 +53,7 @@ _PERMANENT_ERRORS = (
 
 
 @dataclass(frozen=True, slots=True)
-class HelmProgram:
+class HelmBinary:
     """An installed helm with its version, such as 4.3.1."""
 
     path: Path
@@ -65,28 +65,19 @@ class HelmProgram:
         return self.version.startswith("3.")
 
 
-async def find_helm(configured: Path | None, cache: Path) -> HelmProgram:
+async def find_helm(configured: Path | None, cache: Path) -> HelmBinary:
     """Return the configured helm, else the first on PATH, else the one that `demo` unpacked.
 
     Raises AgentRejected if there is none, or it is older than 3.17.
     """
-    for path in _find_candidates(configured, cache):
-        return await _check_program(path)
+    unpacked = (path for path in cache.glob("helm-*/helm") if os.access(path, os.X_OK))
+    if path := configured or shutil.which("helm") or max(unpacked, default=None):
+        return await _check_version(Path(path))
     raise AgentRejected("helm not found: install helm 3.17 or newer on PATH, or set FORETELL_HELM")
 
 
-def _find_candidates(configured: Path | None, cache: Path) -> Iterator[Path]:
-    if configured:
-        yield configured
-    elif installed := shutil.which("helm"):
-        yield Path(installed)
-    else:
-        unpacked = (path for path in cache.glob("helm-*/helm") if os.access(path, os.X_OK))
-        yield from sorted(unpacked, reverse=True)
-
-
-async def _check_program(path: Path) -> HelmProgram:
-    limits = Limits(timedelta(seconds=20), MEMORY_BYTES, 65_536, network=False)
+async def _check_version(path: Path) -> HelmBinary:
+    limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
     try:
         completed = await run([str(path), "version", "--template", "{{.Version}}"], limits=limits)
     except ProgramStopped as error:
@@ -96,17 +87,17 @@ async def _check_program(path: Path) -> HelmProgram:
         raise AgentRejected(f"{path} is not a working helm: {tail(completed.stderr, 300)}")
     if (int(version[1]), int(version[2])) < _MINIMUM_VERSION:
         raise AgentRejected(f"helm at {path} is {version[0]}: install 3.17 or newer")
-    return HelmProgram(path, version[0].removeprefix("v"))
+    return HelmBinary(path, version[0].removeprefix("v"))
 
 
 @dataclass(frozen=True, slots=True)
-class HelmCall:
-    """One run of helm. `folder` is its home, and removed from its messages.
+class HelmClient:
+    """Runs helm commands. `folder` is its home, and removed from its messages.
 
     `network` has the servers that it may connect to, None for no server.
     """
 
-    program: HelmProgram
+    binary: HelmBinary
     folder: Path
     timeout: timedelta = RENDER_TIMEOUT
     network: Network | None = None
@@ -119,12 +110,14 @@ class HelmCall:
         """
         # Helm has nothing to clean up, so it can be killed at once.
         has_network = self.network is not None
-        limits = Limits(self.timeout, MEMORY_BYTES, OUTPUT_BYTES, has_network, stop=signal.SIGKILL)
-        argv = [str(self.program.path), *arguments]
-        call = run if self.network is None else self.network.run
+        limits = Limits(
+            self.timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, has_network, stop=signal.SIGKILL
+        )
+        argv = [str(self.binary.path), *arguments]
+        run_process = run if self.network is None else self.network.run
         env, stdin = _make_environment(self.folder), stdin or self.credentials
         try:
-            return await call(argv, limits=limits, cwd=self.folder, env=env, stdin=stdin)
+            return await run_process(argv, limits=limits, cwd=self.folder, env=env, stdin=stdin)
         except TimedOut as error:
             raise AgentRejected(error.message, reason="timeout") from error
         except Unavailable as error:
@@ -134,8 +127,8 @@ class HelmCall:
         except ProgramStopped as error:
             raise AgentRejected(f"{error.message} (helm {arguments[0]})") from error
 
-    def add_credentials(self, file: Path, text: str) -> "HelmCall":
-        """Return a call that can read `text` from `file`.
+    def with_credentials(self, file: Path, text: str) -> "HelmClient":
+        """Return a client that can read `text` from `file`.
 
         On Linux, the file is a link to standard input, which is in memory. Other systems can't open
         standard input twice, so there it is a real file.
@@ -147,8 +140,8 @@ class HelmCall:
             file.write_text(text)
         return replace(self, credentials=text.encode())
 
-    def allow_network(self, network: Network) -> "HelmCall":
-        """Return the same call with network access and a longer timeout."""
+    def with_network(self, network: Network) -> "HelmClient":
+        """Return a copy with network access and a longer timeout."""
         return replace(self, timeout=max(self.timeout, _PULL_TIMEOUT), network=network)
 
 
@@ -163,13 +156,13 @@ def _make_environment(folder: Path) -> Mapping[str, str]:
         "HELM_PLUGINS": str(home / "plugins"),
         "KUBECONFIG": str(home / "no-kubeconfig"),
         "TMPDIR": str(folder),
-        "GOMEMLIMIT": str(MEMORY_BYTES * 9 // 10),
+        "GOMEMLIMIT": str(MAX_MEMORY_BYTES * 9 // 10),
         # Fewer garbage collections: helm is a short-lived program.
         "GOGC": "400",
     }
 
 
-def read_error(completed: Completed, paths: Mapping[Path, str] | Sequence[Path] = ()) -> str:
+def format_helm_error(completed: Completed, paths: Mapping[Path, str] | Sequence[Path] = ()) -> str:
     """Return helm's error output, shortened and without credentials.
 
     `paths` of this machine are removed, or replaced by the given names.
@@ -182,7 +175,7 @@ def read_error(completed: Completed, paths: Mapping[Path, str] | Sequence[Path] 
 
 
 async def pull_chart(
-    program: HelmProgram,
+    binary: HelmBinary,
     reference: ChartReference,
     cache: Path,
     network: Network,
@@ -200,61 +193,67 @@ async def pull_chart(
             raise AgentRejected(error.message) from error
         except Unavailable as error:
             raise AgentUnavailable(error.message) from error
-        await _pull(HelmCall(program, folder).allow_network(network), reference)
-        packed = next(folder.glob("*.tgz"), None)
-        if packed is None:
+        await _pull(HelmClient(binary, folder).with_network(network), reference)
+        archive = next(folder.glob("*.tgz"), None)
+        if archive is None:
             raise AgentRejected(f"helm pulled no chart for {reference.name}")
         await limit.make_room()
-        cached = cache / f"{digest('c1', packed.read_bytes()).partition(':')[2]}.tgz"
+        cached = cache / f"{digest('c1', archive.read_bytes()).partition(':')[2]}.tgz"
         # Copy, then rename: the cache may be on another file system, and has concurrent readers.
         with make_draft(cache) as draft:
-            os.replace(shutil.copyfile(packed, draft / cached.name), cached)
+            os.replace(shutil.copyfile(archive, draft / cached.name), cached)
     await asyncio.to_thread(prune_charts, cache)
     return cached
 
 
-async def _pull(call: HelmCall, reference: ChartReference) -> None:
+async def _pull(helm: HelmClient, reference: ChartReference) -> None:
     chart = str(reference.url)
     if reference.chart:
-        call = _add_repository(call, reference.url)
+        helm = _add_repository(helm, reference.url)
         # Without this option, Helm 3 ignores a failed update.
-        options = ("--fail-on-repo-update-fail",) if call.program.is_version_3 else ()
-        _check_pull(call, reference, await call.run("repo", "update", _REPOSITORY, *options))
-        chart = f"{_REPOSITORY}/{reference.chart}"
+        options = ("--fail-on-repo-update-fail",) if helm.binary.is_version_3 else ()
+        _raise_if_pull_failed(
+            helm, reference, await helm.run("repo", "update", _REPOSITORY_ALIAS, *options)
+        )
+        chart = f"{_REPOSITORY_ALIAS}/{reference.chart}"
     elif reference.url.user:
-        call = _add_registry_login(call, reference.url)
+        helm = _add_registry_login(helm, reference.url)
     version = (f"--version={reference.version}",) if reference.version else ()
     if not reference.chart and reference.version.startswith("sha256:"):
         chart, version = f"{chart}@{reference.version}", ()
-    _check_pull(call, reference, await call.run("pull", chart, *version))
+    _raise_if_pull_failed(helm, reference, await helm.run("pull", chart, *version))
 
 
-def _check_pull(call: HelmCall, reference: ChartReference, completed: Completed) -> None:
+def _raise_if_pull_failed(
+    helm: HelmClient, reference: ChartReference, completed: Completed
+) -> None:
     if completed.returncode == 0:
         return
     # `repo update` prints the reason on standard output.
     output = replace(completed, stderr=completed.stdout + b"\n" + completed.stderr)
-    text = _PROGRESS.sub("", read_error(output, [call.folder])).replace(f"{_REPOSITORY}/", "")
+    text = _PROGRESS.sub("", format_helm_error(output, [helm.folder])).replace(
+        f"{_REPOSITORY_ALIAS}/", ""
+    )
     message = f"helm could not pull chart {reference.name}: {text or 'no reason given'}"
     if any(part in text.lower() for part in _PERMANENT_ERRORS):
         raise AgentRejected(f"{message}; check name, version and credentials")
     raise AgentUnavailable(message)
 
 
-def _add_repository(call: HelmCall, url: Url) -> HelmCall:
-    """Return the call with a list of repositories, which keeps credentials out of the arguments."""
+def _add_repository(helm: HelmClient, url: Url) -> HelmClient:
+    """Configure the repository in a file, which keeps its credentials out of the arguments."""
     entry = {
-        "name": _REPOSITORY,
+        "name": _REPOSITORY_ALIAS,
         "url": str(url),
         "username": url.user,
         "password": url.password,
     }
     content = json.dumps({"apiVersion": "v1", "repositories": [entry]})
-    return call.add_credentials(call.folder / "home" / "config" / "repositories.yaml", content)
+    return helm.with_credentials(helm.folder / "home" / "config" / "repositories.yaml", content)
 
 
-def _add_registry_login(call: HelmCall, url: Url) -> HelmCall:
-    """Return the call with the file that `helm registry login` would write."""
+def _add_registry_login(helm: HelmClient, url: Url) -> HelmClient:
+    """Return a client with the file that `helm registry login` would write."""
     login = b64encode(f"{url.user}:{url.password}".encode()).decode()
     content = json.dumps({"auths": {url.server: {"auth": login}}})
-    return call.add_credentials(call.folder / "home/config/registry/config.json", content)
+    return helm.with_credentials(helm.folder / "home/config/registry/config.json", content)

@@ -9,36 +9,35 @@ from foretell.domain.errors import AgentRejected
 
 
 class NotRenderable(AgentRejected):
-    """A part may be valid, but can't be rendered here. Its changes are unknown."""
+    """A source may be valid, but can't be rendered here. Its changes are unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class Omission:
-    """Objects that are missing from a render.
+    """Why some objects are missing from a render.
 
-    If they come from a pinned remote source, `inputs` is a digest of everything that they depend
-    on. If they come from a generator plug-in, `plugin` is a digest of its configuration.
+    If they come from an immutable remote source, `input_digest` covers everything that they depend
+    on. If they come from a generator plug-in, `plugin_digest` covers its configuration.
     """
 
     reason: str
-    inputs: str = field(default="", repr=False)
-    plugin: str = field(default="", repr=False)
+    input_digest: str = field(default="", repr=False)
+    plugin_digest: str = field(default="", repr=False)
 
 
-def add_inputs(omissions: Sequence[Omission], *inputs: object) -> tuple[Omission, ...]:
-    """Return the omissions with more `inputs` in their digests. Inputs must be plain data.
-
-    Inputs that name a Flux or Argo CD source remove the digests: any file may then be an input.
-    """
-    if not any(omission.inputs for omission in omissions):
+def extend_input_digests(omissions: Sequence[Omission], *data: object) -> tuple[Omission, ...]:
+    """Return the omissions with `data` hashed into their input digests, if they have one."""
+    if not any(omission.input_digest for omission in omissions):
         return tuple(omissions)
-    text = repr(inputs)
-    names_source = any(key in text for key in ("repoURL", "sourceRef", "chartRef"))
-    added = "" if names_source else digest("inputs", text)
+    text = repr(data)
+    if any(key in text for key in ("repoURL", "sourceRef", "chartRef")):
+        # Through a Flux or Argo CD source, any file may be an input.
+        return tuple(replace(omission, input_digest="") for omission in omissions)
+    data_digest = digest("inputs", text)
     return tuple(
-        replace(
-            omission, inputs=omission.inputs and added and digest("inputs", omission.inputs, added)
-        )
+        replace(omission, input_digest=digest("inputs", omission.input_digest, data_digest))
+        if omission.input_digest
+        else omission
         for omission in omissions
     )
 
@@ -51,7 +50,7 @@ class RemoteFile:
 
 
 @dataclass(frozen=True, slots=True)
-class Location:
+class GitPath:
     """A path in a git repository. Without `url`, it's in the planned repository."""
 
     path: str
@@ -72,17 +71,18 @@ class RemoteChart:
 class Release:
     """A Helm release. `values` are files and maps: later ones override earlier ones.
 
-    `skipped_hooks` is the prefix of the hook phases to leave out. `post_renderers` are
-    kustomizations without resources. `capabilities` has `kubeVersion` and `apiVersions`.
+    `post_renderers` are kustomizations without resources. `capabilities` has `kubeVersion` and
+    `apiVersions`.
     """
 
-    chart: Location | RemoteChart
+    chart: GitPath | RemoteChart
     name: str
     namespace: str
-    values: tuple[Location | Mapping[str, Any], ...] = field(default=(), repr=False)
+    values: tuple[GitPath | Mapping[str, Any], ...] = field(default=(), repr=False)
     ignores_missing_files: bool = False
     includes_crds: bool = True
-    skipped_hooks: str | None = "test"
+    skips_hooks: bool = False
+    skips_tests: bool = True
     post_renderers: tuple[Mapping[str, Any], ...] = ()
     capabilities: Mapping[str, Any] = field(default_factory=dict)
 
@@ -96,7 +96,7 @@ class Folder:
     `is_directory`: an Argo CD source with `directory` options, which has only plain manifests.
     """
 
-    location: Location
+    location: GitPath
     overrides: Mapping[str, Any] = field(default_factory=dict, repr=False)
     needs_kustomization: bool = False
     needs_chart: bool = False
@@ -114,7 +114,7 @@ class ApplicationSet:
     spec: Mapping[str, Any] = field(repr=False)
 
 
-Part = Folder | Release | ApplicationSet
+SourceSpec = Folder | Release | ApplicationSet
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,15 +127,15 @@ class Variables:
 
 @dataclass(frozen=True, slots=True)
 class DeploySpec:
-    """The parts that one Flux or Argo CD object deploys, and their destination.
+    """The sources that one Flux or Argo CD object deploys, and their destination.
 
-    `namespace` is the default namespace. `cluster` is "" for the object's own cluster.
-    `metadata` has labels and annotations for all objects. `unknown` says why variables are missing.
+    `namespace` is the default namespace. `cluster` is "" for the object's own cluster. `metadata`
+    has labels and annotations for all objects.
     """
 
-    parts: tuple[Part, ...]
+    sources: tuple[SourceSpec, ...]
     namespace: str = ""
     cluster: str = ""
     variables: Variables | None = None
     metadata: Mapping[str, Any] = field(default_factory=dict)
-    unknown: tuple[str, ...] = ()
+    variable_errors: tuple[str, ...] = ()
