@@ -10,11 +10,14 @@ from threading import Lock
 
 import pytest
 
+from foretell.agents.helm.agent import HelmAgent
 from foretell.domain.errors import AgentRejected
 from foretell.kit.renders import SharedRenders
 from foretell.ports import AgentTools
+from foretell.testing.agents import plan_until_done
 from tests.real.git_server import git_server
 from tests.real.gitops import (
+    CHART,
     DEPLOYMENT,
     OVERLAY,
     SCALED,
@@ -68,8 +71,9 @@ def moving_repository(planner: Planner) -> Iterator[str]:
     def commit() -> None:
         with lock:
             number = next(numbers)
-            edits = {"base/web.yaml": DEPLOYMENT.replace("web:1", f"web:{number}")}
-            commit_files(planner.folder / "acme/base", OVERLAY | edits, f"t{number}")
+            text = DEPLOYMENT.replace("web:1", f"web:{number}")
+            edits = {"base/web.yaml": text, "charts/web/templates/web.yaml": text}
+            commit_files(planner.folder / "acme/base", OVERLAY | CHART | edits, f"t{number}")
 
     with git_server(planner.folder, commit) as url:
         yield f"{url}/acme/base"
@@ -94,6 +98,14 @@ async def test_both_sides_get_the_same_commit_of_the_configured_repository(
     planner: Planner, moving_repository: str
 ) -> None:
     done = await planner.kustomize({}, {}, repoURL=moving_repository)
+    assert (list_changes(done), done.results[0].has_changes) == ([], False)
+
+
+async def test_both_sides_get_the_same_commit_of_a_chart(
+    planner: Planner, moving_repository: str
+) -> None:
+    context = planner.make_context({}, {}, chart="charts/web", repoURL=moving_repository)
+    done = (await plan_until_done(HelmAgent(planner.tools), context))[0]
     assert (list_changes(done), done.results[0].has_changes) == ([], False)
 
 

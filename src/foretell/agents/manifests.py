@@ -17,7 +17,7 @@ from foretell.domain.digest import Key, derive_key_with_id, digest
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.inventory import CompareSettings
 from foretell.domain.plan import JsonObject
-from foretell.domain.result import KEPT_TAG, Action, Done, Kind, KindResult, Outcome, join_notes
+from foretell.domain.result import Done, Kind, KindResult, Outcome, join_notes
 from foretell.formats.kubernetes import (
     CompareOptions,
     Comparison,
@@ -26,6 +26,7 @@ from foretell.formats.kubernetes import (
     compare,
     make_kind_result,
 )
+from foretell.formats.kubernetes.comparison import deletes_from_cluster
 from foretell.formats.secrets.masking import Secrets
 from foretell.inventory.agent_config import ConfigReader
 from foretell.inventory.ignore import choose_names, open_compare_options
@@ -215,29 +216,26 @@ def _diff_manifests(
 
 
 def _describe_deleted_crds(result: KindResult) -> list[str]:
-    deleted = [
-        change.name
+    return [
+        f"deleting {change.name} also deletes all its custom resources"
         for change in result.resources
-        if change.kind == "CustomResourceDefinition"
-        and change.action is Action.DELETE
-        and KEPT_TAG not in change.tags
+        if change.kind == "CustomResourceDefinition" and deletes_from_cluster(change)
     ]
-    return [f"deleting {name} also deletes all its custom resources" for name in deleted]
 
 
 @dataclass(frozen=True, slots=True)
 class ConfiguredSide(Generic[C]):
     """One side of a target with its config: templates rendered, references resolved, validated.
 
-    `secrets` are its connection credentials. `hidden` has the secret for each placeholder that the
-    renderer gets instead.
+    `raw` is the side before these steps. `secrets` are its connection credentials. `placeholders`
+    maps each placeholder that the renderer gets to its secret.
     """
 
     config: C
     raw: Side
     context: DispatchContext
     secrets: frozenset[str] = field(repr=False)
-    hidden: Mapping[str, HiddenSecret] = field(repr=False)
+    placeholders: Mapping[str, HiddenSecret] = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,7 +308,7 @@ class ManifestAgent(Agent, Generic[C]):
         )
         diff = await compare_manifests(self.tools, current, proposed, diff_config)
         warnings = diff.warnings
-        if proposed is None and _deletes_objects(diff.result):
+        if proposed is None and any(map(deletes_from_cluster, diff.result.resources)):
             warnings = (REMOVED, *warnings)
         if current is None:
             warnings = (*warnings, f"{UNKNOWN_CURRENT}: {self.unknown_current_hint}")
@@ -319,15 +317,15 @@ class ManifestAgent(Agent, Generic[C]):
     async def _plan(self, context: DispatchContext) -> Done:
         phases = Phases(self.tools.clock)
         phases.begin("config")
-        proposed = await self._resolve_config(context.proposed, context, "")
+        proposed = await self._resolve_config(context.proposed, context, error_prefix="")
         current = await self._resolve_config(context.current, context, _CURRENT_PREFIX)
         sides = [side for side in (current, proposed) if side]
-        # Masking the request's own text would confirm a guessed secret.
+        # Don't mask strings that the requester sent: that would confirm a guessed secret.
         request_text = str([(side.raw.version, side.raw.request_config) for side in sides])
         connection_secrets = {
             secret for side in sides for secret in side.secrets if secret not in request_text
         }
-        placeholders = frozenset(placeholder for side in sides for placeholder in side.hidden)
+        placeholders = frozenset(placeholder for side in sides for placeholder in side.placeholders)
         with mask_errors(placeholders):
             phases.begin("render")
             with mask_errors(connection_secrets):
@@ -339,11 +337,11 @@ class ManifestAgent(Agent, Generic[C]):
         return Done(diff.results, join_notes(diff.warnings), phases.list_phases(), diff.failure)
 
     async def _resolve_config(
-        self, side: Side | None, context: DispatchContext, prefix: str
+        self, side: Side | None, context: DispatchContext, error_prefix: str
     ) -> ConfiguredSide[C] | None:
         if side is None:
             return None
-        with mask_errors(prefix=prefix):
+        with mask_errors(prefix=error_prefix):
             revealed = await self.config_reader.reveal(side, self.tools, context.workspace_id)
             config = self.config_reader.read(revealed.value)
         return ConfiguredSide(config, side, context, revealed.secrets, revealed.hidden)
@@ -358,10 +356,3 @@ class ManifestAgent(Agent, Generic[C]):
 
     async def _render_proposed(self, proposed: ConfiguredSide[C] | None) -> Manifests | None:
         return None if proposed is None else await self.render(proposed)
-
-
-def _deletes_objects(result: KindResult) -> bool:
-    return any(
-        change.action is Action.DELETE and KEPT_TAG not in change.tags
-        for change in result.resources
-    )

@@ -68,7 +68,7 @@ class TestRunner(Agent):
         return Done((_make_result(context, config.size),))
 
     async def _render_config(self, side: Side) -> Any:
-        """Render templates only if there are any: that needs another process."""
+        """Render the config's templates. Avoid starting the child process if it has none."""
         config = dict(side.agent_config)
         if not any(map(is_unresolved, config.values())):
             return config

@@ -23,8 +23,8 @@ from foretell.formats.argo_inventory.application import (
     APPLICATION_SET,
     GROUP,
     NamespacedName,
-    find_definitions,
     has_cascade_finalizer,
+    parse_argo_objects,
     pin_git_generators,
 )
 from foretell.formats.argo_inventory.definitions import (
@@ -181,7 +181,7 @@ class _Search:
             manifests = await render_parent(self._client, parent, original, commits)
         namespace = parent.spec["destination"].get("namespace", "")
         return {
-            kind: index_documents(find_definitions(manifests, kind), namespace) for kind in _KINDS
+            kind: index_documents(parse_argo_objects(manifests, kind), namespace) for kind in _KINDS
         }
 
     async def _read_application_sets(self) -> Documents:

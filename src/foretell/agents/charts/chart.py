@@ -20,6 +20,7 @@ from foretell.agents.charts.config import ChartReference, HelmConfig, make_chart
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.formats.address import HTTP_SCHEMES, Address, parse_address
+from foretell.formats.kubernetes.path import get_maps
 from foretell.formats.yaml import load_documents
 from foretell.kit.scratch import make_draft
 from foretell.kit.sources import Sources, SourceTree
@@ -361,10 +362,7 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
 
 
 def _list_dependencies(metadata: dict[str, bytes], name: str) -> list[dict[str, Any]]:
-    entries = _parse_yaml_map(metadata.get(name, b""), name).get("dependencies")
-    return (
-        [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
-    )
+    return get_maps(_parse_yaml_map(metadata.get(name, b""), name), "dependencies")
 
 
 def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:

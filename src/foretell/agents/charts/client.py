@@ -16,6 +16,7 @@ from pathlib import Path
 
 from foretell.agents.charts.chart import prune_charts
 from foretell.agents.charts.config import ChartReference
+from foretell.agents.charts.settings import HelmSettings
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.formats.address import Url
@@ -24,6 +25,7 @@ from foretell.kit.network import Network
 from foretell.kit.output import tail
 from foretell.kit.process import Completed, Limits, ProgramMissing, ProgramStopped, TimedOut, run
 from foretell.kit.scratch import get_scratch_folder, make_draft
+from foretell.ports import AgentTools
 
 MAX_OUTPUT_BYTES = 20 * 1024 * 1024
 MAX_MEMORY_BYTES = 1024**3
@@ -63,6 +65,12 @@ class HelmBinary:
     def is_version_3(self) -> bool:
         """Return whether it is Helm 3, which has options that Helm 4 dropped."""
         return self.version.startswith("3.")
+
+
+async def get_helm(tools: AgentTools) -> HelmBinary:
+    """Return the cached result of `find_helm` for the agent's settings."""
+    configured = tools.settings.of(HelmSettings).helm
+    return await tools.renders.once("helm", lambda: find_helm(configured, tools.settings.cache_dir))
 
 
 async def find_helm(configured: Path | None, cache: Path) -> HelmBinary:
@@ -115,7 +123,8 @@ class HelmClient:
         )
         argv = [str(self.binary.path), *arguments]
         run_process = run if self.network is None else self.network.run
-        env, stdin = _make_environment(self.folder), stdin or self.credentials
+        env = _make_environment(self.folder)
+        stdin = stdin or self.credentials
         try:
             return await run_process(argv, limits=limits, cwd=self.folder, env=env, stdin=stdin)
         except TimedOut as error:

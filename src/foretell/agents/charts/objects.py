@@ -13,7 +13,9 @@ from foretell.domain.impact import assess_change
 from foretell.domain.result import KEPT_TAG, Action, KindResult, ResourceChange, format_object_title
 from foretell.formats.address import Url
 from foretell.formats.kubernetes import Comparison
+from foretell.formats.kubernetes.comparison import deletes_from_cluster
 from foretell.formats.kubernetes.manifests import RawRender, parse_renders
+from foretell.formats.kubernetes.path import get_map
 from foretell.formats.yaml import load_documents
 from foretell.kit.tree import resolve_inside
 
@@ -68,9 +70,7 @@ def tag_unmanaged_changes(comparison: Comparison, current: str, proposed: str) -
         else _remove_non_helm_keep_tag(change, _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL)
         for change in comparison.changes
     )
-    deletes = any(
-        change.action is Action.DELETE and KEPT_TAG not in change.tags for change in changes
-    )
+    deletes = any(map(deletes_from_cluster, changes))
     return replace(
         comparison,
         changes=changes,
@@ -101,15 +101,11 @@ def _tag_as_skipped(change: ResourceChange) -> ResourceChange:
 
 
 def _list_crds_folder_names(text: str) -> set[str]:
-    names = set()
-    for file in filter(_IN_CRDS_FOLDER.match, _FILE_START.split(text)):
-        for document in load_documents(file, source="crds"):
-            match document.value:
-                case {"metadata": {"name": str(name)}}:
-                    names.add(name)
-                case _:
-                    pass
-    return names
+    return {
+        str(get_map(document.value, "metadata").get("name", ""))
+        for file in filter(_IN_CRDS_FOLDER.match, _FILE_START.split(text))
+        for document in load_documents(file, source="crds")
+    }
 
 
 class ObjectKey(NamedTuple):
@@ -351,6 +347,7 @@ def _find_managed(
 def _find_managed_only_in(
     side: list[_Document], other_side: list[_Document], keys: Collection[ObjectKey]
 ) -> dict[ObjectKey, _HelmObject]:
+    """Return the objects with these keys that are in the release on one side only."""
     return _find_managed(side, set(keys).difference(_find_managed(other_side, keys)))
 
 
@@ -411,13 +408,10 @@ def attach_template_files(
     results: Sequence[KindResult], files: TemplateFiles
 ) -> tuple[KindResult, ...]:
     """Return the results with the template file of each change."""
+
+    def attach(change: ResourceChange) -> ResourceChange:
+        return replace(change, file=files.get((change.kind, change.name), ""))
+
     return tuple(
-        replace(
-            result,
-            resources=tuple(
-                replace(change, file=files.get((change.kind, change.name), ""))
-                for change in result.resources
-            ),
-        )
-        for result in results
+        replace(result, resources=tuple(map(attach, result.resources))) for result in results
     )

@@ -18,16 +18,27 @@ from foretell.agents.charts.chart import (
     Chart,
     check_value_count,
 )
-from foretell.agents.charts.client import RENDER_TIMEOUT, HelmBinary, HelmClient, format_helm_error
+from foretell.agents.charts.client import (
+    RENDER_TIMEOUT,
+    HelmBinary,
+    HelmClient,
+    format_helm_error,
+    get_helm,
+)
 from foretell.agents.charts.config import HelmConfig
 from foretell.domain.context import merge_config
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.domain.inventory import CompareSettings
+from foretell.formats.kubernetes.path import get_map, get_maps
 from foretell.formats.yaml import load_documents
+from foretell.inventory.ignore import choose_names
+from foretell.kit.agent_errors import RendererError, mask_values
 from foretell.kit.network import Network
 from foretell.kit.process import Completed
 from foretell.kit.scratch import get_scratch_folder
 from foretell.kit.tree import resolve_inside
+from foretell.ports import AgentTools
 
 _LOW_ENTROPY_RENDERS = 6
 """Renders of a chart whose random values are often equal by chance."""
@@ -120,13 +131,7 @@ def read_values_file(chart: Chart, name: str) -> dict[str, Any]:
         )
     if path.stat().st_size > MAX_VALUES_BYTES:
         raise AgentRejected(f"values file {name} is over {MAX_VALUES_BYTES // 1024**2} MB")
-    try:
-        documents = load_documents(path.read_bytes(), source=f"values file {name}")
-    except InvalidRequest as error:
-        raise AgentRejected(str(error)) from error
-    value = documents[0].value if documents else {}
-    if not isinstance(value, dict) or len(documents) > 1:
-        raise AgentRejected(f"values file {name} is invalid: expected one map")
+    value = _parse_single_map(path.read_bytes(), f"values file {name}")
     check_value_count(value, f"values file {name}")
     return value
 
@@ -138,15 +143,33 @@ class HelmRenderer:
         self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
         self.runs = 0
 
+    async def render_cached(
+        self, tools: AgentTools, inputs: HelmInputs, compare: CompareSettings
+    ) -> HelmOutput:
+        """Render equal inputs once. Raises RendererError, with the secrets of the values masked."""
+        binary = await get_helm(tools)
+        try:
+            return await tools.renders.once(
+                inputs.digest(binary), lambda: self.render(binary, inputs)
+            )
+        except AgentRejected as error:
+            message = await tools.isolation.run(
+                mask_values, error.message, inputs.computed_values, choose_names(compare)
+            )
+            raise RendererError(message, reason=error.reason) from None
+
     async def render(self, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
         """Render a chart. Raises AgentRejected with helm's message."""
         text = await self._run_template(binary, inputs)
-        if not _may_be_random(inputs):
+        # With `tpl`, a chart can also render templates in its values.
+        values = json.dumps(inputs.values).encode()
+        if not inputs.chart.info.is_random and b"{{" not in values:
             return HelmOutput(text)
-        if _reads_clock(inputs):
+        if inputs.chart.info.reads_clock or CLOCK_FUNCTION.search(values):
             # Charts often write the time in seconds, so render in another second.
             await asyncio.sleep(1)
-        render_count = _LOW_ENTROPY_RENDERS if _has_low_entropy(inputs) else 2
+        has_low_entropy = inputs.chart.info.has_low_entropy or LOW_ENTROPY_FUNCTION.search(values)
+        render_count = _LOW_ENTROPY_RENDERS if has_low_entropy else 2
         others = await asyncio.gather(
             *(self._run_template(binary, inputs) for _ in range(render_count - 1))
         )
@@ -168,22 +191,6 @@ class HelmRenderer:
                     f"{inputs.release_name}: {reason or f'status {completed.returncode}'}"
                 )
             return completed.stdout.decode("utf-8", "replace")
-
-
-def _may_be_random(inputs: HelmInputs) -> bool:
-    """Return whether two renders may differ. A chart may render templates in its values (`tpl`)."""
-    return inputs.chart.info.is_random or "{{" in json.dumps(inputs.values)
-
-
-def _has_low_entropy(inputs: HelmInputs) -> bool:
-    """Return whether two renders may have the same random values by chance."""
-    values = json.dumps(inputs.values).encode()
-    return inputs.chart.info.has_low_entropy or LOW_ENTROPY_FUNCTION.search(values) is not None
-
-
-def _reads_clock(inputs: HelmInputs) -> bool:
-    values = json.dumps(inputs.values).encode()
-    return inputs.chart.info.reads_clock or CLOCK_FUNCTION.search(values) is not None
 
 
 async def _run_template(helm: HelmClient, inputs: HelmInputs) -> Completed:
@@ -270,12 +277,8 @@ async def _query_release(
 
 def check_kubeconfig(text: str) -> None:
     """Raise AgentRejected for a kubeconfig that runs programs or reads files of this machine."""
-    try:
-        documents = load_documents(text, source="the kubeconfig")
-    except InvalidRequest as error:
-        raise AgentRejected(str(error)) from error
-    value = documents[0].value if documents else None
-    if not isinstance(value, dict) or len(documents) > 1:
+    value = _parse_single_map(text, "the kubeconfig")
+    if not value:
         raise AgentRejected("the kubeconfig is invalid: expected one map")
     keys = _list_entry_keys(value, "user") | _list_entry_keys(value, "cluster")
     for key in sorted(keys):
@@ -292,10 +295,15 @@ def check_kubeconfig(text: str) -> None:
 
 def _list_entry_keys(kubeconfig: dict[str, Any], kind: str) -> set[str]:
     """Return the keys of all entries of one kind: `user` or `cluster`."""
-    entries = kubeconfig.get(f"{kind}s")
-    return {
-        str(key)
-        for entry in (entries if isinstance(entries, list) else [])
-        if isinstance(entry, dict) and isinstance(entry.get(kind), dict)
-        for key in entry[kind]
-    }
+    return {key for entry in get_maps(kubeconfig, f"{kind}s") for key in get_map(entry, kind)}
+
+
+def _parse_single_map(text: str | bytes, source: str) -> dict[str, Any]:
+    try:
+        documents = load_documents(text, source=source)
+    except InvalidRequest as error:
+        raise AgentRejected(str(error)) from error
+    value = documents[0].value if documents else {}
+    if not isinstance(value, dict) or len(documents) > 1:
+        raise AgentRejected(f"{source} is invalid: expected one map")
+    return value

@@ -211,7 +211,8 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             unrendered = {gap for side in sides for gap in side.tree.gaps if not gap.is_error}
             gaps = [replace(gap, owner="") if gap in unrendered else gap for gap in gaps]
         mask = Secrets(choose_names(context.compare), placeholders).mask_text
-        results, warnings = [], list(proposed.notes if proposed else ())
+        results = []
+        warnings = list(proposed.notes if proposed else ())
         for cluster in sorted({"", *(cluster for cluster, *_ in scope.keys)}):
             before = _select_comparable(current, proposed, scope, cluster)
             after = _select_comparable(proposed, current, scope, cluster)

@@ -92,6 +92,7 @@ class _ParameterGenerator:
     def _make_path_parameters(
         self, git: Fields, folder: PurePosixPath, file: str = ""
     ) -> Parameters:
+        """Return the `path` parameters of a git generator: nested for Go templates, else flat."""
         names = {"basename": folder.name or "."} | ({"filename": file} if file else {})
         names |= {f"{key}Normalized": _to_dns_name(name) for key, name in names.items()}
         parameters: dict[str, Any]
@@ -152,7 +153,7 @@ def parse_go_template_output(spec: Fields, output: str) -> list[YamlDocument]:
 
 
 def render_plain_templates(spec: Fields, parameters: Sequence[Parameters]) -> list[YamlDocument]:
-    """Return the Applications of a set without `goTemplate`. Unknown parameters stay."""
+    """Render an ApplicationSet without `goTemplate`. An unknown `{{name}}` is left as it is."""
 
     def render(values: Mapping[str, str], text: str) -> str:
         return _PARAMETER.sub(lambda match: values.get(match[1].strip(), match[0]), text)

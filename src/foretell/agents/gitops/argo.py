@@ -41,10 +41,8 @@ def read_application(owner: RenderedObject, objects: Sequence[RenderedObject]) -
     """Return what an Application deploys."""
     spec = owner.parse().get_map("spec")
     spec.reject_unsupported("sourceHydrator")
-    entries, destination = (
-        spec.get_maps("sources") or [spec.get_map("source")],
-        spec.get_map("destination"),
-    )
+    entries = spec.get_maps("sources") or [spec.get_map("source")]
+    destination = spec.get_map("destination")
     namespace = destination.get_str("namespace") or "default"
     cluster = destination.get_str("name") or destination.get_str("server").rstrip("/")
     refs = {
@@ -118,7 +116,8 @@ def _read_kustomize_options(kustomize: Fields) -> dict[str, Any]:
 def _read_release(
     source: Fields, name: str, namespace: str, refs: Mapping[str, GitPath]
 ) -> Release:
-    helm, location = source.get_map("helm"), _read_git_path(source)
+    helm = source.get_map("helm")
+    location = _read_git_path(source)
     helm.reject_unsupported("fileParameters")
     chart: GitPath | RemoteChart = location
     files = helm.get_strs("valueFiles")

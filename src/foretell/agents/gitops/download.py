@@ -41,5 +41,5 @@ async def _follow_redirects(url: Url, network: Network) -> Response:
         try:
             url = parse_url(urljoin(str(url), response.headers["location"]))
         except ValueError:
-            raise InvalidRequest("it redirects to an invalid address") from None
+            raise InvalidRequest("it redirects to an invalid URL") from None
     raise InvalidRequest(f"more than {_MAX_REDIRECTS} redirects")

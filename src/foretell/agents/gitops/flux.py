@@ -62,10 +62,8 @@ class _ReferenceResolver:
         return GitPath(path, spec.get_str("url"), revision)
 
     def _resolve_artifact_path(self, reference: Fields, path: str) -> GitPath:
-        name, namespace = (
-            reference.get_str("name"),
-            reference.get_str("namespace") or self.namespace,
-        )
+        name = reference.get_str("name")
+        namespace = reference.get_str("namespace") or self.namespace
         for generator in self.objects:
             if (generator.kind, generator.namespace) != ("ArtifactGenerator", namespace):
                 continue
@@ -96,7 +94,8 @@ def _find_copied_folder(artifact: Fields, path: str) -> str:
 
 def read_kustomization(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what a Kustomization deploys. `objects` are those that it may refer to."""
-    spec, resolver = owner.parse().get_map("spec"), _ReferenceResolver(objects, owner.namespace)
+    spec = owner.parse().get_map("spec")
+    resolver = _ReferenceResolver(objects, owner.namespace)
     spec.reject_unsupported("patchesStrategicMerge", "patchesJson6902")
     overrides = spec.pick("patches", "images", "components", "namePrefix", "nameSuffix")
     if namespace := spec.get_str("targetNamespace"):
@@ -130,7 +129,8 @@ def _read_variables(
 
 def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what a HelmRelease deploys. `objects` are those that it may refer to."""
-    spec, resolver = owner.parse().get_map("spec"), _ReferenceResolver(objects, owner.namespace)
+    spec = owner.parse().get_map("spec")
+    resolver = _ReferenceResolver(objects, owner.namespace)
     chart, files = _read_chart(spec, resolver)
     values = [_read_values(reference, resolver) for reference in spec.get_maps("valuesFrom")]
     # Flux sets values with a targetPath last, over the inline values.
@@ -193,10 +193,8 @@ def _read_chart(
 
 
 def _read_values(reference: Fields, resolver: _ReferenceResolver) -> Mapping[str, Any]:
-    data, key = (
-        resolver.find(reference).get_map("data"),
-        reference.get_str("valuesKey") or "values.yaml",
-    )
+    data = resolver.find(reference).get_map("data")
+    key = reference.get_str("valuesKey") or "values.yaml"
     source = f"ConfigMap {reference.get_str('name')}"
     if key not in data:
         raise NotRenderable(f"{source} has no key {key}")

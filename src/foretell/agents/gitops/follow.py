@@ -152,10 +152,8 @@ async def _render_deployed_objects(
     """Render what a Flux or Argo CD object deploys. A failure is recorded in the tree's `gaps`."""
     if isinstance(deploy_spec, RenderGap):
         return ObjectTree(gaps=[deploy_spec])
-    if (
-        deploy_spec.variables
-        and (names := renderer.unresolved_variables.get(owner.title)) is not None
-    ):
+    names = renderer.unresolved_variables.get(owner.title)
+    if deploy_spec.variables and names is not None:
         values = {
             key: text for key, text in deploy_spec.variables.values.items() if key not in names
         }
@@ -199,7 +197,7 @@ async def _render_spec(
         try:
             output = await renderer.render(source)
         except NotRenderable as error:
-            output = RenderResult((), omissions=(Omission(error.message),))
+            output = RenderResult(omissions=(Omission(error.message),))
         objects = await read(output.documents, output.name_affixes)
         second_render = (
             objects

@@ -210,23 +210,19 @@ class _KustomizationCopier:
         self._folder = include_stack[-1]
         self._fetched = fetched
         self._is_remote = not include_stack[0].is_relative_to(reader.root)
-        self._relative_path = reader.relative_path(self._folder)
+        self._path = reader.relative_path(self._folder)
         self._destination = f"k{len(build.folders)}"
 
     def copy(self, kustomization: Fields) -> str:
         """Copy the kustomization and everything that it refers to. Return the copy's path."""
         if self._folder in self._include_stack[:-1]:
-            raise AgentRejected(
-                f"kustomization {self._relative_path} includes itself: remove the cycle"
-            )
+            raise AgentRejected(f"kustomization {self._path} includes itself: remove the cycle")
         if len(self._build.folders) >= _MAX_KUSTOMIZATIONS or len(self._include_stack) > _MAX_DEPTH:
             raise AgentRejected(
                 f"cannot build more than {_MAX_KUSTOMIZATIONS:,} kustomizations or {_MAX_DEPTH} "
                 "levels: plan a smaller folder"
             )
-        self._build.folders.append(
-            f"{self._relative_path} (remote)" if self._is_remote else self._relative_path
-        )
+        self._build.folders.append(f"{self._path} (remote)" if self._is_remote else self._path)
         for key in ("configMapGenerator", "secretGenerator"):
             self._build.generators += (
                 entry.get_str("name") for entry in kustomization.get_maps(key)
@@ -291,7 +287,7 @@ class _KustomizationCopier:
             path = reader.resolve(reader.root, location.path)
         elif _SSH_USER.match(reference):
             raise NotRenderable(
-                f"{self._relative_path} has a base that may be a URL or a folder. Write "
+                f"{self._path} has a base that may be a URL or a folder. Write "
                 "USER@HOST:PATH or ./FOLDER"
             )
         else:
@@ -306,10 +302,7 @@ class _KustomizationCopier:
         remote = parse_remote(reference)
         # Kustomize prefers a local file with that name, except for an HTTP URL.
         may_be_file = remote and not reference.lower().startswith(("http://", "https://"))
-        if (
-            may_be_file
-            and resolve_inside(self._reader.root, f"{self._relative_path}/{reference}").is_file()
-        ):
+        if may_be_file and resolve_inside(self._reader.root, f"{self._path}/{reference}").is_file():
             return self.copy_file(f"./{reference}")
         if remote and isinstance(omission := self._fetched.get(remote), Omission):
             self._build.omissions += extend_input_digests([omission], self._destination)
@@ -344,21 +337,17 @@ class _KustomizationCopier:
     def copy_plugin(self, entry: str) -> str:
         """Copy the config of built-in plug-ins. Raises NotRenderable for any other plug-in."""
         if not _is_inline(entry) and self._resolve_local(entry).is_dir():
-            raise NotRenderable(
-                f"{self._relative_path} has plug-ins in a folder, which isn't supported"
-            )
+            raise NotRenderable(f"{self._path} has plug-ins in a folder, which isn't supported")
         text = entry if _is_inline(entry) else self._reader.read(self._resolve_local(entry))
         plugins = []
-        for document in load_documents(text, source=f"a plug-in of {self._relative_path}"):
+        for document in load_documents(text, source=f"a plug-in of {self._path}"):
             match document.value:
                 case {"apiVersion": "builtin", "kind": str(kind)} if _BUILT_IN_PLUGINS.fullmatch(
                     kind
                 ):
                     plugins.append(dump(self._rewrite(Fields(document.value, f"{kind}: "))))
                 case _:
-                    raise NotRenderable(
-                        f"{self._relative_path} needs a plug-in, and plug-ins don't run"
-                    )
+                    raise NotRenderable(f"{self._path} needs a plug-in, and plug-ins don't run")
         return self._add_inline_file("---\n".join(plugins))
 
     def _add_charts(self, kustomization: Fields) -> Iterator[str]:
@@ -377,7 +366,7 @@ class _KustomizationCopier:
         name, repository, version = map(entry.get_str, ("name", "repo", "version"))
         if repository and version:
             chart_home = f"{chart_home}/{name}-{version}"
-        local = replace(self._location, path=posixpath.join(self._relative_path, chart_home, name))
+        local = replace(self._location, path=posixpath.join(self._path, chart_home, name))
         is_local = not repository or resolve_inside(self._reader.root, local.path).is_dir()
         values: list[GitPath | Mapping[str, Any]] = []
         inline, mode = entry.get_map("valuesInline").value, entry.get_str("valuesMerge")
@@ -404,9 +393,7 @@ class _KustomizationCopier:
 
     def _resolve_local(self, reference: str) -> Path:
         if parse_remote(reference):
-            raise NotRenderable(
-                f"{self._relative_path} has a URL where only a local file is supported"
-            )
+            raise NotRenderable(f"{self._path} has a URL where only a local file is supported")
         return self._reader.resolve(self._folder, reference)
 
     def _add_inline_file(self, text: str) -> str:

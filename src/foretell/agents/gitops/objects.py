@@ -32,7 +32,7 @@ class RenderResult:
     generators.
     """
 
-    documents: tuple[YamlDocument, ...]
+    documents: tuple[YamlDocument, ...] = ()
     second_render: tuple[YamlDocument, ...] | None = None
     omissions: tuple[Omission, ...] = ()
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)

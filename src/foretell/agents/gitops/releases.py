@@ -17,7 +17,7 @@ from foretell.agents.gitops.specs import GitPath, NotRenderable, Release
 from foretell.formats.yaml import dump
 from foretell.kit.tree import resolve_inside
 
-_CONSTANTS = {"true": True, "false": False, "null": None}
+_KEYWORDS = {"true": True, "false": False, "null": None}
 
 
 def parse_set_value(name: str, text: str, *, force_string: bool = False) -> dict[str, Any]:
@@ -27,7 +27,7 @@ def parse_set_value(name: str, text: str, *, force_string: bool = False) -> dict
     value: Any = text
     if not force_string:
         is_number = re.fullmatch(r"0|-?[1-9][0-9]{0,17}", text)
-        value = int(text) if is_number else _CONSTANTS.get(text.lower(), text)
+        value = int(text) if is_number else _KEYWORDS.get(text.lower(), text)
     for key in reversed(re.split(r"(?<!\\)\.", name)):
         value = {key.replace("\\.", "."): value}
     return dict(value)

@@ -8,10 +8,13 @@ from pathlib import Path
 from typing import TypeVar
 
 from foretell.agents.charts.chart import Chart, ChartLoader, read_chart
-from foretell.agents.charts.client import MAX_OUTPUT_BYTES, HelmBinary, find_helm, pull_chart
+from foretell.agents.charts.client import (
+    MAX_OUTPUT_BYTES,
+    get_helm,
+    pull_chart,
+)
 from foretell.agents.charts.config import CONFIG, ChartReference, HelmConfig
 from foretell.agents.charts.render import HelmInputs, HelmOutput, HelmRenderer
-from foretell.agents.charts.settings import HelmSettings
 from foretell.agents.gitops import application_set
 from foretell.agents.gitops.config import FolderConfig
 from foretell.agents.gitops.fields import Fields
@@ -47,8 +50,7 @@ from foretell.domain.digest import digest
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.domain.inventory import COMPARE_ALL, CompareSettings
 from foretell.formats.address import parse_address
-from foretell.inventory.ignore import choose_names
-from foretell.kit.agent_errors import RendererError, mask_values
+from foretell.kit.agent_errors import RendererError
 from foretell.kit.network import Network
 from foretell.kit.renders import SharedRenders
 from foretell.kit.sources import Sources, SourceTree
@@ -108,11 +110,10 @@ class SourceRenderer:
         origin = source.location if isinstance(source, Folder) else source.chart
         if isinstance(omission := await self._fetch_source(origin), Omission):
             return await self._describe_unfetched(source, origin, omission)
-        output = await (
-            self._render_folder(source)
-            if isinstance(source, Folder)
-            else self._render_release(source)
-        )
+        if isinstance(source, Folder):
+            output = await self._render_folder(source)
+        else:
+            output = await self._render_release(source)
         if self.is_in_planned_revision(origin):
             return output
         # Reports must not link to files of another repository or revision.
@@ -146,6 +147,7 @@ class SourceRenderer:
     ) -> RenderResult:
         """Return an empty result for an unavailable source, with a digest of its inputs."""
         release = source.release if isinstance(source, Folder) else source
+        # Hash the values files too, except those inside the unavailable repository.
         checkouts = {
             file: await self._check_out(file)
             for file in (release.values if release and omission.input_digest else ())
@@ -153,7 +155,7 @@ class SourceRenderer:
             and not (isinstance(origin, GitPath) and file == replace(origin, path=file.path))
         }
         values = await self.tools.isolation.run(read_values_bytes, checkouts)
-        return RenderResult((), omissions=extend_input_digests([omission], astuple(source), values))
+        return RenderResult(omissions=extend_input_digests([omission], astuple(source), values))
 
     async def _render_folder(self, folder: Folder) -> RenderResult:
         root = await self._check_out(folder.location)
@@ -166,7 +168,7 @@ class SourceRenderer:
                     return await self.build(build)
                 case Release() as release:
                     return await self._render_release(release)
-                case remote:
+                case remote:  # a base or file that must be fetched first
                     fetched[remote] = await self._fetch_source(remote)
         raise NotRenderable(f"it has more than {_MAX_REMOTES} remote bases and files")
 
@@ -177,7 +179,7 @@ class SourceRenderer:
             try:
                 charts[file] = await self.render(release)
             except NotRenderable as error:
-                charts[file] = RenderResult((), omissions=(Omission(error.message),))
+                charts[file] = RenderResult(omissions=(Omission(error.message),))
             check_size(
                 sum(len(document.text) for chart in charts.values() for document in chart.documents)
             )
@@ -199,9 +201,7 @@ class SourceRenderer:
                 raise
             # A patch fails if its object is among the missing ones.
             reason = f"{omissions[0].reason}. The kustomization doesn't build without it"
-            return RenderResult(
-                (), omissions=(replace(omissions[0], reason=reason), *omissions[1:])
-            )
+            return RenderResult(omissions=(replace(omissions[0], reason=reason), *omissions[1:]))
         values = tuple(values for chart in charts.values() for values in chart.values)
         return RenderResult(
             documents,
@@ -232,7 +232,8 @@ class SourceRenderer:
             raise NotRenderable(f"it has more than {_MAX_POST_RENDERERS} post-renderers")
         if release.post_renderers:
             return await self.build(await run_isolated(prepare_post_renderer, release))
-        config, chart = self._make_helm_config(release), await self._find_chart(release.chart)
+        config = self._make_helm_config(release)
+        chart = await self._find_chart(release.chart)
         files = [layer for layer in release.values if isinstance(layer, GitPath)]
         checkouts = {file: await self._check_out(file) for file in files}
         inputs = await run_isolated(read_inputs, release, config, chart, checkouts)
@@ -278,23 +279,7 @@ class SourceRenderer:
         return Chart(name, path, None, info)
 
     async def _run_helm(self, inputs: HelmInputs) -> HelmOutput:
-        binary = await self._find_helm()
-        try:
-            return await self.tools.renders.once(
-                inputs.digest(binary), lambda: self.shared.helm.render(binary, inputs)
-            )
-        except AgentRejected as error:
-            secret_names = choose_names(self.compare)
-            message = await self.tools.isolation.run(
-                mask_values, error.message, inputs.computed_values, secret_names
-            )
-            raise RendererError(message, reason=error.reason) from None
-
-    async def _find_helm(self) -> HelmBinary:
-        settings = self.tools.settings
-        return await self.tools.renders.once(
-            "helm-program", lambda: find_helm(settings.of(HelmSettings).helm, settings.cache_dir)
-        )
+        return await self.shared.helm.render_cached(self.tools, inputs, self.compare)
 
     async def _render_application_set(self, spec: Fields) -> RenderResult:
         applications: list[YamlDocument] = []
@@ -308,10 +293,8 @@ class SourceRenderer:
         return RenderResult(tuple(applications), omissions=tuple(omissions))
 
     async def _run_generator(self, spec: Fields, generator: Fields) -> list[YamlDocument]:
-        run_isolated, locations = (
-            self.tools.isolation.run,
-            application_set.list_repositories(generator),
-        )
+        run_isolated = self.tools.isolation.run
+        locations = application_set.list_repositories(generator)
         checkouts = {location: await self._check_out(location) for location in locations}
         parameters = await run_isolated(
             application_set.generate_parameters, spec, generator, checkouts
@@ -344,7 +327,8 @@ class SourceRenderer:
     async def _pull(self, reference: ChartReference) -> Path:
         settings = self.tools.settings
         chart = authorize_chart(reference, self.config, trusted=settings.trusted)
-        binary, cache = await self._find_helm(), settings.cache_dir / "charts"
+        binary = await get_helm(self.tools)
+        cache = settings.cache_dir / "charts"
         return await self.fetch_once(
             f"a chart from {chart.url.server}",
             [chart.name, chart.url.user, chart.url.password],

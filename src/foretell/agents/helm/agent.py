@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 
 from foretell.agents.charts.chart import ChartLoader
-from foretell.agents.charts.client import HelmBinary, find_helm, pull_chart
-from foretell.agents.charts.config import CONFIG, ChartReference, HelmConfig
+from foretell.agents.charts.client import get_helm, pull_chart
+from foretell.agents.charts.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
 from foretell.agents.charts.objects import (
     ObjectKey,
     OwnershipChanges,
@@ -30,7 +30,6 @@ from foretell.agents.charts.render import (
     read_live_release,
     read_values_file,
 )
-from foretell.agents.charts.settings import HelmSettings
 from foretell.agents.helm.live_secrets import (
     has_same_secrets,
     mask_live_secrets,
@@ -41,13 +40,12 @@ from foretell.agents.helm.values import compare_values
 from foretell.agents.manifests import ConfiguredSide, ManifestAgent, Manifests, TargetDiff
 from foretell.domain.context import DispatchContext
 from foretell.domain.digest import Key, derive_key_with_id, digest
-from foretell.domain.errors import AgentRejected
 from foretell.domain.result import KindResult
 from foretell.formats.kubernetes import collect_secrets
 from foretell.formats.secrets.masking import MASK, Secrets
 from foretell.formats.secrets.names import Names
 from foretell.inventory.ignore import choose_names
-from foretell.kit.agent_errors import RendererError, mask_values
+from foretell.kit.agent_errors import RendererError
 from foretell.kit.network import Network
 from foretell.ports import AgentTools, HiddenSecret
 
@@ -70,7 +68,7 @@ class ChartRender(Manifests):
     uses_latest_chart: bool = False
     """Whether the config has no revision, so that all versions use the same chart."""
     note: str = ""
-    hidden: Mapping[str, HiddenSecret] = field(default_factory=dict, repr=False)
+    placeholders: Mapping[str, HiddenSecret] = field(default_factory=dict, repr=False)
     """The secret for each placeholder in the render."""
 
 
@@ -103,15 +101,16 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     async def render(self, side: ConfiguredSide[HelmConfig]) -> Manifests:
         """Render the chart, once for all targets with equal inputs."""
         config, source = side.config, side.raw.source
-        # One chart for all targets of a plan, even if a branch moves meanwhile.
-        origin = (source.repository, source.revision) if source else None
+        # One chart for both sides and all targets of a plan, even if a branch moves meanwhile.
+        reads_source = config.repo_url is None or make_chart_reference(config) is not None
+        origin = (source.repository, source.revision) if source and reads_source else None
         plan_id = side.context.plan_id
         chart_key = digest(
             "helm-chart", plan_id, config.chart, config.repo_url, config.revision, origin
         )
         chart, binary = await asyncio.gather(
             self.tools.renders.once(chart_key, lambda: self._charts.find(config, source)),
-            self._find_helm(),
+            get_helm(self.tools),
         )
         values_files = [
             await self.tools.renders.once(
@@ -121,18 +120,13 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             for name in config.values_files
         ]
         inputs = make_inputs(config, chart, _choose_release_name(side), values_files)
-        key = inputs.digest(binary)
         try:
-            rendered: HelmOutput = await self.tools.renders.once(
-                key, lambda: self.helm_renderer.render(binary, inputs)
+            rendered = await self.helm_renderer.render_cached(
+                self.tools, inputs, side.context.compare
             )
-        except AgentRejected as error:
-            secret_names = choose_names(side.context.compare)
-            message = await self.tools.isolation.run(
-                mask_values, error.message, inputs.computed_values, secret_names
-            )
-            message = Secrets(values=side.hidden).mask_text(message)
-            if MASK in message and any(name in str(inputs.values) for name in side.hidden):
+        except RendererError as error:
+            message = Secrets(values=side.placeholders).mask_text(error.message)
+            if MASK in message and any(name in str(inputs.values) for name in side.placeholders):
                 message += f"\n{_PLACEHOLDER_HINT}"
             raise RendererError(message, reason=error.reason) from None
         return ChartRender(
@@ -140,11 +134,11 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             second_render=rendered.second_render,
             namespace=inputs.namespace,
             name=chart.name,
-            cache_key=key,
+            cache_key=inputs.digest(binary),
             inputs=inputs,
             folder=find_chart_folder(config, chart, side.context),
             uses_latest_chart=config.revision is None and source is None,
-            hidden=side.hidden,
+            placeholders=side.placeholders,
             values=inputs.computed_values,
         )
 
@@ -153,7 +147,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         if side.config.kubeconfig is None:
             return None
         name = _choose_release_name(side)
-        release = await read_live_release(await self._find_helm(), name, side.config, self._network)
+        release = await read_live_release(
+            await get_helm(self.tools), name, side.config, self._network
+        )
         if release is None:
             return None
         return ChartRender(
@@ -181,14 +177,15 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             second_render = await self._render_with_alternate_placeholders(current, proposed)
             proposed = _make_release_manifest(replace(proposed, second_render=second_render))
             text = await self.tools.isolation.run(
-                mask_live_secrets, current.text, proposed.text, proposed.hidden
+                mask_live_secrets, current.text, proposed.text, proposed.placeholders
             )
             current = replace(current, text=text)
         ownership_changes = await self._find_ownership_changes(current, proposed)
         before = await self._remove_unmanaged(ownership_changes.entering, current)
         after = await self._remove_unmanaged(ownership_changes.leaving, proposed)
         diff = await super().compare_sides(before, after, context, placeholders)
-        results, warnings = tuple(map(ownership_changes.apply, diff.results)), list(diff.warnings)
+        results = tuple(map(ownership_changes.apply, diff.results))
+        warnings = list(diff.warnings)
         mask = Secrets(values=placeholders).mask_text
         warnings.extend(map(mask, ownership_changes.make_warnings()))
         if renamed := _describe_renamed_release(current, proposed):
@@ -211,17 +208,17 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         Such values, for example checksums, can't be compared with those of a live release. They
         aren't a change if the release has the same secrets.
         """
-        inputs, hidden = proposed.inputs, proposed.hidden
+        inputs, placeholders = proposed.inputs, proposed.placeholders
         assert inputs is not None, "the proposed side is rendered"
-        if not has_same_secrets(live.values, inputs.values, hidden):
+        if not has_same_secrets(live.values, inputs.values, placeholders):
             return proposed.second_render
-        binary = await self._find_helm()
-        inputs = replace(inputs, values=swap_placeholders(inputs.values, hidden))
+        binary = await get_helm(self.tools)
+        inputs = replace(inputs, values=swap_placeholders(inputs.values, placeholders))
         rendered: HelmOutput = await self.tools.renders.once(
             inputs.digest(binary), lambda: self.helm_renderer.render(binary, inputs)
         )
         text = rendered.second_render or rendered.text
-        return await self.tools.isolation.run(restore_placeholders, text, hidden)
+        return await self.tools.isolation.run(restore_placeholders, text, placeholders)
 
     async def _find_ownership_changes(
         self, current: ChartRender | None, proposed: ChartRender | None
@@ -253,7 +250,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         second_render = side.second_render and await remove(
             side.second_render, keys, side.namespace
         )
-        key = digest("without", side.digest(), sorted(keys))
+        key = digest("managed-only", side.digest(), sorted(keys))
         return replace(side, text=text, second_render=second_render, cache_key=key)
 
     async def _compare_values(
@@ -263,10 +260,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         context: DispatchContext,
         placeholders: frozenset[str],
     ) -> KindResult:
-        secret_names, hmac_key = (
-            choose_names(context.compare),
-            derive_key_with_id(self.tools.key, "content"),
-        )
+        secret_names = choose_names(context.compare)
+        hmac_key = derive_key_with_id(self.tools.key, "content")
         manifests = [side.text for side in (current, proposed) if side]
         values = _get_values(current), _get_values(proposed)
         cache_keys = [side.cache_key if side else "" for side in (current, proposed)]
@@ -292,15 +287,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         return attach_template_files(results, files)
 
     async def _pull_chart(self, reference: ChartReference) -> Path:
-        binary = await self._find_helm()
+        binary = await get_helm(self.tools)
         return await pull_chart(
             binary, reference, self._cache_dir / "charts", self._network, self.sources.cache_limit
-        )
-
-    async def _find_helm(self) -> HelmBinary:
-        configured = self.tools.settings.of(HelmSettings).helm
-        return await self.tools.renders.once(
-            "helm-program", lambda: find_helm(configured, self._cache_dir)
         )
 
 

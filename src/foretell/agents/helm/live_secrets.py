@@ -6,24 +6,25 @@ from typing import Any
 
 from foretell.agents.charts.objects import remove_crds_folder
 from foretell.domain.errors import InvalidRequest
+from foretell.formats.kubernetes.path import get_map
 from foretell.formats.kubernetes.secret_values import decode_secret_value
 from foretell.formats.yaml import dump, load_documents
 from foretell.inventory.placeholders import hide_deployed_secrets
 from foretell.ports import HiddenSecret
 
 
-def mask_live_secrets(live: str, rendered: str, hidden: Mapping[str, HiddenSecret]) -> str:
+def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, HiddenSecret]) -> str:
     """Return the objects of a live release without secrets that the render doesn't have.
 
-    `hidden` has the secret for each placeholder in the render. Raises InvalidRequest if `live`
-    isn't valid YAML.
+    `placeholders` maps those in the render to their secrets. Raises InvalidRequest if `live` isn't
+    valid YAML.
     """
     try:
         proposed = {_get_kind_and_name(value): value for value in _parse_objects(rendered)}
     except InvalidRequest:
         proposed = {}  # the comparison reports the error
     objects = [
-        hide_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), hidden)
+        hide_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), placeholders)
         for value in _parse_objects(live)
     ]
     # Replace the live values that differ. Masking them in the render would confirm a guess.
@@ -33,14 +34,14 @@ def mask_live_secrets(live: str, rendered: str, hidden: Mapping[str, HiddenSecre
         for key, text in _get_string_data(value).items()
         if text != _get_string_data(proposed.get(_get_kind_and_name(value), {})).get(key)
     )
-    placeholders = {text: f"live-secret-{number}" for number, text in enumerate(changed, 1)}
-    live_secrets = {name: HiddenSecret(text, "") for text, name in placeholders.items()}
+    replacements = {text: f"live-secret-{number}" for number, text in enumerate(changed, 1)}
+    live_secrets = {name: HiddenSecret(text, "") for text, name in replacements.items()}
     return "\n---\n".join(
         dump(
             {
                 **value,
                 "stringData": {
-                    key: placeholders.get(text, text) for key, text in string_data.items()
+                    key: replacements.get(text, text) for key, text in string_data.items()
                 },
             }
         )
@@ -52,51 +53,53 @@ def mask_live_secrets(live: str, rendered: str, hidden: Mapping[str, HiddenSecre
     )
 
 
-def has_same_secrets(live: Any, values: Any, hidden: Mapping[str, HiddenSecret]) -> bool:
+def has_same_secrets(live: Any, values: Any, placeholders: Mapping[str, HiddenSecret]) -> bool:
     """Return whether `values` has placeholders, and `live` has the secret for each of them."""
-    proposed = _find_placeholders(values, (), hidden)
-    deployed = _find_placeholders(hide_deployed_secrets(live, values, hidden), (), hidden)
+    proposed = _find_placeholders(values, (), placeholders)
+    deployed = _find_placeholders(
+        hide_deployed_secrets(live, values, placeholders), (), placeholders
+    )
     return proposed != {} and proposed == {path: deployed.get(path) for path in proposed}
 
 
 def _find_placeholders(
-    value: Any, path: tuple[Any, ...], hidden: Mapping[str, HiddenSecret]
+    value: Any, path: tuple[Any, ...], placeholders: Mapping[str, HiddenSecret]
 ) -> dict[Any, str]:
     """Return the strings that contain a placeholder, by their path."""
     if isinstance(value, str):
-        return {path: value} if any(name in value for name in hidden) else {}
+        return {path: value} if any(name in value for name in placeholders) else {}
     items = dict(enumerate(value)) if isinstance(value, list | tuple) else value
     return {
         item_path: text
         for key, item in (items.items() if isinstance(items, Mapping) else ())
-        for item_path, text in _find_placeholders(item, (*path, key), hidden).items()
+        for item_path, text in _find_placeholders(item, (*path, key), placeholders).items()
     }
 
 
-def swap_placeholders(values: dict[str, Any], hidden: Mapping[str, HiddenSecret]) -> dict[str, Any]:
+def swap_placeholders(
+    values: dict[str, Any], placeholders: Mapping[str, HiddenSecret]
+) -> dict[str, Any]:
     """Return the values with each placeholder replaced by its alternate."""
     text = json.dumps(values)
-    for placeholder, secret in hidden.items():
+    for placeholder, secret in placeholders.items():
         text = text.replace(placeholder, secret.other_placeholder)
     changed: dict[str, Any] = json.loads(text)
     return changed
 
 
-def restore_placeholders(rendered: str, hidden: Mapping[str, HiddenSecret]) -> str:
+def restore_placeholders(rendered: str, placeholders: Mapping[str, HiddenSecret]) -> str:
     """Undo `swap_placeholders` in a render, including the data of Secrets."""
     try:
         text = "\n---\n".join(map(dump, _parse_objects(remove_crds_folder(rendered))))
     except InvalidRequest:
         return rendered  # the comparison reports the error
-    for placeholder, secret in hidden.items():
+    for placeholder, secret in placeholders.items():
         text = text.replace(secret.other_placeholder, placeholder)
     return text
 
 
 def _get_kind_and_name(value: dict[str, Any]) -> tuple[str, str]:
-    metadata = value.get("metadata")
-    name = metadata.get("name") if isinstance(metadata, Mapping) else ""
-    return str(value.get("kind")), str(name)
+    return str(value.get("kind")), str(get_map(value, "metadata").get("name"))
 
 
 def _parse_objects(text: str) -> Iterator[dict[str, Any]]:
@@ -108,9 +111,8 @@ def _parse_objects(text: str) -> Iterator[dict[str, Any]]:
 
 def _get_string_data(value: Mapping[str, Any]) -> dict[str, str]:
     """Return the `stringData` of a Secret, or {} for any other object."""
-    string_data = value.get("stringData") if value.get("kind") == "Secret" else None
-    items = string_data.items() if isinstance(string_data, Mapping) else ()
-    return {key: str(text) for key, text in items}
+    string_data = get_map(value, "stringData") if value.get("kind") == "Secret" else {}
+    return {key: str(item) for key, item in string_data.items()}
 
 
 def _decode_secret(value: dict[str, Any]) -> dict[str, Any]:

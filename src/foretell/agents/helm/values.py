@@ -27,10 +27,8 @@ def compare_values(
     for side in (current, proposed):
         secrets.collect(side)
     masked_current, masked_proposed = secrets.mask_value(current), secrets.mask_value(proposed)
-    before, after = (
-        _dump_values(masked_current),
-        _dump_values(note_changes(secrets, current, proposed, masked_current, masked_proposed)),
-    )
+    before = _dump_values(masked_current)
+    after = _dump_values(note_changes(secrets, current, proposed, masked_current, masked_proposed))
     diff = diff_texts(
         before, after, current_name="values (current)", proposed_name="values (proposed)"
     )

@@ -22,6 +22,7 @@ from foretell.formats.argo_inventory.application import (
     normalize_path,
 )
 from foretell.formats.argo_inventory.repository import FileTree, tracks_branch
+from foretell.formats.kubernetes.path import get_map, get_maps
 from foretell.formats.yaml import load_documents
 
 CHART_FILES = ("Chart.yaml", "requirements.yaml")
@@ -163,7 +164,9 @@ def find_source_files(application: Application, tree: FileTree | None) -> Source
         return SourceFiles(incomplete_reason="it is hydrated from another folder")
     paths: set[str] = set()
     for index, source in enumerate(application.sources):
-        source_type = application.types[index] if index < len(application.types) else ""
+        source_type = (
+            application.source_types[index] if index < len(application.source_types) else ""
+        )
         source_files = _find_files_of_source(application, source, source_type, tree)
         if source_files.incomplete_reason:
             return source_files
@@ -222,7 +225,8 @@ def _explain_unknown_files(source: Source, source_type: str, tree: FileTree | No
 
 def _find_paths_in_options(application: Application, source: Source) -> SourceFiles:
     """Return the files and folders that the source's fields refer to."""
-    helm, paths = source.get_tool_options("helm"), set[str]()
+    helm = source.get_tool_options("helm")
+    paths = set[str]()
     names = [str(file) for file in helm.get("valueFiles") or ()]
     names += [str(item.get("path") or "") for item in helm.get("fileParameters") or ()]
     for name in filter(None, names):
@@ -259,8 +263,8 @@ def _find_library_folders(source: Source) -> Iterator[str]:
     """Yield the folders of the source's Kustomize components and Jsonnet libraries."""
     for component in source.get_tool_options("kustomize").get("components") or ():
         yield normalize_path(posixpath.join(source.path, str(component)))
-    jsonnet = source.get_tool_options("directory").get("jsonnet")
-    for library in (jsonnet.get("libs") if isinstance(jsonnet, dict) else None) or ():
+    jsonnet = get_map(source.fields, "directory", "jsonnet")
+    for library in jsonnet.get("libs") or ():
         yield normalize_path(str(library))
 
 
@@ -293,8 +297,8 @@ def _find_references(tree: FileTree, path: str) -> Iterator[str]:
 def _find_local_dependencies(tree: FileTree, folder: str, name: str) -> Iterator[str]:
     """Yield the charts that a chart takes from `file://` paths."""
     chart = _read_yaml(tree, posixpath.join(folder, name))
-    for entry in (chart.get("dependencies") if isinstance(chart, dict) else None) or ():
-        url = str(entry.get("repository") or "") if isinstance(entry, dict) else ""
+    for entry in get_maps(chart, "dependencies"):
+        url = str(entry.get("repository") or "")
         if url.startswith("file://"):
             yield normalize_path(posixpath.join(folder, url.removeprefix("file://")))
 
@@ -326,8 +330,7 @@ def _read_yaml(tree: FileTree, path: str) -> Any:
 
 def _find_strings(value: Any) -> Iterator[str]:
     if isinstance(value, dict):
-        for item in value.values():
-            yield from _find_strings(item)
+        yield from _find_strings(list(value.values()))
     elif isinstance(value, list):
         for item in value:
             yield from _find_strings(item)

@@ -72,7 +72,7 @@ class Application:
     spec: JsonObject
     sources: tuple[Source, ...]
     """With a hydrator, the dry source comes first."""
-    types: tuple[str, ...] = ()
+    source_types: tuple[str, ...] = ()
     """The detected type of each source (`Helm`, `Plugin`, …), if the server returned it."""
     labels: JsonObject = field(default_factory=dict)
     annotations: JsonObject = field(default_factory=dict)
@@ -137,12 +137,12 @@ class Application:
 
 
 def read_application(
-    metadata: JsonObject, spec: JsonObject, repository: str, types: tuple[str, ...] = ()
+    metadata: JsonObject, spec: JsonObject, repository: str, source_types: tuple[str, ...] = ()
 ) -> Application:
-    """Return the Application, with its sources in `repository` marked.
+    """Return the Application, with its sources in `repository` marked as local.
 
-    `metadata`, `spec` and `types` (`status.sourceTypes`, or the one `status.sourceType`) come from
-    the server. Values of an unexpected type count as absent.
+    `source_types` is `status.sourceTypes`, or the one `status.sourceType`. Values of an unexpected
+    type count as absent.
     """
     annotations = _to_string_map(metadata.get("annotations"))
     return Application(
@@ -154,7 +154,7 @@ def read_application(
             for source in (*list_dry_sources(spec), *list_sources(spec))
             if isinstance(source, Mapping)
         ),
-        types=types,
+        source_types=source_types,
         labels=_to_string_map(metadata.get("labels")),
         annotations={k: v for k, v in annotations.items() if k not in _SERVER_ANNOTATIONS},
         finalizers=tuple(map(str, metadata.get("finalizers") or ())),
@@ -255,7 +255,7 @@ def _is_empty(value: Any) -> bool:
     return value is None or value is False or value == "" or value == []
 
 
-def find_definitions(manifests: Iterable[str], kind: str) -> list[JsonObject]:
+def parse_argo_objects(manifests: Iterable[str], kind: str) -> list[JsonObject]:
     """Return the Argo CD objects of one kind. Each manifest is a JSON string."""
     objects = (json.loads(manifest) for manifest in manifests)
     return [

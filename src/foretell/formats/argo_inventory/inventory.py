@@ -13,6 +13,7 @@ from foretell.domain.plan import JsonObject
 from foretell.formats.argo_inventory.affected import find_source_files
 from foretell.formats.argo_inventory.application import Application
 from foretell.formats.argo_inventory.repository import FileTree
+from foretell.formats.kubernetes.path import get_map
 from foretell.formats.pull_request.repository import READS_LABEL
 from foretell.formats.yaml import dump
 
@@ -149,9 +150,7 @@ def build_manifest(application: Application) -> dict[str, Any]:
 
 
 def _get_destination_metadata(application: Application) -> JsonObject:
-    destination = application.spec.get("destination")
-    if not isinstance(destination, dict):
-        return {}
+    destination = get_map(application.spec, "destination")
     cluster = destination.get("name") or destination.get("server") or ""
     return {"cluster": str(cluster), "namespace": str(destination.get("namespace") or "")}
 

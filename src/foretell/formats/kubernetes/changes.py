@@ -24,7 +24,7 @@ from foretell.formats.kubernetes.minor_changes import (
 from foretell.formats.kubernetes.naming import has_generated_name
 from foretell.formats.kubernetes.options import CompareOptions
 from foretell.formats.kubernetes.pairing import Pair
-from foretell.formats.kubernetes.path import is_equal
+from foretell.formats.kubernetes.path import get_map, is_equal
 from foretell.formats.kubernetes.sides import Sides
 from foretell.formats.line_endings import unify_line_endings
 from foretell.formats.secrets.change_notes import note_changes
@@ -39,7 +39,7 @@ _RESULT_KIND = "manifest"
 
 @dataclass(frozen=True, slots=True)
 class ObjectDiff:
-    """The masked texts of an object ("" if a side doesn't have it), and its change if any.
+    """The masked YAML of an object ("" if a side doesn't have it), and its change if any.
 
     `has_leak` is true if a changed object contains a secret but isn't a Secret. `is_approximate` is
     true if a smaller diff may exist.
@@ -190,9 +190,7 @@ def _decode_binary_data(
     """Return both masked objects with the changed values in `binaryData` decoded, if any."""
     if not (before and after):
         return None
-    old, new = before.get("binaryData"), after.get("binaryData")
-    if not (isinstance(old, dict) and isinstance(new, dict)):
-        return None
+    old, new = get_map(before, "binaryData"), get_map(after, "binaryData")
     old_decoded, new_decoded = {}, {}
     for key in old.keys() & new.keys():
         values = str(old[key]), str(new[key])
@@ -237,11 +235,7 @@ def _make_rename_tag(direction: str, other: Identity, identity: Identity) -> str
 
 def _has_keep_annotation(value: KubeObject) -> bool:
     """Return whether an annotation for Helm, Argo CD or Flux keeps the object after its removal."""
-    match value.get("metadata"):
-        case {"annotations": dict(annotations)}:
-            pass
-        case _:
-            return False
+    annotations = get_map(value, "metadata", "annotations")
     sync_options = str(annotations.get("argocd.argoproj.io/sync-options", "")).split(",")
     return (
         str(annotations.get("helm.sh/resource-policy", "")).strip().lower() == "keep"

@@ -25,7 +25,7 @@ _NEW_TARGET_TAG = "new target"
 class Comparison:
     """The differences between the current and the proposed side.
 
-    `current` and `proposed` are texts in a canonical form. Secrets, ignored differences and random
+    `current` and `proposed` are canonical YAML. Secrets, ignored differences and random
     values are replaced with markers. `changes` lists the changed objects, sorted by identity.
 
     `suppressed` counts objects with only ignored differences, and `incomparable` those for which it
@@ -109,7 +109,7 @@ def compare(
             change.action is Action.NO_OP and SUPPRESSED_TAG in change.tags for change in changes
         ),
         incomparable=len(redacted_secrets) + len(sides.uncertain),
-        deletes_everything=not sides.new and any(map(_is_deleted, changes)),
+        deletes_everything=not sides.new and any(map(deletes_from_cluster, changes)),
         empty=not sides.old and not sides.new,
         objects=tuple(sides.new[identity] for identity in sorted(sides.new)),
     )
@@ -119,7 +119,8 @@ def _join_documents(documents: Iterable[str]) -> str:
     return "---\n".join(text for text in documents if text)
 
 
-def _is_deleted(change: ResourceChange) -> bool:
+def deletes_from_cluster(change: ResourceChange) -> bool:
+    """Return whether the change deletes an object that no annotation keeps."""
     return change.action is Action.DELETE and KEPT_TAG not in change.tags
 
 

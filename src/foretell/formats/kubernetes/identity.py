@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from foretell.domain.result import format_object_title
+from foretell.formats.kubernetes.path import get_map
 
 KubeObject = dict[str, Any]
 """A parsed Kubernetes object."""
@@ -113,8 +114,5 @@ def read_crd_scopes(manifests: Iterable[Mapping[str, Any]]) -> dict[GroupKind, b
 
 def read_hook_phases(manifest: Mapping[str, Any]) -> list[str]:
     """Return the hook annotations of Helm and Argo CD as written, such as `pre-upgrade`."""
-    match manifest.get("metadata"):
-        case {"annotations": dict(annotations)}:
-            return [str(annotations[key]) for key in _HOOK_ANNOTATIONS if annotations.get(key)]
-        case _:
-            return []
+    annotations = get_map(manifest, "metadata", "annotations")
+    return [str(annotations[key]) for key in _HOOK_ANNOTATIONS if annotations.get(key)]

@@ -10,6 +10,7 @@ from typing import Any
 
 from foretell.formats.kubernetes.identity import KubeObject
 from foretell.formats.kubernetes.normalize import remove_empty_metadata
+from foretell.formats.kubernetes.path import get_map, get_maps
 from foretell.formats.kubernetes.secret_values import normalize_secret
 from foretell.formats.secrets.members import is_secret_manifest
 
@@ -22,16 +23,13 @@ _SERVER_METADATA = (
 
 def has_controller(live: KubeObject) -> bool:
     """Return whether a controller owns the object, as a Deployment owns its ReplicaSets."""
-    owners = live["metadata"].get("ownerReferences")
-    return isinstance(owners, list) and any(
-        isinstance(owner, dict) and owner.get("controller") is True for owner in owners
-    )
+    owners = get_maps(live, "metadata", "ownerReferences")
+    return any(owner.get("controller") is True for owner in owners)
 
 
 def records_applied_fields(live: KubeObject) -> bool:
     """Return whether `live` records which fields were applied, and which ones the server added."""
-    annotations = live["metadata"].get("annotations")
-    is_applied = isinstance(annotations, dict) and LAST_APPLIED in annotations
+    is_applied = LAST_APPLIED in get_map(live, "metadata", "annotations")
     return is_applied or bool(_list_managed_fields(live)) or _is_config_map_or_secret(live)
 
 
@@ -42,13 +40,10 @@ def _is_config_map_or_secret(live: KubeObject) -> bool:
 def select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
     """Return the fields of `live` that were applied, or that `desired` has."""
     metadata = {key: item for key, item in live["metadata"].items() if key not in _SERVER_METADATA}
-    annotations = metadata.get("annotations")
     last_applied = None
-    if isinstance(annotations, dict) and LAST_APPLIED in annotations:
-        last_applied = _parse_last_applied(annotations[LAST_APPLIED])
-        metadata["annotations"] = {
-            key: item for key, item in annotations.items() if key != LAST_APPLIED
-        }
+    if annotations := dict(get_map(metadata, "annotations")):
+        last_applied = _parse_last_applied(annotations.pop(LAST_APPLIED, None))
+        metadata["annotations"] = annotations
     value = {key: item for key, item in live.items() if key != "status"} | {"metadata": metadata}
     recorded = _list_managed_fields(live)
     if last_applied is not None:
@@ -141,13 +136,10 @@ _APPLYING_MANAGERS = (
 
 def _list_managed_fields(live: KubeObject) -> list[Any]:
     """Return the parts of `live` that were applied, one for each manager."""
-    entries = live["metadata"].get("managedFields")
     return [
         _select_fields(live, entry["fieldsV1"])
-        for entry in (entries if isinstance(entries, list) else ())
-        if isinstance(entry, dict)
-        and isinstance(entry.get("fieldsV1"), dict)
-        and _is_applied(entry)
+        for entry in get_maps(live, "metadata", "managedFields")
+        if isinstance(entry.get("fieldsV1"), dict) and _is_applied(entry)
     ]
 
 

@@ -19,7 +19,7 @@ from foretell.formats.kubernetes.identity import (
     read_hook_phases,
 )
 from foretell.formats.kubernetes.options import ManifestInput
-from foretell.formats.kubernetes.path import FieldPath, get_at, replace_at
+from foretell.formats.kubernetes.path import FieldPath, get_at, get_map, replace_at
 from foretell.formats.yaml import Document, ParsedDocument, load_documents
 
 _PULL_PROGRESS = re.compile(r"\A\s*Pulled: \S+\nDigest: sha256:\S*\n")
@@ -341,11 +341,10 @@ def _find_boolean_names(value: Any) -> Iterator[FieldPath]:
     """Yield the paths of names and namespaces that YAML parsed as booleans, such as `no`."""
     if not isinstance(value, dict):
         return
-    metadata = value.get("metadata")
-    if isinstance(metadata, dict):
-        for field in ("name", "namespace", "generateName"):
-            if isinstance(metadata.get(field), bool):
-                yield ("metadata", field)
+    metadata = get_map(value, "metadata")
+    for field in ("name", "namespace", "generateName"):
+        if isinstance(metadata.get(field), bool):
+            yield ("metadata", field)
     items = value.get("items")
     for index, item in enumerate(items if isinstance(items, list) else ()):
         for path in _find_boolean_names(item):

@@ -66,7 +66,7 @@ def classify_minor_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
 
 def _remove_status(value: KubeObject, kind: GroupKind) -> KubeObject:
     """Remove the status from built-in kinds. For custom kinds, its effect depends on the CRD."""
-    group = kind[0]
+    group, _ = kind
     if "." in group and not group.endswith(".k8s.io"):
         return value
     return {key: item for key, item in value.items() if key != "status"}

@@ -241,5 +241,5 @@ def _score_candidates(
 
 
 def _measure_similarity(before: Lines, after: Lines) -> float:
-    """Return the fraction of lines that two texts have in common, from 0 to 1."""
+    """Return the fraction of lines that two manifests have in common, from 0 to 1."""
     return len(before & after) / max(len(before), len(after), 1)

@@ -20,6 +20,18 @@ def get_at(value: Any, path: FieldPath) -> Any:
     return value
 
 
+def get_map(value: Any, *path: str) -> dict[str, Any]:
+    """Return the map at `path`, or {} if it is missing or has another type."""
+    child = get_at(value, path)
+    return child if isinstance(child, dict) else {}
+
+
+def get_maps(value: Any, *path: str) -> list[dict[str, Any]]:
+    """Return the maps in the list at `path`. Values of other types count as missing."""
+    items = get_at(value, path)
+    return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
+
+
 def replace_at(value: Any, changes: dict[FieldPath, Any]) -> Any:
     """Return a copy of `value` with `changes` at their paths.
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.kubernetes.identity import KubeObject
+from foretell.formats.kubernetes.path import get_map
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.yaml import load_documents
 
@@ -40,8 +41,7 @@ def normalize_secret(secret: KubeObject) -> KubeObject:
 
 def is_redacted_by_server(secret: KubeObject) -> bool:
     """Return whether the values are masked with `+++`, as in responses from Argo CD's API."""
-    data = secret.get("data")
-    values = data.values() if isinstance(data, dict) else ()
+    values = get_map(secret, "data").values()
     return any(isinstance(item, str) and _SERVER_MASK.fullmatch(item) for item in values)
 
 

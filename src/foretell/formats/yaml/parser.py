@@ -74,7 +74,7 @@ def parse_yaml(
 ) -> Iterator[ParsedDocument]:
     """Parse each document. The value of an empty one is None. Raises ParseError.
 
-    With `with_positions`, each scalar is a `PositionedScalar`.
+    If `with_positions` is set, each scalar is a `PositionedScalar`.
     """
     parser: Any = CParser(text)
     try:

@@ -184,7 +184,8 @@ def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] |
     documents: list[ParsedDocument] = []
     line, previous_start = 0, 0
     while start < len(text):
-        line, previous_start = line + text.count("\n", previous_start, start), start
+        line = line + text.count("\n", previous_start, start)
+        previous_start = start
         try:
             value, end = decoder.raw_decode(text, start)
         except RecursionError:
