@@ -190,7 +190,7 @@ class _HelmObject:
         return self.annotations.get("helm.sh/resource-policy") == "keep"
 
     @property
-    def phases(self) -> set[str]:
+    def upgrade_phases(self) -> set[str]:
         """Return the phases of an upgrade in which Helm creates the object."""
         return self._split_annotation(_HOOK_ANNOTATION) & _UPGRADE_PHASES
 
@@ -253,14 +253,14 @@ def find_ownership_changes(
     updated = {
         key
         for key in conflicting
-        if hooks[key].has_keep_policy or hooks[key].phases == {"post-upgrade"}
+        if hooks[key].has_keep_policy or hooks[key].upgrade_phases == {"post-upgrade"}
     }
     return OwnershipChanges(
         leaving=frozenset(leaving.keys() - remaining),
         deleted=frozenset(
             key
             for key in leaving.keys() - remaining
-            if hooks[key].phases or not leaving[key].has_keep_policy
+            if hooks[key].upgrade_phases or not leaving[key].has_keep_policy
         ),
         replaced=frozenset(
             key
@@ -277,7 +277,9 @@ def find_ownership_changes(
 
 def _conflicts_with_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
     """Return whether the object is still there when Helm creates the hook."""
-    exists = "pre-upgrade" in hook.phases or (bool(hook.phases) and existing.has_keep_policy)
+    exists = "pre-upgrade" in hook.upgrade_phases or (
+        bool(hook.upgrade_phases) and existing.has_keep_policy
+    )
     return exists and not hook.is_deleted_before_creation
 
 
@@ -288,9 +290,9 @@ def _exists_after_upgrade(hook: _HelmObject) -> bool:
     cluster has a keep annotation (`update` in Helm's pkg/kube/client.go). At that point, the hook
     has already replaced the object.
     """
-    if not hook.phases or hook.is_deleted_on_success:
+    if not hook.upgrade_phases or hook.is_deleted_on_success:
         return False
-    return "post-upgrade" in hook.phases or hook.has_keep_policy
+    return "post-upgrade" in hook.upgrade_phases or hook.has_keep_policy
 
 
 def _split_documents(text: str, namespace: str) -> list[_Document]:
@@ -306,7 +308,7 @@ def _split_documents(text: str, namespace: str) -> list[_Document]:
 def _find_changed_unmanaged(
     before: list[_Document], after: list[_Document]
 ) -> tuple[dict[ObjectKey, _HelmObject], dict[ObjectKey, _HelmObject]]:
-    """Read the objects in `crds/` and the hooks that may have moved."""
+    """Return the hooks and `crds/` objects of each side that may enter or leave the release."""
     changed = {*before} ^ {*after}
     # An unchanged file in `crds/` matters if its copy in `templates/` is added or removed.
     has_crd_template = any(
@@ -324,7 +326,9 @@ def _find_changed_unmanaged(
             if not candidate.is_managed
         ]
         # Of several hooks with one name, the last to run decides what remains.
-        objects.sort(key=lambda hook: ("post-upgrade" in hook.phases, bool(hook.phases)))
+        objects.sort(
+            key=lambda hook: ("post-upgrade" in hook.upgrade_phases, bool(hook.upgrade_phases))
+        )
         return {unmanaged.key: unmanaged for unmanaged in objects}
 
     return read_unmanaged(before), read_unmanaged(after)

@@ -21,8 +21,8 @@ class TargetScope:
     def masks_secrets_of(self, title: str) -> bool:
         """Return whether secrets of the object `title` must be masked in this target.
 
-        An application gets values from the objects that deploy it. The target for objects outside
-        of any application contains all deploying objects, so it masks every secret.
+        An application's target masks the secrets of its objects and their owners. The root target
+        has all the owners, which can hold any application's values, so it masks every secret.
         """
         return title in self.titles or not self.is_application
 

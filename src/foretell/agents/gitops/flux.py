@@ -122,9 +122,8 @@ def _read_variables(
             variable_errors.append(error.message)
     layers.append(post_build.get_map("substitute"))
     values = {name: layer.get_str(name) for layer in layers for name in layer.value}
-    return Variables(values, is_complete=not variable_errors) if values else None, tuple(
-        variable_errors
-    )
+    variables = Variables(values, is_complete=not variable_errors) if values else None
+    return variables, tuple(variable_errors)
 
 
 def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:

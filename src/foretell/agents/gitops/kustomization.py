@@ -405,6 +405,7 @@ class _KustomizationCopier:
 
 
 def _is_inline(entry: str) -> bool:
+    """Return whether a kustomization entry is YAML content, and not a path."""
     return "\n" in entry or entry.startswith("{")
 
 

@@ -263,7 +263,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         secret_names = choose_names(context.compare)
         hmac_key = derive_key_with_id(self.tools.key, "content")
         manifests = [side.text for side in (current, proposed) if side]
-        values = _get_values(current), _get_values(proposed)
+        values = (current.values if current else None, proposed.values if proposed else None)
         cache_keys = [side.cache_key if side else "" for side in (current, proposed)]
         return await self.tools.renders.once(
             digest("helm-values", cache_keys, asdict(secret_names), sorted(placeholders)),
@@ -306,10 +306,6 @@ def _make_release_manifest(side: ChartRender) -> ChartRender:
         second_render=second_render,
         cache_key=digest("released", side.cache_key),
     )
-
-
-def _get_values(side: ChartRender | None) -> Values | None:
-    return side.values if side and side.inputs else None
 
 
 def _compare_masked_values(

@@ -81,7 +81,7 @@ CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(
 """Kinds without a namespace: those of `kubectl api-resources --namespaced=false`, and custom kinds
 that many clusters have. The scope of other kinds comes from the CRDs in the manifests."""
 
-_GROUP_AFTER_EXTENSIONS = {
+_MIGRATED_GROUPS = {
     **dict.fromkeys(("Deployment", "DaemonSet", "ReplicaSet"), "apps"),
     **dict.fromkeys(("Ingress", "NetworkPolicy"), "networking.k8s.io"),
     "PodSecurityPolicy": "policy",
@@ -95,7 +95,9 @@ def read_group_kind(manifest: Mapping[str, Any]) -> GroupKind:
     """Return the group and kind, such as `("apps", "Deployment")`. The core group is ""."""
     group, _, _ = str(manifest["apiVersion"]).rpartition("/")
     kind = manifest["kind"]
-    return (_GROUP_AFTER_EXTENSIONS.get(kind, group) if group == "extensions" else group), kind
+    if group == "extensions":
+        group = _MIGRATED_GROUPS.get(kind, group)
+    return group, kind
 
 
 def read_crd_scopes(manifests: Iterable[Mapping[str, Any]]) -> dict[GroupKind, bool]:

@@ -49,18 +49,19 @@ def classify_minor_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
         REORDERED: _sort_lists,
     }
 
-    def is_equal_without(tags: Iterable[str]) -> bool:
+    def is_equal_ignoring(tags: Iterable[str]) -> bool:
         old, new = before, after
         for tag in tags:
             old, new = normalizers[tag](old), normalizers[tag](new)
         return is_equal(old, new)
 
-    if not is_equal_without(normalizers):
+    if not is_equal_ignoring(normalizers):
         return []
     needed = list(normalizers)
     for tag in _LEAST_SPECIFIC_FIRST:
         without_tag = [other for other in needed if other != tag]
-        needed = without_tag if is_equal_without(without_tag) else needed
+        if is_equal_ignoring(without_tag):
+            needed = without_tag
     return needed
 
 
@@ -88,7 +89,8 @@ def _remove_labels(value: KubeObject, kind: GroupKind) -> KubeObject:
 
 def _remove_pod_metadata(value: KubeObject, kind: GroupKind) -> KubeObject:
     """Remove the metadata of a pod template. Changing it restarts the pods with the same spec."""
-    if kind[0] not in ("apps", "batch"):
+    group, _ = kind
+    if group not in ("apps", "batch"):
         return value
     match value.get("spec"):
         case {"template": {"metadata": _, **template}, **spec}:
@@ -160,7 +162,8 @@ _ALWAYS_PRESENT = frozenset(("resources", "status", "strategy", "updateStrategy"
 
 def remove_empty_fields(value: KubeObject, kind: GroupKind) -> KubeObject:
     """Remove the empty fields that the API server doesn't store. Custom kinds stay as they are."""
-    result: KubeObject = _strip_empty(value) if kind[0] in _BUILT_IN_GROUPS else value
+    group, _ = kind
+    result: KubeObject = _strip_empty(value) if group in _BUILT_IN_GROUPS else value
     return result
 
 
@@ -241,7 +244,8 @@ def parse_quantity(value: Any) -> Decimal | None:
 
 def normalize_quantities(value: Any, kind: GroupKind) -> Any:
     """Return `value` with its quantities in canonical form. Custom kinds are left unchanged."""
-    if kind[0] not in _GROUPS_WITH_QUANTITIES:
+    group, _ = kind
+    if group not in _GROUPS_WITH_QUANTITIES:
         return value
     pointers = (*_POD_POINTERS, *_OTHER_POINTERS.get(kind, ()))
     paths = (path for pointer in pointers for path in find_by_pointer(value, pointer))

@@ -102,23 +102,24 @@ def _replace_random_namespaces(sides: Sequence[SideRenders]) -> Sequence[SideRen
 
 
 def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hashable, str]]:
-    """Find the patterns of names that only one of two renders has."""
-    in_both = first.identities & second.identities
-    scopes: dict[Hashable, list[dict[int, Manifest]]] = defaultdict(lambda: [{}, {}])
-    for index, render in enumerate((first, second)):
-        for manifest in sorted(render.manifests, key=lambda manifest: manifest.identity):
-            if manifest.identity not in in_both:
-                scopes[manifest.identity.scope][index][id(manifest)] = manifest
-    for scope, (old, new) in scopes.items():
-        signatures = (
-            {key: _compute_signature(manifest) for key, manifest in side.items()}
-            for side in (old, new)
-        )
-        for old_key, new_key in _match_by_content(*signatures).items():
-            if pattern := _make_name_pattern(
-                old[old_key].identity.name, new[new_key].identity.name
-            ):
+    """Yield (scope, regex) for each object whose name differs between two renders of one input."""
+    old = _group_by_scope(first, exclude=second.identities)
+    new = _group_by_scope(second, exclude=first.identities)
+    for scope in old.keys() & new.keys():
+        old_signatures = dict(enumerate(map(_compute_signature, old[scope])))
+        new_signatures = dict(enumerate(map(_compute_signature, new[scope])))
+        for old_index, new_index in _match_by_content(old_signatures, new_signatures).items():
+            names = old[scope][old_index].identity.name, new[scope][new_index].identity.name
+            if pattern := _make_name_pattern(*names):
                 yield scope, pattern
+
+
+def _group_by_scope(render: Render, exclude: Set[Identity]) -> dict[Hashable, list[Manifest]]:
+    groups: dict[Hashable, list[Manifest]] = defaultdict(list)
+    for manifest in sorted(render.manifests, key=lambda manifest: manifest.identity):
+        if manifest.identity not in exclude:
+            groups[manifest.identity.scope].append(manifest)
+    return groups
 
 
 def _make_name_pattern(first: str, second: str) -> str:
@@ -155,6 +156,7 @@ def _replace_random_parts(
             match = pattern.fullmatch(identity.name)
             if match is None:
                 continue
+            # A short random part may be equal in both renders by chance.
             if identity not in in_both or max(map(len, match.groups())) <= _MAX_COLLISION_LENGTH:
                 return identity._replace(name=_replace_random_groups(match))
         return identity
