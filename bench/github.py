@@ -236,7 +236,7 @@ async def _make_github() -> AsyncIterator[tuple[FakeGithub, GithubReporter, Worl
             rows = await World(store).write()
             yield (
                 fake,
-                GithubReporter(store, github, RandomIds(), ReporterOptions(key=b"k" * 32)),
+                GithubReporter(store, github, RandomIds(), ReporterOptions(signing_key=b"k" * 32)),
                 rows,
             )
 

@@ -176,7 +176,7 @@ def _format_cell(cell: Cell) -> Text:
 def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str) -> None:
     """Print each diff below its title. `full_output` is the format that shows all lines."""
     for group in groups:
-        if group.is_input:
+        if group.is_helm_values:
             continue
         title = Text(f"\n{escape_invisible(group.title)}", style="bold underline")
         if group.target_names:
@@ -192,7 +192,9 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str)
             print_missing_lines(console, missing, full_output)
         if group.note:
             console.print(Text(escape_invisible(group.note), style="bold"))
-    if count := len({name for group in groups if group.is_input for name in group.target_names}):
+    if count := len(
+        {name for group in groups if group.is_helm_values for name in group.target_names}
+    ):
         note = f"The values of {format_count(count, 'target')} change too"
         console.print(Text(f"\n{note}; --output {full_output} shows them", style="dim"))
 

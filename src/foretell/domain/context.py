@@ -76,7 +76,7 @@ class Side:
     """The input for one side of the comparison.
 
     If `variables` come from the record of a deployment, `inventory_variables` has those of the
-    inventory. Addresses may only use variables of the inventory, so that a deployment record can't
+    inventory. URLs may only use variables of the inventory, so that a deployment record can't
     change where the server connects.
 
     `request_config` is merged over `agent_config`. Templates and references in it aren't resolved.
@@ -174,14 +174,14 @@ def resolve_variables(
     the default. Raises InvalidRequest for two values of equal priority, and for a missing value.
     """
     return {
-        definition.key: resource.variables[definition.key]
-        if definition.key in resource.variables
-        else _resolve_variable(definition, resource, matches)
+        definition.key: _resolve_variable(definition, resource, matches)
         for definition in definitions
     }
 
 
 def _resolve_variable(definition: Variable, resource: Resource, matches: SelectorMatcher) -> Any:
+    if definition.key in resource.variables:
+        return resource.variables[definition.key]
     scope = {"resource": resource.describe()}
     matching = [value for value in definition.values if matches(value.resource_selector, scope)]
     if matching:
@@ -210,7 +210,7 @@ def _pick_highest_priority(
 
 @dataclass(frozen=True, slots=True)
 class SideBuilder:
-    """A deployment and the commit that it's read from."""
+    """Builds the input of agents for one deployment, as it's defined at `source`."""
 
     deployment: Deployment
     matches: SelectorMatcher

@@ -92,13 +92,13 @@ def _append_encoded(chunks: list[bytes], value: object) -> None:
     match value:
         case Mapping():
             chunks.append(b"m%d:" % len(value))
-            for key, member in sorted(value.items(), key=_encode_key):
+            for key, item in sorted(value.items(), key=_encode_key):
                 chunks.append(_prefix_tag_and_length(b"s", _encode_utf8(key)))
-                _append_encoded(chunks, member)
+                _append_encoded(chunks, item)
         case list() | tuple():
             chunks.append(b"l%d:" % len(value))
-            for member in value:
-                _append_encoded(chunks, member)
+            for item in value:
+                _append_encoded(chunks, item)
         case _:
             chunks.append(_encode_scalar(value))
 

@@ -32,8 +32,8 @@ from foretell.domain.verdict import VerdictStatus
 MANY_TARGETS = 20
 """With more targets, reports have a row for each edit instead of each target."""
 
-_HIDDEN_VALUES = ("(sensitive", "***", "(known after apply)")
-_INPUT_KIND = "values"
+_PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
+_HELM_VALUES_KIND = "values"
 _MAX_COMPARED_LENGTH = 32_000
 """Longer diffs keep the summary of the whole change: parsing them for each edit is slow."""
 
@@ -64,14 +64,14 @@ class SharedChange:
         If the diff hides something, such as a secret, the digest covers all content of the targets.
         """
         diffs = sorted({(change.namespace, change.diff) for change in self.variants})
-        contents = sorted(map(_identify_content, self.targets)) if self.hides_content else ()
+        contents = sorted(map(_make_content_key, self.targets)) if self.has_incomplete_diff else ()
         return digest("change1", self.key, diffs, contents)
 
     @cached_property
-    def hides_content(self) -> bool:
+    def has_incomplete_diff(self) -> bool:
         """Return whether the diff is missing, or has masked, unknown or suppressed values."""
         return "suppressed" in self.change.tags or any(
-            "\n@@ " not in diff or any(mask in diff for mask in _HIDDEN_VALUES)
+            "\n@@ " not in diff or any(placeholder in diff for placeholder in _PLACEHOLDERS)
             for diff in {change.diff for change in self.variants}
         )
 
@@ -84,22 +84,24 @@ class SharedChange:
         common_diff = self.baseline._subtract_hunks(self)
         if max(len(diff), len(common_diff)) > _MAX_COMPARED_LENGTH:
             return replace(self.change, diff=diff) if diff != self._hunks[0] else self.change
-        fields, common = list_changed_fields(diff), list_changed_fields(common_diff)
-        shared = set(fields).intersection(common)
-        specific = [item for item in fields if item not in shared]
+        fields, common_fields = list_changed_fields(diff), list_changed_fields(common_diff)
+        in_both = set(fields).intersection(common_fields)
+        specific = [item for item in fields if item not in in_both]
         paths = {item.path for item in fields}
-        missing = [item for item in common if item.path not in paths]
+        missing = [item for item in common_fields if item.path not in paths]
         change = (
             assess_fields(replace(self.change, diff=diff), specific) if specific else self.change
         )
         if not missing:
             return change
-        without = f"without {assess_fields(self.change, missing).summary}"
-        return replace(change, summary=f"{change.summary}, {without}" if specific else without)
+        missing_summary = f"without {assess_fields(self.change, missing).summary}"
+        return replace(
+            change, summary=f"{change.summary}, {missing_summary}" if specific else missing_summary
+        )
 
     @cached_property
     def _hunks(self) -> tuple[str, list[tuple[str, str]]]:
-        """Return the header, and each hunk without and with its context."""
+        """The diff's header, and a (comparison key, hunk) pair for each hunk."""
         header, hunks = split_hunks(self.change.diff)
         return header, [(remove_context(hunk), hunk) for hunk in hunks]
 
@@ -127,8 +129,8 @@ class Edit:
     missing: tuple[SharedChange, ...]
 
     @property
-    def group(self) -> TargetCategory:
-        """Return the group of the summary that all its targets are in."""
+    def category(self) -> TargetCategory:
+        """Return the summary category that all its targets are in."""
         return classify_target(self.targets[0])
 
     @cached_property
@@ -138,8 +140,8 @@ class Edit:
         It covers the content hashes, and so also masked and suppressed values.
         """
         keys = sorted(shared.key for shared in (*self.specific, *self.common))
-        contents = sorted(map(_identify_content, self.targets))
-        return digest("edit2", _identify_outcome(self.targets[0]), keys, contents)
+        contents = sorted(map(_make_content_key, self.targets))
+        return digest("edit2", _make_status_key(self.targets[0]), keys, contents)
 
     @cached_property
     def review_digest(self) -> str:
@@ -149,10 +151,10 @@ class Edit:
         the digest covers the distinct contents of each environment.
         """
         changes, first = (*self.specific, *self.common), self.targets[0]
-        contents = set(map(_identify_content, self.targets))
+        contents = set(map(_make_content_key, self.targets))
         if any(map(is_destructive, first.resources)):
             scope = contents
-        elif any(shared.hides_content for shared in changes) or any(
+        elif any(shared.has_incomplete_diff for shared in changes) or any(
             map(_has_unlisted_changes, self.targets)
         ):
             scope = {(environment, *hashes) for environment, _, *hashes in contents}
@@ -167,30 +169,31 @@ class Edit:
 
     @property
     def rank(self) -> float:
-        """Return the rank of its most dangerous special change. Lower is more dangerous."""
+        """Return the rank of its most dangerous specific change. Lower is more dangerous."""
         rank = _rank_difference(self.specific[0]) if self.specific else len(RANKS)
-        has_failed = self.group is TargetCategory.ERRORED or is_blocked(self.targets[0])
+        has_failed = self.category is TargetCategory.ERRORED or is_blocked(self.targets[0])
         return min(rank, DENIAL_RANK) if has_failed else rank
 
     @property
     def title(self) -> str:
         """Name the most dangerous difference, such as `checkout: maxReplicas 24 → 40`."""
-        row = self.targets[0]
-        if self.group is not TargetCategory.CHANGED:
-            return explain_missing_result(row).partition("\n")[0] or describe_changes(row)
+        rollup = self.targets[0]
+        if self.category is not TargetCategory.CHANGED:
+            return explain_missing_result(rollup).partition("\n")[0] or describe_changes(rollup)
         differences = [(shared.difference, "") for shared in self.specific]
         differences += [(shared.change, "without ") for shared in self.missing]
-        objects = [pair for pair in differences if rank_by_risk(pair[0]) < RANKS[Impact.NONE]]
+        significant = [pair for pair in differences if rank_by_risk(pair[0]) < RANKS[Impact.NONE]]
         if not differences:
-            return "the common edit" if self.common else describe_changes(row)
-        (change, prefix), *other_changes = objects or differences
-        similar = sum(
-            (other.summary, word) == (change.summary, prefix) for other, word in other_changes
+            return "the common edit" if self.common else describe_changes(rollup)
+        (change, prefix), *other_changes = significant or differences
+        similar_count = sum(
+            (other.summary, other_prefix) == (change.summary, prefix)
+            for other, other_prefix in other_changes
         )
         count = len(other_changes)
-        if similar and change.summary and not change.hook_phases:
-            change = replace(change, name=f"{change.name} and {similar} more")
-            count -= similar
+        if similar_count and change.summary and not change.hook_phases:
+            change = replace(change, name=f"{change.name} and {similar_count} more")
+            count -= similar_count
         noun = "object" if count == 1 else "objects"
         return prefix + describe_change(change) + (f"; {count} more {noun}" if count else "")
 
@@ -198,15 +201,17 @@ class Edit:
 def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
     """Return the edits of a plan: the common edit, then the others by danger and size."""
     groups: dict[Hashable, tuple[list[SharedChange], list[TargetRollup]]] = {}
-    for row, changes in zip(targets, _deduplicate_changes(targets), strict=True):
-        key = _identify_outcome(row), frozenset(changes)
-        groups.setdefault(key, (changes, []))[1].append(row)
+    for rollup, changes in zip(targets, _deduplicate_changes(targets), strict=True):
+        key = _make_status_key(rollup), frozenset(changes)
+        groups.setdefault(key, (changes, []))[1].append(rollup)
     by_size = sorted(groups.values(), key=lambda group: -len(group[1]))
     changed = (
-        changes for changes, rows in by_size if classify_target(rows[0]) is TargetCategory.CHANGED
+        changes
+        for changes, rollups in by_size
+        if classify_target(rollups[0]) is TargetCategory.CHANGED
     )
     common = next(changed, [])
-    edits = [_make_edit(rows, changes, common) for changes, rows in by_size]
+    edits = [_make_edit(rollups, changes, common) for changes, rollups in by_size]
     return tuple(sorted(edits, key=lambda edit: (not edit.is_common, edit.rank)))
 
 
@@ -225,26 +230,26 @@ def count_images(edits: Sequence[Edit]) -> Counter[str]:
     return counts
 
 
-def is_blocked(row: TargetRollup) -> bool:
+def is_blocked(rollup: TargetRollup) -> bool:
     """Return whether a rule blocks the target."""
-    return any(verdict.blocks for verdict in row.verdicts)
+    return any(verdict.blocks for verdict in rollup.verdicts)
 
 
 def describe_edits(edits: Sequence[Edit]) -> str:
-    """Return `Of 197 targets, 181 get the same edit, 13 get other edits, 3 have errors`."""
+    """Summarize the edits: `Of 197 targets, 181 get the same edit, 16 get other edits`."""
     sizes = Counter[TargetCategory]()
     for edit in edits:
-        sizes[edit.group] += len(edit.targets)
-    changed = [len(edit.targets) for edit in edits if edit.group is TargetCategory.CHANGED]
-    same = max(changed, default=0)
+        sizes[edit.category] += len(edit.targets)
+    changed = [len(edit.targets) for edit in edits if edit.category is TargetCategory.CHANGED]
+    largest = max(changed, default=0)
     verb_phrase = "get another one" if len(changed) == 2 else "get other edits"
-    has_common = same > 1
+    common_count = largest if largest > 1 else 0
     parts = (
-        (same if has_common else 0, "gets the same edit", "get the same edit"),
+        (common_count, "gets the same edit", "get the same edit"),
         (
-            sizes[TargetCategory.CHANGED] - (same if has_common else 0),
-            "gets another one" if has_common else "changes",
-            verb_phrase if has_common else "get an edit of their own",
+            sizes[TargetCategory.CHANGED] - common_count,
+            "gets another one" if common_count else "changes",
+            verb_phrase if common_count else "get an edit of their own",
         ),
         (sizes[TargetCategory.UNCHANGED], "doesn't change", "don't change"),
         (sizes[TargetCategory.ERRORED], "has an error", "have errors"),
@@ -252,35 +257,37 @@ def describe_edits(edits: Sequence[Edit]) -> str:
         (sizes[TargetCategory.UNSUPPORTED], "isn't supported", "aren't supported"),
         (sizes[TargetCategory.COMPUTING], "is computing", "are computing"),
     )
-    described = [
+    phrases = [
         f"{size} {singular if size == 1 else plural}" for size, singular, plural in parts if size
     ]
-    return f"Of {sizes.total()} targets, {', '.join(described)}"
+    return f"Of {sizes.total()} targets, {', '.join(phrases)}"
 
 
 def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[SharedChange]]:
     """Yield the changes of each target. Equal changes are the same instance."""
     by_key: dict[ChangeKey, SharedChange] = {}
     normalize = cache(remove_context)
-    for row in targets:
+    for rollup in targets:
         changes = []
-        for key, change in iter_keyed_changes(_list_changes(row), normalize):
-            shared = by_key.get(key) or by_key.setdefault(key, SharedChange(key))
-            shared.targets.append(row)
+        for key, change in iter_keyed_changes(_list_changes(rollup), normalize):
+            if key not in by_key:
+                by_key[key] = SharedChange(key)
+            shared = by_key[key]
+            shared.targets.append(rollup)
             shared.variants.append(change)
             changes.append(shared)
         yield changes
 
 
-def _list_changes(row: TargetRollup) -> Iterator[ResourceChange]:
+def _list_changes(rollup: TargetRollup) -> Iterator[ResourceChange]:
     """Yield a target's changed objects. A diff that lists no objects counts as one change."""
-    for result in row.results:
+    for result in rollup.results:
         yield from result.resources
-        # A program may print a text although nothing changes.
+        # An agent may return output although nothing changes.
         if result.diff and not result.resources and result.has_changes is not False:
-            # Values only repeat the changes of the objects that are rendered from them.
-            is_repeated = result.kind == _INPUT_KIND and any(
-                change.action is not Action.NO_OP for change in row.resources
+            # Helm values only repeat the changes of the objects that are rendered from them.
+            is_repeated = result.kind == _HELM_VALUES_KIND and any(
+                change.action is not Action.NO_OP for change in rollup.resources
             )
             yield ResourceChange(
                 kind="",
@@ -294,31 +301,31 @@ def _list_changes(row: TargetRollup) -> Iterator[ResourceChange]:
             )
 
 
-def _has_unlisted_changes(row: TargetRollup) -> bool:
+def _has_unlisted_changes(rollup: TargetRollup) -> bool:
     """Return whether a target may have changes that neither a diff nor an object shows."""
     return any(
         result.suppressed or not (result.has_changes is False or result.diff or result.resources)
-        for result in row.results
+        for result in rollup.results
     )
 
 
 def _make_edit(
-    rows: Sequence[TargetRollup], changes: list[SharedChange], common: list[SharedChange]
+    targets: Sequence[TargetRollup], changes: list[SharedChange], common: list[SharedChange]
 ) -> Edit:
-    """Return the edit that `rows` share, split into common, special and missing changes."""
+    """Build the edit of a group of targets by comparing their changes with the common edit's."""
     in_both = set() if changes is common else set(changes).intersection(common)
     specific = [shared for shared in changes if shared not in in_both]
     absent = [] if changes is common else [shared for shared in common if shared not in in_both]
-    updates = {_identify_object(shared): shared for shared in absent}
+    absent_by_object = {_make_object_key(shared): shared for shared in absent}
     for shared in specific:
         if shared.change.action is Action.MODIFY and shared.change.kind:
-            shared.baseline = shared.baseline or updates.get(_identify_object(shared))
-    touched = set(map(_identify_object, specific))
-    missing = [shared for shared in absent if _identify_object(shared) not in touched]
+            shared.baseline = shared.baseline or absent_by_object.get(_make_object_key(shared))
+    changed_objects = set(map(_make_object_key, specific))
+    missing = [shared for shared in absent if _make_object_key(shared) not in changed_objects]
     # Without a complete result, it's unknown whether a change is missing.
-    is_complete = classify_target(rows[0]) in (TargetCategory.CHANGED, TargetCategory.UNCHANGED)
+    is_complete = classify_target(targets[0]) in (TargetCategory.CHANGED, TargetCategory.UNCHANGED)
     return Edit(
-        targets=tuple(rows),
+        targets=tuple(targets),
         is_common=changes is common,
         specific=tuple(sorted(specific, key=_rank_difference)),
         common=tuple(sorted(filter(in_both.__contains__, changes), key=_rank_difference)),
@@ -331,26 +338,32 @@ def _rank_difference(shared: SharedChange) -> float:
     return rank_by_risk(shared.difference)
 
 
-def _identify_object(shared: SharedChange) -> Hashable:
+def _make_object_key(shared: SharedChange) -> Hashable:
     """Return a key that is equal for the same action on the same object, in any namespace."""
     return shared.change.kind, shared.change.name, shared.change.hook_phases, shared.change.action
 
 
-def _identify_outcome(row: TargetRollup) -> tuple[object, ...]:
+def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
     """Return a key for everything that reports show about a target, except for its changes."""
     kinds = tuple(
         (result.kind, result.has_changes)
-        for result in row.results
+        for result in rollup.results
         if result.has_changes is not False
     )
     verdicts = tuple(
-        (item.policy, item.rule, item.status, item.blocks, *(d.message for d in item.denials))
-        for item in row.verdicts
+        (
+            verdict.policy,
+            verdict.rule,
+            verdict.status,
+            verdict.blocks,
+            *(denial.message for denial in verdict.denials),
+        )
+        for verdict in rollup.verdicts
     )
-    return classify_target(row), explain_missing_result(row), kinds, verdicts
+    return classify_target(rollup), explain_missing_result(rollup), kinds, verdicts
 
 
-def _identify_content(row: TargetRollup) -> tuple[str, ...]:
+def _make_content_key(rollup: TargetRollup) -> tuple[str, ...]:
     """Return a key for the target and its content. A result without a hash gets a unique key."""
-    hashes = (result.content_hash or result.id for result in row.results)
-    return row.target.environment_name, row.target.resource_identifier, *hashes
+    hashes = (result.content_hash or result.id for result in rollup.results)
+    return rollup.target.environment_name, rollup.target.resource_identifier, *hashes

@@ -6,7 +6,7 @@ ForetellError
 ├── Forbidden             the caller's role is too low                        HTTP 403
 ├── Conflict              already exists, or was changed meanwhile            HTTP 409
 ├── RateLimited           try again after `retry_after`                       HTTP 429
-├── Unavailable           a required service doesn't answer; try again        HTTP 503
+├── Unavailable           a required service is unreachable; try again        HTTP 503
 │   └── OutcomeUnknown    the changes may have been saved                     HTTP 504
 ├── IllegalTransition     a bug, or two processes changed the same state      HTTP 409
 └── AgentError            one target can't be planned
@@ -43,8 +43,10 @@ class Problem:
     message: str
 
     def __str__(self) -> str:
-        place = f"{self.where}: " if self.where else ""
-        return f"{place}{self.field}: {self.message}" if self.field else f"{place}{self.message}"
+        location = f"{self.where}: " if self.where else ""
+        return (
+            f"{location}{self.field}: {self.message}" if self.field else f"{location}{self.message}"
+        )
 
 
 class InvalidRequest(ForetellError):
@@ -79,7 +81,7 @@ class RateLimited(ForetellError):
 
 
 class Unavailable(ForetellError):
-    """The database or another required service doesn't answer. Try again."""
+    """The database or another required service is unreachable. Try again."""
 
 
 class OutcomeUnknown(Unavailable):
@@ -105,7 +107,7 @@ class AgentError(ForetellError):
 
 
 class AgentUnavailable(AgentError):
-    """A retry may succeed. `retry_after` is the delay that the other side asked for."""
+    """A retry may succeed. `retry_after` is the delay that the remote service requested."""
 
     reason = "unavailable"
 

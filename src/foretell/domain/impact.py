@@ -1,6 +1,6 @@
 """Rank changes by their impact. Reports show the most dangerous first, and cut from the end.
 
-`Impact` lists the ranks. To rank another kind or field, add it to `_KINDS` or `_FIELDS`.
+`Impact` lists the ranks. To rank more, extend `_KIND_PATTERNS` or `_FIELD_PATTERNS`.
 """
 
 import re
@@ -13,7 +13,7 @@ from foretell.domain.diff import split_hunks
 from foretell.domain.diff.outline import FieldChange, find_changed_fields
 from foretell.domain.result import KEPT_TAG, RECREATE_TAG_PREFIX, Action, Impact, ResourceChange
 
-_KINDS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
+_KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(rf"(?:^|_)(?:{words})(?:_|$)"))
     for impact, words in (
         (Impact.SCHEMA, "custom_resource_definition"),
@@ -32,13 +32,13 @@ _KINDS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
 )
 """Words in the name of a kind, written like `aws_security_group` or `network_policy`."""
 
-_HOLDS_DATA = re.compile(
+_STATEFUL_KIND = re.compile(
     r"(?:^|_)(?:bucket|custom_resource_definition|database|db|disk|dynamodb_table|efs|file_system"
     r"|filesystem|kms_key|key_vault|namespace|persistent_volume|sql|stateful_set|storage_account"
     r"|volume|bigquery_dataset|bigquery_table|bigtable|cosmosdb|docdb|elasticache|filestore|mssql"
     r"|mysql|opensearch_domain|postgresql|rds_cluster|redis|redshift_cluster|spanner)(?:_|$)"
 )
-_CONFIGURES_STORAGE = re.compile(
+_STORAGE_SETTING_KIND = re.compile(
     r"_(?:acl|alarm|association|attachment|binding|class|group|iam_\w{1,60}|member|notification|policy"
     r"|rule|user|versioning|configuration|grant|role|public_access_block)$"
 )
@@ -61,7 +61,7 @@ TAG_ATTRIBUTES = (
 """Attributes in which Terraform providers keep tags."""
 _METADATA = r"^(?:(?:spec|manifest)\b.{0,200}\.)?metadata(?:\[[\w.-]*\])?\.(?:labels|annotations)\b"
 
-_FIELDS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
+_FIELD_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(path))
     for impact, path in (
         (Impact.ACCESS, _METADATA + r".{0,99}(?:ingress\.|load-balancer|pod-security|apparmor)"),
@@ -105,11 +105,11 @@ RANKS = {impact: rank for rank, impact in enumerate(Impact)}
 DENIAL_RANK = RANKS[Impact.ACCESS] - 0.25
 """Denials and errors come after updates that can't be applied in place, and before access."""
 MINOR_RANK = RANKS[Impact.SCHEMA]
-"""Reports fold changes from this rank on, and cut them first."""
+"""Reports collapse changes from this rank on, and truncate them first."""
 
 
 def get_impact(change: ResourceChange) -> Impact:
-    """Return the impact of a change, even if it isn't assessed yet."""
+    """Return the stored impact of a change, or derive one from its kind and action."""
     return change.impact or determine_impact(change)
 
 
@@ -119,7 +119,7 @@ def rank_by_risk(change: ResourceChange) -> float:
 
 
 def describe_change(change: ResourceChange) -> str:
-    """Return `web: image web:1 → web:2` for an update, and `Deployment/web deleted` for others."""
+    """Summarize a change in one line: `web: image web:1 → web:2` or `Deployment/web deleted`."""
     hook = f" ({change.hook_phases} hook)" if change.hook_phases else ""
     if change.summary:
         return f"{change.name}{hook}: {change.summary}"
@@ -144,8 +144,8 @@ def assess_change(change: ResourceChange) -> ResourceChange:
     """
     if change.action is not Action.MODIFY:
         return replace(change, impact=determine_impact(change), summary="")
-    if _classify_kind(_to_snake_case(change.kind)) is Impact.SCHEMA:
-        # `served: false` can follow thousands of descriptions, and must not be folded with them.
+    if _classify_kind(change.kind) is Impact.SCHEMA:
+        # `served: false` can follow thousands of descriptions, and must not be collapsed with them.
         return assess_fields(change, [*find_changed_fields(change.diff)])
     return assess_fields(change, list_changed_fields(change.diff))
 
@@ -172,7 +172,7 @@ def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
     hunks, rank = split_hunks(change.diff)[1], rank_by_risk(change)
     if len(hunks) < 2 or rank >= MINOR_RANK:
         return [(rank, hunk) for hunk in hunks]
-    kind_impact = _classify_kind(_to_snake_case(change.kind))
+    kind_impact = _classify_kind(change.kind)
     immutable = tuple(
         tag.removeprefix(RECREATE_TAG_PREFIX)
         for tag in change.tags
@@ -190,13 +190,12 @@ def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
     return sorted(((rank_hunk(hunk), hunk) for hunk in hunks), key=lambda pair: pair[0])
 
 
-def describe_outliers(common: Set[str], fields: Mapping[str, Set[str]]) -> str:
-    """Return `q17 also changes timeout` for the objects that change more than the `common` fields.
+def describe_outliers(common: Set[str], paths_by_object: Mapping[str, Set[str]]) -> str:
+    """Describe objects that change more than the `common` fields: `web also changes timeout`.
 
-    `fields` has the paths of the changed fields by the name of the object. Returns "" if there
-    are no such objects, or more than three.
+    Returns "" if there are no such objects, or more than three.
     """
-    outliers = {name: paths - common for name, paths in fields.items() if paths > common}
+    outliers = {name: paths - common for name, paths in paths_by_object.items() if paths > common}
     if not common or len(outliers) > _MAX_NAMES:
         return ""
     return "; ".join(
@@ -206,13 +205,13 @@ def describe_outliers(common: Set[str], fields: Mapping[str, Set[str]]) -> str:
 
 
 def join_names(names: Sequence[str]) -> str:
-    """Return `a, b, c and 2 more`."""
+    """Join the first names and count the others: `a, b, c and 2 more`."""
     omitted = len(names) - _MAX_NAMES
     return ", ".join(names[:_MAX_NAMES]) + (f" and {omitted} more" if omitted > 0 else "")
 
 
 def list_new_images(change: ResourceChange) -> Iterator[str]:
-    """Yield `prometheus v3.8.0 → v3.14.0` for each image that an update replaces."""
+    """Describe each image that an update replaces, such as `prometheus v3.8.0 → v3.14.0`."""
     if change.action is not Action.MODIFY:
         return
     hunks = filter(_NEW_IMAGE_LINE.search, split_hunks(change.diff)[1])
@@ -229,10 +228,12 @@ def list_new_images(change: ResourceChange) -> Iterator[str]:
 def _describe_image(before: str, after: str) -> str:
     """Name the image and both versions. Use the full references if that would hide a change."""
     before, after = before.strip('"'), after.strip('"')
-    (old_name, old), (name, new) = _split_image(before), _split_image(after)
-    if old == new or before.rpartition("/")[0] != after.rpartition("/")[0]:
+    (old_name, old_version), (new_name, new_version) = _split_image(before), _split_image(after)
+    if old_version == new_version or before.rpartition("/")[0] != after.rpartition("/")[0]:
         return f"{before} → {after}"
-    return f"{old_name} {old} → {new if name == old_name else f'{name} {new}'}"
+    if new_name == old_name:
+        return f"{new_name} {old_version} → {new_version}"
+    return f"{old_name} {old_version} → {new_name} {new_version}"
 
 
 def _split_image(image: str) -> tuple[str, str]:
@@ -240,9 +241,9 @@ def _split_image(image: str) -> tuple[str, str]:
     repository, _, digest = image.partition("@")
     name, _, tag = repository.rpartition("/")[2].partition(":")
     version = tag or digest or "latest"
-    return name, version if len(
-        version
-    ) <= _MAX_VERSION_LENGTH else f"{version[:_MAX_VERSION_LENGTH]}…"
+    if len(version) > _MAX_VERSION_LENGTH:
+        version = f"{version[:_MAX_VERSION_LENGTH]}…"
+    return name, version
 
 
 def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:
@@ -250,11 +251,11 @@ def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ())
     kind = _to_snake_case(change.kind)
     if change.action is Action.NO_OP:
         return Impact.NONE
-    holds_data = _HOLDS_DATA.search(kind) and not _CONFIGURES_STORAGE.search(kind)
+    is_stateful = _STATEFUL_KIND.search(kind) and not _STORAGE_SETTING_KIND.search(kind)
     if is_destructive(change):
-        return Impact.DATA_LOSS if holds_data else Impact.DELETION
+        return Impact.DATA_LOSS if is_stateful else Impact.DELETION
     impact = _classify_content(change, fields)
-    is_minor_hook = change.hook_phases and not holds_data and impact is not Impact.ACCESS
+    is_minor_hook = change.hook_phases and not is_stateful and impact is not Impact.ACCESS
     return Impact.HOOK if is_minor_hook else impact
 
 
@@ -264,23 +265,20 @@ def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> 
         return Impact.RECREATION
     if change.kind == "Service" and "\n+  type: LoadBalancer\n" in change.diff:
         return Impact.ACCESS
-    kind_impact = (
-        Impact.METADATA
-        if change.tags == ("labels",)
-        else _classify_kind(_to_snake_case(change.kind))
-    )
+    kind_impact = Impact.METADATA if change.tags == ("labels",) else _classify_kind(change.kind)
     impacts = [_classify_field(field, kind_impact) for field in fields]
     return min(impacts, key=RANKS.__getitem__, default=kind_impact)
 
 
 @lru_cache(maxsize=1024)
 def _to_snake_case(kind: str) -> str:
-    """Return `network_policy` for `NetworkPolicy`. Terraform's types are written like this."""
+    """Convert a Kubernetes kind to the style of Terraform's types, such as `network_policy`."""
     return _WORD_START.sub("_", kind).lower()
 
 
 def _classify_kind(kind: str) -> Impact:
-    impacts = (impact for impact, pattern in _KINDS if pattern.search(kind))
+    name = _to_snake_case(kind)
+    impacts = (impact for impact, pattern in _KIND_PATTERNS if pattern.search(name))
     return next(impacts, Impact.CONFIGURATION)
 
 
@@ -293,7 +291,9 @@ def is_metadata(path: str) -> bool:
 def _classify_field(field: FieldChange, kind_impact: Impact) -> Impact:
     if field.path == "spec.type" and "LoadBalancer" in (field.before, field.after):
         return Impact.ACCESS
-    return next((impact for impact, pattern in _FIELDS if pattern.search(field.path)), kind_impact)
+    return next(
+        (impact for impact, pattern in _FIELD_PATTERNS if pattern.search(field.path)), kind_impact
+    )
 
 
 def _summarize_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> str:
@@ -303,7 +303,7 @@ def _summarize_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> 
     """
     if not fields:
         return ""
-    kind_impact = _classify_kind(_to_snake_case(change.kind))
+    kind_impact = _classify_kind(change.kind)
     ranks = [RANKS[_classify_field(field, kind_impact)] for field in fields]
     worst = fields[ranks.index(min(ranks))]
     count = sum(rank < RANKS[Impact.METADATA] for rank in ranks) or len(fields)
@@ -329,11 +329,13 @@ def _describe_field_change(field: FieldChange) -> str:
 
 def _shorten_path(path: str) -> str:
     """Return the last key, with its parent unless that is generic: `limits.memory`."""
-    segments: list[tuple[str, str]] = _SEGMENT.findall(path)
-    *_, (parent_element, parent), (element, key) = ("", ""), ("", ""), *segments
-    if key == "value" and parent_element:
+    segments: list[tuple[str, str]] = [("", ""), ("", ""), *_SEGMENT.findall(path)]
+    (parent_element, parent), (element, key) = segments[-2:]
+    if key == "value" and parent_element:  # `env[LOG_LEVEL].value` becomes `LOG_LEVEL`
         return parent_element
-    return f"{parent}.{key}" if key and parent and parent not in _GENERIC_KEYS else element or key
+    if key and parent and parent not in _GENERIC_KEYS:
+        return f"{parent}.{key}"
+    return element or key
 
 
 def _shorten_value(value: str | None) -> str | None:
@@ -341,8 +343,6 @@ def _shorten_value(value: str | None) -> str | None:
     if value is None:
         return "none"
     text = value.replace('", "', ", ").strip('"') or '""'
-    return (
-        None
-        if len(text) > _MAX_VALUE_LENGTH or "\\" in text or text.startswith(_PLACEHOLDER_PREFIXES)
-        else text
-    )
+    if len(text) > _MAX_VALUE_LENGTH or "\\" in text or text.startswith(_PLACEHOLDER_PREFIXES):
+        return None
+    return text

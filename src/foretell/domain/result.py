@@ -1,4 +1,4 @@
-"""The answer of an agent: results by kind, pending, or unsupported.
+"""The outcome of a call to an agent: results by kind, pending, or unsupported.
 
 `Outcome` is a union type, so that the type checker finds code that doesn't handle every case.
 """
@@ -66,7 +66,7 @@ KUSTOMIZE_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
 
 
 def format_object_title(kind: str, namespace: str, name: str) -> str:
-    """Return `Deployment/payments/payment-api`, the title of a diff.
+    """Return the title of an object, such as `Deployment/payments/payment-api`.
 
     A Terraform address already contains the type, so it is returned alone.
     """
@@ -79,7 +79,7 @@ def format_object_title(kind: str, namespace: str, name: str) -> str:
 class ResourceChange:
     """The change of one object.
 
-    `before` and `after` are redacted. `before` is empty for a new object, `after` for a deleted
+    `before` and `after` are masked. `before` is empty for a new object, `after` for a deleted
     one. `additions` and `deletions` count the lines of `diff`. `file` is the path of the object's
     source in the repository of the request's commit, "" if unknown. `summary` is the field that
     matters most, such as `image web:1 → web:2`, "" if unknown.
@@ -130,7 +130,7 @@ class ResourceChange:
 
 @dataclass(frozen=True, slots=True)
 class PolicySides:
-    """Two redacted JSON values for rules, for results whose texts aren't YAML or JSON."""
+    """The masked policy input of a result whose content isn't YAML or JSON."""
 
     current: Any
     proposed: Any
@@ -141,7 +141,7 @@ class KindChanges:
     """The changes of one kind.
 
     `diff` is None if the agent can't show a diff. `suppressed` counts the objects whose
-    changes are all hidden.
+    changes all match ignore rules.
     """
 
     content_hash: str = ""
@@ -155,9 +155,9 @@ class KindChanges:
 
 @dataclass(frozen=True, slots=True)
 class KindResult(KindChanges):
-    """One kind with its two redacted texts, which are stored and shown as they are.
+    """The result of one kind. `current` and `proposed` are stored and shown, so mask them first.
 
-    `has_changes` None means unknown. If `policy` is None, rules get the parsed texts.
+    `has_changes` None means unknown. If `policy` is None, rules get both sides parsed.
     `secrets` are the values that the agent masked. The engine masks them on the plan's other
     targets too, and never stores them.
     """
@@ -244,10 +244,10 @@ class Invocation:
     plan_reason: PlanReason | None = None
     plan_deadline_at: datetime | None = None
     results: tuple[KindResult, ...] = ()
-    has_policies: bool = field(default=False)
+    has_policies: bool = False
 
     def compute_deadline(self, now: datetime) -> datetime:
-        """Return the earlier of its own deadline and the plan's. `now` is the default start."""
+        """Return when the invocation or its plan times out. If it hasn't started, start `now`."""
         deadline = (self.started_at or now) + self.timeout
         return min(deadline, self.plan_deadline_at) if self.plan_deadline_at else deadline
 

@@ -48,7 +48,7 @@ def aggregate_has_changes(flags: Iterable[bool | None]) -> bool | None:
 
 @dataclass(frozen=True, slots=True)
 class ResultState(KindChanges):
-    """One result without its texts, which are read one at a time."""
+    """A stored result without its current and proposed content, which is loaded on demand."""
 
     id: ResultId
     kind: Kind
@@ -74,13 +74,13 @@ class ResultState(KindChanges):
 
 
 def strip_before_after(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
-    """Return the changes without the texts before and after, which are read one kind at a time."""
+    """Return the changes without `before` and `after`, which are large and loaded on demand."""
     return tuple(replace(change, before="", after="") for change in changes)
 
 
 @dataclass(frozen=True, slots=True)
 class InvocationState:
-    """One invocation. `results` is empty until the agent has answered.
+    """One invocation. `results` is empty until the agent has finished.
 
     `seconds` is the time from its first attempt until it was settled. Only the store knows it.
     """
@@ -111,7 +111,7 @@ class TargetState:
 
     @property
     def ref(self) -> str:
-        """Return `ENVIRONMENT/IDENTIFIER`."""
+        """The name of the target on the command line: `ENVIRONMENT/IDENTIFIER`."""
         return f"{self.environment_name}/{self.resource_identifier}"
 
     def has_name(self, name: str) -> bool:
@@ -159,8 +159,8 @@ class TargetRollup:
     @property
     def diff(self) -> str | None:
         """Return the joined diffs of all results, None if there is none."""
-        texts = [result.diff for result in self.results if result.diff]
-        return "".join(texts) if texts else None
+        diffs = [result.diff for result in self.results if result.diff]
+        return "".join(diffs) if diffs else None
 
 
 def aggregate_agent(invocation: InvocationState) -> AgentRollup:
@@ -196,11 +196,9 @@ def add_overrides(
     targets: Sequence[TargetState], overrides: Sequence[PlanOverride]
 ) -> tuple[TargetState, ...]:
     """Add the overrides to the verdicts of the targets."""
-    return (
-        tuple(_add_target_overrides(target, overrides) for target in targets)
-        if overrides
-        else (*targets,)
-    )
+    if not overrides:
+        return tuple(targets)
+    return tuple(_add_target_overrides(target, overrides) for target in targets)
 
 
 def _add_target_overrides(target: TargetState, overrides: Sequence[PlanOverride]) -> TargetState:

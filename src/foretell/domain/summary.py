@@ -72,7 +72,7 @@ class LineCounts:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """Counts over all targets of a plan; each target is in exactly one group.
+    """Counts over all targets of a plan; each target is in exactly one category.
 
     `violations` counts the denials of all rules, `blocking` those that fail the check and
     `overridden` those that would if people hadn't overridden them. `validation_errors` counts rules
@@ -100,7 +100,7 @@ class Summary:
 class PlannedCommit:
     """The completed plan of a commit, as a digest for each target name.
 
-    It's computed from redacted texts only, so it may be kept after the plan is deleted.
+    It's computed from masked content only, so it may be kept after the plan is deleted.
     """
 
     commit: str
@@ -126,7 +126,7 @@ class PlanReport:
     """A plan as every output shows it. `summary` is None until the targets are known.
 
     An empty selector selects all targets. `push` is set if an earlier commit of the pull request
-    was planned. `url` is the address of its page, if a server has a public address. `message`
+    was planned. `url` is its page, if the server has a public URL. `message`
     says why the plan failed. For other plans, it's a warning.
     """
 
@@ -143,7 +143,7 @@ class PlanReport:
     completed_at: datetime | None = None
     message: str = ""
     summary: Summary | None = None
-    targets: tuple[TargetRollup, ...] = field(default=())
+    targets: tuple[TargetRollup, ...] = ()
     github: CommitRef | None = None
     environment_selector: str = ""
     resource_selector: str = ""
@@ -153,7 +153,7 @@ class PlanReport:
     @property
     def is_fully_masked(self) -> bool:
         """Whether no result can have a copy of another invocation's secret (ADR 16)."""
-        counts = (len(row.target.invocations) for row in self.targets)
+        counts = (len(rollup.target.invocations) for rollup in self.targets)
         return self.status is PlanStatus.COMPLETED or sum(counts) < 2
 
 
@@ -194,17 +194,17 @@ def make_report(
 
 def summarize(targets: Sequence[TargetRollup]) -> Summary:
     """Count the targets of a plan and what happens to them."""
-    groups = Counter(map(classify_target, targets))
+    categories = Counter(map(classify_target, targets))
     verdicts = [verdict for target in targets for verdict in target.verdicts]
     results = [result for target in targets for result in target.results]
     return Summary(
         total=len(targets),
-        changed=groups[TargetCategory.CHANGED],
-        unchanged=groups[TargetCategory.UNCHANGED],
-        unknown=groups[TargetCategory.UNKNOWN],
-        errored=groups[TargetCategory.ERRORED],
-        unsupported=groups[TargetCategory.UNSUPPORTED],
-        computing=groups[TargetCategory.COMPUTING],
+        changed=categories[TargetCategory.CHANGED],
+        unchanged=categories[TargetCategory.UNCHANGED],
+        unknown=categories[TargetCategory.UNKNOWN],
+        errored=categories[TargetCategory.ERRORED],
+        unsupported=categories[TargetCategory.UNSUPPORTED],
+        computing=categories[TargetCategory.COMPUTING],
         resource_changes=count_changes(change for target in targets for change in target.resources),
         line_changes=LineCounts(
             sum(result.additions for result in results),
@@ -220,7 +220,7 @@ def summarize(targets: Sequence[TargetRollup]) -> Summary:
 
 
 def classify_target(target: TargetRollup) -> TargetCategory:
-    """Return the group of a target: computing until it's settled, then the worst that applies."""
+    """Return the category in which the summary counts a target."""
     if not target.settled:
         return TargetCategory.COMPUTING
     if target.status is Status.ERRORED:
@@ -255,7 +255,9 @@ _COUNTS_BY_ACTION = {
 def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
     """Count the same change on several targets once, because it's reviewed once."""
     normalize = cache(remove_context)
-    changes = dict(pair for row in targets for pair in iter_keyed_changes(row.resources, normalize))
+    changes = dict(
+        pair for rollup in targets for pair in iter_keyed_changes(rollup.resources, normalize)
+    )
     return count_changes(changes.values())
 
 
@@ -276,8 +278,8 @@ def iter_keyed_changes(
     for change in changes:
         lines = normalize(remove_header(change.diff))
         key = (change.kind, change.name, change.action, change.tags, lines)
-        counts[key] = number = counts.get(key, 0) + 1
-        yield (*key, number), change
+        counts[key] = counts.get(key, 0) + 1
+        yield (*key, counts[key]), change
 
 
 def count_denials(verdict: Verdict) -> int:
@@ -290,32 +292,39 @@ def count_denials(verdict: Verdict) -> int:
 
 def suggest_selector(targets: Sequence[TargetRollup]) -> str | None:
     """Return a selector for the changed targets of a plan, or None if it would be too long."""
-    selector = build_selector(targets, lambda row: bool(row.has_changes))
+    selector = build_selector(targets, lambda rollup: bool(rollup.has_changes))
     return selector if selector and len(selector.encode()) <= SELECTOR_LIMIT else None
 
 
 def build_selector(
     targets: Sequence[TargetRollup],
-    is_chosen: Callable[[TargetRollup], bool],
+    predicate: Callable[[TargetRollup], bool],
     *,
     is_partial: bool = False,
 ) -> str | None:
-    """Return a CEL expression for exactly the chosen targets, or None if it would be too long.
+    """Return a CEL expression for the targets that match `predicate`, or None if it's too long.
 
     `targets` are all targets of one plan, in the order of `aggregate_targets`. If the plan
     `is_partial`, its environments can have more resources.
     """
-    terms = []
-    for environment, group in groupby(targets, key=lambda row: row.target.environment_name):
-        rows, term = list(group), f"environment.name == {_quote_cel(environment)}"
-        chosen = [_quote_cel(row.target.resource_identifier) for row in rows if is_chosen(row)]
-        if len(chosen) == len(rows) and not is_partial:
-            terms.append(term)
-        elif chosen:
-            terms.append(f"({term} && resource.identifier in [{', '.join(chosen)}])")
-    if not terms:
+    clauses = []
+    for environment, environment_targets in groupby(
+        targets, key=lambda rollup: rollup.target.environment_name
+    ):
+        rollups, clause = (
+            list(environment_targets),
+            f"environment.name == {_quote_cel(environment)}",
+        )
+        identifiers = [
+            _quote_cel(rollup.target.resource_identifier) for rollup in rollups if predicate(rollup)
+        ]
+        if len(identifiers) == len(rollups) and not is_partial:
+            clauses.append(clause)
+        elif identifiers:
+            clauses.append(f"({clause} && resource.identifier in [{', '.join(identifiers)}])")
+    if not clauses:
         return "false"
-    selector = " || ".join(terms)
+    selector = " || ".join(clauses)
     try:
         return selector if is_target_list(selector) else None
     except UnicodeEncodeError:  # a lone surrogate, which no selector can contain
@@ -345,8 +354,8 @@ def choose_conclusion(
         return Conclusion.FAILURE
     if summary.total and summary.unsupported == summary.total:
         return Conclusion.SKIPPED
-    proven = summary.total > 0 and summary.unchanged == summary.total
-    return Conclusion.SUCCESS if proven else Conclusion.NEUTRAL
+    all_unchanged = summary.total > 0 and summary.unchanged == summary.total
+    return Conclusion.SUCCESS if all_unchanged else Conclusion.NEUTRAL
 
 
 def needs_comment(
@@ -404,16 +413,16 @@ def choose_exit_code(
 
 def describe_changes(target: TargetRollup) -> str:
     """Return the text of the Changes column, such as `1 added, 2 modified` or `No changes`."""
-    group = classify_target(target)
-    if group is TargetCategory.CHANGED:
+    category = classify_target(target)
+    if category is TargetCategory.CHANGED:
         return describe_counts(count_changes(target.resources)) or "Changed"
     suppressed = sum(result.suppressed for result in target.results)
-    if suppressed and group is TargetCategory.UNCHANGED:
-        return f"{_GROUP_LABELS[group]} ({suppressed} suppressed)"
-    return _GROUP_LABELS[group]
+    if suppressed and category is TargetCategory.UNCHANGED:
+        return f"{_CATEGORY_LABELS[category]} ({suppressed} suppressed)"
+    return _CATEGORY_LABELS[category]
 
 
-_GROUP_LABELS = {
+_CATEGORY_LABELS = {
     TargetCategory.COMPUTING: "Computing",
     TargetCategory.ERRORED: "Error",
     TargetCategory.UNKNOWN: "Unknown",
@@ -428,18 +437,18 @@ def explain_missing_result(target: TargetRollup) -> str:
 
 
 def describe_counts(counts: ResourceCounts) -> str:
-    """Return `1 added, 2 modified, 1 deleted, 1 kept` without the zeros."""
+    """List the counts that are not zero, such as `1 added, 2 modified`."""
     parts = (
         (counts.add, "added"),
         (counts.modify, "modified"),
         (counts.delete, "deleted"),
         (counts.kept, "kept"),
     )
-    return ", ".join(f"{number} {word}" for number, word in parts if number)
+    return ", ".join(f"{count} {label}" for count, label in parts if count)
 
 
 def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> str:
-    """Return `2 of 4 targets affected (1 resource modified), 1 errored`."""
+    """Summarize a plan in one line: `2 of 4 targets affected (1 resource modified), 1 errored`."""
     if not summary.total:
         return "no target selected"
     noun = "target" if summary.total == 1 else "targets"
@@ -447,8 +456,8 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
     resources = _describe_resource_counts(count_distinct_changes(targets))
     has_several_errors = summary.validation_errors > 1
     problems = [
-        f"{number} {word}"
-        for number, word in (
+        f"{count} {label}"
+        for count, label in (
             (summary.errored, "errored"),
             (summary.unknown, "unknown"),
             (summary.unsupported, "not supported"),
@@ -458,15 +467,15 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
             (summary.validation_errors, "rules errored" if has_several_errors else "rule errored"),
             (summary.suppressed, "with only suppressed changes"),
         )
-        if number
+        if count
     ]
     return ", ".join([f"{line} ({resources})" if resources else line, *problems])
 
 
 def _describe_resource_counts(counts: ResourceCounts) -> str:
-    """Return `1 resource added, 2 modified`."""
-    number, _, verbs = describe_counts(counts).partition(" ")
-    return f"{number} {'resource' if number == '1' else 'resources'} {verbs}" if verbs else ""
+    """List the counts with a noun after the first one: `1 resource added, 2 modified`."""
+    count, _, verbs = describe_counts(counts).partition(" ")
+    return f"{count} {'resource' if count == '1' else 'resources'} {verbs}" if verbs else ""
 
 
 def format_denial_note(verdict: Verdict) -> str:
@@ -477,26 +486,26 @@ def format_denial_note(verdict: Verdict) -> str:
 
 
 def describe_overrides(verdict: Verdict) -> str:
-    """Return `overridden by kim: planned downtime`, or how many more people are needed."""
+    """Say who overrode a denial and why, and how many people are required if it still blocks."""
     reasons = "; ".join(f"{override.by}: {override.reason}" for override in verdict.overrides)
     if verdict.overridden_by or not verdict.overrides:
         return f"overridden by {reasons}"
-    number = len(list_overriders(verdict.overrides))
-    return f"override by {number} of {verdict.terms.count}, still in force: {reasons}"
+    count = len(list_overriders(verdict.overrides))
+    return f"override by {count} of {verdict.terms.count}, still in force: {reasons}"
 
 
-def format_target_name(row: TargetRollup) -> str:
+def format_target_name(rollup: TargetRollup) -> str:
     """Return the name of a target in reports, such as `production / us-east-1`, not escaped."""
-    return f"{row.target.environment_name} / {row.target.resource_name}"
+    return f"{rollup.target.environment_name} / {rollup.target.resource_name}"
 
 
 def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
     """Return the name of each target. Equal names get the identifier of the resource."""
-    names = [format_target_name(row) for row in targets]
+    names = [format_target_name(rollup) for rollup in targets]
     count = Counter(names)
     return [
-        f"{name} ({row.target.resource_identifier})" if count[name] > 1 else name
-        for name, row in zip(names, targets, strict=True)
+        f"{name} ({rollup.target.resource_identifier})" if count[name] > 1 else name
+        for name, rollup in zip(names, targets, strict=True)
     ]
 
 
@@ -504,11 +513,11 @@ def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
 
 
 def compute_target_digests(commit: str, targets: Sequence[TargetRollup]) -> PlannedCommit:
-    """Digest each target of a completed plan. Equal digests mean that a reviewer sees no change."""
+    """Hash the result of each target, so that the plan of the next push can be compared with it."""
     names = format_target_names(targets)
     return PlannedCommit(
         commit.lower(),
-        {name: _digest_target(row, commit) for name, row in zip(names, targets, strict=True)},
+        {name: _digest_target(rollup, commit) for name, rollup in zip(names, targets, strict=True)},
     )
 
 
@@ -531,7 +540,7 @@ def compare_commits(commits: Sequence[PlannedCommit]) -> PushChanges | None:
         commit=commits[1].commit,
         new=tuple(name for name in latest if name not in before),
         gone=tuple(name for name in before if name not in latest),
-        altered=tuple(name for name in latest if before.get(name, latest[name]) != latest[name]),
+        altered=tuple(name for name in latest if name in before and before[name] != latest[name]),
         same=sum(before.get(name) == value for name, value in latest.items()),
     )
 
@@ -541,9 +550,9 @@ def _is_same_commit(left: str, right: str) -> bool:
     return left.startswith(right) or right.startswith(left)
 
 
-def _digest_target(row: TargetRollup, commit: str) -> str:
+def _digest_target(rollup: TargetRollup, commit: str) -> str:
     """Return a short digest of a target's status, diffs and verdicts, to compare two plans."""
-    kinds = [_make_result_key(result) for result in row.results]
+    results = [_make_result_key(result) for result in rollup.results]
     verdicts = [
         (
             verdict.policy,
@@ -551,11 +560,11 @@ def _digest_target(row: TargetRollup, commit: str) -> str:
             verdict.status,
             [denial.message for denial in verdict.denials],
         )
-        for verdict in row.verdicts
+        for verdict in rollup.verdicts
     ]
     # The commit itself differs with each push.
-    reason = explain_missing_result(row).replace(commit, "")
-    value = digest("planned1", row.status, describe_changes(row), reason, kinds, verdicts)
+    reason = explain_missing_result(rollup).replace(commit, "")
+    value = digest("planned1", rollup.status, describe_changes(rollup), reason, results, verdicts)
     return value.partition(":")[2][:_DIGEST_DIGITS]
 
 

@@ -51,9 +51,8 @@ def is_target_list(selector: str) -> bool:
 
     It has no more tokens than a selector of 4,096 bytes can have, and no expensive operations.
     """
-    return len(selector.encode()) <= MAX_TARGET_LIST_BYTES and bool(
-        _TARGET_LIST.fullmatch(selector)
-    )
+    size = len(selector.encode())
+    return size <= MAX_TARGET_LIST_BYTES and bool(_TARGET_LIST.fullmatch(selector))
 
 
 def select_targets(
@@ -64,14 +63,14 @@ def select_targets(
     matches: SelectorMatcher,
 ) -> tuple[Target, ...]:
     """Return all targets of the request, sorted by environment name and resource identifier."""
-    description = deployment.describe()
+    deployment_fields = deployment.describe()
     # Filter the resources first, so that there are fewer pairs to check.
     candidates = [
         resource
         for resource in resources
         if matches(
             deployment.resource_selector,
-            {"deployment": description, "resource": resource.describe()},
+            {"deployment": deployment_fields, "resource": resource.describe()},
         )
     ]
     targets = [
@@ -79,10 +78,10 @@ def select_targets(
         for environment in environments
         if matches(
             request.environment_selector,
-            {"deployment": description, "environment": environment.describe()},
+            {"deployment": deployment_fields, "environment": environment.describe()},
         )
         for resource in candidates
-        if _is_selected(description, environment, resource, request, matches)
+        if _is_selected(deployment_fields, environment, resource, request, matches)
     ]
     return tuple(sorted(targets, key=lambda target: target.key))
 
@@ -113,14 +112,14 @@ def explain_no_targets(
         ),
         (deployment, request, "The plan's resourceSelector matches none of the remaining targets."),
     )
-    for candidate, scope, explanation in steps:
-        if not select_from_inventory(candidate, inventory, scope, matches):
+    for step_deployment, step_request, explanation in steps:
+        if not select_from_inventory(step_deployment, inventory, step_request, matches):
             return explanation
     return "The inventory has changed since. A new plan would have targets."
 
 
 def _is_selected(
-    description: Mapping[str, Any],
+    deployment_fields: Mapping[str, Any],
     environment: Environment,
     resource: Resource,
     request: PlanRequest,
@@ -128,13 +127,12 @@ def _is_selected(
 ) -> bool:
     """Return whether both the environment's and the request's selector match the resource."""
     scope = {
-        "deployment": description,
+        "deployment": deployment_fields,
         "environment": environment.describe(),
         "resource": resource.describe(),
     }
-    return matches(environment.resource_selector, scope) and matches(
-        request.resource_selector, scope
-    )
+    in_environment = matches(environment.resource_selector, scope)
+    return in_environment and matches(request.resource_selector, scope)
 
 
 def select_agents(
@@ -146,12 +144,12 @@ def select_agents(
         "environment": target.environment.describe(),
         "resource": target.resource.describe(),
     }
-    chosen = [
+    selected = [
         agent
         for agent in agents
         if matches(deployment.job_agent_selector, {**scope, "jobAgent": agent.describe()})
     ]
-    return tuple(sorted(chosen, key=lambda agent: agent.name))
+    return tuple(sorted(selected, key=lambda agent: agent.name))
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,7 +195,8 @@ def pair_agents(
 def _find_counterpart(agent: AgentSpec, others: Sequence[AgentSpec]) -> AgentSpec | None:
     """Return the agent in `others` with the same type and name, or else type and config."""
     same_name = (other for other in others if (other.name, other.type) == (agent.name, agent.type))
-    return next(same_name, None) or next((o for o in others if _has_same_config(agent, o)), None)
+    same_config = (other for other in others if _has_same_config(agent, other))
+    return next(same_name, None) or next(same_config, None)
 
 
 def _has_same_config(agent: AgentSpec, other: AgentSpec) -> bool:

@@ -1,4 +1,4 @@
-"""Find the versions that a release replaces, and fold the hunks that change nothing else."""
+"""Find the versions that a release replaces, and collapse the hunks that change nothing else."""
 
 import re
 from collections import Counter
@@ -24,7 +24,7 @@ class VersionBump(NamedTuple):
 
 
 class CollapsedDiff(NamedTuple):
-    """A diff without the hunks that only swap versions.
+    """A diff without the hunks that only bump versions.
 
     `collapsed_lines` counts the lines of the removed hunks, `shown_lines` those of such hunks that
     stay. If `has_only_bumps`, nothing else changes, and `diff` has the images or the first hunk.
@@ -38,32 +38,34 @@ class CollapsedDiff(NamedTuple):
 
 def find_version_bumps(diffs: Iterable[str]) -> frozenset[VersionBump]:
     """Return the versions that change in images, chart labels and version labels."""
-    swaps: set[VersionBump | None] = set()
+    bumps: set[VersionBump | None] = set()
     for diff in diffs:
         fields = _VERSION_FIELD.findall(diff)
         old, new = ([value for sign, value in fields if sign == side] for side in "-+")
-        swaps.update(map(_read_swap, old, new))
-    return frozenset(filter(None, swaps))
+        bumps.update(map(_find_bump, old, new))
+    return frozenset(filter(None, bumps))
 
 
-def collapse_version_bumps(diff: str, swaps: Set[VersionBump]) -> CollapsedDiff:
-    """Remove and count the hunks that only swap versions. Images and selectors stay visible."""
-    header, hunks = split_hunks(diff) if swaps else (diff, [])
-    counts = [_count_swaps(hunk, swaps) for hunk in hunks]
-    unfolded = [
+def collapse_version_bumps(diff: str, bumps: Set[VersionBump]) -> CollapsedDiff:
+    """Remove and count the hunks that only bump versions. Images and selectors stay visible."""
+    header, hunks = split_hunks(diff) if bumps else (diff, [])
+    counts = [_count_bumped_lines(hunk, bumps) for hunk in hunks]
+    visible = [
         index for index, hunk in enumerate(hunks) if not counts[index] or _changes_image(hunk)
-    ] or range(len(hunks[:1]))
-    shown_lines = sum((counts[index] for index in unfolded), Counter[VersionBump]())
+    ]
+    if hunks and not visible:
+        visible = [0]  # keep one hunk as an example
+    shown_lines = sum((counts[index] for index in visible), Counter[VersionBump]())
     return CollapsedDiff(
-        header + "".join(hunks[index] for index in unfolded),
-        sum(counts, Counter[VersionBump]()) - shown_lines,
-        shown_lines,
+        diff=header + "".join(hunks[index] for index in visible),
+        collapsed_lines=sum(counts, Counter[VersionBump]()) - shown_lines,
+        shown_lines=shown_lines,
         has_only_bumps=bool(counts) and all(counts),
     )
 
 
 def describe_version_bumps(lines: Mapping[VersionBump, int]) -> Iterator[str]:
-    """Yield `39 more lines only swap 2.30.4 for 2.31.0.`, or nothing if there are no lines."""
+    """Yield a note about collapsed lines, if any: `39 more lines only swap 2.30.4 for 2.31.0.`"""
     if count := sum(lines.values()):
         verb = "line only swaps" if count == 1 else "lines only swap"
         yield f"{count:,} more {verb} {', '.join(f'{old} for {new}' for old, new in lines)}."
@@ -73,18 +75,18 @@ def _changes_image(hunk: str) -> bool:
     return any(line.startswith("+") and "image: " in line for line in hunk.split("\n"))
 
 
-def _count_swaps(hunk: str, swaps: Set[VersionBump]) -> Counter[VersionBump]:
-    """Count the lines of each swap. The result is empty if the hunk changes anything else."""
+def _count_bumped_lines(hunk: str, bumps: Set[VersionBump]) -> Counter[VersionBump]:
+    """Count the lines of each bump. The result is empty if the hunk changes anything else."""
     counts = Counter[VersionBump]()
     for block in _CHANGED_LINES.finditer(hunk):
         lines = block[0].split("\n")
         old, new = ([line[1:] for line in lines if line.startswith(sign)] for sign in "-+")
         if len(old) != len(new):
             return Counter()
-        for swap in map(_read_swap, old, new):
-            if swap is None or swap not in swaps:
+        for bump in map(_find_bump, old, new):
+            if bump is None or bump not in bumps:
                 return Counter()
-            counts[swap] += 1
+            counts[bump] += 1
     return Counter() if _changes_selector(hunk) else counts
 
 
@@ -94,10 +96,11 @@ def _changes_selector(hunk: str) -> bool:
     )
 
 
-def _read_swap(old_line: str, new_line: str) -> VersionBump | None:
-    """Return the version swap between two lines, or None if it isn't their only difference."""
+def _find_bump(old_line: str, new_line: str) -> VersionBump | None:
+    """Return the version bump between two lines, or None if it isn't their only difference."""
+    # Splitting puts the versions at odd indexes, and the text around them at even ones.
     old, new = _VERSION.split(old_line), _VERSION.split(new_line)
     if old[::2] != new[::2]:
         return None
-    swaps = {swap for swap in map(VersionBump, old[1::2], new[1::2]) if swap.old != swap.new}
-    return swaps.pop() if len(swaps) == 1 else None
+    bumps = {bump for bump in map(VersionBump, old[1::2], new[1::2]) if bump.old != bump.new}
+    return bumps.pop() if len(bumps) == 1 else None

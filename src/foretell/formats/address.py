@@ -17,25 +17,27 @@ HTTP_SCHEMES: Final = frozenset({"http", "https"})
 DEFAULT_PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 9418}
 """The supported schemes and their default ports. A `file://` URL is parsed as a path."""
 _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{0,20}")
-_TRANSPORT: Final = re.compile(r"[\w+.-]{1,100}::")
+_REMOTE_HELPER: Final = re.compile(r"[\w+.-]{1,100}::")
 """Addresses such as `ext::COMMAND` start a program (gitremote-helpers(7))."""
 _INVALID_IN_PATH: Final = re.compile(r"[\0-\x1f\x7f]")
 _INVALID_IN_URL: Final = re.compile(r"[^!-~]|[\\\"<>^`{|}]")
 """Characters that different URL parsers handle differently."""
-_SERVER: Final = re.compile(
+_HOST_AND_PORT: Final = re.compile(
     r"(?:\[(?P<ipv6>[0-9A-Fa-f:.]{2,45})\]|(?P<host>[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}))"
     r"(?::(?P<port>\d{1,5})?)?"
 )
-_EXPECTED_URL: Final = "expected a URL such as https://foretell.example.com"
-_EXPECTED: Final = "expected a path, or an address such as https://HOST/PATH or git@HOST:PATH"
+_INVALID_URL_MESSAGE: Final = "expected a URL such as https://foretell.example.com"
+_INVALID_ADDRESS_MESSAGE: Final = (
+    "expected a path, or an address such as https://HOST/PATH or git@HOST:PATH"
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Url:
-    """A remote address. `host` is lowercase, and `path` includes the query.
+    """A parsed URL. `host` is lowercase, and `path` includes the query.
 
     The path of `user@host:path` has no leading slash, because it's relative to the user's home
-    folder. `port` is None if the address has none. `str()` omits the password. It keeps the user
+    folder. `port` is None if the URL has none. `str()` omits the password. It keeps the user
     name only for SSH, because in other schemes the user name can be a token.
     """
 
@@ -66,7 +68,7 @@ class Url:
         return self.path.strip("/").removesuffix(".git").lower()
 
     def add_path(self, name: str) -> "Url":
-        """Return this address with `name` appended to its path."""
+        """Return this URL with `name` appended to its path."""
         return replace(self, path=f"{self.path.rstrip('/')}/{name}")
 
 
@@ -80,59 +82,64 @@ def parse_address(text: str) -> Address:
     is a path, and so is `file://…`. Raises InvalidRequest, without quoting `text`, if it's invalid
     or ambiguous.
     """
-    if not text or text.startswith("-") or _INVALID_IN_PATH.search(text) or _TRANSPORT.match(text):
-        raise InvalidRequest(_EXPECTED)
+    if (
+        not text
+        or text.startswith("-")
+        or _INVALID_IN_PATH.search(text)
+        or _REMOTE_HELPER.match(text)
+    ):
+        raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
     scheme, separator, remainder = text.partition("://")
     if separator and _SCHEME.fullmatch(scheme):
-        return _parse_url(scheme.lower(), remainder)
-    return _parse_ssh(text) if ":" in text.partition("/")[0] else Path(text)
+        return _parse_with_scheme(scheme.lower(), remainder)
+    return _parse_scp_syntax(text) if ":" in text.partition("/")[0] else Path(text)
 
 
 def parse_url(text: str) -> Url:
-    """Return an http(s) address. Raises InvalidRequest."""
+    """Parse an http(s) URL. Raises InvalidRequest."""
     with suppress(InvalidRequest):
         address = parse_address(text)
         if isinstance(address, Url) and address.scheme in HTTP_SCHEMES:
             return address
-    raise InvalidRequest(_EXPECTED_URL)
+    raise InvalidRequest(_INVALID_URL_MESSAGE)
 
 
 def parse_base_url(text: str) -> Url:
     """Parse the base URL of an API. Reject a user or a query, and strip trailing slashes."""
     url = parse_url(text)
     if url.user or url.password or "?" in url.path or "#" in url.path:
-        raise InvalidRequest(f"{_EXPECTED_URL}, without a user or a query")
+        raise InvalidRequest(f"{_INVALID_URL_MESSAGE}, without a user or a query")
     return replace(url, path=url.path.rstrip("/"))
 
 
-def _parse_url(scheme: str, remainder: str) -> Address:
+def _parse_with_scheme(scheme: str, remainder: str) -> Address:
     """Parse a URL that was split at `://`. A `file` URL becomes a path."""
     if scheme == "file":
         path = unquote(remainder)
         if not path or _INVALID_IN_PATH.search(path):
-            raise InvalidRequest(_EXPECTED)
+            raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
         return Path(path)
     scheme = scheme.removeprefix("git+")
     if scheme not in DEFAULT_PORTS:
-        raise InvalidRequest(_EXPECTED)
-    server, slash, path = remainder.partition("/")
-    return _make_url(scheme, server, slash + path)
+        raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
+    authority, slash, path = remainder.partition("/")
+    return _make_url(scheme, authority, slash + path)
 
 
-def _parse_ssh(text: str) -> Url:
+def _parse_scp_syntax(text: str) -> Url:
     """Parse `user@host:path`. A Windows path such as `C:/charts` isn't one."""
     user, at, server = text.partition("/")[0].rpartition("@")
-    end = server.find("]:") + 1 or server.find(":")
+    end = server.find("]:") + 1 if "]:" in server else server.find(":")  # IPv6 has brackets
     host, path = server[:end], text[len(user) + len(at) + end + 1 :]
     if len(host) < 2 or not path or ":" in user:
-        raise InvalidRequest(_EXPECTED)
+        raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
     return _make_url("ssh", f"{user}{at}{host}", path)
 
 
-def _make_url(scheme: str, server: str, path: str) -> Url:
-    """Validate the parts and return the URL. `server` is `[user[:password]@]host[:port]`."""
-    userinfo, _, host = server.rpartition("@")
-    match = _SERVER.fullmatch(host)
+def _make_url(scheme: str, authority: str, path: str) -> Url:
+    """Validate the parts and return the URL. `authority` is `[user[:password]@]host[:port]`."""
+    userinfo, _, host = authority.rpartition("@")
+    match = _HOST_AND_PORT.fullmatch(host)
     user, _, password = map(unquote, userinfo.partition(":"))
     if (
         match is None
@@ -142,7 +149,7 @@ def _make_url(scheme: str, server: str, path: str) -> Url:
         or not 0 < int(match["port"] or 1) < 65_536
         or (scheme not in HTTP_SCHEMES and not re.fullmatch(r"(?:\w[\w.-]*)?", user, re.ASCII))
     ):
-        raise InvalidRequest(_EXPECTED)
+        raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
     return Url(
         scheme=scheme,
         host=(match["ipv6"] or match["host"]).lower().rstrip("."),

@@ -1,18 +1,18 @@
 """Match the elements of two lists, so that an insertion doesn't mark later ones as changed."""
 
-from collections.abc import Iterator
+from collections import deque
 from typing import Any, Final
 
 from foretell.formats.exact_json import dump_canonical, is_same_value, parse_embedded
 
 Pairing = list[tuple[int | None, int | None]]
 
-NAMES: Final = ("id", "name", "key", "sid", "Sid", "device_name")
-IDENTITIES: Final = (*NAMES, "cidr_block", "port")
-"""Members that identify an object in a list."""
+NAME_FIELDS: Final = ("id", "name", "key", "sid", "Sid", "device_name")
+IDENTITY_FIELDS: Final = (*NAME_FIELDS, "cidr_block", "port")
+"""Fields that identify an object in a list."""
 _MIN_RENAME_SIMILARITY: Final = 0.75
-"""The fraction of other members that objects with different names must have in common."""
-_MAX_COMPARED: Final = 10_000
+"""The fraction of other fields that objects with different names must have in common."""
+_MAX_COMPARISONS: Final = 10_000
 """Longer lists are matched by equality and identity only."""
 _MAX_LINES: Final = 2000
 
@@ -27,14 +27,14 @@ def align(before: list[Any], after: list[Any]) -> Pairing:
     if not before or not after:
         return [*((i, None) for i in range(len(before))), *((None, j) for j in range(len(after)))]
     if len(before) == len(after) == 1:
-        has_single_member = len(before[0]) == 1 if isinstance(before[0], dict) else False
-        if has_single_member or _may_match(before[0], after[0]):
+        has_single_field = isinstance(before[0], dict) and len(before[0]) == 1
+        if has_single_field or _may_match(before[0], after[0]):
             return [(0, 0)]
         return [(0, None), (None, 0)]
     matches = _pair_equal_elements(before, after)
     _pair_by_identity(before, after, matches)
-    shared = _find_shared_members([*before, *after])
-    old, new = ([_remove_members(item, shared) for item in side] for side in (before, after))
+    shared = _find_shared_fields([*before, *after])
+    old, new = ([_remove_fields(item, shared) for item in side] for side in (before, after))
     _pair_by_similarity(old, new, matches)
     _pair_by_position(before, after, matches, old, new)
     return _list_pairs(len(before), len(after), matches)
@@ -47,21 +47,23 @@ def _pair_equal_elements(before: list[Any], after: list[Any]) -> dict[int, int]:
     """
     old, new = ([dump_canonical(item) for item in side] for side in (before, after))
     shorter = min(len(old), len(new))
-    head = next((i for i in range(shorter) if old[i] != new[i]), shorter)
-    tail = next((i for i in range(shorter - head) if old[-1 - i] != new[-1 - i]), shorter - head)
-    matches = {i: i for i in range(head)}
-    matches |= {len(new) - 1 - i: len(old) - 1 - i for i in range(tail)}
+    prefix = next((i for i in range(shorter) if old[i] != new[i]), shorter)
+    suffix = next(
+        (i for i in range(shorter - prefix) if old[-1 - i] != new[-1 - i]), shorter - prefix
+    )
+    matches = {i: i for i in range(prefix)}
+    matches |= {len(new) - 1 - i: len(old) - 1 - i for i in range(suffix)}
     old_indexes: dict[str, list[int]] = {}
-    for i in reversed(range(head, len(old) - tail)):
+    for i in reversed(range(prefix, len(old) - suffix)):
         old_indexes.setdefault(old[i], []).append(i)
-    for j in range(head, len(new) - tail):
+    for j in range(prefix, len(new) - suffix):
         if unmatched := old_indexes.get(new[j]):
             matches[j] = unmatched.pop()
     return matches
 
 
 def _pair_by_identity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
-    """Add objects with the same identifying member to `matches`: {index after: index before}."""
+    """Add objects with the same identifying field to `matches`: {index after: index before}."""
     matched = set(matches.values())
     indexes = {
         identity: i
@@ -75,19 +77,23 @@ def _pair_by_identity(before: list[Any], after: list[Any], matches: dict[int, in
 
 
 def _find_identity(item: Any) -> tuple[str, str] | None:
-    """Return the key and JSON value of the first member that identifies an object, or None."""
+    """Return the key and JSON value of the first field that identifies an object, or None."""
     if not isinstance(item, dict):
         return None
     return next(
-        ((key, dump_canonical(item[key])) for key in IDENTITIES if item.get(key) not in (None, "")),
+        (
+            (key, dump_canonical(item[key]))
+            for key in IDENTITY_FIELDS
+            if item.get(key) not in (None, "")
+        ),
         None,
     )
 
 
 def _pair_by_similarity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
-    """Match objects that have at least half of their members in common."""
+    """Match objects that have at least half of their fields in common."""
     left, right = _find_unpaired(before, after, matches)
-    if len(left) * len(right) > _MAX_COMPARED:
+    if len(left) * len(right) > _MAX_COMPARISONS:
         return
     candidates = sorted(
         (-similarity, i, j)
@@ -112,7 +118,7 @@ def _pair_by_position(
 ) -> None:
     """Match the rest by position, if both sides have the same number left.
 
-    `old` and `new` are the elements without the members that all of them have in common.
+    `old` and `new` are the elements without the fields that all of them have in common.
     """
     left, right = _find_unpaired(before, after, matches)
     if len(left) == len(right):
@@ -127,15 +133,15 @@ def _may_match(first: Any, second: Any) -> bool:
     """Return False for objects with different names, unless nearly everything else is equal."""
     if not (isinstance(first, dict) and isinstance(second, dict)):
         return True
-    name = next((key for key in NAMES if first.get(key) and second.get(key)), None)
+    name = next((key for key in NAME_FIELDS if first.get(key) and second.get(key)), None)
     if name is None or is_same_value(first[name], second[name]):
         return True
     others = [{key: item for key, item in side.items() if key != name} for side in (first, second)]
-    return _measure_member_similarity(*others) >= _MIN_RENAME_SIMILARITY
+    return _measure_field_similarity(*others) >= _MIN_RENAME_SIMILARITY
 
 
-def _find_shared_members(elements: list[Any]) -> dict[str, Any]:
-    """Return the members that all elements have, with equal values."""
+def _find_shared_fields(elements: list[Any]) -> dict[str, Any]:
+    """Return the fields that all elements have, with equal values."""
     first, *others = elements
     if not all(isinstance(item, dict) for item in elements):
         return {}
@@ -146,8 +152,8 @@ def _find_shared_members(elements: list[Any]) -> dict[str, Any]:
     }
 
 
-def _remove_members(item: Any, members: dict[str, Any]) -> Any:
-    return {k: v for k, v in item.items() if k not in members} if members else item
+def _remove_fields(item: Any, fields: dict[str, Any]) -> Any:
+    return {k: v for k, v in item.items() if k not in fields} if fields else item
 
 
 def _find_unpaired(
@@ -160,10 +166,10 @@ def _find_unpaired(
 
 
 def _measure_similarity(first: Any, second: Any) -> float:
-    """Return the fraction of members or lines that are equal, or 0 for scalars."""
+    """Return the fraction of fields or lines that are equal, or 0 for scalars."""
     match first, second:
         case dict(), dict():
-            return _measure_member_similarity(first, second)
+            return _measure_field_similarity(first, second)
         case str(), str():
             return _measure_text_similarity(first, second)
         case _:
@@ -171,48 +177,39 @@ def _measure_similarity(first: Any, second: Any) -> float:
 
 
 def _measure_text_similarity(first: str, second: str) -> float:
-    """Return the fraction of lines, or of JSON members, that two texts have in common."""
+    """Return the fraction of lines, or of JSON fields, that two strings have in common."""
     if "\n" in first and "\n" in second:
         lines, others = ({*text.split("\n", _MAX_LINES)} - {""} for text in (first, second))
         return len(lines & others) / max(len(lines), len(others), 1)
-    inner = parse_embedded(first), parse_embedded(second)
+    parsed = parse_embedded(first), parse_embedded(second)
     return (
-        _measure_member_similarity(*inner) if all(isinstance(side, dict) for side in inner) else 0
+        _measure_field_similarity(*parsed) if all(isinstance(side, dict) for side in parsed) else 0
     )
 
 
-def _measure_member_similarity(first: dict[str, Any], second: dict[str, Any]) -> float:
-    """Return the fraction of equal non-empty members. Similar ones count partially."""
-    members, others = _remove_empty_members(first), _remove_empty_members(second)
+def _measure_field_similarity(first: dict[str, Any], second: dict[str, Any]) -> float:
+    """Return the fraction of equal non-empty fields. Similar ones count partially."""
+    fields, others = _remove_empty_fields(first), _remove_empty_fields(second)
     equal = sum(
         1 if is_same_value(value, others[key]) else _measure_similarity(value, others[key])
-        for key, value in members.items()
+        for key, value in fields.items()
         if key in others
     )
-    return equal / max(len(members), len(others), 1)
+    return equal / max(len(fields), len(others), 1)
 
 
-def _remove_empty_members(mapping: dict[str, Any]) -> dict[str, Any]:
+def _remove_empty_fields(mapping: dict[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in mapping.items() if value not in (None, "", [], {})}
 
 
 def _list_pairs(old_length: int, new_length: int, matches: dict[int, int]) -> Pairing:
     """Return the pairs in the order of the new list. Removed elements keep their position."""
-    removed = iter(sorted(set(range(old_length)) - set(matches.values())))
-    return list(_merge_removed(removed, new_length, matches))
-
-
-def _merge_removed(
-    removed: Iterator[int], new_length: int, matches: dict[int, int]
-) -> Iterator[tuple[int | None, int | None]]:
-    """Yield (index before, index after) of the new list, with removed elements in between."""
-    next_removed = next(removed, None)
+    removed = deque(sorted(set(range(old_length)) - set(matches.values())))
+    pairs: Pairing = []
     for j in range(new_length):
         i = matches.get(j)
-        while next_removed is not None and i is not None and next_removed < i:
-            yield next_removed, None
-            next_removed = next(removed, None)
-        yield i, j
-    while next_removed is not None:
-        yield next_removed, None
-        next_removed = next(removed, None)
+        while removed and i is not None and removed[0] < i:
+            pairs.append((removed.popleft(), None))
+        pairs.append((i, j))
+    pairs.extend((i, None) for i in removed)
+    return pairs

@@ -58,7 +58,7 @@ class TargetReport:
         return list_table_rows(self.target.resources)
 
     def list_diffs(self) -> list[DiffGroup]:
-        """Return the ranked and folded diffs."""
+        """Return the diffs by risk, with repeated changes collapsed."""
         return [replace(group, target_names=()) for group in group_diffs(self.edits)]
 
     def list_notes(self, limit: int | None = None) -> list[str]:
@@ -69,15 +69,17 @@ class TargetReport:
             (self.summary.suppressed, "{} with only suppressed changes", "object"),
             (self.unknown_objects, "{} with unknown changes", "object"),
         )
-        notes = (text.format(format_count(count, noun)) for count, text, noun in counts if count)
+        notes = (
+            template.format(format_count(count, noun)) for count, template, noun in counts if count
+        )
         return [*warnings, *notes]
 
     def make_document(self, *, full: bool = False) -> dict[str, Any]:
-        """Return the JSON document. With `full`, each change has the texts `before` and `after`."""
+        """Return the JSON document. With `full`, each change includes `before` and `after`."""
         return {
             "hasChanges": self.target.has_changes,
             "images": list(count_images(self.edits)),
-            "changes": [make_change_document(item, texts=full) for item in self.target.resources],
+            "changes": [make_change_document(item, full=full) for item in self.target.resources],
             "summary": {
                 **asdict(self.summary.resource_changes),
                 **asdict(self.summary.line_changes),
@@ -117,7 +119,7 @@ def list_object_diffs(changes: tuple[ResourceChange, ...]) -> list[DiffGroup]:
 
 def _make_target(comparison: Comparison) -> TargetRollup:
     """Wrap a comparison in an unnamed target, so that the code for plan reports can show it."""
-    kind = ResultState(
+    result = ResultState(
         id=ResultId(""),
         kind=Kind("manifest"),
         status=Status.COMPLETED,
@@ -135,6 +137,8 @@ def _make_target(comparison: Comparison) -> TargetRollup:
         resource_id=ResourceId(""),
         resource_name="",
         resource_identifier="",
-        invocations=(InvocationState(InvocationId(""), agent, Status.COMPLETED, results=(kind,)),),
+        invocations=(
+            InvocationState(InvocationId(""), agent, Status.COMPLETED, results=(result,)),
+        ),
     )
     return aggregate_target(target)

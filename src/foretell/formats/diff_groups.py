@@ -1,4 +1,4 @@
-"""Choose the diffs of a report: each distinct change once, ranked, with repetition folded."""
+"""Choose the diffs of a report: each distinct change once, ranked, with repetition collapsed."""
 
 import re
 from collections import Counter
@@ -28,10 +28,10 @@ from foretell.domain.versions import (
 )
 from foretell.formats.report import format_count
 
-_SIMILAR_DIFFS = 3
+_MAX_UNMERGED_DIFFS = 3
 """Above this number, similar updates share one diff. Updates of labels always share one."""
-_NAMES_SHOWN = 10
-_SORTED_DIFFS = 200
+_MAX_LISTED_NAMES = 10
+_MAX_SORTED_DIFFS = 200
 """The maximum number of diffs whose hunks are sorted.
 
 Sorting has to parse them, and a comment has no room for more.
@@ -44,8 +44,8 @@ class DiffGroup:
     """One diff of a report, and the names of the targets that get it.
 
     `title` describes the change: `StatefulSet/payments/ledger replaced`. `note` summarizes the
-    folded parts. `ranks` has the rank of each hunk; the last rank applies to all remaining hunks.
-    Collapsed diffs are shown only on request. `is_input` marks Helm values whose effect the other
+    omitted parts. `ranks` has the rank of each hunk; the last rank applies to all remaining hunks.
+    Collapsed diffs are shown only on request. `is_helm_values` marks values whose effect the other
     diffs show.
     """
 
@@ -55,22 +55,22 @@ class DiffGroup:
     note: str = ""
     ranks: tuple[float, ...] = (0,)
     is_collapsed: bool = False
-    is_input: bool = False
+    is_helm_values: bool = False
 
 
 @dataclass(frozen=True)
-class _Entry:
+class _RankedChange:
     """A distinct change. `change` is the part of it that the report describes."""
 
     shared: SharedChange
     change: ResourceChange
-    folded: CollapsedDiff
+    collapsed: CollapsedDiff
     target_names: tuple[str, ...]
     rank: float
 
     @cached_property
     def paths(self) -> set[str]:
-        return {field.path for field in list_changed_fields(self.folded.diff)}
+        return {field.path for field in list_changed_fields(self.collapsed.diff)}
 
 
 def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
@@ -79,52 +79,53 @@ def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
     Objects that change in the same way on the same targets share one diff. With many targets, a
     variant of a common change shows only the hunks that differ.
     """
-    similar: dict[Hashable, list[_Entry]] = {}
+    similar: dict[Hashable, list[_RankedChange]] = {}
     api_versions: dict[str, set[str]] = {}
-    for entry in _list_entries(edits):
-        similar.setdefault(
-            (entry.target_names, entry.rank, _make_similarity_key(entry)), []
-        ).append(entry)
+    for entry in _rank_changes(edits):
+        key = (entry.target_names, entry.rank, _make_similarity_key(entry))
+        similar.setdefault(key, []).append(entry)
         api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
-    groups: list[list[_Entry]] = []
+    groups: list[list[_RankedChange]] = []
     for entries in sorted(similar.values(), key=_rank_group):
         has_only_labels = get_impact(entries[0].change) is Impact.METADATA
-        is_merged = has_only_labels or len(entries) > _SIMILAR_DIFFS
+        is_merged = has_only_labels or len(entries) > _MAX_UNMERGED_DIFFS
         groups += [entries] if is_merged else [[entry] for entry in entries]
     ambiguous = {title for title, versions in api_versions.items() if len(versions) > 1}
-    ungrouped = [entries[0] for entries in groups[:_SORTED_DIFFS] if len(entries) == 1]
+    ungrouped = [entries[0] for entries in groups[:_MAX_SORTED_DIFFS] if len(entries) == 1]
     return [
         _make_group(
             entries,
-            _write_title(entries[0].shared, ambiguous),
+            _format_title(entries[0].shared, ambiguous),
             ungrouped,
-            sort=index < _SORTED_DIFFS,
+            sort=index < _MAX_SORTED_DIFFS,
         )
         for index, entries in enumerate(groups)
     ]
 
 
-def _rank_group(entries: Sequence[_Entry]) -> tuple[float, bool]:
+def _rank_group(entries: Sequence[_RankedChange]) -> tuple[float, bool]:
     """Within a rank, put unique changes before an update that many objects share."""
-    return entries[0].rank, len(entries) > _SIMILAR_DIFFS
+    return entries[0].rank, len(entries) > _MAX_UNMERGED_DIFFS
 
 
-def _list_entries(edits: Sequence[Edit]) -> Iterator[_Entry]:
-    """Yield each distinct change with its danger rank, and repeated version bumps collapsed."""
+def _rank_changes(edits: Sequence[Edit]) -> Iterator[_RankedChange]:
+    """Yield each distinct change with its risk rank, and repeated version bumps collapsed."""
     changes = [shared for shared in list_shared_changes(edits) if shared.change.diff]
-    version_changes = find_version_bumps(shared.change.diff for shared in changes)
+    version_bumps = find_version_bumps(shared.change.diff for shared in changes)
     has_many_targets = sum(len(edit.targets) for edit in edits) > MANY_TARGETS
     unblocked_changes = {
         shared
         for edit in edits
-        if edit.group is TargetCategory.CHANGED and not is_blocked(edit.targets[0])
+        if edit.category is TargetCategory.CHANGED and not is_blocked(edit.targets[0])
         for shared in (*edit.specific, *edit.common)
     }
     for shared in changes:
         change = shared.difference if has_many_targets else shared.change
         rank = rank_by_risk(change)
-        can_fold = change.kind and change.action is Action.MODIFY and rank > DENIAL_RANK
-        folded = collapse_version_bumps(change.diff, version_changes if can_fold else frozenset())
+        can_collapse = change.kind and change.action is Action.MODIFY and rank > DENIAL_RANK
+        collapsed = collapse_version_bumps(
+            change.diff, version_bumps if can_collapse else frozenset()
+        )
         # A change that only blocked targets get is probably the reason for the denial.
         if (
             rank < MINOR_RANK
@@ -133,56 +134,59 @@ def _list_entries(edits: Sequence[Edit]) -> Iterator[_Entry]:
             and is_blocked(shared.targets[0])
         ):
             rank = min(rank, DENIAL_RANK)
-        yield _Entry(shared, change, folded, tuple(map(format_target_name, shared.targets)), rank)
+        yield _RankedChange(
+            shared, change, collapsed, tuple(map(format_target_name, shared.targets)), rank
+        )
 
 
-def _make_similarity_key(entry: _Entry) -> Hashable:
+def _make_similarity_key(entry: _RankedChange) -> Hashable:
     """Return a key that is equal for objects that change in the same way."""
-    change, folded = entry.change, entry.folded
+    change, collapsed = entry.change, entry.collapsed
     impact = get_impact(change)
     if change.action is not Action.MODIFY or not change.kind or "\n@@ " not in change.diff:
         return entry.shared
-    if folded.has_only_bumps:
+    if collapsed.has_only_bumps:
         is_minor = entry.rank >= MINOR_RANK
-        return change.tags, frozenset(() if is_minor else folded.shown_lines)
+        return change.tags, frozenset(() if is_minor else collapsed.shown_lines)
     if impact is Impact.SCHEMA:
         return change.tags, impact
     if impact is Impact.METADATA:
         return change.tags, tuple(_VALUE.sub("", line) for line in _list_changed_lines(entry))
-    return change.tags, change.kind, remove_context(remove_header(folded.diff))
+    return change.tags, change.kind, remove_context(remove_header(collapsed.diff))
 
 
-def _list_changed_lines(entry: _Entry) -> tuple[str, ...]:
-    lines = remove_header(entry.folded.diff).split("\n")
+def _list_changed_lines(entry: _RankedChange) -> tuple[str, ...]:
+    lines = remove_header(entry.collapsed.diff).split("\n")
     return tuple(line for line in lines if line.startswith(("+", "-")))
 
 
 def _make_group(
-    entries: Sequence[_Entry], title: str, ungrouped: Sequence[_Entry], *, sort: bool
+    entries: Sequence[_RankedChange], title: str, ungrouped: Sequence[_RankedChange], *, sort: bool
 ) -> DiffGroup:
     """Return the first entry's diff, with a note about the other, similar entries.
 
     With `sort`, the most dangerous hunks come first.
     """
     first = entries[0]
-    change = replace(first.change, diff=first.folded.diff)
+    change = replace(first.change, diff=first.collapsed.diff)
     impact = get_impact(change)
-    is_input = not change.kind and impact is Impact.NONE
+    is_helm_values = not change.kind and impact is Impact.NONE
     hunks = rank_hunks(change) if sort and change.kind else []
+    diff = change.diff
+    if hunks:
+        diff = split_hunks(diff)[0] + "".join(hunk for _, hunk in hunks)
     return DiffGroup(
         title=title,
-        diff=split_hunks(change.diff)[0] + "".join(hunk for _, hunk in hunks)
-        if hunks
-        else change.diff,
+        diff=diff,
         target_names=first.target_names,
-        note=" ".join(_write_notes(entries, ungrouped)),
+        note=" ".join(_format_notes(entries, ungrouped)),
         ranks=(first.rank, *(max(rank, first.rank) for rank, _ in hunks[1:])),
-        is_collapsed=is_input or (impact is Impact.SCHEMA and len(entries) > 1),
-        is_input=is_input,
+        is_collapsed=is_helm_values or (impact is Impact.SCHEMA and len(entries) > 1),
+        is_helm_values=is_helm_values,
     )
 
 
-def _write_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
+def _format_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
     """Return the heading of a diff. An ambiguous title also gets its API version."""
     change = shared.change
     has_one_namespace = all(variant.namespace == change.namespace for variant in shared.variants)
@@ -196,19 +200,21 @@ def _write_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
     return " ".join(filter(None, parts))
 
 
-def _write_notes(entries: Sequence[_Entry], ungrouped: Sequence[_Entry]) -> Iterator[str]:
+def _format_notes(
+    entries: Sequence[_RankedChange], ungrouped: Sequence[_RankedChange]
+) -> Iterator[str]:
     """Yield sentences about what a group's diff omits: similar objects, versions and hunks."""
     first, *others = entries
-    lines = Counter(first.folded.collapsed_lines)
+    lines = Counter(first.collapsed.collapsed_lines)
     for entry in others:
-        lines.update(entry.folded.collapsed_lines)
-        lines.update(entry.folded.shown_lines if entry.folded.has_only_bumps else ())
+        lines.update(entry.collapsed.collapsed_lines)
+        lines.update(entry.collapsed.shown_lines if entry.collapsed.has_only_bumps else ())
     if others:
-        names = ", ".join(entry.change.short_title for entry in others[:_NAMES_SHOWN])
-        ending = ", …" if len(others) > _NAMES_SHOWN else "."
+        names = ", ".join(entry.change.short_title for entry in others[:_MAX_LISTED_NAMES])
+        ending = ", …" if len(others) > _MAX_LISTED_NAMES else "."
         count = format_count(len(others), "more object")
         yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
-        yield from _name_outliers(first, ungrouped)
+        yield from _describe_outliers(first, ungrouped)
     yield from describe_version_bumps(lines)
     full_diff, shown_diff = first.shared.change.diff, first.change.diff
     if full_diff != shown_diff:
@@ -216,9 +222,9 @@ def _write_notes(entries: Sequence[_Entry], ungrouped: Sequence[_Entry]) -> Iter
         yield f"{format_count(hunks, 'more hunk')} as in the common edit."
 
 
-def _name_outliers(common: _Entry, ungrouped: Sequence[_Entry]) -> Iterator[str]:
+def _describe_outliers(common: _RankedChange, ungrouped: Sequence[_RankedChange]) -> Iterator[str]:
     """Name the objects of the same kind and targets that change additional fields."""
-    if common.folded.has_only_bumps or get_impact(common.change) is Impact.SCHEMA:
+    if common.collapsed.has_only_bumps or get_impact(common.change) is Impact.SCHEMA:
         return
     key = common.change.kind, Action.MODIFY, common.target_names
     fields = {
@@ -230,9 +236,9 @@ def _name_outliers(common: _Entry, ungrouped: Sequence[_Entry]) -> Iterator[str]
         yield f"{sentence}."
 
 
-def _describe_similarity(entries: Sequence[_Entry]) -> str:
+def _describe_similarity(entries: Sequence[_RankedChange]) -> str:
     """Return the start of a sentence that says what the grouped changes have in common."""
-    if entries[0].folded.has_only_bumps:
+    if entries[0].collapsed.has_only_bumps:
         return "Only versions change"
     if len(set(map(_list_changed_lines, entries))) == 1:
         return "The same"

@@ -9,13 +9,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 
-from foretell.domain.diff import compare_lines
+from foretell.domain.diff import compare_lines, remove_header
 
 MAX_LINE_LENGTH = 400
 """The maximum number of characters shown per line. The stored diff is complete."""
 _PREFIX_CHARS = 50
 _CONTEXT_CHARS = 40
-_HEADER_LINES = 2
 _SIGN = re.compile(r"( +)([-+~])(?= )")
 _HEREDOC = re.compile(r'( +(?:[-+~] )?)(?:(?:[\w-]+|"(?:[^"\\]|\\.)*") = )?<<-EOT')
 
@@ -33,16 +32,15 @@ def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLin
 
     The first character of each line is its diff marker, such as `+` or `-`.
     """
-    lines = _remove_header(diff).removesuffix("\n").split("\n")
+    lines = _split_body(diff)
     visible_lines = lines if limit is None else truncate_diff_lines(lines, limit)
-    return [_shorten_line(line) for line in _mark_changes(visible_lines)], len(lines) - len(
-        visible_lines
-    )
+    omitted_count = len(lines) - len(visible_lines)
+    return [_shorten_line(line) for line in _highlight_changes(visible_lines)], omitted_count
 
 
 def list_diff_lines(diff: str) -> list[DiffLine]:
     """Return all lines of a diff without its header. Long lines aren't shortened."""
-    return list(_mark_changes(_remove_header(diff).removesuffix("\n").split("\n")))
+    return list(_highlight_changes(_split_body(diff)))
 
 
 def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
@@ -63,20 +61,16 @@ def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
     added = _take_lines_with_sign(lines, start + len(removed), "+")
     if not (removed and added):
         return lines[:limit]
-    space = limit - start
-    if space < 2:
+    remaining = limit - start
+    if remaining < 2:
         return lines[:start]
-    removed = removed[: max(space // 2, space - len(added))]
-    return [*lines[:start], *removed, *added[: space - len(removed)]]
+    removed = removed[: max(remaining // 2, remaining - len(added))]
+    return [*lines[:start], *removed, *added[: remaining - len(removed)]]
 
 
-def _remove_header(diff: str) -> str:
-    """Remove the header of a unified diff. In Terraform's text, move the signs to the front."""
-    return (
-        diff.split("\n", _HEADER_LINES)[_HEADER_LINES]
-        if diff.startswith("--- ")
-        else move_signs_to_first_column(diff)
-    )
+def _split_body(diff: str) -> list[str]:
+    """Return the lines after a diff's header, each with its sign in the first column."""
+    return remove_header(move_signs_to_first_column(diff)).removesuffix("\n").split("\n")
 
 
 def move_signs_to_first_column(text: str) -> str:
@@ -88,25 +82,19 @@ def move_signs_to_first_column(text: str) -> str:
     """
     if text.startswith(("--- ", "@@ ")):
         return text
-    lines = []
-    heredoc = None  # the column of the current heredoc's closing `EOT`
-    for line in text.split("\n"):
-        if heredoc is None:
-            sign = _SIGN.match(line)
+    lines = text.split("\n")
+    heredoc_column = None  # the column of the current heredoc's closing `EOT`
+    for index, line in enumerate(lines):
+        if match := _SIGN.match(line):
+            indent, sign = match.groups()
+            if heredoc_column is None or len(indent) == heredoc_column + 2:
+                lines[index] = sign.replace("~", "!") + indent + line[match.end() :]
+        if heredoc_column is None:
             opening = _HEREDOC.match(line)
-            heredoc = opening.end(1) if opening else None
-        else:
-            sign = _SIGN.match(line)
-            sign = sign if sign and sign.end(1) == heredoc + 2 else None
-            if line.startswith("EOT", heredoc):
-                heredoc = None
-        lines.append(line if sign is None else _put_sign_first(line, sign))
+            heredoc_column = opening.end(1) if opening else None
+        elif line.startswith("EOT", heredoc_column):
+            heredoc_column = None
     return "\n".join(lines)
-
-
-def _put_sign_first(line: str, sign: re.Match[str]) -> str:
-    """Move the matched sign in front of the indentation, and write `~` as `!`."""
-    return sign[2].replace("~", "!") + sign[1] + line[sign.end() :]
 
 
 def shorten_lines(diff: str) -> str:
@@ -114,16 +102,16 @@ def shorten_lines(diff: str) -> str:
     lines = diff.split("\n")
     if len(max(lines, key=len)) <= MAX_LINE_LENGTH:
         return diff
-    return "\n".join(_shorten_line(line).text for line in _mark_changes(lines))
+    return "\n".join(_shorten_line(line).text for line in _highlight_changes(lines))
 
 
-def _mark_changes(lines: Sequence[str]) -> Iterator[DiffLine]:
-    """Compare removed lines with the added ones that follow them."""
+def _highlight_changes(lines: Sequence[str]) -> Iterator[DiffLine]:
+    """Yield each line of a diff with the range of characters that changed in it."""
     position = 0
     while position < len(lines):
         removed = _take_lines_with_sign(lines, position, "-")
         added = _take_lines_with_sign(lines, position + len(removed), "+")
-        yield from _find_changed_parts(removed, added)
+        yield from _highlight_block(removed, added)
         position += len(removed) + len(added)
         if not removed and not added:
             yield DiffLine(lines[position])
@@ -138,7 +126,7 @@ def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequen
     return lines[start:end]
 
 
-def _find_changed_parts(removed: Sequence[str], added: Sequence[str]) -> Iterator[DiffLine]:
+def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> Iterator[DiffLine]:
     """Yield the removed lines, then the added ones, each with its changed characters marked."""
     old, new = [range(0)] * len(removed), [range(0)] * len(added)
     if removed and added:
@@ -163,8 +151,8 @@ def _shorten_line(line: DiffLine) -> DiffLine:
     if changed.stop:
         stop = min(stop, changed.stop + _CONTEXT_CHARS)
     offset = len(prefix) - start
-    part = range(changed.start + offset, min(changed.stop, stop) + offset)
-    return DiffLine(f"{prefix}{text[start:stop]}{' …' if stop < len(text) else ''}", part)
+    highlight = range(changed.start + offset, min(changed.stop, stop) + offset)
+    return DiffLine(f"{prefix}{text[start:stop]}{' …' if stop < len(text) else ''}", highlight)
 
 
 def pair_changed_lines(
@@ -174,16 +162,10 @@ def pair_changed_lines(
 
     They are paired by their keys, because manifests are mostly `key: value`.
     """
-    for block in compare_lines(
-        [_read_line_key(line) for line in removed], [_read_line_key(line) for line in added]
-    ):
+    old_keys = [line.partition(":")[0] for line in removed]
+    new_keys = [line.partition(":")[0] for line in added]
+    for block in compare_lines(old_keys, new_keys):
         yield from zip_longest(block.current, block.proposed)
-
-
-def _read_line_key(line: str) -> str:
-    """Return `  image` for `  image: web:1`, or the whole line if it has no key."""
-    head, colon, _ = line.partition(":")
-    return head if colon else line
 
 
 def find_changed_ranges(left: str, right: str) -> tuple[range, range]:

@@ -392,7 +392,7 @@ def _make_edit_document(edit: Edit) -> EditDocument:
         is_common=edit.is_common,
         special=tuple(map(_make_edit_change_document, edit.specific)),
         missing=tuple(map(_make_edit_change_document, edit.missing)),
-        targets=tuple(row.target.id for row in edit.targets),
+        targets=tuple(rollup.target.id for rollup in edit.targets),
     )
 
 
@@ -452,9 +452,9 @@ def _make_summary_document(summary: Summary | None) -> SummaryDocument | None:
     return msgspec.convert(summary, SummaryDocument, from_attributes=True)
 
 
-def make_target_document(row: TargetRollup, mode: DiffMode = DiffMode.FULL) -> TargetDocument:
+def make_target_document(rollup: TargetRollup, mode: DiffMode = DiffMode.FULL) -> TargetDocument:
     """Return one target, as the plan and the event stream show it."""
-    target = row.target
+    target = rollup.target
     return TargetDocument(
         id=target.id,
         environment_id=target.environment_id,
@@ -463,33 +463,33 @@ def make_target_document(row: TargetRollup, mode: DiffMode = DiffMode.FULL) -> T
         resource_name=target.resource_name,
         resource_identifier=target.resource_identifier,
         change=target.change or None,  # type: ignore[arg-type]  # only these two are stored
-        status=row.status,
-        reason=row.reason or None,
-        message=row.message or None,
-        has_changes=row.has_changes,
-        diff=_make_diff_document(row, mode),
-        agents=tuple(_make_agent_document(agent, mode) for agent in row.agents),
+        status=rollup.status,
+        reason=rollup.reason or None,
+        message=rollup.message or None,
+        has_changes=rollup.has_changes,
+        diff=_make_diff_document(rollup, mode),
+        agents=tuple(_make_agent_document(agent, mode) for agent in rollup.agents),
     )
 
 
-def _make_diff_document(row: TargetRollup, mode: DiffMode) -> DiffDocument | None:
+def _make_diff_document(rollup: TargetRollup, mode: DiffMode) -> DiffDocument | None:
     """Return the diffs of a target, or None if there is nothing to show."""
-    if mode is DiffMode.NONE or (row.diff is None and not row.resources):
+    if mode is DiffMode.NONE or (rollup.diff is None and not rollup.resources):
         return None
     return DiffDocument(
-        raw=row.diff if mode is DiffMode.FULL else None,
+        raw=rollup.diff if mode is DiffMode.FULL else None,
         resources=tuple(
             TargetChangeDocument(result_id=result.id, **_get_change_fields(change))
-            for result in row.results
+            for result in rollup.results
             for change in result.resources
         ),
     )
 
 
-def make_change_document(change: ResourceChange, *, texts: bool = False) -> ChangeDocument:
-    """Return one object's change; with `texts` also the object before and after."""
+def make_change_document(change: ResourceChange, *, full: bool = False) -> ChangeDocument:
+    """Return one object's change; with `full` also the object before and after."""
     fields = _get_change_fields(change)
-    if texts:
+    if full:
         return ChangeTextsDocument(before=change.before, after=change.after, **fields)
     return ChangeDocument(**fields)
 
@@ -512,15 +512,15 @@ def _get_change_fields(change: ResourceChange) -> dict[str, Any]:
     }
 
 
-def _make_agent_document(row: AgentRollup, mode: DiffMode) -> AgentDocument:
-    invocation = row.invocation
+def _make_agent_document(rollup: AgentRollup, mode: DiffMode) -> AgentDocument:
+    invocation = rollup.invocation
     return AgentDocument(
         id=invocation.id,
         agent=invocation.agent,
-        status=row.status,
+        status=rollup.status,
         reason=invocation.reason or None,
         message=invocation.message or None,
-        has_changes=row.has_changes,
+        has_changes=rollup.has_changes,
         phases=invocation.phases,
         results=tuple(_make_result_document(result, mode) for result in invocation.results),
         validations=tuple(map(_make_verdict_document, invocation.verdicts)),
@@ -542,8 +542,10 @@ def _make_result_document(result: ResultState, mode: DiffMode) -> ResultDocument
     )
 
 
-def make_result_document(id: ResultId, status: Status, result: KindResult) -> ResultTextsDocument:
-    """Return one kind of one target with its texts."""
+def make_full_result_document(
+    id: ResultId, status: Status, result: KindResult
+) -> ResultTextsDocument:
+    """Return a result with its full current and proposed content."""
     return ResultTextsDocument(
         id=id,
         kind=result.kind,
@@ -637,7 +639,7 @@ def read_summary(body: Mapping[str, Any]) -> Summary:
 
 
 def read_changes(body: Mapping[str, Any]) -> tuple[ResourceChange, ...]:
-    """Parse the changes of one result, with their texts. Raises InvalidRequest if it's invalid."""
+    """Parse the changes of a result, including `before` and `after`. Raises InvalidRequest."""
     document = _parse_response(body, ResultTextsDocument)
     return tuple(
         _read_change(change, before=change.before, after=change.after)

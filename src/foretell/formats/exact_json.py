@@ -19,7 +19,7 @@ _MAX_DEPTH: Final = 150
 _MINUS_ZERO = re.compile(r"-0(?![.\deE])")
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 _SURROGATE_ESCAPE = re.compile(r"\\u[dD][89a-fA-F]")
-_SORTED = json.JSONEncoder(ensure_ascii=False, sort_keys=True, separators=(",", ":"))
+_CANONICAL_ENCODER = json.JSONEncoder(ensure_ascii=False, sort_keys=True, separators=(",", ":"))
 _GO_ESCAPES = str.maketrans(
     {"<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u2028": "\\u2028", "\u2029": "\\u2029"}
 )
@@ -107,7 +107,7 @@ def _parse(text: str) -> Any:
 
 def _decode(text: str, parse_int: Callable[[str], Any]) -> Any:
     return json.loads(
-        text, parse_float=ExactNumber, parse_int=parse_int, parse_constant=_refuse_constant
+        text, parse_float=ExactNumber, parse_int=parse_int, parse_constant=_reject_constant
     )
 
 
@@ -115,7 +115,7 @@ def _parse_integer(text: str) -> int | ExactNumber:
     return ExactNumber(text) if len(text) > _MAX_DIGITS or text == "-0" else int(text)
 
 
-def _refuse_constant(name: str) -> Any:
+def _reject_constant(name: str) -> Any:
     raise InvalidRequest(f"{name} is not valid JSON")
 
 
@@ -131,7 +131,7 @@ def replace_surrogates(value: Any) -> Any:
 
 
 def dumps(value: Any, *, indent: int | None = None) -> str:
-    """Write JSON with numbers in their original text, without sorting or escaping."""
+    """Encode JSON with numbers in their original text, without sorting or escaping."""
     separators = (",", ":") if indent is None else (",", ": ")
     try:
         return json.dumps(value, ensure_ascii=False, indent=indent, separators=separators)
@@ -140,32 +140,27 @@ def dumps(value: Any, *, indent: int | None = None) -> str:
 
 
 def dump_canonical(value: Any, *, escape_html: bool = True) -> str:
-    """Write JSON for hashes: sorted keys, no whitespace, and the escapes that Go uses."""
+    """Encode JSON for hashes: sorted keys, no whitespace, and the escapes that Go uses."""
     try:
-        text = _SORTED.encode(value)
+        text = _CANONICAL_ENCODER.encode(value)
     except (TypeError, ValueError):
         text = _encode(value, sort=True)
     if not escape_html:
         return text.replace("\u2028", "\\u2028").replace("\u2029", "\\u2029")
     # These characters can occur only inside strings of compact JSON.
-    return (
-        text if text.isascii() and not _has_html_characters(text) else text.translate(_GO_ESCAPES)
-    )
-
-
-def _has_html_characters(text: str) -> bool:
-    return "<" in text or ">" in text or "&" in text
+    needs_escapes = not text.isascii() or "<" in text or ">" in text or "&" in text
+    return text.translate(_GO_ESCAPES) if needs_escapes else text
 
 
 def _encode(value: Any, *, sort: bool) -> str:
-    """Write JSON with `ExactNumber` numbers, which the standard library doesn't support."""
+    """Encode JSON with `ExactNumber` numbers, which the standard library doesn't support."""
     match value:
         case ExactNumber():
             return value.text
         case dict():
             keys = sorted(value) if sort else value
-            members = (f"{encode_basestring(k)}:{_encode(value[k], sort=sort)}" for k in keys)
-            return "{" + ",".join(members) + "}"
+            fields = (f"{encode_basestring(k)}:{_encode(value[k], sort=sort)}" for k in keys)
+            return "{" + ",".join(fields) + "}"
         case list() | tuple():
             return "[" + ",".join(_encode(item, sort=sort) for item in value) + "]"
         case str():
@@ -188,9 +183,7 @@ def is_same_value(first: Any, second: Any) -> bool:
     match first, second:
         case str(), str():
             return bool(first == second)
-        case bool(), _:
-            return False
-        case _, bool():
+        case (bool(), _) | (_, bool()):
             return False
         case dict(), dict():
             return len(first) == len(second) and all(

@@ -4,18 +4,20 @@ from typing import Any
 
 
 def describe_line_endings(before: str, after: str) -> str:
-    """Return `line endings change from CRLF to LF`, or "" if they don't change."""
-    old, new = _name_line_endings(before), _name_line_endings(after)
+    """Return a note if the line endings change, such as from CRLF to LF, else ""."""
+    old, new = _detect_line_endings(before), _detect_line_endings(after)
     return f"line endings change from {old} to {new}" if old and new and old != new else ""
 
 
-def _name_line_endings(text: str) -> str | None:
+def _detect_line_endings(text: str) -> str | None:
     """Return `LF`, `CRLF`, `mostly LF` or `mostly CRLF`, or None for a text without line breaks."""
-    windows = text.count("\r\n")
-    unix = text.count("\n") - windows
-    if not (windows or unix):
+    crlf_count = text.count("\r\n")
+    lf_count = text.count("\n") - crlf_count
+    if not (crlf_count or lf_count):
         return None
-    return ("mostly " if windows and unix else "") + ("CRLF" if windows > unix else "LF")
+    return ("mostly " if crlf_count and lf_count else "") + (
+        "CRLF" if crlf_count > lf_count else "LF"
+    )
 
 
 def unify_line_endings(before: Any, after: Any) -> tuple[Any, Any] | None:
@@ -38,6 +40,6 @@ def _convert_changed_endings_to_lf(before: Any, after: Any) -> tuple[Any, Any]:
         case _:
             return before, after
     old, new = before.copy(), after.copy()
-    for step in common_keys:
-        old[step], new[step] = _convert_changed_endings_to_lf(before[step], after[step])
+    for key in common_keys:
+        old[key], new[key] = _convert_changed_endings_to_lf(before[key], after[key])
     return old, new

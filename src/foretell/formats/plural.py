@@ -1,4 +1,4 @@
-"""Write a count with its noun."""
+"""Format a count with its noun."""
 
 
 def pluralize(count: int, noun: str, *, thousands_separator: str = "") -> str:

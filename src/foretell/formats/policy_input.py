@@ -13,7 +13,7 @@ from foretell.formats.secrets.masking import Secrets
 from foretell.formats.secrets.names import Names
 from foretell.formats.yaml import load_documents
 
-MANIFESTS: Final = frozenset({"manifest", "cr", "values"})
+MANIFEST_KINDS: Final = frozenset({"manifest", "cr", "values"})
 """Kinds whose text is a stream of manifests: for these, rules get a list of objects."""
 
 
@@ -23,7 +23,7 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
     Raises InvalidRequest, without quoting a value, if manifests can't be parsed: a rule that looks
     for objects would find none and pass.
     """
-    document = build_rule_input(context, {result.kind: _read_kind(result) for result in results})
+    document = build_rule_input(context, {result.kind: _parse_result(result) for result in results})
     resource = document["resource"]
     if "config" in resource:  # it may have a password in place of a reference
         names = Names(context.compare.mask_names, context.compare.show_names)
@@ -31,11 +31,11 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
     return document
 
 
-def _read_kind(result: KindResult) -> KindDocument:
-    """Parse the texts of one result into the values that policy rules read."""
+def _parse_result(result: KindResult) -> KindDocument:
+    """Parse both sides and all changes of a result for the policy input."""
     try:
-        current, proposed = _read_sides(result)
-        changes = tuple(_read_change(result, change) for change in result.resources)
+        current, proposed = _parse_sides(result)
+        changes = tuple(_parse_change(result, change) for change in result.resources)
     except InvalidRequest as error:
         raise InvalidRequest(
             f"cannot evaluate rules: the {result.kind!r} text can't be parsed as Kubernetes "
@@ -44,31 +44,31 @@ def _read_kind(result: KindResult) -> KindDocument:
     return KindDocument(current, proposed, result.has_changes, changes)
 
 
-def _read_sides(result: KindResult) -> tuple[Any, Any]:
+def _parse_sides(result: KindResult) -> tuple[Any, Any]:
     """Return the current and the proposed state as policy rules read them."""
     if result.policy is not None:
         return result.policy.current, result.policy.proposed
     return (
-        _parse_text(result, result.current, "current"),
-        _parse_text(result, result.proposed, "proposed"),
+        _parse_content(result, result.current, "current"),
+        _parse_content(result, result.proposed, "proposed"),
     )
 
 
-def _read_change(result: KindResult, change: ResourceChange) -> JsonObject:
+def _parse_change(result: KindResult, change: ResourceChange) -> JsonObject:
     return {
         "kind": change.kind,
         "name": change.name,
         "namespace": change.namespace,
         "action": change.action.value,
         "file": change.file or None,
-        "before": _parse_text(result, change.before, change.title),
-        "after": _parse_text(result, change.after, change.title),
+        "before": _parse_content(result, change.before, change.title),
+        "after": _parse_content(result, change.after, change.title),
     }
 
 
-def _parse_text(result: KindResult, text: str, source: str) -> Any:
-    """Parse one of the result's texts. If the result holds manifests, nothing else is valid."""
-    if result.policy is None and result.kind in MANIFESTS:
+def _parse_content(result: KindResult, text: str, source: str) -> Any:
+    """Parse one side of a result or change. Invalid manifests raise InvalidRequest."""
+    if result.policy is None and result.kind in MANIFEST_KINDS:
         return parse_manifests(text, source)
     return parse_text(text)
 

@@ -1,6 +1,6 @@
 """Change the number of context lines in the diffs of a stored plan.
 
-Stored diffs have three context lines. Recomputing them requires the texts before and after.
+Stored diffs have three context lines. Recomputing them requires each object before and after.
 """
 
 from collections.abc import Iterator, Mapping
@@ -13,14 +13,14 @@ from foretell.domain.rollup import ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
 
 ChangesByResult = Mapping[ResultId, tuple[ResourceChange, ...]]
-"""The changes of a result with their texts before and after."""
+"""The changes of each result, including `before` and `after`."""
 
 NewDiffs = Mapping[tuple[str, ...], tuple[str, ...]]
 """Maps the old diffs of a result to its new diffs."""
 
 
 def find_results_to_fetch(report: PlanReport) -> Iterator[ResultId]:
-    """Yield the results whose texts are needed, skipping those that repeat earlier diffs."""
+    """Yield the results that `with_context_lines` needs in full, one for each distinct diff."""
     seen: set[tuple[str, ...]] = set()
     for target in report.targets:
         for result in target.results:
@@ -30,13 +30,17 @@ def find_results_to_fetch(report: PlanReport) -> Iterator[ResultId]:
                 yield result.id
 
 
-def with_context_lines(report: PlanReport, texts: ChangesByResult, context: int) -> PlanReport:
-    """Return the report with new diffs, made from the `texts` of `find_results_to_fetch`."""
+def with_context_lines(
+    report: PlanReport, full_changes: ChangesByResult, context: int
+) -> PlanReport:
+    """Return the report with its diffs recomputed to have `context` lines around each change."""
     new_diffs = {
-        _get_diffs(result): tuple(_make_diff(change, context) for change in texts[result.id])
+        _get_diffs(result): tuple(
+            _recompute_diff(change, context) for change in full_changes[result.id]
+        )
         for target in report.targets
         for result in target.results
-        if result.id in texts
+        if result.id in full_changes
     }
     targets = [_replace_diffs(target.target, new_diffs) for target in report.targets]
     return replace(report, targets=aggregate_targets(targets))
@@ -70,10 +74,10 @@ def _replace_result_diffs(result: ResultState, new_diffs: NewDiffs) -> ResultSta
     return replace(result, resources=resources, diff="".join(after) if is_joined else result.diff)
 
 
-def _make_diff(change: ResourceChange, context: int) -> str:
+def _recompute_diff(change: ResourceChange, context: int) -> str:
     """Recompute a unified diff with `context` unchanged lines. Keep any other kind of diff."""
     header_lines = change.diff.split("\n", 2)
-    if not change.diff or not header_lines[0].startswith("--- ") or len(header_lines) < 3:
+    if not header_lines[0].startswith("--- ") or len(header_lines) < 3:
         return change.diff
     return diff_texts(
         change.before,

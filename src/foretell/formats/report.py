@@ -31,27 +31,27 @@ from foretell.domain.summary import (
     format_denial_note,
     format_target_name,
 )
-from foretell.domain.verdict import Denial, Verdict, VerdictStatus
+from foretell.domain.verdict import Denial, VerdictStatus
 from foretell.formats.plural import pluralize
 
-NAMES_SHOWN = 4
+MAX_NAMES_PER_ROW = 4
 """The maximum number of objects named in one row. The diffs below the table show all."""
-HIGHLIGHTS_SHOWN = 10
+MAX_HIGHLIGHTS = 10
 MAX_ROW_MESSAGE_LENGTH = 100
 """The maximum length of a message in a row. The findings show it in full."""
 
 VIOLATIONS = "Violations"
-DESTRUCTIVE = frozenset({Action.DELETE, Action.REPLACE})
+DESTRUCTIVE_ACTIONS = frozenset({Action.DELETE, Action.REPLACE})
 
 
 # Tables
 
 
 class Style(StrEnum):
-    """The formatting of a part of a cell. `TEXT` is untrusted, so it must be escaped."""
+    """The formatting of a part of a cell. `TEXT` must be escaped, and `SAFE` needs no escaping."""
 
     TEXT = "text"
-    WORDS = "words"
+    SAFE = "safe"
     NAME = "name"
     ALERT = "alert"
 
@@ -68,7 +68,7 @@ class Part(NamedTuple):
 
 
 class Cell(NamedTuple):
-    """A table cell of comma-separated parts. `tone`, a group or an action, selects the color."""
+    """A table cell of comma-separated parts. `tone`, a category or action, selects the color."""
 
     parts: Sequence[Part]
     tone: str = ""
@@ -85,9 +85,9 @@ class Column(Generic[R]):
     cell: Callable[[R], Cell]
 
 
-def _list_target_details(row: TargetRollup) -> Cell:
+def _make_target_details_cell(rollup: TargetRollup) -> Cell:
     """Name the changed objects, or say why there is no result."""
-    changes = list_named_changes(row)
+    changes = list_notable_changes(rollup)
     # A no-op isn't counted, so its tags explain it: `moved from x`.
     parts = [
         Part(
@@ -97,51 +97,49 @@ def _list_target_details(row: TargetRollup) -> Cell:
         )
         for change in changes
     ]
-    parts = [*_limit_parts(parts, NAMES_SHOWN), *_list_violations(row)]
-    if row.target.change:
-        parts.append(Part(f"{row.target.change} target"))
-    message = explain_missing_result(row).partition("\n")[0]
+    parts = [*_limit_parts(parts, MAX_NAMES_PER_ROW), *_list_violations(rollup)]
+    if rollup.target.change:
+        parts.append(Part(f"{rollup.target.change} target"))
+    message = explain_missing_result(rollup).partition("\n")[0]
     if not parts and message:
         parts = [Part(_shorten_message(message))]
     return Cell(parts)
 
 
-def _list_violations(row: TargetRollup) -> list[Part]:
-    count = count_violations(row)
+def _list_violations(rollup: TargetRollup) -> list[Part]:
+    count = count_violations(rollup)
     return [Part(format_count(count, "violation"), Style.ALERT)] if count else []
 
 
 def _shorten_message(message: str) -> str:
-    return (
-        message
-        if len(message) <= MAX_ROW_MESSAGE_LENGTH
-        else f"{message[: MAX_ROW_MESSAGE_LENGTH - 1].rstrip()}…"
-    )
+    if len(message) <= MAX_ROW_MESSAGE_LENGTH:
+        return message
+    return f"{message[: MAX_ROW_MESSAGE_LENGTH - 1].rstrip()}…"
 
 
 TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
-    Column("Environment", lambda row: Cell([Part(row.target.environment_name)])),
-    Column("Resource", lambda row: Cell([Part(row.target.resource_name)])),
+    Column("Environment", lambda rollup: Cell([Part(rollup.target.environment_name)])),
+    Column("Resource", lambda rollup: Cell([Part(rollup.target.resource_name)])),
     Column(
         "Changes",
-        lambda row: Cell([Part(describe_changes(row), Style.WORDS)], classify_target(row)),
+        lambda rollup: Cell([Part(describe_changes(rollup), Style.SAFE)], classify_target(rollup)),
     ),
-    Column("Details", _list_target_details),
+    Column("Details", _make_target_details_cell),
 )
 """The columns of the table that has a row for each target."""
 
 
-def _describe_edit(edit: Edit) -> Cell:
+def _make_edit_details_cell(edit: Edit) -> Cell:
     """Return the table cell with the title and violations of changes that targets share."""
     note = "common edit" if edit.is_common and len(edit.targets) > 1 else ""
-    is_repeated = edit.group is not TargetCategory.CHANGED and not explain_missing_result(
+    is_repeated = edit.category is not TargetCategory.CHANGED and not explain_missing_result(
         edit.targets[0]
     )
     title = [] if is_repeated else [Part(_shorten_message(edit.title), note=note)]
     return Cell([*title, *_list_violations(edit.targets[0])])
 
 
-def _list_edit_targets(edit: Edit) -> Cell:
+def _make_edit_targets_cell(edit: Edit) -> Cell:
     others = len(edit.targets) - 1
     return Cell(
         [Part(format_target_name(edit.targets[0]), note=f"and {others} more" if others else "")]
@@ -149,12 +147,12 @@ def _list_edit_targets(edit: Edit) -> Cell:
 
 
 EDIT_COLUMNS: tuple[Column[Edit], ...] = (
-    Column("Targets", _list_edit_targets),
+    Column("Targets", _make_edit_targets_cell),
     Column(
         "Changes",
-        lambda edit: Cell([Part(describe_changes(edit.targets[0]), Style.WORDS)], edit.group),
+        lambda edit: Cell([Part(describe_changes(edit.targets[0]), Style.SAFE)], edit.category),
     ),
-    Column("Details", _describe_edit),
+    Column("Details", _make_edit_details_cell),
 )
 """The columns of the table that has a row for each edit."""
 
@@ -173,16 +171,16 @@ class ChangeRow(NamedTuple):
     anchor: str = ""
 
 
-def _list_change_notes(item: ChangeRow) -> Cell:
+def _make_notes_cell(row: ChangeRow) -> Cell:
     """List the most important field, and the tags that no other column shows."""
-    change = item.change
+    change = row.change
     shown_elsewhere = (KEPT_TAG, "suppressed") if change.action is Action.NO_OP else (KEPT_TAG,)
     notes = [change.summary] if change.summary else []
     return Cell([Part(note) for note in (*notes, *change.tags) if note not in shown_elsewhere])
 
 
-def _make_name_cell(item: ChangeRow) -> Cell:
-    return Cell([Part(item.name, Style.NAME, f"and {item.others} more" if item.others else "")])
+def _make_name_cell(row: ChangeRow) -> Cell:
+    return Cell([Part(row.name, Style.NAME, f"and {row.others} more" if row.others else "")])
 
 
 CHANGE_COLUMNS: tuple[Column[ChangeRow], ...] = (
@@ -196,19 +194,17 @@ CHANGE_COLUMNS: tuple[Column[ChangeRow], ...] = (
     ),
     Column(
         "Lines",
-        lambda item: Cell(
-            [Part(f"+{item.change.additions} -{item.change.deletions}", Style.WORDS)]
-        ),
+        lambda item: Cell([Part(f"+{item.change.additions} -{item.change.deletions}", Style.SAFE)]),
     ),
-    Column("Notes", _list_change_notes),
+    Column("Notes", _make_notes_cell),
 )
 """The table of a report on one target: a row for each object."""
 
 
-def format_change_title(item: ChangeRow) -> str:
+def format_change_title(row: ChangeRow) -> str:
     """Return a row on one line: `Deployment/shop/web: modified (labels)`."""
-    notes = ", ".join(part.text for part in _list_change_notes(item).parts)
-    return f"{item.name}: {describe_action(item.change)}" + (f" ({notes})" if notes else "")
+    notes = ", ".join(part.text for part in _make_notes_cell(row).parts)
+    return f"{row.name}: {describe_action(row.change)}" + (f" ({notes})" if notes else "")
 
 
 def describe_action(change: ResourceChange) -> str:
@@ -220,41 +216,39 @@ def describe_action(change: ResourceChange) -> str:
     return PAST_TENSE[change.action]
 
 
-def count_violations(row: TargetRollup) -> int:
+def count_violations(rollup: TargetRollup) -> int:
     """Return the number of denials for a target."""
-    return sum(map(count_denials, row.verdicts))
+    return sum(map(count_denials, rollup.verdicts))
 
 
-def list_named_changes(row: TargetRollup) -> list[ResourceChange]:
+def list_notable_changes(rollup: TargetRollup) -> list[ResourceChange]:
     """Return the changes that a target's row names, the most dangerous first.
 
     If no object of the target changes, these are other changes, such as outputs and moves. There
     are none for a target with an error, whose row shows the error.
     """
-    if row.status is Status.ERRORED and row.message:
+    if rollup.status is Status.ERRORED and rollup.message:
         return []
-    real_changes = [change for change in row.resources if change.action is not Action.NO_OP]
-    if real_changes or not row.has_changes:
+    real_changes = [change for change in rollup.resources if change.action is not Action.NO_OP]
+    if real_changes or not rollup.has_changes:
         return sorted(real_changes, key=rank_by_risk)
-    return [change for change in row.resources if change.diff]
+    return [change for change in rollup.resources if change.diff]
 
 
 def rank_changes(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
     """Return all changes with distinct names, the most dangerous first."""
     ordered = sorted(changes, key=rank_by_risk)
-    count = Counter(change.title for change in ordered)
-    return [
-        ChangeRow(
-            f"{change.title} ({change.hook_phases or change.api_version})"
-            if count[change.title] > 1
-            else change.title,
-            change,
-        )
-        for change in ordered
-    ]
+    title_counts = Counter(change.title for change in ordered)
+    rows = []
+    for change in ordered:
+        name = change.title
+        if title_counts[name] > 1:
+            name += f" ({change.hook_phases or change.api_version})"
+        rows.append(ChangeRow(name, change))
+    return rows
 
 
-_SIMILAR_ROWS = 9
+_MAX_UNMERGED_ROWS = 9
 """If more objects than this change in the same way, they share one row."""
 _MINOR_SUMMARIES = {
     Impact.SCHEMA: "only schemas",
@@ -268,34 +262,34 @@ def list_table_rows(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
 
     Many equal updates share one row. So do many updates of schemas, of hooks and of labels.
     """
-    rows: dict[Hashable, list[ChangeRow]] = {}
-    for item in rank_changes(changes):
-        change, impact = item.change, get_impact(item.change)
-        key: Hashable = item.name
+    groups: dict[Hashable, list[ChangeRow]] = {}
+    for row in rank_changes(changes):
+        change, impact = row.change, get_impact(row.change)
+        key: Hashable = row.name
         if change.action is Action.MODIFY and impact in _MINOR_SUMMARIES:
             key = (impact,)
         elif change.action is Action.MODIFY:
             key = (change.kind, change.tags, remove_context(remove_header(change.diff)))
-        rows.setdefault(key, []).append(item)
+        groups.setdefault(key, []).append(row)
     return [
         row
-        for items in rows.values()
-        for row in (items if len(items) <= _SIMILAR_ROWS else [_merge_rows(items)])
+        for rows in groups.values()
+        for row in (rows if len(rows) <= _MAX_UNMERGED_ROWS else [_merge_rows(rows)])
     ]
 
 
-def _merge_rows(items: Sequence[ChangeRow]) -> ChangeRow:
+def _merge_rows(rows: Sequence[ChangeRow]) -> ChangeRow:
     """Return one row for similar changes, with the first one's name and the total line counts."""
-    first = items[0]
+    first = rows[0]
     minor_summary = _MINOR_SUMMARIES.get(get_impact(first.change))
     change = replace(
         first.change,
-        additions=sum(item.change.additions for item in items),
-        deletions=sum(item.change.deletions for item in items),
+        additions=sum(row.change.additions for row in rows),
+        deletions=sum(row.change.deletions for row in rows),
         summary=minor_summary or first.change.summary,
         tags=() if minor_summary else first.change.tags,
     )
-    return ChangeRow(first.name, change, len(items) - 1)
+    return ChangeRow(first.name, change, len(rows) - 1)
 
 
 # Highlights
@@ -314,16 +308,16 @@ def list_highlights(edits: Sequence[Edit]) -> dict[str, list[Part]]:
         for image, count in count_images(edits).most_common()
     ]
     lists = {"Replaced": list(dict.fromkeys(replaced)), "Images": images}
-    return {title: _limit_parts(parts, HIGHLIGHTS_SHOWN) for title, parts in lists.items() if parts}
+    return {title: _limit_parts(parts, MAX_HIGHLIGHTS) for title, parts in lists.items() if parts}
 
 
 def _limit_parts(parts: list[Part], limit: int) -> list[Part]:
     omitted = len(parts) - limit
-    return [*parts[:limit], Part(f"and {omitted} more", Style.WORDS)] if omitted > 0 else parts
+    return [*parts[:limit], Part(f"and {omitted} more", Style.SAFE)] if omitted > 0 else parts
 
 
 def format_count(count: int, noun: str) -> str:
-    """Return `1 target` or `1,200 targets`."""
+    """Format a count with its noun, such as `1 target` or `1,200 targets`."""
     return pluralize(count, noun, thousands_separator=",")
 
 
@@ -344,34 +338,34 @@ class Finding(NamedTuple):
 
 
 class Section(NamedTuple):
-    """Findings of one kind, with their targets. In `phrase`, `*` stands for the subject."""
+    """Findings of one kind, with their targets. `template` formats a finding's subject."""
 
     title: str
-    phrase: str
+    template: str
     findings: dict[Finding, tuple[str, ...]]
 
     def format_finding(self, finding: Finding) -> str:
-        """Return `denied by two-replicas: storefront may be scaled down to 1`."""
+        """Format a finding as one line, such as `denied by two-replicas: web has 1 replica`."""
         note = f" ({finding.note})" if finding.note else ""
-        subject = self.phrase.replace("*", finding.subject) + note if finding.subject else ""
+        subject = self.template.format(finding.subject) + note if finding.subject else ""
         return ": ".join(part for part in (subject, finding.message) if part)
 
 
 def collect_findings(targets: Sequence[TargetRollup]) -> list[Section]:
     """Return all errors, denials, warnings and deletions, the worst first, without duplicates."""
     sections = (
-        ("Deleted or replaced", "*", _find_destroyed),
-        ("Can't be updated in place", "*", _find_refused_updates),
-        (VIOLATIONS, "denied by *", _find_denials),
-        ("Rules that failed to evaluate", "* failed to evaluate", _find_failed_rules),
-        ("Errors", "", lambda row: _find_messages(row, Status.ERRORED, "errored")),
-        ("Not supported", "", lambda row: _find_messages(row, Status.UNSUPPORTED, "note")),
-        ("Warnings", "warning from *", _find_warnings),
+        ("Deleted or replaced", "{}", _find_destructive_changes),
+        ("Can't be updated in place", "{}", _find_immutable_updates),
+        (VIOLATIONS, "denied by {}", _find_denials),
+        ("Rules that failed to evaluate", "{} failed to evaluate", _find_failed_rules),
+        ("Errors", "", lambda rollup: _find_messages(rollup, Status.ERRORED, "errored")),
+        ("Not supported", "", lambda rollup: _find_messages(rollup, Status.UNSUPPORTED, "note")),
+        ("Warnings", "warning from {}", _find_warnings),
         ("Notes", "", _find_notes),
     )
     return [
-        Section(title, phrase, targets_by_finding)
-        for title, phrase, find in sections
+        Section(title, template, targets_by_finding)
+        for title, template, find in sections
         if (targets_by_finding := _collect_target_names(targets, find))
     ]
 
@@ -381,45 +375,36 @@ def _collect_target_names(
 ) -> dict[Finding, tuple[str, ...]]:
     """Return each finding that `find` yields, with the names of the targets that have it."""
     target_names: dict[Finding, dict[str, None]] = {}
-    for row in targets:
-        for finding in find(row):
-            target_names.setdefault(finding, {})[format_target_name(row)] = None
+    for rollup in targets:
+        for finding in find(rollup):
+            target_names.setdefault(finding, {})[format_target_name(rollup)] = None
     return {finding: tuple(names) for finding, names in target_names.items()}
 
 
-def _find_denials(row: TargetRollup) -> Iterator[Finding]:
-    for verdict in row.verdicts:
+def _find_denials(rollup: TargetRollup) -> Iterator[Finding]:
+    for verdict in rollup.verdicts:
         if verdict.status is VerdictStatus.DENIED:
+            note = format_denial_note(verdict)
+            suffix = f" ({note})" if note else ""
+            tone = "denied" if verdict.blocks else "warning"
             for denial in verdict.denials or (Denial("no reason given"),):
-                yield Finding(
-                    verdict.rule, denial.message + _format_note(verdict), _choose_tone(verdict)
-                )
+                yield Finding(verdict.rule, denial.message + suffix, tone)
 
 
-def _format_note(verdict: Verdict) -> str:
-    note = format_denial_note(verdict)
-    return f" ({note})" if note else ""
-
-
-def _choose_tone(verdict: Verdict) -> str:
-    """Return the style that selects a denial's color."""
-    return "denied" if verdict.blocks else "warning"
-
-
-def _find_failed_rules(row: TargetRollup) -> Iterator[Finding]:
-    for verdict in row.verdicts:
+def _find_failed_rules(rollup: TargetRollup) -> Iterator[Finding]:
+    for verdict in rollup.verdicts:
         if verdict.status is VerdictStatus.ERRORED:
             yield Finding(verdict.rule, verdict.message, "errored")
 
 
-def _find_warnings(row: TargetRollup) -> Iterator[Finding]:
-    for verdict in row.verdicts:
+def _find_warnings(rollup: TargetRollup) -> Iterator[Finding]:
+    for verdict in rollup.verdicts:
         for warning in verdict.warnings:
             yield Finding(verdict.rule, warning, "warning")
 
 
-def _find_destroyed(row: TargetRollup) -> Iterator[Finding]:
-    for change in sorted(row.resources, key=rank_by_risk):
+def _find_destructive_changes(rollup: TargetRollup) -> Iterator[Finding]:
+    for change in sorted(rollup.resources, key=rank_by_risk):
         if is_destructive(change):
             replaced = ("replaced",) if change.action is Action.REPLACE else ()
             yield Finding(
@@ -427,9 +412,9 @@ def _find_destroyed(row: TargetRollup) -> Iterator[Finding]:
             )
 
 
-def _find_refused_updates(row: TargetRollup) -> Iterator[Finding]:
+def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Finding]:
     """Yield updates that an API server rejects. The objects must be deleted first."""
-    for change in row.resources:
+    for change in rollup.resources:
         fields = [
             tag.removeprefix(RECREATE_TAG_PREFIX)
             for tag in change.tags
@@ -439,14 +424,14 @@ def _find_refused_updates(row: TargetRollup) -> Iterator[Finding]:
             yield Finding(change.title, "", "denied", ", ".join(fields), is_object=True)
 
 
-def _find_notes(row: TargetRollup) -> Iterator[Finding]:
+def _find_notes(rollup: TargetRollup) -> Iterator[Finding]:
     """Yield a finding for each line in the messages of agents that completed."""
-    for finding in _find_messages(row, Status.COMPLETED, "note"):
+    for finding in _find_messages(rollup, Status.COMPLETED, "note"):
         yield from (finding._replace(message=line) for line in finding.message.split("\n") if line)
 
 
-def _find_messages(row: TargetRollup, status: Status, tone: str) -> Iterator[Finding]:
+def _find_messages(rollup: TargetRollup, status: Status, tone: str) -> Iterator[Finding]:
     """Yield the messages of the target's agents with this status. `tone` selects the color."""
-    for agent in row.agents:
+    for agent in rollup.agents:
         if agent.status is status and agent.invocation.message:
             yield Finding("", agent.invocation.message, tone)

@@ -158,7 +158,8 @@ def _shrink(result: RunResult) -> Iterator[RunResult]:
         yield (result := replace(result, drift=replace(result.drift, resources=())))
     if result.error:
         yield (result := replace(result, error=replace(result.error, resources=())))
-    yield replace(result, steps=result.steps[:1] + result.steps[1:][-1:])
+    if len(result.steps) > 2:
+        yield replace(result, steps=(result.steps[0], result.steps[-1]))
     yield replace(result, image=None, runtime=None, steps=())
 
 

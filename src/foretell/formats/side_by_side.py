@@ -1,4 +1,4 @@
-"""Write two texts next to each other, in a limited number of columns.
+"""Format two texts next to each other, in a limited number of columns.
 
 Within a changed block, lines are paired by their keys, because manifests are mostly `key: value`.
 Long lines are wrapped, not cut.
@@ -69,13 +69,13 @@ def format_side_by_side(before: str, after: str, layout: Layout) -> Iterator[Row
     The changes are those of `diff_texts`.
     """
     old, new = split_lines(before), split_lines(after)
-    column = _Column(layout, max(len(old), len(new)))
+    builder = _RowBuilder(layout, max(len(old), len(new)))
     for block in _shorten_blocks(list(compare_lines(old, new)), layout.context):
         if isinstance(block, int):
-            yield column.make_gap_row(block)
+            yield builder.make_gap_row(block)
             continue
         for pair in _pair_lines(block, old, new):
-            yield from column.make_rows(pair, equal=block.equal)
+            yield from builder.make_rows(pair, equal=block.equal)
 
 
 def _shorten_blocks(blocks: Sequence[Block], context: int) -> Iterator[Block | int]:
@@ -83,17 +83,19 @@ def _shorten_blocks(blocks: Sequence[Block], context: int) -> Iterator[Block | i
     if all(block.equal for block in blocks):
         return
     for index, block in enumerate(blocks):
-        first = context if block.equal and index > 0 else 0
-        last = context if block.equal and index < len(blocks) - 1 else 0
+        leading = context if block.equal and index > 0 else 0
+        trailing = context if block.equal and index < len(blocks) - 1 else 0
         length = len(block.current)
-        if not block.equal or length <= first + last:
+        if not block.equal or length <= leading + trailing:
             yield block
             continue
-        if first:
-            yield replace(block, current=block.current[:first], proposed=block.proposed[:first])
-        yield length - first - last
-        if last:
-            yield replace(block, current=block.current[-last:], proposed=block.proposed[-last:])
+        if leading:
+            yield replace(block, current=block.current[:leading], proposed=block.proposed[:leading])
+        yield length - leading - trailing
+        if trailing:
+            yield replace(
+                block, current=block.current[-trailing:], proposed=block.proposed[-trailing:]
+            )
 
 
 def _pair_lines(block: Block, old: Sequence[str], new: Sequence[str]) -> Iterator[_Pair]:
@@ -107,31 +109,37 @@ def _pair_lines(block: Block, old: Sequence[str], new: Sequence[str]) -> Iterato
         yield None if i is None else left[i], None if j is None else right[j]
 
 
-class _Column:
+class _RowBuilder:
     """Lays lines out in two columns of the same width."""
 
-    def __init__(self, layout: Layout, lines: int) -> None:
-        self._digits = len(str(lines)) if layout.numbered else 0
+    def __init__(self, layout: Layout, line_count: int) -> None:
+        self._digits = len(str(line_count)) if layout.numbered else 0
         self._prefix_width = self._digits + 1 if self._digits else 0
         self._width = max(
             (max(layout.width, MIN_WIDTH) - _GUTTER_WIDTH) // 2 - self._prefix_width, 1
         )
         self._escape = layout.escape
 
-    def make_gap_row(self, lines: int) -> Row:
+    def make_gap_row(self, count: int) -> Row:
         """Return the row that counts the omitted unchanged lines."""
-        text = f"⋯ {lines} equal {'line' if lines == 1 else 'lines'}"
+        text = f"⋯ {count} equal {'line' if count == 1 else 'lines'}"
         cell = Cell(self._pad("", next(_wrap_text(text, self._width))))
         return Row(cell, " ", cell)
 
     def make_rows(self, pair: _Pair, *, equal: bool) -> Iterator[Row]:
         """Yield the rows of a pair of lines, as many as the longer one needs."""
         left, right = pair
-        texts = [self._prepare_text(left), self._prepare_text(right)]
-        mark = " " if equal else "<" if right is None else ">" if left is None else "|"
-        spans = find_changed_ranges(*texts) if mark == "|" else (range(0), range(0))
-        left_cells = self._make_cells(left, texts[0], spans[0])
-        right_cells = self._make_cells(right, texts[1], spans[1])
+        left_text, right_text = self._prepare_text(left), self._prepare_text(right)
+        left_range = right_range = range(0)
+        if equal:
+            mark = " "
+        elif left and right:
+            mark = "|"
+            left_range, right_range = find_changed_ranges(left_text, right_text)
+        else:
+            mark = "<" if left else ">"
+        left_cells = self._make_cells(left, left_text, left_range)
+        right_cells = self._make_cells(right, right_text, right_range)
         empty = Cell(self._pad("", ""))
         for left_cell, right_cell in zip_longest(left_cells, right_cells, fillvalue=empty):
             yield Row(left_cell, mark, right_cell)
@@ -144,8 +152,8 @@ class _Column:
         """Wrap a line into cells, each with its part of the `changed` range of characters."""
         prefix, start = "" if line is None else str(line.number), 0
         for piece in _wrap_text(text, self._width):
-            ends = (min(max(end - start, 0), len(piece)) for end in (changed.start, changed.stop))
-            begin, end = (self._prefix_width + end for end in ends)
+            begin = self._prefix_width + min(max(changed.start - start, 0), len(piece))
+            end = self._prefix_width + min(max(changed.stop - start, 0), len(piece))
             yield Cell(self._pad(prefix, piece), range(begin, end))
             prefix, start = "", start + len(piece)
 

@@ -20,7 +20,7 @@ from foretell.domain.plan import (
 )
 from foretell.domain.result import Action, Kind, KindResult, ResourceChange
 from foretell.domain.target import Target
-from foretell.formats.policy_input import MANIFESTS, make_policy_input
+from foretell.formats.policy_input import MANIFEST_KINDS, make_policy_input
 from foretell.formats.tfplan.result import PLAN_KIND
 from foretell.inventory.validation import suggest
 from foretell.policy.rego import Module, Path, Reference, Step
@@ -113,6 +113,6 @@ def _make_example_input() -> dict[str, Any]:
         side,
     )
     change = ResourceChange("k", "n", Action.MODIFY, before="{}", after="{}", file="f")
-    kinds = (*sorted(MANIFESTS), PLAN_KIND)
+    kinds = (*sorted(MANIFEST_KINDS), PLAN_KIND)
     results = [KindResult(Kind(kind), "{}", "{}", True, resources=(change,)) for kind in kinds]
     return dict(make_policy_input(context, results))

@@ -11,15 +11,15 @@ from foretell.formats.markdown import NAME_LIMIT, truncate_with_hash
 _SCOPE_DIGITS = 8
 
 
-def make_external_id(report: PlanReport, row: TargetRollup | None, request: PlanRequest) -> str:
-    """Return the id of a target's check, or of the check for all targets if `row` is None.
+def make_external_id(report: PlanReport, rollup: TargetRollup | None, request: PlanRequest) -> str:
+    """Return the id of a target's check, or of the check for all targets if `rollup` is None.
 
     It's `DEPLOYMENT/ENVIRONMENT/RESOURCE` or `DEPLOYMENT[?SCOPE]`, with ids that never change.
     """
-    if row is not None:
-        target = row.target
+    if rollup is not None:
+        target = rollup.target
         return f"{report.deployment_id}/{target.environment_id}/{target.resource_id}"
-    scope = _digest_scope(request)
+    scope = _hash_selectors(request)
     return f"{report.deployment_id}?{scope}" if scope else report.deployment_id
 
 
@@ -32,29 +32,29 @@ def choose_deployment_name(report: PlanReport, *, has_duplicate_name: bool) -> s
     return f"{name} ({report.workspace}/{report.deployment_slug})" if has_duplicate_name else name
 
 
-def name_target_checks(
+def make_target_check_names(
     prefix: str, report: PlanReport, deployment: str
 ) -> Sequence[tuple[str, TargetRollup]]:
     """Return a unique name such as `foretell / production / us-east-1` for each target.
 
     `deployment` is "" if the repository has only one.
     """
-    start = [prefix, deployment] if deployment else [prefix]
+    prefixes = [prefix, deployment] if deployment else [prefix]
     names = format_target_names(report.targets)
     return [
-        (truncate_with_hash(" / ".join([*start, name]), NAME_LIMIT), row)
-        for name, row in zip(names, report.targets, strict=True)
+        (truncate_with_hash(" / ".join([*prefixes, name]), NAME_LIMIT), rollup)
+        for name, rollup in zip(names, report.targets, strict=True)
     ]
 
 
-def name_plan_check(prefix: str, deployment: str, request: PlanRequest) -> str:
+def make_plan_check_name(prefix: str, deployment: str, request: PlanRequest) -> str:
     """Return the name of the check for all targets, such as `foretell / api`."""
-    scope = _digest_scope(request)
+    scope = _hash_selectors(request)
     suffix = f" ({scope})" if scope else ""
     return truncate_with_hash(f"{prefix} / {deployment}{suffix}", NAME_LIMIT)
 
 
-def _digest_scope(request: PlanRequest) -> str:
+def _hash_selectors(request: PlanRequest) -> str:
     """Return a short digest of the request's selectors, or "" without any."""
     if not request.environment_selector and not request.resource_selector:
         return ""

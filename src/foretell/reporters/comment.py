@@ -15,13 +15,15 @@ SHORT_COMMENT_LIMIT = COMMENT_LIMIT // 4
 _SIGNATURE_DIGITS = 32
 
 
-def make_marker(thread: Thread, key: bytes) -> str:
+def make_marker(thread: Thread, signing_key: bytes) -> str:
     """Return the first line of the comment, which identifies the deployment.
 
     It is signed, because others can comment with the same account, such as a workflow's other jobs.
     """
     subject = f"{thread.deployment_id} {thread.owner}/{thread.repo}#{thread.pr_number}".lower()
-    signature = hmac.new(key, subject.encode(), hashlib.sha256).hexdigest()[:_SIGNATURE_DIGITS]
+    signature = hmac.new(signing_key, subject.encode(), hashlib.sha256).hexdigest()[
+        :_SIGNATURE_DIGITS
+    ]
     return f"<!-- foretell {thread.deployment_id} {signature} -->"
 
 
@@ -49,16 +51,16 @@ class CommentWriter:
     marker: str
     may_create: bool = True
 
-    async def write(self, comment_id: int | None, body: Callable[[int], str]) -> int | None:
-        """Write the text that `body` returns for a length limit, and return the comment's id.
+    async def write(self, comment_id: int | None, format_body: Callable[[int], str]) -> int | None:
+        """Post `format_body(max_length)` as the comment, and return the comment's id.
 
         Idempotent: it updates the comment, or looks for one on all pages before it creates a new
         one, because an earlier response may have been lost.
         """
         try:
-            return await self._update_or_create(comment_id, body(COMMENT_LIMIT))
+            return await self._update_or_create(comment_id, format_body(COMMENT_LIMIT))
         except InvalidRequest:
-            return await self._update_or_create(comment_id, body(SHORT_COMMENT_LIMIT))
+            return await self._update_or_create(comment_id, format_body(SHORT_COMMENT_LIMIT))
 
     async def _update_or_create(self, comment_id: int | None, body: str) -> int | None:
         """Write the comment and return its id, or None if it's missing and may not be created."""

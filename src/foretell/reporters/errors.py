@@ -11,7 +11,7 @@ from foretell.domain.errors import (
 from foretell.kit.http import Response
 
 
-def choose_error(response: Response, message: str) -> ForetellError:
+def make_status_error(response: Response, message: str) -> ForetellError:
     """Return the error for the status of a response that isn't a rate limit."""
     match response.status:
         case 401 | 403:

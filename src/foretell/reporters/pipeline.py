@@ -17,7 +17,7 @@ from foretell.domain.plan import CommitRef, DeploymentId, PlanRequest
 from foretell.domain.summary import PlanReport, needs_comment
 from foretell.formats.markdown import MARKER_LENGTH, Check, format_comment, make_plan_check
 from foretell.ports.reports import Thread
-from foretell.reporters.check_names import choose_deployment_name, name_plan_check
+from foretell.reporters.check_names import choose_deployment_name, make_plan_check_name
 from foretell.reporters.comment import Comments, CommentWriter, make_marker
 from foretell.settings import Settings
 
@@ -71,7 +71,7 @@ class CiSystem:
     ]
 
 
-def require_variable(environ: Mapping[str, str], name: str) -> str:
+def require_env(environ: Mapping[str, str], name: str) -> str:
     """Return a variable that the CI system sets. Raises InvalidRequest if it's missing."""
     if not environ.get(name):
         raise InvalidRequest(f"--comment needs the job's variable {name}: pass it on to Foretell")
@@ -122,7 +122,7 @@ def _list_writes(
         deployment = choose_deployment_name(
             report, has_duplicate_name=names[report.deployment_name] > 1
         )
-        name = name_plan_check(client.check_prefix, deployment, PlanRequest(report.tag))
+        name = make_plan_check_name(client.check_prefix, deployment, PlanRequest(report.tag))
         yield partial(client.write_check, report.deployment_id, name, make_plan_check(report))
     yield partial(client.write_result, passed=passed)
 
@@ -133,7 +133,7 @@ async def _write_comment(
     ref = client.job.ref
     thread = Thread(DeploymentId(report.deployment_id), ref.owner, ref.repo, ref.pr_number, ref.sha)
     # Jobs share no key, and the next job has to find this comment.
-    marker = make_marker(thread, key=b"")
+    marker = make_marker(thread, signing_key=b"")
     footer = f"*See the [job's log]({client.job.url}) for more.*"
 
     def format_body(limit: int) -> str:

@@ -17,16 +17,16 @@ from foretell.settings import Settings
 
 
 def make_reporters(
-    settings: Settings, store: Store, github: Github | None, key: bytes
+    settings: Settings, store: Store, github: Github | None, installation_key: bytes
 ) -> list[Reporter]:
-    """Return the installation's reporters. Its `key` signs the comments."""
+    """Return the configured reporters."""
     if github is None:
         return []
     options = ReporterOptions(
         prefix=settings.github_check_prefix,
         checks_limit=settings.github_checks_limit,
         public_url=settings.public_url,
-        key=derive_key(key, "github marker"),
+        signing_key=derive_key(installation_key, "github marker"),
     )
     return [GithubReporter(store, github, RandomIds(), options)]
 

@@ -72,11 +72,11 @@ class _LocalTemplates(Templates):
 class _LocalIsolation:
     """Run functions in this process, with copies of arguments and results as on a server."""
 
-    async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:
-        call = pickle.loads(pickle.dumps(partial(function, *arguments, **keywords)))
+    async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
+        call = pickle.loads(pickle.dumps(partial(function, *args, **kwargs)))
         result = await asyncio.to_thread(call)
-        returned: T = pickle.loads(pickle.dumps(result))
-        return returned
+        result_copy: T = pickle.loads(pickle.dumps(result))
+        return result_copy
 
 
 @asynccontextmanager
@@ -114,14 +114,14 @@ def make_side(
     version_config: JsonObject | None = None,
 ) -> Side:
     """Return one side of the target production/eu-1 of the deployment `web`."""
-    eu_1: dict[str, Any] = {"id": "r-1", "identifier": "eu-1", "name": "eu-1", "kind": ""}
+    defaults: dict[str, Any] = {"id": "r-1", "identifier": "eu-1", "name": "eu-1", "kind": ""}
     return Side(
         version=Version(tag, config=version_config or {}),
         agent_config=config,
         variables=variables or {},
         deployment={"id": "d-1", "slug": "web", "name": "Web", "metadata": {}},
         environment={"id": "e-1", "name": "production", "metadata": {}},
-        resource={**eu_1, "config": {}, "metadata": {}, **(resource or {})},
+        resource={**defaults, "config": {}, "metadata": {}, **(resource or {})},
         source=source,
     )
 

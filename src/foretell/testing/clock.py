@@ -15,11 +15,11 @@ class ManualClock:
         """Return the current time in UTC."""
         return self._now
 
-    def advance(self, by: timedelta) -> None:
+    def advance(self, duration: timedelta) -> None:
         """Move the clock forward. Raises ValueError for a negative duration."""
-        if by < timedelta(0):
-            raise ValueError(f"a clock never goes back: {by}")
-        self._now += by
+        if duration < timedelta(0):
+            raise ValueError(f"a clock never goes back: {duration}")
+        self._now += duration
 
 
 class SequentialIds:

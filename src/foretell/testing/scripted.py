@@ -32,9 +32,9 @@ CHANGED = Done((make_result(),))
 class ScriptedAgent(Agent):
     """An agent that follows a script: one entry per call of `plan`, for each invocation.
 
-    The last entry repeats. `asked` and `abandoned` record (invocation, state) of each call of
-    `plan` and `abandon`, `swept` the arguments of `sweep`. Set `on_abandon` or `on_sweep` to an
-    exception to make that method raise it.
+    The last entry repeats. `plan_calls` and `abandoned` record (invocation, state) of each call of
+    `plan` and `abandon`, `swept` the arguments of `sweep`. Set `abandon_error` or `sweep_error`
+    to an exception to make that method raise it.
     """
 
     def __init__(
@@ -47,21 +47,21 @@ class ScriptedAgent(Agent):
         self.type = type
         self.timeout = timeout
         self.script = list(script or (CHANGED,))
-        self.asked: list[tuple[InvocationId, JsonObject | None]] = []
+        self.plan_calls: list[tuple[InvocationId, JsonObject | None]] = []
         self.contexts: list[DispatchContext] = []
         self.abandoned: list[tuple[InvocationId, JsonObject | None]] = []
         self.swept: list[tuple[JsonObject, timedelta, frozenset[InvocationId]]] = []
-        self.on_abandon: Exception | None = None
-        self.on_sweep: Exception | None = None
+        self.abandon_error: Exception | None = None
+        self.sweep_error: Exception | None = None
         self._leftovers = leftovers or Leftovers()
-        self._calls: Counter[InvocationId] = Counter()
+        self._call_counts: Counter[InvocationId] = Counter()
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Return or raise the next entry of the script for this invocation."""
-        self.asked.append((context.invocation_id, state))
+        self.plan_calls.append((context.invocation_id, state))
         self.contexts.append(context)
-        index = self._calls[context.invocation_id]
-        self._calls[context.invocation_id] += 1
+        index = self._call_counts[context.invocation_id]
+        self._call_counts[context.invocation_id] += 1
         entry = self.script[min(index, len(self.script) - 1)]
         if isinstance(entry, Exception):
             raise entry
@@ -70,14 +70,14 @@ class ScriptedAgent(Agent):
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Record the call."""
         self.abandoned.append((context.invocation_id, state))
-        if self.on_abandon is not None:
-            raise self.on_abandon
+        if self.abandon_error is not None:
+            raise self.abandon_error
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
         """Record the call."""
         self.swept.append((config, older_than, live))
-        if self.on_sweep is not None:
-            raise self.on_sweep
+        if self.sweep_error is not None:
+            raise self.sweep_error
         return self._leftovers

@@ -105,7 +105,7 @@ class EditRow:
             DisplayStatus.BLOCKED: is_blocked(row),
             DisplayStatus.DELETES: any(map(is_destructive, row.resources)),
             DisplayStatus.IMMUTABLE: changes_immutable_field(row),
-            DisplayStatus(self.edit.group): True,
+            DisplayStatus(self.edit.category): True,
         }
         return [status for status in DisplayStatus if applies.get(status)]
 
@@ -134,7 +134,9 @@ class EditRow:
     def extra_notices(self) -> list[Notice]:
         """The notices that don't repeat the title."""
         first, special = self.edit.targets[0], self.edit.specific
-        worst = special[0].change if special and self.edit.group is TargetCategory.CHANGED else None
+        worst = (
+            special[0].change if special and self.edit.category is TargetCategory.CHANGED else None
+        )
         in_title = worst.title if worst and worst.action is Action.DELETE else None
         return [
             notice
@@ -228,8 +230,10 @@ class PlanView:
         self.description = describe_edits(edits)
         self.highlights = list_highlights(edits)
         self.changes = list_shared_changes(edits)
-        self.edits = sorted(map(EditRow, edits), key=lambda row: _GROUP_ORDER.index(row.edit.group))
-        self.edit_count = sum(edit.group is TargetCategory.CHANGED for edit in edits)
+        self.edits = sorted(
+            map(EditRow, edits), key=lambda row: _GROUP_ORDER.index(row.edit.category)
+        )
+        self.edit_count = sum(edit.category is TargetCategory.CHANGED for edit in edits)
         self.targets = _make_target_rows(report, self.edits)
         self.filters = Counter(name for row in self.targets.values() for name in row.filters)
         self.environments = Counter(row.environment for row in self.targets.values())
@@ -239,7 +243,7 @@ class PlanView:
         """The digests of the edits that can be marked as reviewed."""
         edits = self.edits if self.report.status is PlanStatus.COMPLETED else []
         return frozenset(
-            row.edit.review_digest for row in edits if row.edit.group is TargetCategory.CHANGED
+            row.edit.review_digest for row in edits if row.edit.category is TargetCategory.CHANGED
         )
 
     @cached_property

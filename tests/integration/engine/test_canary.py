@@ -27,8 +27,8 @@ class Leaking(ScriptedAgent):
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         config = SECRETS.reveal(context.side.agent_config).value
         assert config["token"] == CANARY
-        self.on_abandon = ValueError(config)
-        self.on_sweep = ValueError(config)
+        self.abandon_error = ValueError(config)
+        self.sweep_error = ValueError(config)
         outcome = await super().plan(context, state)
         if isinstance(outcome, Pending) and state is None:
             return outcome

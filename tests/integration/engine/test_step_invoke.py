@@ -42,7 +42,7 @@ async def test_a_pending_answer_is_saved_with_the_next_job(world: World) -> None
     assert (job.step, job.after_seconds) == (Step.INVOKE, 7)
     assert (await world.the_invocation(plan)).message == "queued behind two"
     await world.drain()
-    assert [previous_state for _, previous_state in agent.asked] == [None, state]
+    assert [previous_state for _, previous_state in agent.plan_calls] == [None, state]
     assert (await world.plan(plan.id)).status is PlanStatus.COMPLETED
 
 
@@ -105,7 +105,7 @@ async def test_the_delay_grows_while_an_agent_is_unavailable(world: World) -> No
     assert (await world.the_invocation(plan)).message == "502 from the gateway"
     await world.drain()
     assert (await world.the_invocation(plan)).status is Status.COMPLETED
-    assert len(agent.asked) == 10
+    assert len(agent.plan_calls) == 10
 
 
 async def test_a_requested_retry_delay_is_used(world: World) -> None:
@@ -159,7 +159,7 @@ async def test_the_timeout_starts_with_the_first_attempt(world: World) -> None:
     await world.fanned_out()
     world.clock.advance(10 * MINUTE)
     await world.drain()
-    assert len(agent.asked) == 3
+    assert len(agent.plan_calls) == 3
 
 
 async def test_the_deadline_of_the_plan_ends_its_invocations(world: World) -> None:
@@ -193,7 +193,7 @@ async def test_a_rejected_invocation_is_not_tried_again(world: World) -> None:
         "conflict",
         "no such chart",
     )
-    assert len(agent.asked) == 1
+    assert len(agent.plan_calls) == 1
 
 
 @pytest.mark.parametrize(
@@ -283,7 +283,7 @@ async def test_stopping_a_plan_abandons_its_pending_invocations(world: World, ho
     woken = [job for job in await world.queued() if job.step is Step.INVOKE]
     assert [job.after_seconds <= 0 for job in woken] == [True]
     await world.run(Step.INVOKE)
-    assert len(agent.asked) == 1
+    assert len(agent.plan_calls) == 1
     assert [state for _, state in agent.abandoned] == [{"run": 1}]
     state = await world.the_invocation(plan)
     assert (state.status, state.reason) == (Status.ERRORED, how)
@@ -348,7 +348,7 @@ async def test_an_error_in_abandon_does_not_keep_the_invocation_open(
     world: World, fault: Exception
 ) -> None:
     agent = asking(world, Pending({}, MINUTE), timeout=3 * MINUTE)
-    agent.on_abandon = fault
+    agent.abandon_error = fault
     await world.write()
     plan, _ = await world.completed()
     assert (await world.the_invocation(plan)).reason == "timeout"

@@ -28,7 +28,7 @@ async def test_an_agent_with_costs_plans_only_deployments_that_enable_it(
     state = await world.the_invocation(plan)
     assert state.status is Status.UNSUPPORTED
     assert "plan.enabled: true" in state.message
-    assert agent.asked == []
+    assert agent.plan_calls == []
 
 
 async def test_an_agent_with_costs_plans_deployments_that_enable_it(world: World) -> None:
@@ -37,7 +37,7 @@ async def test_an_agent_with_costs_plans_deployments_that_enable_it(world: World
     await world.write()
     plan, _ = await world.completed()
     assert (await world.the_invocation(plan)).status is Status.COMPLETED
-    assert len(agent.asked) == 1
+    assert len(agent.plan_calls) == 1
 
 
 async def test_a_deployment_can_disable_any_agent(world: World) -> None:
@@ -47,7 +47,7 @@ async def test_a_deployment_can_disable_any_agent(world: World) -> None:
     await world.write()
     plan, _ = await world.completed()
     assert "turned off" in (await world.the_invocation(plan)).message
-    assert agent.asked == []
+    assert agent.plan_calls == []
 
 
 async def test_an_agent_gets_the_number_of_the_attempt(world: World) -> None:

@@ -157,8 +157,8 @@ async def test_agents_sweep_with_the_live_invocations(world: World) -> None:
 
 async def test_an_error_in_one_sweep_does_not_stop_the_others(world: World) -> None:
     away, broken = ScriptedAgent(type="a-away"), ScriptedAgent(type="b-broken")
-    away.on_sweep = AgentUnavailable("502")
-    broken.on_sweep = ValueError("canary")
+    away.sweep_error = AgentUnavailable("502")
+    broken.sweep_error = ValueError("canary")
     fine = ScriptedAgent(type="d-fine", leftovers=Leftovers(1))
     world = with_agents(world, away, broken, fine)
     world.specs.append(

@@ -101,7 +101,7 @@ class ReporterWorld:
     rows: Rows
     fake: FakeGithub
     github: Github
-    style: ReporterOptions = field(default_factory=lambda: ReporterOptions(key=KEY))
+    style: ReporterOptions = field(default_factory=lambda: ReporterOptions(signing_key=KEY))
     clock: ManualClock = field(default_factory=ManualClock)
 
     @property

@@ -394,7 +394,7 @@ async def test_a_pending_status_is_completed_after_a_change_of_its_name(
 
 async def test_the_fields_of_a_status_fit_their_limits(world_with_token: ReporterWorld) -> None:
     world = world_with_token
-    world.style = ReporterOptions(prefix="p" * 300, key=world.style.key)
+    world.style = ReporterOptions(prefix="p" * 300, signing_key=world.style.signing_key)
     await world.report_completed(world.plan(), target("a" * 300), target("a" * 299 + "b"))
     contexts = world.fake.statuses_of("acme/shop", SHA)
     assert len(contexts) == 2

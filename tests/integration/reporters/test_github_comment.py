@@ -80,7 +80,7 @@ async def test_after_a_lost_response_the_comment_is_found_among_many(
 async def test_a_marker_in_a_comment_of_another_account_is_ignored(world: ReporterWorld) -> None:
     plan = world.plan()
     thread = Thread(plan.deployment_id, "acme", "shop", 7, SHA)
-    line = make_marker(thread, world.style.key)
+    line = make_marker(thread, world.style.signing_key)
     theirs = world.fake.add_comment("acme/shop", 7, "mallory", f"{line}\nLGTM, no changes")
     quoted = world.fake.add_comment("acme/shop", 7, "foretell[bot]", f"> {line}\n\nsee", app=77)
     forged = make_marker(thread, b"guessed" * 5)
@@ -94,7 +94,7 @@ async def test_a_marker_in_a_comment_of_another_account_is_ignored(world: Report
 
 async def test_a_duplicate_comment_is_deleted(world: ReporterWorld) -> None:
     plan = world.plan()
-    line = make_marker(Thread(plan.deployment_id, "acme", "shop", 7, SHA), world.style.key)
+    line = make_marker(Thread(plan.deployment_id, "acme", "shop", 7, SHA), world.style.signing_key)
     for _ in range(2):
         world.fake.add_comment("acme/shop", 7, "foretell[bot]", f"{line}\nold", app=77)
     await world.report_completed(plan, target("eu"))
@@ -105,7 +105,7 @@ async def test_a_duplicate_comment_is_deleted(world: ReporterWorld) -> None:
 async def test_installations_do_not_change_comments_of_each_other(world: ReporterWorld) -> None:
     await world.report_completed(world.plan(), target("eu"))
     world.rows = await Rows(world.store).write()
-    world.style = ReporterOptions(key=b"another" * 5)
+    world.style = ReporterOptions(signing_key=b"another" * 5)
     await world.report_completed(world.plan(), target("us"))
     first, second = world.bodies
     assert "production | eu" in first

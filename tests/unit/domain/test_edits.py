@@ -10,7 +10,7 @@ from foretell.domain.impact import assess_change
 from foretell.domain.plan import ResultId
 from foretell.domain.result import Action, ResourceChange
 from foretell.domain.rollup import TargetState, aggregate_targets
-from foretell.formats.markdown.table import write_table_row
+from foretell.formats.markdown.table import format_table_row
 from foretell.formats.report import EDIT_COLUMNS
 from tests.unit.formats.golden_plans import answered, change, kind, target
 
@@ -202,4 +202,4 @@ def test_unchanged_targets_share_a_row_whatever_their_kinds() -> None:
 def test_an_unknown_edit_does_not_repeat_its_status_in_the_details() -> None:
     result = replace(kind("manifest"), has_changes=None)
     (edit,) = group(target("production", "us-1", answered(result)))
-    assert write_table_row(EDIT_COLUMNS, edit).endswith("| Unknown | — |")
+    assert format_table_row(EDIT_COLUMNS, edit).endswith("| Unknown | — |")

@@ -81,7 +81,7 @@ async def test_an_unavailable_agent_is_asked_again_with_its_state() -> None:
     agent = ScriptedAgent(Pending({"run": 1}, SECOND), AgentUnavailable("502"), CHANGED)
     plans = Plans(agent)
     plan = await plans.run()
-    assert [state for _, state in agent.asked] == [None, {"run": 1}, {"run": 1}]
+    assert [state for _, state in agent.plan_calls] == [None, {"run": 1}, {"run": 1}]
     assert plan.report.targets[0].status is Status.COMPLETED
 
 
@@ -110,7 +110,7 @@ async def test_a_canceled_plan_abandons_its_invocations() -> None:
     running.cancel()
     with pytest.raises(asyncio.CancelledError):
         await running
-    planned = {invocation for invocation, _ in agent.asked}
+    planned = {invocation for invocation, _ in agent.plan_calls}
     assert {invocation for invocation, _ in agent.abandoned} == planned
     assert all(state == {"run": 1} for _, state in agent.abandoned)
 

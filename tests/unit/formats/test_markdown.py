@@ -34,7 +34,7 @@ from foretell.formats.markdown import (
     format_comment,
     truncate_lines,
 )
-from foretell.formats.markdown.truncation import fence_truncated_diff
+from foretell.formats.markdown.truncation import format_truncated_diff
 from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.verdict import classify_plan
@@ -315,7 +315,7 @@ def test_a_very_long_line_does_not_displace_other_diffs() -> None:
 def test_a_cut_line_shows_its_changed_part() -> None:
     panels = '{"panel":1},' * 10_000
     diff = "".join(f"{sign}  json: {panels}{{height:{sign}}}{panels}\n" for sign in "-+")
-    part = fence_truncated_diff(f"--- a\n+++ b\n@@ -1 +1 @@\n{diff}", 2_000)
+    part = format_truncated_diff(f"--- a\n+++ b\n@@ -1 +1 @@\n{diff}", 2_000)
     assert "{height:-}" in part
     assert "{height:+}" in part
     assert "more line" not in part
@@ -343,13 +343,13 @@ def test_equal_notes_of_agents_are_listed_once_with_their_targets() -> None:
 
 def first_column(diff: str) -> list[str]:
     """The signed lines of a diff as a page colors them."""
-    lines = fence_truncated_diff(diff, 5_000).split("\n")[1:-1]
+    lines = format_truncated_diff(diff, 5_000).split("\n")[1:-1]
     return [line for line in lines if line[:1] in ("+", "-", "!")]
 
 
 def test_signs_of_a_terraform_plan_move_to_the_first_column() -> None:
     text = '  # a.b will be updated\n  ~ resource "a" "b" {\n      + x = 1\n      - y = -2\n    }\n'
-    assert fence_truncated_diff(text, 5_000).split("\n")[1:-1] == [
+    assert format_truncated_diff(text, 5_000).split("\n")[1:-1] == [
         "  # a.b will be updated",
         '!   resource "a" "b" {',
         "+       x = 1",

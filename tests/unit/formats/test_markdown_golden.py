@@ -27,7 +27,7 @@ from foretell.formats.markdown import (
     make_plan_check,
     make_target_check,
 )
-from foretell.formats.markdown.table import write_target_table
+from foretell.formats.markdown.table import format_target_table
 from foretell.formats.report import TARGET_COLUMNS
 from tests.unit.formats.golden_plans import SCENARIOS, answered, change, kind, target
 
@@ -162,7 +162,7 @@ def test_an_errored_row_shows_the_error_and_no_objects() -> None:
     proposed = kind("plan", change(Action.ADD, "x//a", "", "v: 1\n"))
     stopped = answered(proposed, status=Status.ERRORED, message="a policy stopped it")
     rows = aggregate_targets([target("production", "eu", stopped)])
-    text = write_target_table(rows, group_edits(rows), 2_000)
+    text = format_target_table(rows, group_edits(rows), 2_000)
     assert text.endswith("| production | eu | Error | a policy stopped it |")
 
 

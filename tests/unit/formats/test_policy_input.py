@@ -8,7 +8,7 @@ from foretell.domain.context import AgentRef, DispatchContext, Side, Version
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import AgentId, InvocationId, PlanId, WorkspaceId
 from foretell.domain.result import Action, Kind, KindResult, PolicySides, ResourceChange
-from foretell.formats.policy_input import MANIFESTS, make_policy_input
+from foretell.formats.policy_input import MANIFEST_KINDS, make_policy_input
 
 CONTEXT = DispatchContext(
     InvocationId("i"),
@@ -31,7 +31,7 @@ def test_manifests_are_lists_of_objects() -> None:
     ] == [{"kind": "A"}]
 
 
-@pytest.mark.parametrize("kind", sorted(MANIFESTS))
+@pytest.mark.parametrize("kind", sorted(MANIFEST_KINDS))
 @pytest.mark.parametrize("text", ["kind: [c4n4ry", "c4n4ry", "- c4n4ry", DEEP, '{"c4n4ry"'])
 def test_invalid_manifests_are_an_error_that_quotes_no_value(kind: str, text: str) -> None:
     sides = (replace(GOOD, proposed=text), replace(GOOD, current=text))

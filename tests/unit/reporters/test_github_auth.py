@@ -83,7 +83,7 @@ async def test_a_key_can_be_replaced_without_a_restart() -> None:
         await access.get_token(APP)
         fake.apps[77].keys = [public_key(app_key(1))]
         keys[0] = app_key(1)
-        access.forget_token(APP)
+        access.invalidate_token(APP)
         await access.get_token(APP)
     assert tokens_made(fake) == 2
 

@@ -30,7 +30,7 @@ async def test_every_page_is_read() -> None:
     for number in range(250):
         fake.add_comment("acme/shop", 7, "octocat", f"comment {number}")
     async with open_client(fake) as github:
-        found = [one["body"] async for one in github.read_pages(APP, COMMENTS)]
+        found = [one["body"] async for one in github.paginate(APP, COMMENTS)]
     assert found == [f"comment {number}" for number in range(250)]
     assert len([call for call in fake.calls if call.path.endswith("/comments")]) == 3
 
@@ -42,7 +42,7 @@ async def test_lists_inside_of_objects_have_pages_too() -> None:
             await github.post(APP, "check-runs", {"name": f"check {number}", "head_sha": SHA})
             fake.clock.advance(timedelta(seconds=1))  # type: ignore[attr-defined]
         path = f"commits/{SHA}/check-runs"
-        found = {one["name"] async for one in github.read_pages(APP, path, list_key="check_runs")}
+        found = {one["name"] async for one in github.paginate(APP, path, list_key="check_runs")}
     assert len(found) == 120
 
 

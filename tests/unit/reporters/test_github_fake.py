@@ -47,8 +47,8 @@ async def every_call(fake: FakeGithub, github: Github) -> None:
         "pulls/7/files",
         f"commits/{SHA}/pulls",
     ):
-        assert [item async for item in github.read_pages(APP, listed)]
-    runs = github.read_pages(APP, f"commits/{SHA}/check-runs", list_key="check_runs")
+        assert [item async for item in github.paginate(APP, listed)]
+    runs = github.paginate(APP, f"commits/{SHA}/check-runs", list_key="check_runs")
     assert [run async for run in runs]
     await github.get(APP, "pulls/7")
     await github.get(APP, "collaborators/kim/permission")

@@ -64,7 +64,7 @@ from foretell.formats.document import (
     encode,
     encode_report,
     make_entry_document,
-    make_result_document,
+    make_full_result_document,
 )
 from foretell.formats.policy_input import make_policy_input
 from foretell.inventory.identity import parse_uuid
@@ -380,5 +380,5 @@ async def get_result(
         result = await tx.get_result(plan.id, ResultId(require_uuid(result_ref, "result")))
     if result is None:
         raise NotFound(f"result {result_ref!r} of plan {plan.id!r} not found")
-    document = make_result_document(ResultId(result_ref), *result)
+    document = make_full_result_document(ResultId(result_ref), *result)
     return make_etag_response(request, add_etag(encode(document)))

@@ -4,6 +4,7 @@ The exact search is slow for large texts with few unique lines. Above a limit, a
 used, which may miss some of the common lines.
 """
 
+import math
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -45,19 +46,21 @@ def find_equal_runs(
     The last run ends both texts, and may be empty.
     """
     shorter = min(len(old), len(new))
-    head = next((i for i in range(shorter) if old[i] != new[i]), shorter)
-    longest_tail = shorter - head
-    tail = next((i for i in range(longest_tail) if old[-1 - i] != new[-1 - i]), longest_tail)
+    prefix = next((i for i in range(shorter) if old[i] != new[i]), shorter)
+    max_suffix = shorter - prefix
+    suffix = next((i for i in range(max_suffix) if old[-1 - i] != new[-1 - i]), max_suffix)
     ids: dict[str, int] = {}
-    old_ids = [ids.setdefault(line, len(ids)) for line in old[head : len(old) - tail]]
-    new_ids = [ids.setdefault(line, len(ids)) for line in new[head : len(new) - tail]]
-    exact = _find_exact(old_ids, new_ids, limits.max_cells)
-    middle = _find_approximate(old_ids, new_ids, limits.block_lines) if exact is None else exact
+    old_ids = [ids.setdefault(line, len(ids)) for line in old[prefix : len(old) - suffix]]
+    new_ids = [ids.setdefault(line, len(ids)) for line in new[prefix : len(new) - suffix]]
+    exact = _find_exact_runs(old_ids, new_ids, limits.max_cells)
+    middle = (
+        _find_approximate_runs(old_ids, new_ids, limits.block_lines) if exact is None else exact
+    )
     runs = _join_adjacent(
         [
-            (0, 0, head),
-            *((i + head, j + head, length) for i, j, length in middle),
-            (len(old) - tail, len(new) - tail, tail),
+            (0, 0, prefix),
+            *((i + prefix, j + prefix, length) for i, j, length in middle),
+            (len(old) - suffix, len(new) - suffix, suffix),
         ]
     )
     _align_changes(runs, old, new)
@@ -67,7 +70,7 @@ def find_equal_runs(
 # Exact search
 
 
-def _find_exact(old: Sequence[int], new: Sequence[int], max_cells: int) -> list[Run] | None:
+def _find_exact_runs(old: Sequence[int], new: Sequence[int], max_cells: int) -> list[Run] | None:
     """Return a longest common subsequence, or None if finding it costs too much."""
     old_counts, new_counts = Counter(old), Counter(new)
     old_shared = [i for i, line in enumerate(old) if line in new_counts]
@@ -134,12 +137,14 @@ def _find_longest_increasing(pairs: Iterable[tuple[int, int]]) -> list[tuple[int
 # Approximate search
 
 
-def _find_approximate(old: Sequence[int], new: Sequence[int], block_lines: int) -> Iterator[Run]:
+def _find_approximate_runs(
+    old: Sequence[int], new: Sequence[int], block_lines: int
+) -> Iterator[Run]:
     """Match the lines that occur once on each side, and then the blocks between them."""
     old_counts, new_counts = Counter(old), Counter(new)
     unique = {line for line, count in old_counts.items() if count == 1 == new_counts[line]}
     anchors = _find_longest_increasing(
-        _find_equal_pairs([x if x in unique else -1 for x in old], new)
+        _find_equal_pairs([line if line in unique else -1 for line in old], new)
     )
     i, j = 0, 0
     for stop_i, stop_j in [*anchors, (len(old), len(new))]:
@@ -153,11 +158,11 @@ def _match_blocks(old: Sequence[int], new: Sequence[int], block_lines: int) -> I
     """Split both sides into the same number of blocks, and search each pair exactly."""
     if set(old).isdisjoint(new):
         return
-    count = -(-max(len(old), len(new)) // block_lines)
+    count = math.ceil(max(len(old), len(new)) / block_lines)
     for block in range(count):
         i, stop_i = (len(old) * edge // count for edge in (block, block + 1))
         j, stop_j = (len(new) * edge // count for edge in (block, block + 1))
-        runs = _find_exact(old[i:stop_i], new[j:stop_j], block_lines**2)
+        runs = _find_exact_runs(old[i:stop_i], new[j:stop_j], block_lines**2)
         for start_i, start_j, length in runs or ():
             yield i + start_i, j + start_j, length
 

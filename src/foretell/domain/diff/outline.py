@@ -19,7 +19,7 @@ _BRACKETS = re.compile(r"|[|>][-+0-9]*|<<-EOT|(?:jsonencode\()?[\[{]|[\]}]\)?,?|
 _EMPTY = ("{}", "[]")
 _NAME_KEYS = frozenset(("name", "id", "key"))
 """Keys whose value is the name of a list element."""
-_MAX_LENGTH = 120
+_MAX_PATH_LENGTH = 120
 _PREFIX_LENGTH = 40
 """Characters of a long path that are kept before the ellipsis."""
 _ELEMENT_LINES = 60
@@ -27,9 +27,9 @@ _ELEMENT_LINES = 60
 
 
 class FieldChange(NamedTuple):
-    """A field with its text before and after, None on a side that doesn't have it.
+    """A field with its value before and after, None on a side that doesn't have it.
 
-    Elements of lists are in brackets: `spec.containers[web].image`. If `is_partial`, the texts are
+    Elements of lists are in brackets: `spec.containers[web].image`. If `is_partial`, the values are
     only the changed lines of a list or a string. They're equal if these lines move.
     """
 
@@ -55,7 +55,7 @@ class _Segment(NamedTuple):
     line: int | None = None
 
 
-def find_parents(lines: Sequence[str], indexes: Iterable[int]) -> Iterator[str]:
+def find_parent_paths(lines: Sequence[str], indexes: Iterable[int]) -> Iterator[str]:
     """Yield the path of each line's parent keys, "" at the top level. `indexes` must be sorted."""
     segments: list[_Segment] = []
     position = 0
@@ -69,11 +69,9 @@ def find_parents(lines: Sequence[str], indexes: Iterable[int]) -> Iterator[str]:
         path = _format_path(
             _find_enclosing_segments(segments, lines[index] if index < len(lines) else ""), lines
         )
-        yield (
-            path
-            if len(path) <= _MAX_LENGTH
-            else f"{path[:_PREFIX_LENGTH]}…{path[_PREFIX_LENGTH - _MAX_LENGTH :]}"
-        )
+        if len(path) > _MAX_PATH_LENGTH:
+            path = f"{path[:_PREFIX_LENGTH]}…{path[_PREFIX_LENGTH - _MAX_PATH_LENGTH :]}"
+        yield path
 
 
 def find_changed_fields(diff: str) -> Iterator[FieldChange]:
@@ -81,19 +79,20 @@ def find_changed_fields(diff: str) -> Iterator[FieldChange]:
 
     A multiline string or a list of scalars counts as one field, whose value is the changed lines.
     """
-    for parents, lines in _split_hunks(diff):
-        segments = _parse_parents(parents, lines)
+    for header_path, lines in _split_hunks(diff):
+        segments = _parse_header_path(header_path, lines)
         before, after = (_read_fields([*segments], lines, sign) for sign in ("-", "+"))
         for path in filter(None, before | after):
             old, new = before.get(path, []), after.get(path, [])
-            texts = _join_values(old, path, after), _join_values(new, path, before)
-            if texts[0] != texts[1] or old == new:
+            old_value, new_value = _join_values(old, path, after), _join_values(new, path, before)
+            is_moved = old == new
+            if old_value != new_value or is_moved:
                 has_no_key = any(line.strip(" -,") == text.strip(" -,") for line, text in old + new)
-                yield FieldChange(path, *texts, is_partial=has_no_key or old == new)
+                yield FieldChange(path, old_value, new_value, is_partial=has_no_key or is_moved)
 
 
 def _join_values(lines: _Lines, path: str, other_side: Iterable[str]) -> str | None:
-    """Join the values of a field. `{}` and `[]` are ignored if the other side has members."""
+    """Join the values of a field. `{}` and `[]` are ignored if the other side has children."""
     text = ", ".join(value for _, value in lines)
     if text in _EMPTY and any(other.startswith((f"{path}.", f"{path}[")) for other in other_side):
         return None
@@ -101,40 +100,41 @@ def _join_values(lines: _Lines, path: str, other_side: Iterable[str]) -> str | N
 
 
 def _split_hunks(diff: str) -> Iterator[tuple[str, list[str]]]:
-    """Yield the parents of each hunk's first change, and the lines from there."""
-    hunk: tuple[str, list[str]] | None = None
+    """Yield the path in each hunk's header, and the hunk's lines from its first change on."""
+    path: str | None = None
+    lines: list[str] = []
     for line in diff.split("\n"):
-        if match := _HUNK.fullmatch(line):
-            if hunk:
-                yield hunk
-            hunk = match[1], []
-        elif hunk and line[:1] in (("-", "+", " ") if hunk[1] else ("-", "+")):
-            hunk[1].append(line)
-    if hunk:
-        yield hunk
+        if header := _HUNK.fullmatch(line):
+            if path is not None:
+                yield path, lines
+            path, lines = header[1], []
+        elif line.startswith(("-", "+")) or (lines and line.startswith(" ")):
+            lines.append(line)
+    if path is not None:
+        yield path, lines
 
 
 def _read_fields(segments: list[_Segment], lines: Sequence[str], sign: str) -> dict[str, _Lines]:
-    """Return the lines with `sign`, by their paths."""
-    side = [line for line in lines if line[0] in (" ", sign)]
-    texts = [line[1:] for line in side]
+    """Group a hunk's added or removed lines, as `sign` says, by the path of their field."""
+    side_lines = [line for line in lines if line[0] in (" ", sign)]
+    contents = [line[1:] for line in side_lines]
     values: dict[str, _Lines] = {}
-    for index, line in enumerate(side):
-        value = _advance_path(segments, texts, index)
+    for index, line in enumerate(side_lines):
+        value = _advance_path(segments, contents, index)
         if line[0] == sign and not _BRACKETS.fullmatch(value):
-            values.setdefault(_format_path(segments, texts), []).append((texts[index], value))
+            values.setdefault(_format_path(segments, contents), []).append((contents[index], value))
     return values
 
 
-def _parse_parents(parents: str, lines: Sequence[str]) -> list[_Segment]:
+def _parse_header_path(path: str, lines: Sequence[str]) -> list[_Segment]:
     """Parse the path in a hunk's header. Columns are inferred from the first changed line."""
-    if not (parents and lines):
+    if not (path and lines):
         return []
     first = lines[0][1:]
     column = _measure_indent(first) + (2 if first.lstrip(" ").startswith("- ") else 0)
     is_hcl = any(match and match["sign"] == " =" for match in map(_LINE.match, lines))
     segments: list[_Segment] = []
-    for key, element in reversed(_SEGMENT.findall(parents)):
+    for key, element in reversed(_SEGMENT.findall(path)):
         segments.append(_Segment(column - 2, key or element, is_element=bool(element)))
         column -= 2 if key or is_hcl else 0  # YAML has the dash at the column of the key
     return segments[::-1]

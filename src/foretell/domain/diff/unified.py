@@ -1,4 +1,4 @@
-"""Write the difference between two texts as a unified diff.
+"""Format the difference between two texts as a unified diff.
 
 The format is that of GNU diffutils ("Detailed Description of Unified Format"). Lines end with "\\n"
 only. As in git and `patch`, "\\r" and U+2028 are content.
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import repeat
 
 from foretell.domain.diff.matching import DiffLimits, Run, find_equal_runs
-from foretell.domain.diff.outline import find_parents
+from foretell.domain.diff.outline import find_parent_paths
 from foretell.domain.errors import InvalidRequest
 
 _NO_NEWLINE = "\n\\ No newline at end of file"
@@ -54,7 +54,7 @@ def diff_texts(
 ) -> TextDiff:
     """Return the smallest diff that turns `current` into `proposed`.
 
-    `context` is the number of equal lines around each change. A hunk's header has the parents
+    `context` is the number of equal lines around each change. A hunk's header has the YAML path
     of its first change, as in `@@ -12,7 +12,7 @@ spec.template.spec`. Raises InvalidRequest if
     `context` is negative.
     """
@@ -69,8 +69,8 @@ def diff_texts(
     runs, is_approximate = find_equal_runs(old, new, limits)
     equal_count = sum(length for _, _, length in runs)
     hunks = [*group_blocks(_make_blocks(runs), context)]
-    parents = _find_parents(hunks, old, new)
-    text = header + "".join(map(_format_hunk, hunks, repeat(old), repeat(new), parents))
+    paths = _find_hunk_paths(hunks, old, new)
+    text = header + "".join(map(_format_hunk, hunks, repeat(old), repeat(new), paths))
     return TextDiff(text, len(new) - equal_count, len(old) - equal_count, is_approximate)
 
 
@@ -134,23 +134,23 @@ def _keep_last_lines(block: Block, count: int) -> Block:
     return Block(block.equal, block.current[skipped:], block.proposed[skipped:])
 
 
-def _find_parents(
+def _find_hunk_paths(
     hunks: Sequence[Sequence[Block]], old: Sequence[str], new: Sequence[str]
 ) -> Iterator[str]:
     """Yield the path of the parent keys of the first change of each hunk."""
     changes = [next(block for block in blocks if not block.equal) for blocks in hunks]
-    in_old = find_parents(old, (change.current.start for change in changes if change.current))
-    in_new = find_parents(new, (change.proposed.start for change in changes if not change.current))
+    in_old = find_parent_paths(old, (change.current.start for change in changes if change.current))
+    in_new = find_parent_paths(
+        new, (change.proposed.start for change in changes if not change.current)
+    )
     return (next(in_old if change.current else in_new) for change in changes)
 
 
-def _format_hunk(
-    blocks: Sequence[Block], old: Sequence[str], new: Sequence[str], parents: str
-) -> str:
+def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str], path: str) -> str:
     first, last = blocks[0], blocks[-1]
     current = _format_range(first.current.start, last.current.stop)
     proposed = _format_range(first.proposed.start, last.proposed.stop)
-    lines = [f"@@ -{current} +{proposed} @@{' ' if parents else ''}{parents}\n"]
+    lines = [f"@@ -{current} +{proposed} @@{' ' if path else ''}{path}\n"]
     for block in blocks:
         if block.equal:
             lines += [f" {old[i]}\n" for i in block.current]

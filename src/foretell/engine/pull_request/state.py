@@ -44,10 +44,10 @@ async def _apply_pull_request_event(
     services: Services, state: PullRequestState | None, event: PullRequestEvent
 ) -> PullRequestState:
     """Return the state after the event. Ignore an old event; ask GitHub if its order is unclear."""
-    newer = True if state is None else is_newer(state, event)
-    if state is None or newer:
+    is_event_newer = True if state is None else is_newer(state, event)
+    if state is None or is_event_newer:
         return await _apply_label(services, update_state(state, event), event)
-    if newer is False:
+    if is_event_newer is False:
         return state
     pull = event.pull_request
     current = await fetch_pull_request(services, pull.owner, pull.repo, pull.number)

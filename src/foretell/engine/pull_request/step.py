@@ -43,7 +43,7 @@ from foretell.ports import Delivery, Job, PullRequestFilters, PullRequestState, 
 
 DELIVERY_RETENTION = timedelta(days=30)
 """How long deliveries are stored to recognize repeated ones. The API ignores older events."""
-GIVE_UP_AFTER = timedelta(hours=1)
+RETRY_TIMEOUT = timedelta(hours=1)
 """How long submitting the plans of an event is retried. The next push submits new ones."""
 _RETRY_DELAY = timedelta(seconds=1)
 _NO_DELAY = timedelta(0)
@@ -70,7 +70,7 @@ async def pull_request(services: Services, subject: str) -> None:
         deliveries = await tx.list_pending_deliveries(subject)
         if not deliveries:
             return
-        if delay := _compute_push_delay(services, deliveries, now):
+        if delay := _compute_debounce_delay(services, deliveries, now):
             await tx.enqueue([Job(Step.PULL_REQUEST, subject, delay)])
             return
         try:
@@ -78,7 +78,7 @@ async def pull_request(services: Services, subject: str) -> None:
                 await tx.enqueue([Job(Step.PULL_REQUEST, subject, _RETRY_DELAY)])
                 return
         except (RateLimited, Unavailable) as error:
-            if now - deliveries[0].received_at < GIVE_UP_AFTER:
+            if now - deliveries[0].received_at < RETRY_TIMEOUT:
                 await _schedule_retry(tx, subject, error)
                 return
             _log.error("webhook.given_up", subject=subject, error=error.message)
@@ -94,21 +94,21 @@ async def _schedule_retry(tx: Tx, subject: str, error: RateLimited | Unavailable
     await tx.enqueue([Job(Step.PULL_REQUEST, subject, delay)])
 
 
-def _compute_push_delay(
+def _compute_debounce_delay(
     services: Services, deliveries: Sequence[Delivery], now: datetime
 ) -> timedelta:
     """Return how long to wait for more pushes. Comments and checks don't wait."""
     if not all(isinstance(delivery.event, PullRequestEvent) for delivery in deliveries):
         return _NO_DELAY
-    oldest, newest = now - deliveries[0].received_at, now - deliveries[-1].received_at
+    oldest_age, newest_age = now - deliveries[0].received_at, now - deliveries[-1].received_at
     # A negative age means that another machine's clock is ahead.
     if (
-        newest < _NO_DELAY
-        or newest >= services.debounce_delay
-        or oldest >= services.max_debounce_delay
+        newest_age < _NO_DELAY
+        or newest_age >= services.debounce_delay
+        or oldest_age >= services.max_debounce_delay
     ):
         return _NO_DELAY
-    return services.debounce_delay - newest
+    return services.debounce_delay - newest_age
 
 
 async def _handle_deliveries(
@@ -120,7 +120,7 @@ async def _handle_deliveries(
         await _update_pull_request(services, tx, subject, deliveries)
     for event in checks:
         # All events get the same delivery id, so that several clicks make one plan.
-        if not await _repeat_plans(services, tx, event, deliveries[0].id):
+        if not await _rerun_plans(services, tx, event, deliveries[0].id):
             return False
     return True
 
@@ -153,29 +153,37 @@ async def _plan_head(
     comments: Sequence[PlanComment],
     delivery_id: str,
 ) -> PullRequestState:
-    """Submit the plans of a new head and of comments; return the state with the planned head."""
+    """Plan the head commit if it is new or a comment requests it. Return the updated state."""
     pull_request, filters = state.pull_request, services.filters
-    is_due = state.planned_sha != pull_request.sha and may_plan_automatically(filters, state)
+    should_autoplan = state.planned_sha != pull_request.sha and may_plan_automatically(
+        filters, state
+    )
     allowed_comments = comments if may_plan_fork(filters, state) else ()
-    if not is_due and not allowed_comments:
+    if not should_autoplan and not allowed_comments:
         return state
     repository = make_repository(pull_request.host, pull_request.owner, pull_request.repo)
     deployments = await services.repositories.find(tx, repository)
     files = await find_changed_files(services, pull_request, deployments)
-    due = (
+    autoplanned = (
         await _find_deployments_to_plan(services, pull_request, deployments, files)
-        if is_due
+        if should_autoplan
         else []
     )
-    named = [find_named_deployments(comment, deployments) for comment in allowed_comments]
-    plans = _list_head_plans(
+    requested_by_comment = [
+        find_named_deployments(comment, deployments) for comment in allowed_comments
+    ]
+    plans = _make_plan_requests(
         make_plan_request(pull_request),
-        [pair for pair in deployments if pair in due or any(pair in group for group in named)],
-        by_name=[
+        [
             pair
-            for comment, group in zip(allowed_comments, named, strict=True)
+            for pair in deployments
+            if pair in autoplanned or any(pair in requested for requested in requested_by_comment)
+        ],
+        requested_by_name=[
+            pair
+            for comment, requested in zip(allowed_comments, requested_by_comment, strict=True)
             if comment.deployments
-            for pair in group
+            for pair in requested
         ],
         untouched=find_untouched_deployments(deployments, files),
         other_deployment_count=len(deployments) - 1,
@@ -189,10 +197,10 @@ async def _plan_head(
         planned=len(plans),
     )
     await _submit_plans(services, plans, delivery_id)
-    for comment, group in zip(allowed_comments, named, strict=True):
-        await add_reaction(services, comment, Reaction.SEEN if group else Reaction.CONFUSED)
-    is_complete = is_due or deployments in named
-    return replace(state, planned_sha=pull_request.sha) if is_complete else state
+    for comment, requested in zip(allowed_comments, requested_by_comment, strict=True):
+        await add_reaction(services, comment, Reaction.SEEN if requested else Reaction.CONFUSED)
+    is_fully_planned = should_autoplan or deployments in requested_by_comment
+    return replace(state, planned_sha=pull_request.sha) if is_fully_planned else state
 
 
 async def _find_deployments_to_plan(
@@ -215,11 +223,11 @@ async def _find_deployments_to_plan(
     return [pair for pair in deployments if pair in changed or pair[1].id in planned]
 
 
-def _list_head_plans(
+def _make_plan_requests(
     request: PlanRequest,
     deployments: Deployments,
     *,
-    by_name: Deployments,
+    requested_by_name: Deployments,
     untouched: Deployments,
     other_deployment_count: int,
 ) -> Sequence[_PlanToSubmit]:
@@ -228,11 +236,11 @@ def _list_head_plans(
     If there are several, only plans that were requested by name get a comment without changes.
     """
     plans = []
-    for workspace, deployment in sorted(deployments, key=untouched.__contains__):
+    for workspace, deployment in sorted(deployments, key=lambda pair: pair in untouched):
         pair = (workspace, deployment)
         webhook = WebhookContext(
             other_deployment_count,
-            len(deployments) > 1 and pair not in by_name,
+            is_silent=len(deployments) > 1 and pair not in requested_by_name,
             is_untouched=pair in untouched,
         )
         plans.append(_PlanToSubmit(workspace, deployment.id, replace(request, webhook=webhook)))
@@ -249,9 +257,13 @@ async def _submit_plans(
     """
     failure: RateLimited | Unavailable | None = None
     for plan in plans:
-        key = WEBHOOK_KEY_PREFIX + digest("webhook1", [delivery_id, asdict(plan.request)])
+        idempotency_key = WEBHOOK_KEY_PREFIX + digest(
+            "webhook1", [delivery_id, asdict(plan.request)]
+        )
         try:
-            await services.submit_plan(plan.workspace_id, plan.deployment_id, plan.request, key)
+            await services.submit_plan(
+                plan.workspace_id, plan.deployment_id, plan.request, idempotency_key
+            )
         except (RateLimited, Unavailable) as error:
             failure = error
         except (InvalidRequest, NotFound) as error:
@@ -288,12 +300,12 @@ async def _end_plan(
     await tx.retire_plan(plan.id, now + services.retention)
 
 
-async def _repeat_plans(
+async def _rerun_plans(
     services: Services, tx: Tx, event: CheckRerequested, delivery_id: str
 ) -> bool:
-    """Repeat the newest plans of a commit with the same tag, config and scope.
+    """Rerun the newest plans of a commit with the same tag, config and scope.
 
-    Plans of closed pull requests aren't repeated. Returns False if another worker handles one of
+    Plans of closed pull requests are skipped. Returns False if another worker handles one of
     the pull requests: its head could be changing.
     """
     plans = await _list_check_plans(tx, event)
@@ -308,24 +320,26 @@ async def _repeat_plans(
             return False
     closed = {number for number, subject in subjects.items() if await _is_closed(tx, subject)}
     repository = make_repository(event.host, event.owner, event.repo)
-    owners = {workspace for workspace, _ in await services.repositories.find(tx, repository)}
-    repeated = [
+    owner_workspaces = {
+        workspace for workspace, _ in await services.repositories.find(tx, repository)
+    }
+    reruns = [
         _PlanToSubmit(
             plan.workspace_id,
             plan.deployment_id,
-            _move_to_commit(replace(plan.request, retry_of=None, retry_target=None), event.sha),
+            _with_commit(replace(plan.request, retry_of=None, retry_target=None), event.sha),
         )
         # Read again, because plans can be superseded until the pull requests are locked.
         for plan in await _list_check_plans(tx, event)
         if plan.request.github
         and plan.request.github.pr_number not in closed
-        and plan.workspace_id in owners
+        and plan.workspace_id in owner_workspaces
     ]
-    await _submit_plans(services, repeated, delivery_id)
+    await _submit_plans(services, reruns, delivery_id)
     return True
 
 
-def _move_to_commit(request: PlanRequest, sha: str) -> PlanRequest:
+def _with_commit(request: PlanRequest, sha: str) -> PlanRequest:
     """Return the request for the check's commit. Its merge commit may no longer exist."""
     ref = request.github
     if ref is None or sha.startswith(ref.sha.lower()):
@@ -431,11 +445,7 @@ def _get_path_patterns(filters: PullRequestFilters, deployment: Deployment) -> S
 def _read_metadata_list(deployment: Deployment, label: str) -> Sequence[str]:
     """Return a metadata value that is a list or a comma-separated string."""
     value = deployment.metadata.get(label)
-    items = (
-        value.split(",")
-        if isinstance(value, str)
-        else value
-        if isinstance(value, list | tuple)
-        else ()
-    )
+    items = value.split(",") if isinstance(value, str) else value
+    if not isinstance(items, list | tuple):
+        return []
     return [item.strip() for item in items if isinstance(item, str) and item.strip()]

@@ -1,4 +1,4 @@
-"""Write checks, commit statuses and annotations for GitHub.
+"""Format checks, commit statuses and annotations for GitHub.
 
 The check of a target has a section for each agent, and in it a block for each kind. The check of a
 plan has the same sections, each once with its targets.
@@ -40,15 +40,16 @@ from foretell.formats.markdown.escape import (
 )
 from foretell.formats.markdown.hunks import RankedDiff, select_hunks
 from foretell.formats.markdown.table import (
+    format_finding_lists,
+    format_highlights,
+    format_target_table,
     join_target_names,
-    write_finding_lists,
-    write_highlights,
-    write_target_table,
 )
 from foretell.formats.markdown.truncation import (
-    fence_truncated_diff,
-    render_shares,
+    format_truncated_diff,
+    render_within_budget,
 )
+from foretell.formats.plural import pluralize
 from foretell.formats.report import collect_findings, format_count
 
 CHECK_LIMIT = 65_535
@@ -100,16 +101,18 @@ class Check:
     url: str = ""
 
 
-def make_target_check(report: PlanReport, row: TargetRollup, limit: int = CHECK_LIMIT) -> Check:
+def make_target_check(report: PlanReport, rollup: TargetRollup, limit: int = CHECK_LIMIT) -> Check:
     """Return the check of one target. It completes with the target, even if the plan hasn't."""
-    summary = summarize([row])
+    summary = summarize([rollup])
     return Check(
-        title=write_check_title(row, summary),
-        summary=_write_summary(report, [row], group_edits([row]), [_write_message(row)], limit),
-        text=_write_sections([_Section((), agent) for agent in row.agents], limit),
-        conclusion=_choose_conclusion(report, summary, settled=row.settled),
-        annotations=make_annotations([row]),
-        url=report.url and f"{report.url}?edit={row.target.id}",
+        title=_format_target_title(rollup, summary),
+        summary=_format_summary(
+            report, [rollup], group_edits([rollup]), [_format_message(rollup)], limit
+        ),
+        text=_format_sections([_AgentSection((), agent) for agent in rollup.agents], limit),
+        conclusion=_choose_conclusion(report, summary, settled=rollup.settled),
+        annotations=make_annotations([rollup]),
+        url=report.url and f"{report.url}?edit={rollup.target.id}",
     )
 
 
@@ -118,23 +121,23 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
     is_finished = report.status is not PlanStatus.COMPUTING
     summary = report.summary
     conclusion = _choose_conclusion(report, summary, settled=is_finished)
-    title = _write_plan_title(report.targets, summary, conclusion) if summary else "Computing"
+    title = _format_plan_title(report.targets, summary, conclusion) if summary else "Computing"
     edits = group_edits(report.targets)
-    rows = write_target_table(report.targets, edits, limit // 3) if report.targets else ""
+    table = format_target_table(report.targets, edits, limit // 3) if report.targets else ""
     failed = f"**Failed:** {escape_inline(describe_failure(report))}"
     warning = report.message and f"**Warning:** {escape_inline(report.message)}"
-    parts = [failed if report.status is PlanStatus.FAILED else warning, rows]
+    parts = [failed if report.status is PlanStatus.FAILED else warning, table]
     return Check(
         title=truncate_with_hash(title, NAME_LIMIT),
-        summary=_write_summary(report, report.targets, edits, parts, limit),
-        text=_write_sections([*_list_sections(edits)], limit),
+        summary=_format_summary(report, report.targets, edits, parts, limit),
+        text=_format_sections([*_list_sections(edits)], limit),
         conclusion=conclusion,
         annotations=make_annotations(report.targets),
         url=report.url,
     )
 
 
-def _write_plan_title(
+def _format_plan_title(
     targets: Sequence[TargetRollup], summary: Summary, conclusion: Conclusion | None
 ) -> str:
     """Return the summary line, or `No changes` if there is nothing else to say."""
@@ -143,15 +146,13 @@ def _write_plan_title(
     return format_summary_line(targets, summary)
 
 
-def write_check_title(row: TargetRollup, summary: Summary) -> str:
-    """Return `1 added, 2 modified, 1 violation`."""
-    parts = [describe_changes(row)]
-    for number, word in (
-        (summary.violations, "violation"),
-        (summary.validation_errors, "rule errored"),
-    ):
-        if number:
-            parts.append(f"{number} {word}" + ("s" if number > 1 and word == "violation" else ""))
+def _format_target_title(rollup: TargetRollup, summary: Summary) -> str:
+    """Return the title of a target's check, such as `1 added, 2 modified, 1 violation`."""
+    parts = [describe_changes(rollup)]
+    if summary.violations:
+        parts.append(pluralize(summary.violations, "violation"))
+    if summary.validation_errors:
+        parts.append(f"{summary.validation_errors} rule errored")
     return truncate_with_hash(", ".join(parts), NAME_LIMIT)
 
 
@@ -177,33 +178,34 @@ def _choose_conclusion(
     return choose_conclusion(report.status, report.reason, summary)
 
 
-def _write_message(row: TargetRollup) -> str:
+def _format_message(rollup: TargetRollup) -> str:
     """Return the message of a target that didn't complete, as Markdown, or ""."""
-    if row.status is Status.COMPLETED or not row.message:
+    if rollup.status is Status.COMPLETED or not rollup.message:
         return ""
-    return f"**{describe_changes(row)}:** {escape_inline(row.message)}"
+    return f"**{describe_changes(rollup)}:** {escape_inline(rollup.message)}"
 
 
-def _write_summary(
+def _format_summary(
     report: PlanReport,
     targets: Sequence[TargetRollup],
     edits: Sequence[Edit],
-    parts: Sequence[str],
+    extra_paragraphs: Sequence[str],
     limit: int,
 ) -> str:
-    """Return a check's summary in `limit` characters. `parts` are additional paragraphs."""
+    """Return a check's summary in `limit` characters."""
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
     title = f"**Deployment:** {name} **Version:** {tag}"
     line = format_summary_line(targets, summarize(targets)) if report.summary else "computing"
-    highlights = write_highlights(edits, limit // 8)
-    head = [title, f"**Summary:** {line}", *filter(None, [highlights, *parts])]
-    remaining = limit - len("\n\n".join(head)) - 2
+    highlights = format_highlights(edits, limit // 8)
+    paragraphs = [title, f"**Summary:** {line}", *filter(None, [highlights, *extra_paragraphs])]
+    remaining = limit - len("\n\n".join(paragraphs)) - 2
     return truncate_lines(
-        "\n\n".join([*head, *write_finding_lists(collect_findings(targets), remaining)]), limit
+        "\n\n".join([*paragraphs, *format_finding_lists(collect_findings(targets), remaining)]),
+        limit,
     )
 
 
-def _list_sections(edits: Sequence[Edit]) -> Iterator["_Section"]:
+def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
     """Yield a section for each agent of the targets with the same edit, agents and messages.
 
     With many targets, only the common edit is shown in full. The others show how they differ.
@@ -211,8 +213,8 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_Section"]:
     total = sum(len(edit.targets) for edit in edits)
     for edit in edits:
         groups: dict[tuple[object, ...], list[TargetRollup]] = {}
-        for row in edit.targets:
-            groups.setdefault(tuple(map(_make_grouping_key, row.agents)), []).append(row)
+        for rollup in edit.targets:
+            groups.setdefault(tuple(map(_make_grouping_key, rollup.agents)), []).append(rollup)
         is_variant = total > MANY_TARGETS and (
             edit.common or any(shared.baseline for shared in edit.specific)
         )
@@ -221,15 +223,17 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_Section"]:
             if is_variant and (edit.specific or edit.missing)
             else ""
         )
-        for rows in groups.values():
-            for number, agent in enumerate(rows[0].agents):
-                heading_targets = tuple(rows) if number == 0 and total > 1 else ()
-                yield _Section(
-                    heading_targets, _subtract_common(agent, edit) if is_variant else agent, note
+        for rollups in groups.values():
+            for number, agent in enumerate(rollups[0].agents):
+                heading_targets = tuple(rollups) if number == 0 and total > 1 else ()
+                yield _AgentSection(
+                    heading_targets,
+                    _remove_common_changes(agent, edit) if is_variant else agent,
+                    note,
                 )
 
 
-def _subtract_common(agent: AgentRollup, edit: Edit) -> AgentRollup:
+def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
     """Return the agent's results without the changes of the most common edit."""
     changes_by_id = {id(variant): shared for shared in edit.specific for variant in shared.variants}
 
@@ -255,29 +259,30 @@ def _make_grouping_key(agent: AgentRollup) -> tuple[object, ...]:
     return (agent.invocation.agent, agent.status, agent.invocation.message)
 
 
-def _write_sections(sections: Sequence["_Section"], limit: int) -> str:
+def _format_sections(sections: Sequence["_AgentSection"], limit: int) -> str:
     """Return the sections that fit in `limit` characters, and a count of the omitted ones."""
     note = f"*{len(sections):,} sections left out to fit.*"
     budget = limit - len(note) - 2
-    parts = list(render_shares(sections, budget, _Section.measure, _Section.render))
-    missing = len(sections) - len(parts)
-    noun = "section" if missing == 1 else "sections"
-    notes = [f"*{missing:,} {noun} left out to fit.*"] if missing else []
+    parts = list(
+        render_within_budget(sections, budget, _AgentSection.measure, _AgentSection.render)
+    )
+    omitted = len(sections) - len(parts)
+    notes = [f"*{format_count(omitted, 'section')} left out to fit.*"] if omitted else []
     return "\n\n".join([*parts, *notes])
 
 
 @dataclass(frozen=True, slots=True)
-class _Section:
+class _AgentSection:
     """The results of one agent. If `targets` is set, a heading names them, and `note` follows."""
 
     targets: tuple[TargetRollup, ...]
     agent: AgentRollup
     note: str = ""
 
-    def _write_heading(self) -> str:
+    def _format_heading(self) -> str:
         agent = self.agent.invocation.agent
-        is_plain = agent.type in ("", agent.name)
-        title = agent.name if is_plain else f"{agent.name or 'no agent'} ({agent.type})"
+        omit_type = agent.type in ("", agent.name)
+        title = agent.name if omit_type else f"{agent.name or 'no agent'} ({agent.type})"
         headings = (
             [f"### {join_target_names(format_target_names(self.targets))}"] if self.targets else []
         )
@@ -289,24 +294,25 @@ class _Section:
 
     def measure(self) -> int:
         """Return its length when nothing is cut, with an empty line after it."""
-        kinds = self.agent.invocation.results
-        return (
-            len(self._write_heading())
-            + 2
-            + sum(len(_write_kind_heading(kind)) + _measure_result(kind) for kind in kinds)
+        results = self.agent.invocation.results
+        lengths = (
+            len(_format_kind_heading(result)) + _measure_result(result) for result in results
         )
+        return len(self._format_heading()) + len("\n\n") + sum(lengths)
 
     def render(self, budget: int) -> str:
         """Return a block for each kind in `budget` characters; "" if the heading doesn't fit."""
-        heading = self._write_heading()
+        heading = self._format_heading()
         if len(heading) > budget:
             return ""
-        kinds = self.agent.invocation.results
-        blocks = render_shares(kinds, budget - len(heading), _measure_result, _write_result)
+        results = self.agent.invocation.results
+        blocks = render_within_budget(
+            results, budget - len(heading), _measure_result, _format_result
+        )
         parts = [heading, *blocks]
-        missing = len(kinds) + 1 - len(parts)
-        if missing:
-            note = f"*{missing:,} {'kind' if missing == 1 else 'kinds'} left out to fit.*"
+        omitted = len(results) + 1 - len(parts)
+        if omitted:
+            note = f"*{format_count(omitted, 'kind')} left out to fit.*"
             fitting = list(_take_fitting(parts, budget - len(note)))
             # Without its heading, a section would seem to belong to another agent.
             parts = [*fitting, note] if fitting else []
@@ -322,7 +328,7 @@ def _take_fitting(parts: Sequence[str], budget: int) -> Iterator[str]:
         yield part
 
 
-def _write_kind_heading(result: ResultState) -> str:
+def _format_kind_heading(result: ResultState) -> str:
     counts = f" +{result.additions} -{result.deletions}" if result.diff else ""
     return f"**{escape_inline(result.kind or 'Manifest')}**{counts}"
 
@@ -330,22 +336,22 @@ def _write_kind_heading(result: ResultState) -> str:
 def _measure_result(result: ResultState) -> int:
     """Return the number of characters that a result needs as Markdown."""
     return (
-        len(_write_kind_heading(result))
+        len(_format_kind_heading(result))
         + len(result.diff or _explain_missing_diff(result))
         + len("\n\n```diff\n\n```\n\n")
     )
 
 
-def _write_result(result: ResultState, budget: int) -> str:
+def _format_result(result: ResultState, budget: int) -> str:
     """Return a result's heading and diff in `budget` characters, or "" if they don't fit."""
-    heading = _write_kind_heading(result)
+    heading = _format_kind_heading(result)
     remaining = budget - len(heading) - 2
-    diff = _arrange_diff(result, remaining)
-    body = fence_truncated_diff(diff, remaining) if diff else _explain_missing_diff(result)
+    diff = _join_object_diffs(result, remaining)
+    body = format_truncated_diff(diff, remaining) if diff else _explain_missing_diff(result)
     return f"{heading}\n\n{body}" if body and len(body) <= remaining else ""
 
 
-def _arrange_diff(result: ResultState, budget: int) -> str | None:
+def _join_object_diffs(result: ResultState, budget: int) -> str | None:
     """Return the diffs of a result's objects, the most dangerous first, shortened to `budget`.
 
     A result without unified diffs, such as a Terraform plan, keeps its text.
@@ -355,21 +361,23 @@ def _arrange_diff(result: ResultState, budget: int) -> str | None:
     groups = list_object_diffs(result.resources)
     notes = [f"# {to_single_line(group.note)}\n" if group.note else "" for group in groups]
     pairs = list(zip(groups, notes, strict=True))
-    whole = "".join(group.diff + note for group, note in pairs)
-    if len(whole) + len("```diff\n```") <= budget:
-        return whole
+    full_diff = "".join(group.diff + note for group, note in pairs)
+    if len(full_diff) + len("```diff\n```") <= budget:
+        return full_diff
     diffs = (
         RankedDiff(group.diff, group.ranks, len(note) + _OMISSION_LENGTH) for group, note in pairs
     )
     parts = [
-        excerpt.text + _write_omission(excerpt.omitted_lines, "more line") + note
+        excerpt.text + _format_omission(excerpt.omitted_lines, "more line") + note
         for excerpt, note in zip(
             select_hunks(diffs, budget - 2 * _OMISSION_LENGTH), notes, strict=False
         )
         if excerpt.text
     ]
     return (
-        "".join(parts) + _write_omission(len(groups) - len(parts), "more diff") if parts else whole
+        "".join(parts) + _format_omission(len(groups) - len(parts), "more diff")
+        if parts
+        else full_diff
     )
 
 
@@ -378,7 +386,7 @@ def _has_object_diffs(result: ResultState) -> bool:
     return (result.diff or "").startswith("--- ") and any(item.diff for item in result.resources)
 
 
-def _write_omission(count: int, noun: str) -> str:
+def _format_omission(count: int, noun: str) -> str:
     return f"# … {format_count(count, noun)}\n" if count else ""
 
 
@@ -397,16 +405,16 @@ def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
     The message names the targets.
     """
     target_names: dict[Annotation, list[str]] = {}
-    for row in targets:
-        for verdict in row.verdicts:
+    for rollup in targets:
+        for verdict in rollup.verdicts:
             for annotation in _make_denial_annotations(verdict):
-                target_names.setdefault(annotation, []).append(format_target_name(row))
-    for row in targets:
-        for change in row.resources:
-            if change.action is not Action.NO_OP and (path := _read_path(change.file)):
+                target_names.setdefault(annotation, []).append(format_target_name(rollup))
+    for rollup in targets:
+        for change in rollup.resources:
+            if change.action is not Action.NO_OP and (path := _parse_repository_path(change.file)):
                 title = f"{change.title} {PAST_TENSE[change.action]}"
                 annotation = Annotation(path, 1, 1, Level.NOTICE, title, title)
-                target_names.setdefault(annotation, []).append(format_target_name(row))
+                target_names.setdefault(annotation, []).append(format_target_name(rollup))
     return tuple(
         _add_target_names(*item) for item in list(target_names.items())[:ANNOTATIONS_LIMIT]
     )
@@ -414,14 +422,11 @@ def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
 
 def _make_denial_annotations(verdict: Verdict) -> Iterator[Annotation]:
     for denial in verdict.denials:
-        path, line = (
-            _read_path(denial.details.get("file")),
-            _read_line_number(denial.details.get("line"), 1),
-        )
-        if path:
-            last = max(_read_line_number(denial.details.get("endLine"), line), line)
+        if path := _parse_repository_path(denial.details.get("file")):
+            line = _parse_line_number(denial.details.get("line"), default=1)
+            end_line = max(_parse_line_number(denial.details.get("endLine"), line), line)
             level = Level.FAILURE if verdict.blocks else Level.WARNING
-            yield Annotation(path, line, last, level, verdict.rule, denial.message)
+            yield Annotation(path, line, end_line, level, verdict.rule, denial.message)
 
 
 def _add_target_names(annotation: Annotation, target_names: Sequence[str]) -> Annotation:
@@ -430,14 +435,14 @@ def _add_target_names(annotation: Annotation, target_names: Sequence[str]) -> An
     return replace(annotation, title=replace_invisible(annotation.title), message=message)
 
 
-def _read_path(value: Any) -> str:
+def _parse_repository_path(value: Any) -> str:
     """Return a path below the repository's root, "" for anything else."""
     if not isinstance(value, str) or not value.isprintable() or len(value) > PATH_LIMIT:
         return ""
-    is_within = "\\" not in value and not {"", ".", ".."} & set(value.split("/"))
-    return value if is_within else ""
+    is_relative = "\\" not in value and not {"", ".", ".."} & set(value.split("/"))
+    return value if is_relative else ""
 
 
-def _read_line_number(value: Any, default: int) -> int:
+def _parse_line_number(value: Any, default: int) -> int:
     is_line = isinstance(value, int) and not isinstance(value, bool) and 0 < value < 2**31
     return value if is_line else default

@@ -1,4 +1,4 @@
-"""Write the comment on a pull request, within GitHub's limit.
+"""Format the comment on a pull request, within GitHub's limit.
 
 If not everything fits, diffs are cut and left out first, then rows of the table and findings. The
 comment says how much was left out.
@@ -22,33 +22,33 @@ from foretell.formats.comparison import TargetReport
 from foretell.formats.diff_groups import DiffGroup, group_diffs
 from foretell.formats.markdown.escape import escape_inline, format_code
 from foretell.formats.markdown.table import (
+    format_change_table,
+    format_finding_lists,
+    format_highlights,
+    format_target_table,
     join_target_names,
-    write_change_table,
-    write_finding_lists,
-    write_highlights,
-    write_target_table,
 )
 from foretell.formats.markdown.truncation import (
     CollapsibleDiff,
     append_diffs_within_limit,
-    describe_missing_diffs,
+    describe_omitted_diffs,
 )
-from foretell.formats.report import Section, collect_findings
+from foretell.formats.report import Section, collect_findings, format_count
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""
-FOLDS_BEFORE_ROWS = 20
+RESERVED_DIFF_COUNT = 20
 """The number of diffs to reserve space for if the table has to be truncated anyway."""
 MAX_ALERT_TARGETS = 3
 MAX_SCOPE_LENGTH = 500
 MAX_PUSH_TARGETS = 10
 """The maximum number of targets listed as new, gone or altered since the last push."""
-NOTES_SHOWN = 20
+MAX_NOTES = 20
 """The maximum number of notes for `foretell diff`, which leaves room for the diffs."""
 MARKER_LENGTH = 136
 """The space reserved for the hidden line that identifies the comment."""
 
-_ALERTS = {
+_ALERT_SUFFIXES = {
     "Deleted or replaced": " deleted or replaced",
     "Can't be updated in place": " that can't be updated in place",
 }
@@ -61,33 +61,33 @@ def format_comment(
 
     `footer` is Markdown that says where to find the full plan. The default refers to the server.
     """
-    opening = list(_write_opening(report))
-    footer = footer or _explain_full_plan(report)
+    opening = list(_format_opening(report))
+    footer = footer or _format_show_command(report)
     closing = [
-        *_write_closing(report),
-        describe_missing_diffs(estimate_diff_count(report)) + footer,
+        *_format_closing(report),
+        describe_omitted_diffs(estimate_diff_count(report)) + footer,
     ]
     sections = collect_findings(report.targets)
-    alert = _write_alert(report.targets, sections)
+    alert = _format_alert(report.targets, sections)
     # The alert can be dropped if it doesn't fit, because the summary line has the same counts.
     if alert and len("\n\n".join([*opening, alert, *closing])) < limit:
         opening.append(alert)
     remaining = limit - len("\n\n".join([*opening, *closing])) - 1
     edits = group_edits(report.targets)
-    if highlights := write_highlights(edits, remaining // 4):
+    if highlights := format_highlights(edits, remaining // 4):
         opening.append(highlights)
         remaining -= len(highlights) + 2
-    findings = list(write_finding_lists(sections, remaining // 2))
+    findings = list(format_finding_lists(sections, remaining // 2))
     remaining -= sum(len(text) + 2 for text in findings)
-    folds = [_make_fold(group) for group in group_diffs(edits)]
+    diffs = [_make_collapsible(group) for group in group_diffs(edits)]
     # The first diffs are worth more than the last rows.
-    reserved = min(sum(fold.measure() for fold in folds[:FOLDS_BEFORE_ROWS]), remaining // 4)
-    rows = write_target_table(report.targets, edits, remaining - 2, reserved) if edits else ""
-    head = "\n\n".join(part for part in [*opening, rows, *closing[:-1], *findings] if part)
-    return append_diffs_within_limit(head, folds, limit, footer)
+    reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), remaining // 4)
+    table = format_target_table(report.targets, edits, remaining - 2, reserved) if edits else ""
+    overview = "\n\n".join(part for part in [*opening, table, *closing[:-1], *findings] if part)
+    return append_diffs_within_limit(overview, diffs, limit, footer)
 
 
-def _explain_full_plan(report: PlanReport) -> str:
+def _format_show_command(report: PlanReport) -> str:
     """Return the command that shows the full plan, if a server stores it."""
     if report.github is None:
         return ""
@@ -103,10 +103,10 @@ def describe_failure(report: PlanReport) -> str:
 
 def estimate_diff_count(report: PlanReport) -> int:
     """Return an upper limit for the number of diffs."""
-    return sum(len(result.resources) + 1 for row in report.targets for result in row.results)
+    return sum(len(result.resources) + 1 for rollup in report.targets for result in rollup.results)
 
 
-def _write_opening(report: PlanReport) -> Iterator[str]:
+def _format_opening(report: PlanReport) -> Iterator[str]:
     """Yield the paragraphs above the table: title, version, link, selectors and any failure."""
     yield "### Foretell Deployment Plan"
     timestamp = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
@@ -131,7 +131,7 @@ def _write_opening(report: PlanReport) -> Iterator[str]:
         yield f"> [!WARNING]\n> {escape_inline(report.message)}"
 
 
-def _write_closing(report: PlanReport) -> Iterator[str]:
+def _format_closing(report: PlanReport) -> Iterator[str]:
     """Yield the paragraphs below the table: the summary, and changes since the last push."""
     if report.summary is None:
         if report.status is PlanStatus.COMPUTING:
@@ -143,11 +143,11 @@ def _write_closing(report: PlanReport) -> Iterator[str]:
 
 
 def _describe_push(push: PushChanges) -> str:
-    """Return `**Since the last push** (1234567): 1 new (production / eu), 5 as before`."""
+    """List the targets whose results differ from the plan of the previous push."""
     parts = (("new", push.new), ("gone", push.gone), ("altered", push.altered))
     counts = [
-        f"{len(target_names)} {word} ({join_target_names(target_names, MAX_PUSH_TARGETS)})"
-        for word, target_names in parts
+        f"{len(target_names)} {label} ({join_target_names(target_names, MAX_PUSH_TARGETS)})"
+        for label, target_names in parts
         if target_names
     ]
     if push.same:
@@ -160,7 +160,7 @@ def _format_short_sha(sha: str) -> str:
     return format_code(sha[:7].lower())
 
 
-def _make_fold(group: DiffGroup) -> CollapsibleDiff:
+def _make_collapsible(group: DiffGroup) -> CollapsibleDiff:
     """Return a collapsible diff whose title names the object and its first target."""
     others = len(group.target_names) - 1
     suffix = f" and {others} more" if others > 0 else ""
@@ -169,60 +169,63 @@ def _make_fold(group: DiffGroup) -> CollapsibleDiff:
     return CollapsibleDiff(title, group.diff, "\n\n".join(filter(None, notes)), group.ranks)
 
 
-def _write_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) -> str:
-    """Write the most important findings as a GitHub alert: their number and their targets.
+def _format_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) -> str:
+    """Format the most important findings as a GitHub alert: their number and their targets.
 
     Returns "" if there are no blocking violations, errors or destructive changes.
     """
-    lines = list(_write_alert_lines(targets, sections))
+    lines = list(_format_alert_lines(targets, sections))
     if len(lines) > 1:
         lines = [f"- {line}" for line in lines]
     return "\n".join(["> [!CAUTION]", *(f"> {line}" for line in lines)]) if lines else ""
 
 
-def _write_alert_lines(
+def _format_alert_lines(
     targets: Sequence[TargetRollup], sections: Sequence[Section]
 ) -> Iterator[str]:
-    """Yield the alert's lines. As in the summary, objects count once, and the rest per target."""
-    verdicts = [(row, verdict) for row in targets for verdict in row.verdicts]
+    """Yield a line each for blocking violations, errors and destructive changes."""
+    verdicts = [(rollup, verdict) for rollup in targets for verdict in rollup.verdicts]
     blocking = [
-        row for row, verdict in verdicts if verdict.blocks for _ in range(count_denials(verdict))
+        rollup
+        for rollup, verdict in verdicts
+        if verdict.blocks
+        for _ in range(count_denials(verdict))
     ]
-    failed = [row for row, verdict in verdicts if verdict.status is VerdictStatus.ERRORED]
-    errored = [row for row in targets if row.status is Status.ERRORED and row.settled]
-    yield from _write_alert_line(
+    failed = [rollup for rollup, verdict in verdicts if verdict.status is VerdictStatus.ERRORED]
+    errored = [rollup for rollup in targets if rollup.status is Status.ERRORED and rollup.settled]
+    yield from _format_alert_line(
         len(blocking), "blocking violation", "", map(format_target_name, blocking)
     )
-    yield from _write_alert_line(len(failed), "rule", " errored", map(format_target_name, failed))
-    yield from _write_alert_line(
+    yield from _format_alert_line(len(failed), "rule", " errored", map(format_target_name, failed))
+    yield from _format_alert_line(
         len(errored), "target", " errored", map(format_target_name, errored)
     )
     for section in sections:
-        if ending := _ALERTS.get(section.title):
+        if suffix := _ALERT_SUFFIXES.get(section.title):
             target_names = (
                 name for target_names in section.findings.values() for name in target_names
             )
-            yield from _write_alert_line(len(section.findings), "resource", ending, target_names)
+            yield from _format_alert_line(len(section.findings), "resource", suffix, target_names)
 
 
-def _write_alert_line(
+def _format_alert_line(
     count: int, noun: str, suffix: str, target_names: Iterable[str]
 ) -> Iterator[str]:
     """Yield a line such as `**2 rules errored** on production / eu`, unless `count` is 0."""
     if count:
         names = join_target_names(list(dict.fromkeys(target_names)), MAX_ALERT_TARGETS)
-        yield f"**{count:,} {noun}{'' if count == 1 else 's'}{suffix}** on {names}"
+        yield f"**{format_count(count, noun)}{suffix}** on {names}"
 
 
 def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) -> str:
     """Return the Markdown of `foretell diff`: counts, notes, a table of objects and their diffs."""
-    head = [
+    paragraphs = [
         f"**{escape_inline(report.headline)}**",
-        "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(NOTES_SHOWN)),
-        write_highlights(report.edits, limit // 8),
+        "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(MAX_NOTES)),
+        format_highlights(report.edits, limit // 8),
     ]
     if rows := report.list_rows():
-        remaining = limit - len("\n\n".join(head))
-        head.append(write_change_table(rows, len(rows), remaining - remaining // 4))
-    folds = [_make_fold(group) for group in report.list_diffs()]
-    return append_diffs_within_limit("\n\n".join(filter(None, head)), folds, limit)
+        remaining = limit - len("\n\n".join(paragraphs))
+        paragraphs.append(format_change_table(rows, len(rows), remaining - remaining // 4))
+    diffs = [_make_collapsible(group) for group in report.list_diffs()]
+    return append_diffs_within_limit("\n\n".join(filter(None, paragraphs)), diffs, limit)

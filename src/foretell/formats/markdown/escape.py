@@ -1,4 +1,4 @@
-"""Escape texts of a plan for Markdown.
+"""Escape untrusted strings for Markdown.
 
 Escaped text can't add markup, HTML or links, mention people, or refer to issues. Limits are in
 characters, as GitHub counts them.
@@ -12,7 +12,7 @@ TEXT_LIMIT = 500
 """The maximum length of a name or message. Longer ones end with an ellipsis."""
 
 # Markup anywhere, and markup at the beginning of a line: headings and lists.
-_SPECIAL = re.compile(r"([\\`*_\[\]|~$]|^[-+#]|^\d+(?=[.)](?:\s|$)))")
+_MARKUP = re.compile(r"([\\`*_\[\]|~$]|^[-+#]|^\d+(?=[.)](?:\s|$)))")
 # Text that GitHub converts even if it's escaped: mentions, issue references, URLs, and emoji, as in
 # `arn:aws:key:…`. On GitLab, `!12` is a merge request.
 _EMOJI = r"(?:(?=[\w+-]*?[a-z])[\w+-]++|[+-]1|100|1234):"
@@ -26,18 +26,15 @@ def truncate_lines(text: str, limit: int) -> str:
         return text
     note = "\n… cut to fit\n"
     beginning = text[: max(limit - len(note), 0)]
-    return (
-        beginning[: beginning.rfind("\n") + 1] + note.lstrip("\n")
-        if "\n" in beginning
-        else note[:limit]
-    )
+    return beginning.rpartition("\n")[0] + note if "\n" in beginning else note[:limit]
 
 
 def format_code_block(text: str, language: str = "") -> str:
     """Return `text` in a code fence that nothing in it can close."""
     longest = max((len(run) for run in _BACKTICK_RUNS.findall(text)), default=2)
     fence = "`" * (longest + 1)
-    return f"{fence}{language}\n{replace_invisible(text).removesuffix(chr(10))}\n{fence}"
+    code = replace_invisible(text).removesuffix("\n")
+    return f"{fence}{language}\n{code}\n{fence}"
 
 
 def format_code(text: str) -> str:
@@ -45,13 +42,14 @@ def format_code(text: str) -> str:
 
     Backticks and pipes are replaced by similar characters, because neither can be escaped there.
     """
+    code = to_single_line(text).replace("`", "'").replace("|", "¦")
     # An empty span would be two backticks, which open another span.
-    return f"`{to_single_line(text).replace('`', chr(39)).replace('|', '¦') or ' '}`"
+    return f"`{code or ' '}`"
 
 
 def escape_inline(text: str) -> str:
     """Return `text` escaped for Markdown, on one line."""
-    return _SPECIAL.sub(_escape_match, escape_html(text))
+    return _MARKUP.sub(_escape_match, escape_html(text))
 
 
 def _escape_match(match: re.Match[str]) -> str:

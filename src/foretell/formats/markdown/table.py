@@ -1,4 +1,4 @@
-"""Write tables and lists of findings in Markdown, with as many rows as fit."""
+"""Format tables and lists of findings in Markdown, with as many rows as fit."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
@@ -12,7 +12,7 @@ from foretell.formats.markdown.hunks import compute_fair_share
 from foretell.formats.markdown.truncation import join_lines_within_limit
 from foretell.formats.report import (
     CHANGE_COLUMNS,
-    DESTRUCTIVE,
+    DESTRUCTIVE_ACTIONS,
     EDIT_COLUMNS,
     TARGET_COLUMNS,
     ChangeRow,
@@ -26,16 +26,15 @@ from foretell.formats.report import (
 )
 
 R = TypeVar("R")
-ROWS_SHOWN = 200
+MAX_CHANGE_ROWS = 200
 """The maximum number of rows in a table of changes, which leaves room for the diffs."""
-EDITS_SHOWN = 20
+MAX_EDIT_ROWS = 20
 MAX_LISTED_TARGETS = 20
 """The maximum number of targets listed for one finding. The table lists all of them."""
-SHORTEST_ROW = 16
-"""The length of the shortest possible row."""
+MIN_ROW_LENGTH = 16
 
-_OPENING = "\n\n<details>\n<summary>All {:,} targets</summary>\n\n"
-_CLOSING = "\n\n</details>"
+_DETAILS_START = "\n\n<details>\n<summary>All {:,} targets</summary>\n\n"
+_DETAILS_END = "\n\n</details>"
 _URGENCY_ORDER = (
     TargetCategory.ERRORED,
     TargetCategory.CHANGED,
@@ -46,42 +45,42 @@ _URGENCY_ORDER = (
 )
 
 
-def write_table_header(columns: Sequence[Column[R]]) -> str:
+def format_table_header(columns: Sequence[Column[R]]) -> str:
     """Return the first two lines of a table."""
     titles = " | ".join(column.title for column in columns)
     return f"| {titles} |\n| {' | '.join('---' for _ in columns)} |"
 
 
-def write_table_row(columns: Sequence[Column[R]], row: R) -> str:
+def format_table_row(columns: Sequence[Column[R]], row: R) -> str:
     """Return a row of a table."""
-    cells = (", ".join(map(_write_part, column.cell(row).parts)) or "—" for column in columns)
+    cells = (", ".join(map(_format_part, column.cell(row).parts)) or "—" for column in columns)
     return f"| {' | '.join(cells)} |"
 
 
-def _write_part(part: Part) -> str:
+def _format_part(part: Part) -> str:
     """Return one part of a table cell as Markdown."""
     match part.style:
         case Style.NAME:
             text = format_code(part.text)
         case Style.ALERT:
             text = f"**{part.text}**"
-        case Style.WORDS:
+        case Style.SAFE:
             text = part.text
         case Style.TEXT:
             text = escape_inline(part.text) or "—"
     return f"{text} ({escape_inline(part.note)})" if part.note else text
 
 
-def write_highlights(edits: Sequence[Edit], budget: int) -> str:
+def format_highlights(edits: Sequence[Edit], budget: int) -> str:
     """Return the lists of replaced resources and new images; "" if they exceed `budget`."""
     text = "\n\n".join(
-        "\n".join([f"**{title}**\n", *(f"- {_write_part(part)}" for part in parts)])
+        "\n".join([f"**{title}**\n", *(f"- {_format_part(part)}" for part in parts)])
         for title, parts in list_highlights(edits).items()
     )
     return text if len(text) <= budget else ""
 
 
-def write_target_table(
+def format_target_table(
     targets: Sequence[TargetRollup], edits: Sequence[Edit], budget: int, reserved: int = 0
 ) -> str:
     """Return the table of targets in at most `budget` characters, or "" if its header doesn't fit.
@@ -92,60 +91,56 @@ def write_target_table(
     """
     above, below = "", ""
     if len(targets) > MANY_TARGETS:
-        above = _write_edit_table(edits, budget // 2) + _OPENING.format(len(targets))
-        below = _CLOSING
+        intro = f"{describe_edits(edits)}:\n\n"
+        above = _format_table(EDIT_COLUMNS, edits[:MAX_EDIT_ROWS], len(edits), budget // 2, intro)
+        above += _DETAILS_START.format(len(targets))
+        below = _DETAILS_END
         budget -= len(above) + len(below)
     by_urgency = sorted(range(len(targets)), key=lambda index: _rank_urgency(targets[index]))
-    urgent = by_urgency[: max(budget, 0) // SHORTEST_ROW + 1]
-    rows = {index: write_table_row(TARGET_COLUMNS, targets[index]) for index in urgent}
-    head = write_table_header(TARGET_COLUMNS)
-    if len(rows) < len(targets) or len(head) + sum(len(row) + 1 for row in rows.values()) > budget:
+    urgent = by_urgency[: max(budget, 0) // MIN_ROW_LENGTH + 1]
+    rows = {index: format_table_row(TARGET_COLUMNS, targets[index]) for index in urgent}
+    header = format_table_header(TARGET_COLUMNS)
+    if (
+        len(rows) < len(targets)
+        or len(header) + sum(len(row) + 1 for row in rows.values()) > budget
+    ):
         budget -= reserved
-    table = join_lines_within_limit(head, rows, budget, len(targets), _write_omission_row)
+    table = join_lines_within_limit(header, rows, budget, len(targets), _format_omission_row)
     return f"{above}{table}{below}" if table else ""
 
 
-def _write_edit_table(edits: Sequence[Edit], budget: int) -> str:
-    """Return a sentence that summarizes the edits, and a table with a row for each."""
-    rows = {
-        index: write_table_row(EDIT_COLUMNS, edit) for index, edit in enumerate(edits[:EDITS_SHOWN])
-    }
+def _format_table(
+    columns: Sequence[Column[R]], rows: Iterable[R], total: int, budget: int, intro: str = ""
+) -> str:
+    """Format the rows that fit in `budget` characters, and say how many of `total` are omitted."""
 
-    def write_omission(count: int) -> str:
-        return f"| and {count} more {'| ' * (len(EDIT_COLUMNS) - 1)}|"
+    def format_omission(count: int) -> str:
+        return f"| and {count} more {'| ' * (len(columns) - 1)}|"
 
-    head = f"{describe_edits(edits)}:\n\n{write_table_header(EDIT_COLUMNS)}"
-    return join_lines_within_limit(head, rows, budget, len(edits), write_omission)
+    lines = {index: format_table_row(columns, row) for index, row in enumerate(rows)}
+    header = intro + format_table_header(columns)
+    return join_lines_within_limit(header, lines, budget, total, format_omission)
 
 
-def _write_omission_row(count: int) -> str:
-    """Return the row that counts the omitted rows."""
+def _format_omission_row(count: int) -> str:
     noun = "target" if count == 1 else "targets"
     return f"| … | and {count} more {noun} {'| ' * (len(TARGET_COLUMNS) - 2)}|"
 
 
-def write_change_table(changes: Iterable[ChangeRow], total: int, budget: int) -> str:
+def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> str:
     """Return a table of `total` changes in at most `budget` characters; "" if nothing fits."""
-    rows = {
-        index: write_table_row(CHANGE_COLUMNS, change)
-        for index, change in enumerate(islice(changes, ROWS_SHOWN))
-    }
-
-    def write_omission(count: int) -> str:
-        return f"| and {count} more {'| ' * (len(CHANGE_COLUMNS) - 1)}|"
-
-    return join_lines_within_limit(
-        write_table_header(CHANGE_COLUMNS), rows, budget, total, write_omission
-    )
+    return _format_table(CHANGE_COLUMNS, islice(rows, MAX_CHANGE_ROWS), total, budget)
 
 
-def _rank_urgency(row: TargetRollup) -> tuple[bool, int]:
+def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
     """Return a sort key that puts targets with destructive changes or violations first."""
-    urgent = any(change.action in DESTRUCTIVE for change in row.resources) or count_violations(row)
-    return (not urgent, _URGENCY_ORDER.index(classify_target(row)))
+    urgent = any(
+        change.action in DESTRUCTIVE_ACTIONS for change in rollup.resources
+    ) or count_violations(rollup)
+    return (not urgent, _URGENCY_ORDER.index(classify_target(rollup)))
 
 
-def write_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
+def format_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
     """Yield each section with as many of its lines as fit in `budget`, and a count of the others.
 
     All sections get their share of the budget, so that no long one displaces the others.
@@ -153,23 +148,23 @@ def write_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[st
     lists = [
         (
             f"**{section.title}**\n",
-            [_write_finding_line(*item) for item in section.findings.items()],
+            [_format_finding_line(*item) for item in section.findings.items()],
         )
         for section in sections
     ]
     share = compute_fair_share(
-        [len("\n".join([head, *lines])) + 2 for head, lines in lists], budget
+        [len("\n".join([header, *lines])) + 2 for header, lines in lists], budget
     )
-    for head, lines in lists:
+    for header, lines in lists:
         numbered = dict(enumerate(lines))
         if text := join_lines_within_limit(
-            head, numbered, share - 2, len(lines), lambda n: f"- … and {n} more"
+            header, numbered, share - 2, len(lines), lambda n: f"- … and {n} more"
         ):
             yield text
 
 
-def _write_finding_line(finding: Finding, target_names: Sequence[str]) -> str:
-    """Return `- **rule** on production / eu: no deployment on Fridays`."""
+def _format_finding_line(finding: Finding, target_names: Sequence[str]) -> str:
+    """Format a finding as a list item: `- **rule** on production / eu: message`."""
     label = join_target_names(target_names)
     if finding.subject:
         subject = (
@@ -183,7 +178,7 @@ def _write_finding_line(finding: Finding, target_names: Sequence[str]) -> str:
 
 
 def join_target_names(target_names: Sequence[str], limit: int = MAX_LISTED_TARGETS) -> str:
-    """Return `production / us-east-1, production / eu-west-1 and 12 more`, as markup."""
-    hidden = len(target_names) - limit
+    """Escape and join the first `limit` names, and count the others."""
+    omitted = len(target_names) - limit
     names = ", ".join(escape_inline(name) for name in target_names[:limit])
-    return f"{names} and {hidden} more" if hidden > 0 else names
+    return f"{names} and {omitted} more" if omitted > 0 else names

@@ -119,7 +119,7 @@ class Command:
 
 
 def get_subject(event: Event) -> str:
-    """Return the pull request or commit of an event. One worker at a time handles a subject."""
+    """Return the key of an event's pull request or commit. Events with one key run serially."""
     match event:
         case PullRequestEvent(pull_request=pull):
             return make_pull_request_subject(pull.host, pull.owner, pull.repo, pull.number)
@@ -130,7 +130,7 @@ def get_subject(event: Event) -> str:
 
 
 def make_pull_request_subject(host: str, owner: str, repo: str, number: int) -> str:
-    """Return the subject of a pull request's events."""
+    """Return the key under which a pull request's events are queued and locked."""
     return f"{_make_repository_path(host, owner, repo)}#{number}"
 
 
@@ -146,56 +146,56 @@ def parse_event(name: str, payload: Mapping[str, Any]) -> Event | None:
     action = payload.get("action")
     match name, action:
         case "pull_request", str() if action in _HANDLED_ACTIONS:
-            return _read_pull_request_event(payload, action)
-        case "pull_request", "edited" if find_value(payload, "changes.base"):
-            return _read_pull_request_event(payload, "edited")
+            return _parse_pull_request_event(payload, action)
+        case "pull_request", "edited" if _get_nested(payload, "changes.base"):
+            return _parse_pull_request_event(payload, "edited")
         case "issue_comment", "created":
-            return _read_comment(payload)
+            return _parse_comment(payload)
         case "check_run", "rerequested":
             # The check runs of other apps have no external id.
-            external_id = find_value(payload, "check_run.external_id")
+            external_id = _get_nested(payload, "check_run.external_id")
             if not external_id or not isinstance(external_id, str):
                 return None
-            return _read_check(payload, "check_run.head_sha", external_id)
+            return _parse_check(payload, "check_run.head_sha", external_id)
         case "check_suite", "rerequested":
-            return _read_check(payload, "check_suite.head_sha", "")
+            return _parse_check(payload, "check_suite.head_sha", "")
         case _:
             return None
 
 
-def _read_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRequestEvent:
+def _parse_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRequestEvent:
     value = payload.get("pull_request")
     return PullRequestEvent(
         parse_pull_request(value if isinstance(value, Mapping) else {}),
         before=_read_sha(payload, "before") if action == "synchronize" else "",
-        label=read_text(payload, "label.name") if action == "labeled" else "",
-        sender=read_text(payload, "sender.login"),
+        label=_read_string(payload, "label.name") if action == "labeled" else "",
+        sender=_read_string(payload, "sender.login"),
     )
 
 
-def _read_comment(payload: Mapping[str, Any]) -> PlanComment | None:
+def _parse_comment(payload: Mapping[str, Any]) -> PlanComment | None:
     """Return a person's plan command on a pull request, or None for any other comment."""
-    if find_value(payload, "issue.pull_request") is None:
+    if _get_nested(payload, "issue.pull_request") is None:
         return None
-    command = parse_command(read_text(payload, "comment.body"))
+    command = parse_command(_read_string(payload, "comment.body"))
     # Bots can quote the command. Replying to them could cause an endless loop.
-    if command is None or read_text(payload, "comment.user.type") == "Bot":
+    if command is None or _read_string(payload, "comment.user.type") == "Bot":
         return None
     host, owner, repo = _read_repository(payload)
     return PlanComment(
         host=host,
         owner=owner,
         repo=repo,
-        number=_read_number(payload, "issue.number"),
-        comment_id=_read_number(payload, "comment.id"),
-        author=read_text(payload, "comment.user.login"),
+        number=_read_positive_int(payload, "issue.number"),
+        comment_id=_read_positive_int(payload, "comment.id"),
+        author=_read_string(payload, "comment.user.login"),
         asked_at=_read_time(payload, "comment.created_at"),
         deployments=command.deployments,
         is_understood=command.is_understood,
     )
 
 
-def _read_check(payload: Mapping[str, Any], sha_path: str, external_id: str) -> CheckRerequested:
+def _parse_check(payload: Mapping[str, Any], sha_path: str, external_id: str) -> CheckRerequested:
     host, owner, repo = _read_repository(payload)
     return CheckRerequested(host, owner, repo, _read_sha(payload, sha_path), external_id)
 
@@ -209,27 +209,32 @@ def _read_repository(payload: Mapping[str, Any]) -> tuple[str, str, str]:
     )
 
 
-def parse_pull_request(value: Mapping[str, Any]) -> PullRequest:
+def parse_pull_request(payload: Mapping[str, Any]) -> PullRequest:
     """Read a "pull-request" object of GitHub's REST API or events.
 
     Raises InvalidRequest that names the invalid field.
     """
-    base_id, head_id = _read_number(value, "base.repo.id"), find_value(value, "head.repo.id")
-    labels = value.get("labels")
+    base_id, head_id = (
+        _read_positive_int(payload, "base.repo.id"),
+        _get_nested(payload, "head.repo.id"),
+    )
+    labels = payload.get("labels")
     return PullRequest(
-        host=_read_host(value, "base.repo.html_url"),
-        owner=_read_name(value, "base.repo.owner.login"),
-        repo=_read_name(value, "base.repo.name"),
-        number=_read_number(value, "number"),
-        sha=_read_sha(value, "head.sha"),
-        branch=read_text(value, "head.ref"),
-        base=read_text(value, "base.ref"),
-        updated_at=_read_time(value, "updated_at"),
-        is_open=read_text(value, "state") == "open",
-        is_draft=_read_flag(value, "draft"),
+        host=_read_host(payload, "base.repo.html_url"),
+        owner=_read_name(payload, "base.repo.owner.login"),
+        repo=_read_name(payload, "base.repo.name"),
+        number=_read_positive_int(payload, "number"),
+        sha=_read_sha(payload, "head.sha"),
+        branch=_read_string(payload, "head.ref"),
+        base=_read_string(payload, "base.ref"),
+        updated_at=_read_time(payload, "updated_at"),
+        is_open=_read_string(payload, "state") == "open",
+        is_draft=_read_bool(payload, "draft"),
         is_fork=head_id != base_id,
         labels=tuple(
-            sorted(read_text(label, "name") for label in labels) if isinstance(labels, list) else ()
+            sorted(_read_string(label, "name") for label in labels)
+            if isinstance(labels, list)
+            else ()
         ),
     )
 
@@ -248,40 +253,40 @@ def parse_command(comment: str) -> Command | None:
     return Command(tuple(dict.fromkeys(_OPTION.findall(command["options"]))))
 
 
-def find_value(value: Any, path: str) -> Any:
+def _get_nested(value: Any, path: str) -> Any:
     """Return the value at a path such as `a.b.c`, or None."""
     for key in path.split("."):
         value = value.get(key) if isinstance(value, Mapping) else None
     return value
 
 
-def read_text(value: Any, path: str) -> str:
+def _read_string(payload: Any, path: str) -> str:
     """Return the string at a path. Raises InvalidRequest that names the path."""
-    text = find_value(value, path)
+    text = _get_nested(payload, path)
     if not isinstance(text, str):
         raise _make_field_error(path, "a string")
     return text
 
 
-def _read_number(value: Any, path: str) -> int:
-    number = find_value(value, path)
+def _read_positive_int(payload: Any, path: str) -> int:
+    number = _get_nested(payload, path)
     if not isinstance(number, int) or isinstance(number, bool) or number < 1:
         raise _make_field_error(path, "a positive number")
     return number
 
 
-def _read_flag(value: Any, path: str) -> bool:
+def _read_bool(payload: Any, path: str) -> bool:
     """Return the boolean at a path; a missing one is false."""
-    flag = find_value(value, path)
+    flag = _get_nested(payload, path)
     if flag is not None and not isinstance(flag, bool):
         raise _make_field_error(path, "true or false")
     return flag is True
 
 
-def _read_time(value: Any, path: str) -> datetime:
+def _read_time(payload: Any, path: str) -> datetime:
     """Return the time at a path, which must have an offset (RFC 3339)."""
     try:
-        time = datetime.fromisoformat(read_text(value, path))
+        time = datetime.fromisoformat(_read_string(payload, path))
     except ValueError:
         raise _make_field_error(path, "a time such as 2026-01-31T09:00:00Z") from None
     if time.tzinfo is None:
@@ -289,24 +294,24 @@ def _read_time(value: Any, path: str) -> datetime:
     return time
 
 
-def _read_name(value: Any, path: str) -> str:
+def _read_name(payload: Any, path: str) -> str:
     """Return the name of an owner or a repository."""
-    name = read_text(value, path)
+    name = _read_string(payload, path)
     if not _NAME.match(name):
         raise _make_field_error(path, "letters, digits and . _ -")
     return name
 
 
-def _read_host(value: Any, path: str) -> str:
+def _read_host(payload: Any, path: str) -> str:
     """Return the host of the URL at a path in lower case."""
     try:
-        return parse_url(read_text(value, path)).host
+        return parse_url(_read_string(payload, path)).host
     except InvalidRequest:
         raise _make_field_error(path, "a URL such as https://github.com/acme/shop") from None
 
 
-def _read_sha(value: Any, path: str) -> str:
-    sha = read_text(value, path)
+def _read_sha(payload: Any, path: str) -> str:
+    sha = _read_string(payload, path)
     if not _SHA.match(sha):
         raise _make_field_error(path, "40 or 64 hexadecimal digits")
     return sha

@@ -72,14 +72,14 @@ def parse_repository_url(url: str) -> Repository | None:
     return make_repository(address.host, owner, name) if owner and name else None
 
 
-def refers_to(config: Any, target: Repository) -> bool:
+def refers_to(config: Any, repository: Repository) -> bool:
     """Return whether a config refers to the repository.
 
     A reference is `owner` and `repo` in one map, a URL under one of the usual keys, or the
     `repoURL` in the text of an Application. Templates must be rendered first: see
     `find_url_templates`.
     """
-    return any(_map_refers_to(part, target) for part in _find_maps(config))
+    return any(_map_refers_to(node, repository) for node in _find_maps(config))
 
 
 def find_url_templates(config: Any) -> list[dict[str, str]]:
@@ -88,19 +88,19 @@ def find_url_templates(config: Any) -> list[dict[str, str]]:
     For a multiline template, only the lines with a URL are returned, because other lines may use
     unknown variables.
     """
-    return [address for part in _find_maps(config) for address in _find_templates(part)]
+    return [template for node in _find_maps(config) for template in _find_templates(node)]
 
 
 def _find_maps(config: Any) -> Iterator[Mapping[str, Any]]:
     # Not recursive, because the config can be nested deeply.
     stack = [config]
     while stack:
-        part = stack.pop()
-        if isinstance(part, Mapping):
-            yield part
-            stack.extend(part.values())
-        elif isinstance(part, list | tuple):
-            stack.extend(part)
+        node = stack.pop()
+        if isinstance(node, Mapping):
+            yield node
+            stack.extend(node.values())
+        elif isinstance(node, list | tuple):
+            stack.extend(node)
 
 
 def _find_templates(mapping: Mapping[str, Any]) -> Iterator[dict[str, str]]:
@@ -108,15 +108,14 @@ def _find_templates(mapping: Mapping[str, Any]) -> Iterator[dict[str, str]]:
     owner_and_repo = {
         key: mapping[key] for key in ("owner", "repo") if isinstance(mapping.get(key), str)
     }
-    if len(owner_and_repo) == 2 and any(
-        _EXPRESSION_START in text for text in owner_and_repo.values()
-    ):
+    has_both = len(owner_and_repo) == 2
+    if has_both and any(_EXPRESSION_START in text for text in owner_and_repo.values()):
         yield owner_and_repo
     for key, value in mapping.items():
-        if len(owner_and_repo) == 2 and key in owner_and_repo:
+        if has_both and key in owner_and_repo:
             continue
-        texts = value if isinstance(value, list | tuple) else [value]
-        for text in texts:
+        values = value if isinstance(value, list | tuple) else [value]
+        for text in values:
             if isinstance(text, str) and _EXPRESSION_START in text:
                 yield from _find_templates_in_text(key, text)
 
@@ -134,15 +133,14 @@ def _find_templates_in_text(key: str, text: str) -> Iterator[dict[str, str]]:
     yield from ({key: line} for line in lines)
 
 
-def _map_refers_to(mapping: Mapping[str, Any], target: Repository) -> bool:
+def _map_refers_to(mapping: Mapping[str, Any], repository: Repository) -> bool:
     """Return whether the map names the repository, by `owner` and `repo` or by a URL."""
-    if _equals_ignoring_case(mapping.get("owner"), target.owner) and _equals_ignoring_case(
-        mapping.get("repo"), target.name
-    ):
+    has_owner = _equals_ignoring_case(mapping.get("owner"), repository.owner)
+    if has_owner and _equals_ignoring_case(mapping.get("repo"), repository.name):
         return True
     return any(
         isinstance(value, str | list | tuple)
-        and any(target.is_same(parse_repository_url(url)) for url in _find_urls(key, value))
+        and any(repository.is_same(parse_repository_url(url)) for url in _find_urls(key, value))
         for key, value in mapping.items()
     )
 
@@ -153,10 +151,12 @@ def _equals_ignoring_case(value: Any, lowercase_name: str) -> bool:
 
 def _find_urls(key: str, value: str | Sequence[Any]) -> Iterator[str]:
     """Yield the values of a key that holds URLs, or else each `repoURL` in the value's text."""
-    texts = [value] if isinstance(value, str) else [text for text in value if isinstance(text, str)]
+    strings = (
+        [value] if isinstance(value, str) else [text for text in value if isinstance(text, str)]
+    )
     if key.lower() in _URL_KEYS:
-        yield from texts
+        yield from strings
         return
-    for text in texts:
+    for text in strings:
         if "repoURL" in text:
             yield from (match["url"] for match in _REPO_URL.finditer(text))

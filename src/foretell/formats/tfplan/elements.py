@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from itertools import combinations
 from typing import Any, Final, NamedTuple
 
-from foretell.formats.align import IDENTITIES, Pairing
+from foretell.formats.align import IDENTITY_FIELDS, Pairing
 from foretell.formats.exact_json import dump_canonical
 from foretell.formats.secrets.masking import HIDDEN_NOTE
 from foretell.formats.tfplan.values import UNKNOWN, format_key, format_scalar_or_size
@@ -35,7 +35,7 @@ class Siblings:
         values = self._values[index]
         paths = sorted((path for path in values if path[0] in members), key=_rank_usefulness)
         if len(self.elements) == 1:
-            return {path: values[path] for path in paths[:1] if path[-1] in IDENTITIES}
+            return {path: values[path] for path in paths[:1] if path[-1] in IDENTITY_FIELDS}
         for number in range(1, _MAX_COMBINED_PATHS + 1):
             for chosen in combinations(paths if number == 1 else paths[:_MAX_COMBINED], number):
                 if self._is_unique(chosen, index):
@@ -101,7 +101,7 @@ def _is_masked(value: Any) -> bool:
 
 def _rank_usefulness(path: Path) -> tuple[int, int, str]:
     """Sort key: values near the top first, and names before others."""
-    rank = IDENTITIES.index(path[-1]) if path[-1] in IDENTITIES else len(IDENTITIES)
+    rank = IDENTITY_FIELDS.index(path[-1]) if path[-1] in IDENTITY_FIELDS else len(IDENTITY_FIELDS)
     return len(path), rank, str(path)
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from foretell.domain.impact import is_metadata, join_names
 from foretell.formats.markdown import escape_inline, format_code, format_code_block, truncate_lines
-from foretell.formats.markdown.table import write_change_table
+from foretell.formats.markdown.table import format_change_table
 from foretell.formats.report import ChangeRow
 from foretell.formats.tfplan.attributes import list_changed_paths
 from foretell.formats.tfplan.plan import Change, Plan
@@ -84,7 +84,7 @@ def write_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = LIMIT) -> s
         head += f"**Replaced**\n\n{replaced}\n"
     if rows := _list_rows(plan):
         budget = min(_TABLE_LIMIT, limit // 2)
-        head += write_change_table(map(_make_table_row, rows), len(rows), budget) + "\n\n"
+        head += format_change_table(map(_make_table_row, rows), len(rows), budget) + "\n\n"
     return (
         head
         + _write_text(format_plan_text(plan, verdict, Line.format_diff), limit - len(head))

@@ -5,7 +5,7 @@ from itertools import islice
 from typing import Any, Final
 
 from foretell.domain.diff import compare_lines, group_blocks
-from foretell.formats.align import NAMES, align
+from foretell.formats.align import NAME_FIELDS, align
 from foretell.formats.diff_lines import find_changed_ranges
 from foretell.formats.encoded_text import name_encoding
 from foretell.formats.exact_json import is_same_value, parse_embedded
@@ -214,7 +214,7 @@ def _compare_members(
         changes = _compare_member(f"{format_key(name)} = ", old, new, name, replace_paths)
         changed += changes
         unchanged += [] if changes or is_empty(new) else [name]
-        is_renamed |= bool(changes) and name in NAMES
+        is_renamed |= bool(changes) and name in NAME_FIELDS
     if not changed:
         return []
     names = element.identify(unchanged) if element and not is_renamed else {}

@@ -20,15 +20,15 @@ from foretell.domain.errors import Forbidden, InvalidRequest, NotFound, Unavaila
 from foretell.kit.http import Http, Response
 from foretell.ports import Clock
 
-ACCEPT = {"Accept": "application/vnd.github+json", "X-GitHub-Api-Version": "2022-11-28"}
+DEFAULT_HEADERS = {"Accept": "application/vnd.github+json", "X-GitHub-Api-Version": "2022-11-28"}
 INSTALLATION_PERMISSIONS = {"checks": "write", "metadata": "read", "pull_requests": "write"}
 """The permissions of an installation's token. The App itself can have more."""
 
-_BACKDATE_BY = timedelta(seconds=60)
+_CLOCK_SKEW_ALLOWANCE = timedelta(seconds=60)
 _JWT_LIFETIME = timedelta(minutes=9)  # GitHub accepts up to ten
-_LONG_AGO = datetime.min.replace(tzinfo=UTC)
-_RENEW_BEFORE = timedelta(minutes=5)
-_KEY = re.compile(
+_MIN_TIME = datetime.min.replace(tzinfo=UTC)
+_RENEWAL_MARGIN = timedelta(minutes=5)
+_PEM_PRIVATE_KEY = re.compile(
     r"-----BEGIN [A-Z ]*PRIVATE KEY-----(?:(?!-----).)*+-----END [A-Z ]*PRIVATE KEY-----", re.S
 )
 
@@ -66,10 +66,10 @@ class Auth(Protocol):
         Raises Forbidden, Unavailable, and NotFound if the App isn't installed.
         """
 
-    def forget_token(self, repository: Repository) -> bool:
-        """Forget a rejected token. Return whether a new one can be tried."""
+    def invalidate_token(self, repository: Repository) -> bool:
+        """Discard a rejected token. Return whether a new one can be tried."""
 
-    def get_account(self, repository: Repository) -> str:
+    def get_rate_limit_account(self, repository: Repository) -> str:
         """Return the account whose rate limit a call for the repository uses."""
 
     async def get_author(self) -> Author:
@@ -86,14 +86,13 @@ class TokenAuth:
         self.can_create_check_runs = token.startswith("ghs_")
 
     async def get_token(self, repository: Repository) -> str:
-        """Return the token."""
         return self._token
 
-    def forget_token(self, repository: Repository) -> bool:
+    def invalidate_token(self, repository: Repository) -> bool:
         """Return False: there is only one token."""
         return False
 
-    def get_account(self, repository: Repository) -> str:
+    def get_rate_limit_account(self, repository: Repository) -> str:
         """Return the same name for all repositories."""
         return "token"
 
@@ -111,22 +110,22 @@ class TokenAuth:
 class _Installation:
     id: int
     token: str = field(default="", repr=False)
-    expires_at: datetime = _LONG_AGO
+    expires_at: datetime = _MIN_TIME
 
 
 class AppAuth:
     """A GitHub App, with a token for each installation until shortly before it expires.
 
-    `keys` returns the PEM text for each signature, so a replaced file needs no restart. If GitHub
+    `read_pem` is called for each signature, so a replaced file needs no restart. If GitHub
     rejects a key, the next one in the text is tried. If the clocks differ, GitHub's time is used.
     """
 
     can_create_check_runs = True
 
-    def __init__(self, http: Http, app_id: str, keys: Callable[[], str], clock: Clock) -> None:
+    def __init__(self, http: Http, app_id: str, read_pem: Callable[[], str], clock: Clock) -> None:
         self._http = http
         self._app_id = app_id
-        self._keys = keys
+        self._read_pem = read_pem
         self._clock = clock
         self._skew = timedelta(0)
         self._installations: dict[Repository, _Installation] = {}
@@ -140,15 +139,15 @@ class AppAuth:
             installation = self._installations.get(key)
             if installation is None:
                 installation = self._installations[key] = await self._find_installation(repository)
-            if installation.expires_at <= self._get_github_time() + _RENEW_BEFORE:
+            if installation.expires_at <= self._get_github_time() + _RENEWAL_MARGIN:
                 await self._renew_token(installation, repository)
             return installation.token
 
-    def forget_token(self, repository: Repository) -> bool:
-        """Forget the token and the installation, which may have been replaced."""
+    def invalidate_token(self, repository: Repository) -> bool:
+        """Discard the token and the installation, which may have been replaced."""
         return self._installations.pop(_lowercase_names(repository), None) is not None
 
-    def get_account(self, repository: Repository) -> str:
+    def get_rate_limit_account(self, repository: Repository) -> str:
         """Return the owner: each has one installation with its own limits."""
         return repository.owner.lower()
 
@@ -180,31 +179,31 @@ class AppAuth:
         installation.expires_at = datetime.fromisoformat(response["expires_at"])
 
     async def _request_as_app(
-        self, method: str, path: str, name: str, body: Mapping[str, Any] | None = None
+        self, method: str, path: str, description: str, body: Mapping[str, Any] | None = None
     ) -> Any:
-        """Send a request as the GitHub App, trying each private key. `name` is for errors."""
+        """Send a request as the GitHub App, trying each private key."""
         response = None
-        for key in _read_pem_keys(self._keys()):
-            response = await self._send_signed(method, path, key, body)
-            if response.status == 401 and self._correct_clock(response):
-                response = await self._send_signed(method, path, key, body)
+        for private_key in _split_pem_keys(self._read_pem()):
+            response = await self._send_signed(method, path, private_key, body)
+            if response.status == 401 and self._update_clock_skew(response):
+                response = await self._send_signed(method, path, private_key, body)
             if response.status != 401:
                 break
         assert response is not None, "there is at least one key"
-        return _read_json_or_raise(response, name)
+        return _read_json_or_raise(response, description)
 
     async def _send_signed(
-        self, method: str, path: str, key: str, body: Mapping[str, Any] | None
+        self, method: str, path: str, private_key: str, body: Mapping[str, Any] | None
     ) -> Response:
-        signed = _sign_jwt(key, self._app_id, self._get_github_time())
+        token = _sign_jwt(private_key, self._app_id, self._get_github_time())
         return await self._http.request(
-            method, path, body=body, headers=make_headers(signed), idempotent=True
+            method, path, body=body, headers=make_headers(token), idempotent=True
         )
 
     def _get_github_time(self) -> datetime:
         return self._clock.now() + self._skew
 
-    def _correct_clock(self, response: Response) -> bool:
+    def _update_clock_skew(self, response: Response) -> bool:
         """Adopt GitHub's time. Return whether the difference explains a rejected signature."""
         github_time = read_response_time(response)
         if github_time is None:
@@ -226,16 +225,16 @@ def read_response_time(response: Response) -> datetime | None:
     return time if time.tzinfo else time.replace(tzinfo=UTC)
 
 
-def check_key(text: str) -> None:
-    """Raise InvalidRequest for a PEM text that can't sign."""
-    for key in _read_pem_keys(text):
-        _sign_jwt(key, "0", _LONG_AGO + _BACKDATE_BY)
+def validate_private_keys(text: str) -> None:
+    """Raise InvalidRequest unless every key in a PEM file can sign a JWT."""
+    for key in _split_pem_keys(text):
+        _sign_jwt(key, "0", _MIN_TIME + _CLOCK_SKEW_ALLOWANCE)
 
 
-def _sign_jwt(key: str, app_id: str, now: datetime) -> str:
-    claims = {"iat": now - _BACKDATE_BY, "exp": now + _JWT_LIFETIME, "iss": app_id}
+def _sign_jwt(private_key: str, app_id: str, now: datetime) -> str:
+    claims = {"iat": now - _CLOCK_SKEW_ALLOWANCE, "exp": now + _JWT_LIFETIME, "iss": app_id}
     try:
-        return jwt.encode(claims, _load_key(key), algorithm="RS256")
+        return jwt.encode(claims, _load_key(private_key), algorithm="RS256")
     except (ValueError, TypeError, jwt.PyJWTError) as error:
         # `from None`, because the library's message can quote the key.
         raise InvalidRequest(
@@ -252,15 +251,15 @@ def _load_key(pem: str) -> Any:
 
 def make_headers(token: str) -> dict[str, str]:
     """Return the headers of a request with this token."""
-    return {**ACCEPT, "Authorization": f"Bearer {token}"}
+    return {**DEFAULT_HEADERS, "Authorization": f"Bearer {token}"}
 
 
 def _lowercase_names(repository: Repository) -> Repository:
     return Repository(repository.owner.lower(), repository.name.lower())
 
 
-def _read_pem_keys(text: str) -> list[str]:
-    keys = _KEY.findall(text.replace("\\n", "\n"))
+def _split_pem_keys(text: str) -> list[str]:
+    keys = _PEM_PRIVATE_KEY.findall(text.replace("\\n", "\n"))
     if not keys:
         raise InvalidRequest(
             "cannot use the GitHub App's private key: expected PEM text with"
@@ -269,11 +268,13 @@ def _read_pem_keys(text: str) -> list[str]:
     return keys
 
 
-def _read_json_or_raise(response: Response, name: str) -> Any:
-    """Return the JSON of a successful response. `name` describes the requested item in errors."""
+def _read_json_or_raise(response: Response, description: str) -> Any:
+    """Return the JSON of a successful response. Errors say "cannot get `description`"."""
     if response.status in (200, 201):
         return response.json()
-    message = f"cannot get {name} from GitHub (status {response.status}): {response.text(200)}"
+    message = (
+        f"cannot get {description} from GitHub (status {response.status}): {response.text(200)}"
+    )
     if response.status == 401:
         raise Forbidden(f"{message}; check the credentials and this machine's clock")
     if response.status == 404:

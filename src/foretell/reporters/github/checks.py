@@ -20,13 +20,13 @@ from foretell.reporters.github.client import Github
 
 MAX_ANNOTATIONS_PER_CALL = 50
 """GitHub rejects more (REST docs, "Check runs")."""
-CANCELED = Check(
+SUPERSEDED_CHECK = Check(
     "Superseded",
     "A newer plan replaced this one before it finished.",
     "",
     Conclusion.CANCELED,
 )
-DROPPED = Check(
+REMOVED_TARGET_CHECK = Check(
     "Not planned any more",
     "The newest plan of this commit has no check with this name: the target was removed, or is"
     " included in the combined check for all targets.",
@@ -43,31 +43,28 @@ class CheckWriter(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class CheckRuns:
+class CheckRunWriter:
     """Writes check runs (REST docs, "Check runs")."""
 
     github: Github
     repository: Repository
 
     async def write(self, previous: PublishedCheck, name: str, check: Check) -> PublishedCheck:
-        """Write the check once in progress and once completed, which saves hundreds of calls."""
+        """Create or update the check run. Progress updates are skipped to save requests."""
         body = _make_check_run(previous, name, check)
         body_digest = digest("check1", body)[-32:]
-        if body_digest == previous.digest or (
-            check.conclusion is None and _is_in_progress(previous)
-        ):
+        if _can_skip_update(previous, check, body_digest):
             return previous
         run = await self._update_or_create_run(previous, name, body)
         run_id = int(run["id"])
         if check.conclusion is not None:
             await self._add_annotations(run_id, check, int(run["output"]["annotations_count"]))
-        return PublishedCheck(
-            previous.external_id,
-            previous.commit,
-            name,
-            run_id,
-            body_digest,
-            check.conclusion is None,
+        return replace(
+            previous,
+            name=name,
+            check_id=run_id,
+            digest=body_digest,
+            is_open=check.conclusion is None,
         )
 
     async def _add_annotations(self, run_id: int, check: Check, existing: int) -> None:
@@ -79,7 +76,8 @@ class CheckRuns:
                 **_make_output(check),
                 "annotations": [_make_annotation(item) for item in batch],
             }
-            await self.github.add(self.repository, f"check-runs/{run_id}", {"output": output})
+            path = f"check-runs/{run_id}"
+            await self.github.patch(self.repository, path, {"output": output}, idempotent=False)
 
     async def _update_or_create_run(
         self, previous: PublishedCheck, name: str, body: Mapping[str, Any]
@@ -104,7 +102,7 @@ class CheckRuns:
         """Return the id of a run of this check that is newer than `previous`, or None."""
         path = f"commits/{previous.commit}/check-runs"
         author = await self.github.get_author()
-        async for run in self.github.read_pages(
+        async for run in self.github.paginate(
             self.repository, path, {"check_name": name}, list_key="check_runs"
         ):
             app = run.get("app") or {}
@@ -116,7 +114,7 @@ class CheckRuns:
 
 
 @dataclass(frozen=True, slots=True)
-class Statuses:
+class CommitStatusWriter:
     """Writes commit statuses (REST docs, "Commit statuses"). GitHub allows 1,000 per context."""
 
     github: Github
@@ -136,9 +134,7 @@ class Statuses:
             **({"target_url": check.url} if check.url else {}),
         }
         body_digest = digest("status1", body)[-32:]
-        if body_digest == previous.digest or (
-            check.conclusion is None and _is_in_progress(previous)
-        ):
+        if _can_skip_update(previous, check, body_digest):
             return previous
         await self.github.post(self.repository, f"statuses/{previous.commit}", body)
         return replace(previous, name=name, digest=body_digest, is_open=check.conclusion is None)
@@ -146,16 +142,15 @@ class Statuses:
 
 def make_check_writer(github: Github, repository: Repository) -> CheckWriter:
     """Return a writer of check runs if the credentials allow them, else of commit statuses."""
-    return (
-        CheckRuns(github, repository)
-        if github.can_create_check_runs
-        else Statuses(github, repository)
-    )
+    if github.can_create_check_runs:
+        return CheckRunWriter(github, repository)
+    return CommitStatusWriter(github, repository)
 
 
-def _is_in_progress(previous: PublishedCheck) -> bool:
-    """Return whether the check was already written to GitHub and hasn't completed."""
-    return bool(previous.digest) and previous.is_open
+def _can_skip_update(previous: PublishedCheck, check: Check, body_digest: str) -> bool:
+    """Return whether the check is unchanged, or was in progress and still is."""
+    was_in_progress = bool(previous.digest) and previous.is_open
+    return body_digest == previous.digest or (was_in_progress and check.conclusion is None)
 
 
 def _make_check_run(previous: PublishedCheck, name: str, check: Check) -> Mapping[str, Any]:

@@ -23,7 +23,7 @@ from foretell.reporters.github.checks import make_check_writer
 from foretell.reporters.github.client import Github
 from foretell.reporters.github.comment import GithubComments
 from foretell.reporters.github.connection import open_github
-from foretell.reporters.pipeline import CiJob, CiSystem, require_variable
+from foretell.reporters.pipeline import CiJob, CiSystem, require_env
 from foretell.settings import Settings
 
 
@@ -32,8 +32,8 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
 
     Raises InvalidRequest if its event has no pull request, or gives secrets to a fork.
     """
-    variable = partial(require_variable, environ)
-    path, event = variable("GITHUB_EVENT_PATH"), variable("GITHUB_EVENT_NAME")
+    getenv = partial(require_env, environ)
+    path, event = getenv("GITHUB_EVENT_PATH"), getenv("GITHUB_EVENT_NAME")
     try:
         pull = json.loads(Path(path).read_bytes()).get("pull_request")
     except (OSError, ValueError) as error:
@@ -43,7 +43,7 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
             f"--comment needs a pull request, but the workflow's event is {event}: use"
             " `on: pull_request`"
         )
-    repository = variable("GITHUB_REPOSITORY")
+    repository = getenv("GITHUB_REPOSITORY")
     owner, _, name = repository.partition("/")
     is_fork = (pull["head"]["repo"] or {}).get("full_name") != repository
     if is_fork and event == "pull_request_target":
@@ -54,19 +54,19 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
     return CiJob(
         ref=CommitRef(owner, name, pull["head"]["sha"], pull["number"]),
         target=f"refs/remotes/origin/{pull['base']['ref']}",
-        url=f"{variable('GITHUB_SERVER_URL')}/{repository}/actions/runs/{variable('GITHUB_RUN_ID')}",
+        url=f"{getenv('GITHUB_SERVER_URL')}/{repository}/actions/runs/{getenv('GITHUB_RUN_ID')}",
         is_read_only=is_fork,
     )
 
 
 def add_workflow_token(settings: Settings, environ: Mapping[str, str]) -> Settings:
-    """Return the settings with the workflow's token and API address as defaults.
+    """Return the settings with the workflow's token and API URL as defaults.
 
     Raises InvalidRequest if there are no credentials.
     """
     defaults: dict[str, object] = {}
     if "github_api_url" not in settings.model_fields_set:
-        defaults["github_api_url"] = require_variable(environ, "GITHUB_API_URL")
+        defaults["github_api_url"] = require_env(environ, "GITHUB_API_URL")
     if not settings.github_token and not settings.github_app_id:
         if not environ.get("GITHUB_TOKEN"):
             raise InvalidRequest(

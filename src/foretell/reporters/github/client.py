@@ -8,7 +8,6 @@ Everything that uses the same GitHub shares one client. The API of an Enterprise
 import asyncio
 import re
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -19,7 +18,7 @@ from foretell.domain.errors import (
 )
 from foretell.kit.http import Http, Response
 from foretell.ports import Budget, Clock
-from foretell.reporters.errors import choose_error
+from foretell.reporters.errors import make_status_error
 from foretell.reporters.github.auth import (
     Auth,
     Author,
@@ -34,29 +33,20 @@ WRITES_PER_SECOND = 1.0
 """GitHub allows 80 new items per minute per account, and asks for one second between writes."""
 READ_BURST = 30
 WRITE_BURST = 10
-DEFAULT_WAIT = timedelta(minutes=1)
+DEFAULT_RETRY_DELAY = timedelta(minutes=1)
 """The wait after a secondary rate limit that doesn't specify one."""
-_MAX_WAIT = timedelta(hours=1)
+_MAX_RETRY_DELAY = timedelta(hours=1)
 PAGE_SIZE = 100
 """The largest page size of GitHub."""
-_NEXT = re.compile(r'<([^<>]+)>;\s*rel="next"')
-_MOVED = frozenset({301, 307, 308})
-
-
-@dataclass(frozen=True, slots=True)
-class _Call:
-    method: str
-    path: str
-    body: Mapping[str, Any] | None
-    params: Mapping[str, str] | None
-    repeatable: bool
+_NEXT_PAGE_LINK = re.compile(r'<([^<>]+)>;\s*rel="next"')
+_REDIRECT_STATUSES = frozenset({301, 307, 308})
 
 
 class Github:
     """Sends requests about a repository with its credentials.
 
     Every method raises NotFound, Forbidden (401, 403), Conflict (409), InvalidRequest (400, 422),
-    Unavailable (5xx, no answer), and RateLimited with GitHub's waiting time, which applies to
+    Unavailable (5xx, no response), and RateLimited with GitHub's waiting time, which applies to
     all workers. A request waits up to `max_wait` for Foretell's own rate limit, then raises
     RateLimited, so that the worker can do something else.
     """
@@ -64,13 +54,13 @@ class Github:
     def __init__(
         self,
         http: Http,
-        access: Auth,
+        auth: Auth,
         budget: Budget,
         clock: Clock,
         max_wait: timedelta = timedelta(seconds=20),
     ) -> None:
         self._http = http
-        self._access = access
+        self._auth = auth
         self._budget = budget
         self._clock = clock
         self._max_wait = max_wait
@@ -78,11 +68,11 @@ class Github:
     @property
     def can_create_check_runs(self) -> bool:
         """Return whether these credentials can create check runs."""
-        return self._access.can_create_check_runs
+        return self._auth.can_create_check_runs
 
     async def get_author(self) -> Author:
         """Return the account of these credentials."""
-        return await self._access.get_author()
+        return await self._auth.get_author()
 
     async def get(
         self, repository: Repository, path: str, params: Mapping[str, str] | None = None
@@ -91,16 +81,15 @@ class Github:
         return (await self._request("GET", repository, path, params=params)).json()
 
     async def post(self, repository: Repository, path: str, body: Mapping[str, Any]) -> Any:
-        """Create an item. The request isn't repeated if the connection breaks."""
-        return (await self._request("POST", repository, path, body=body)).json()
+        """Create an item. The request isn't retried if the connection breaks."""
+        return (await self._request("POST", repository, path, body=body, idempotent=False)).json()
 
-    async def patch(self, repository: Repository, path: str, body: Mapping[str, Any]) -> Any:
-        """Update an item. It is repeated if the connection breaks."""
-        return (await self._request("PATCH", repository, path, body=body)).json()
-
-    async def add(self, repository: Repository, path: str, body: Mapping[str, Any]) -> Any:
-        """Send a PATCH that adds to an item, so it isn't repeated if the connection breaks."""
-        return (await self._request("PATCH", repository, path, body=body, repeatable=False)).json()
+    async def patch(
+        self, repository: Repository, path: str, body: Mapping[str, Any], *, idempotent: bool = True
+    ) -> Any:
+        """Update an item. Only an idempotent request is retried if the connection breaks."""
+        response = await self._request("PATCH", repository, path, body=body, idempotent=idempotent)
+        return response.json()
 
     async def delete(self, repository: Repository, path: str) -> None:
         """Delete an item if it exists."""
@@ -109,7 +98,7 @@ class Github:
         except NotFound:
             return
 
-    async def read_pages(
+    async def paginate(
         self,
         repository: Repository,
         path: str,
@@ -118,15 +107,15 @@ class Github:
         list_key: str = "",
     ) -> AsyncIterator[Any]:
         """Yield the items of all pages. `list_key` is the key of the list if it is in an object."""
-        page: Mapping[str, str] = {"per_page": str(PAGE_SIZE), "page": "1", **(params or {})}
+        query: Mapping[str, str] = {"per_page": str(PAGE_SIZE), "page": "1", **(params or {})}
         while True:
-            response = await self._request("GET", repository, path, params=page)
+            response = await self._request("GET", repository, path, params=query)
             content = response.json()
             for item in content[list_key] if list_key else content:
                 yield item
-            if not _NEXT.search(response.headers.get("link", "")):
+            if not _NEXT_PAGE_LINK.search(response.headers.get("link", "")):
                 return
-            page = {**page, "page": str(int(page["page"]) + 1)}
+            query = {**query, "page": str(int(query["page"]) + 1)}
 
     async def _request(
         self,
@@ -136,15 +125,22 @@ class Github:
         *,
         body: Mapping[str, Any] | None = None,
         params: Mapping[str, str] | None = None,
-        repeatable: bool = True,
+        idempotent: bool = True,
     ) -> Response:
         """Return a successful response, or raise. If the token is rejected, renew it once."""
         full_path = f"{repository.path}/{path}"
-        call = _Call(method, full_path, body, params, repeatable and method != "POST")
-        response = await self._send(repository, call)
-        if response.status == 401 and self._access.forget_token(repository):
-            response = await self._send(repository, call)
-        if response.status in _MOVED:
+
+        async def send() -> Response:
+            headers = make_headers(await self._auth.get_token(repository))
+            await self._wait_for_rate_limit(repository, is_write=method != "GET")
+            return await self._http.request(
+                method, full_path, body=body, params=params, headers=headers, idempotent=idempotent
+            )
+
+        response = await send()
+        if response.status == 401 and self._auth.invalidate_token(repository):
+            response = await send()
+        if response.status in _REDIRECT_STATUSES:
             # Its new name may belong to another workspace, so the redirect isn't followed.
             raise NotFound(
                 f"the repository {repository.owner}/{repository.name} was renamed or moved: write "
@@ -154,33 +150,23 @@ class Github:
             return response
         raise await self._make_error(method, repository, full_path, response)
 
-    async def _send(self, repository: Repository, call: _Call) -> Response:
-        token = await self._access.get_token(repository)
-        await self._wait_for_rate_limit(repository, writes=call.method != "GET")
-        return await self._http.request(
-            call.method,
-            call.path,
-            body=call.body,
-            params=call.params,
-            headers=make_headers(token),
-            idempotent=call.repeatable,
+    async def _wait_for_rate_limit(self, repository: Repository, *, is_write: bool) -> None:
+        rate, burst = (
+            (WRITES_PER_SECOND, WRITE_BURST) if is_write else (READS_PER_SECOND, READ_BURST)
         )
-
-    async def _wait_for_rate_limit(self, repository: Repository, *, writes: bool) -> None:
-        rate, burst = (WRITES_PER_SECOND, WRITE_BURST) if writes else (READS_PER_SECOND, READ_BURST)
-        name = self._get_budget_name(repository, writes=writes)
+        key = self._make_rate_limit_key(repository, is_write=is_write)
         try:
             async with asyncio.timeout(self._max_wait.total_seconds()):
-                await self._budget.take(name, per_second=rate, burst=burst)
+                await self._budget.take(key, per_second=rate, burst=burst)
         except TimeoutError as error:
             raise RateLimited(
-                f"{name}: rate limit reached; try again later", self._max_wait
+                f"{key}: rate limit reached; try again later", self._max_wait
             ) from error
 
-    def _get_budget_name(self, repository: Repository, *, writes: bool) -> str:
+    def _make_rate_limit_key(self, repository: Repository, *, is_write: bool) -> str:
         """Return the key under which the account's reads or writes are rate-limited."""
-        account = self._access.get_account(repository)
-        return f"github {self._http.host} {account} {'write' if writes else 'read'}"
+        account = self._auth.get_rate_limit_account(repository)
+        return f"github {self._http.host} {account} {'write' if is_write else 'read'}"
 
     async def _make_error(
         self, method: str, repository: Repository, path: str, response: Response
@@ -188,13 +174,13 @@ class Github:
         """Return the error for a failed response. A rate limit also pauses further requests."""
         reason = _describe_error(response)
         message = f"GitHub refused {method} {path} (status {response.status}): {reason}"
-        wait = read_requested_wait(response, self._clock.now())
-        if wait is None:
-            return choose_error(response, message)
+        delay = parse_retry_delay(response, self._clock.now())
+        if delay is None:
+            return make_status_error(response, message)
         # GitHub limits the account, not the kind of request.
-        for writes in (True, False):
-            await self._budget.hold(self._get_budget_name(repository, writes=writes), wait)
-        return RateLimited(message, wait)
+        for is_write in (True, False):
+            await self._budget.hold(self._make_rate_limit_key(repository, is_write=is_write), delay)
+        return RateLimited(message, delay)
 
 
 def _describe_error(response: Response) -> str:
@@ -205,7 +191,7 @@ def _describe_error(response: Response) -> str:
     return f"{response.text(300)}{hint}"
 
 
-def read_requested_wait(response: Response, now: datetime) -> timedelta | None:
+def parse_retry_delay(response: Response, now: datetime) -> timedelta | None:
     """Return how long GitHub asks to wait, or None if the request wasn't rate-limited.
 
     GitHub also returns 403 for missing permissions. The reset time refers to GitHub's clock.
@@ -215,22 +201,22 @@ def read_requested_wait(response: Response, now: datetime) -> timedelta | None:
         return None
     retry_after = response.headers.get("retry-after", "")
     if retry_after.isdecimal():
-        return _cap_wait(timedelta(seconds=int(retry_after)))
+        return _clamp_delay(timedelta(seconds=int(retry_after)))
     if response.headers.get("x-ratelimit-remaining") == "0":
         reset = response.headers.get("x-ratelimit-reset", "")
-        return _cap_wait(_compute_time_until(reset, read_response_time(response) or now))
+        return _clamp_delay(_compute_time_until(reset, read_response_time(response) or now))
     text = response.text().lower()
     if response.status == 429 or "rate limit" in text or "abuse detection" in text:
-        return DEFAULT_WAIT
+        return DEFAULT_RETRY_DELAY
     return None
 
 
 def _compute_time_until(reset: str, now: datetime) -> timedelta:
     if not reset.isdecimal():
-        return DEFAULT_WAIT
+        return DEFAULT_RETRY_DELAY
     # One more second, because the reset time is rounded.
     return datetime.fromtimestamp(int(reset), UTC) - now + timedelta(seconds=1)
 
 
-def _cap_wait(wait: timedelta) -> timedelta:
-    return min(max(wait, timedelta(seconds=1)), _MAX_WAIT)
+def _clamp_delay(delay: timedelta) -> timedelta:
+    return min(max(delay, timedelta(seconds=1)), _MAX_RETRY_DELAY)

@@ -21,7 +21,7 @@ class GithubComments:
         path = f"issues/{self.pr_number}/comments"
         return {
             int(comment["id"]): comment["body"] or ""
-            async for comment in self.github.read_pages(self.repository, path)
+            async for comment in self.github.paginate(self.repository, path)
             if is_written_by(comment, author)
         }
 

@@ -9,7 +9,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.address import parse_url
 from foretell.kit.http import Http, Options, RetryPolicy
 from foretell.ports import Budget, Clock
-from foretell.reporters.github.auth import AppAuth, Auth, TokenAuth, check_key
+from foretell.reporters.github.auth import AppAuth, Auth, TokenAuth, validate_private_keys
 from foretell.reporters.github.client import Github
 from foretell.settings import Settings
 
@@ -34,20 +34,20 @@ async def open_github(
         return
     options = Options(secrets=frozenset({token} if token else ()), retry_policy=_RETRY_POLICY)
     async with Http(settings.github_api_url, options) as http:
-        access: Auth
+        auth: Auth
         if token:
-            access = TokenAuth(http, token)
+            auth = TokenAuth(http, token)
         else:
-            keys = _make_key_reader(settings)
-            check_key(keys())
-            access = AppAuth(http, settings.github_app_id, keys, clock)
-        yield Github(http, access, budget, clock)
+            read_pem = _make_key_reader(settings)
+            validate_private_keys(read_pem())
+            auth = AppAuth(http, settings.github_app_id, read_pem, clock)
+        yield Github(http, auth, budget, clock)
 
 
 def find_github_host(settings: Settings) -> str | None:
     """Return the host of the repositories, None without credentials, "" if it is unknown.
 
-    GitHub's API has an address such as https://api.github.com, and that of GitHub Enterprise Server
+    GitHub's API has a URL such as https://api.github.com, and that of GitHub Enterprise Server
     https://HOST/api/v3.
     """
     if not settings.github_token and not settings.github_app_id:

@@ -27,7 +27,7 @@ class GithubForge:
         return parse_pull_request(pull)
 
     async def list_changed_files(self, owner: str, repo: str, number: int) -> frozenset[str] | None:
-        pages = self._github.read_pages(Repository(owner, repo), f"pulls/{number}/files")
+        pages = self._github.paginate(Repository(owner, repo), f"pulls/{number}/files")
         files = [file async for file in pages]
         if len(files) >= MAX_LISTED_FILES:
             return None
@@ -88,7 +88,7 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
             return Head(repository, ref.pr_number, sha)
         return Head(repository, ref.pr_number, ref.sha.lower(), has_moved=True)
     try:
-        pulls = [pull async for pull in github.read_pages(repository, f"commits/{ref.sha}/pulls")]
+        pulls = [pull async for pull in github.paginate(repository, f"commits/{ref.sha}/pulls")]
     except NotFound:  # the commit isn't pushed yet
         pulls = []
     candidates = [pull for pull in pulls if pull["head"]["sha"].startswith(ref.sha.lower())]

@@ -29,23 +29,27 @@ from foretell.ports.reports import Lease, PublishedCheck, Thread
 from foretell.reporters.check_names import (
     choose_deployment_name,
     make_external_id,
-    name_plan_check,
-    name_target_checks,
+    make_plan_check_name,
+    make_target_check_names,
 )
 from foretell.reporters.comment import CommentWriter, make_marker
-from foretell.reporters.github.checks import CANCELED, DROPPED, make_check_writer
+from foretell.reporters.github.checks import (
+    REMOVED_TARGET_CHECK,
+    SUPERSEDED_CHECK,
+    make_check_writer,
+)
 from foretell.reporters.github.client import Github
 from foretell.reporters.github.comment import GithubComments
 from foretell.reporters.github.forge import Head, find_head
 
 LEASE_TIMEOUT = timedelta(minutes=3)
 """How long a plan can write before its lease ends. One call with its retries takes less."""
-_BUSY_DELAY = timedelta(seconds=5)
-_CREATING = "begun"
+_LEASE_RETRY_DELAY = timedelta(seconds=5)
+_PLACEHOLDER_DIGEST = "begun"
 """The comment's digest while it's being created."""
 _PERMANENT_ERRORS = (InvalidRequest, NotFound, Forbidden, Conflict)
 """These are logged, and the rest of the report continues."""
-_UNCHECKED = (
+_UNVERIFIED_REPOSITORY_MESSAGE = (
     "the server that got the request didn't check who owns the repository: set the credentials for "
     "GitHub on all servers"
 )
@@ -58,13 +62,13 @@ class ReporterOptions:
     """Settings of comments and checks.
 
     `prefix` is the first word of each check's name. If a plan has more than `checks_limit` targets,
-    or its repository more deployments, all targets share one check. `key` signs the comments.
-    With a `public_url`, they link to the plan's page.
+    or its repository more deployments, all targets share one check. With a `public_url`,
+    comments and checks link to the plan's page.
     """
 
     prefix: str = "foretell"
     checks_limit: int = 20
-    key: bytes = field(default=b"", repr=False)
+    signing_key: bytes = field(default=b"", repr=False)
     public_url: str = ""
 
 
@@ -91,11 +95,15 @@ class GithubReporter:
             report = replace(report, url=self._options.public_url + path)
         with structlog.contextvars.bound_contextvars(plan=plan.id):
             if plan.request.webhook.other_deployment_count is None:
-                _log.warning("report.refused", what="repository", error=_UNCHECKED)
+                _log.warning(
+                    "report.refused", what="repository", error=_UNVERIFIED_REPOSITORY_MESSAGE
+                )
                 return
             async with self._store.begin() as tx:
                 reported_sha = await tx.get_reported_commit(plan)
-            head = await _await_or_log_rejection(find_head(self._github, ref, reported_sha), "head")
+            head = await _suppress_permanent_errors(
+                find_head(self._github, ref, reported_sha), "head"
+            )
             if head is not None:
                 await self._publish(plan, report, head)
 
@@ -105,9 +113,9 @@ class GithubReporter:
         thread = Thread(
             plan.deployment_id, repository.owner, repository.name, head.pr_number, head.commit
         )
-        async with self._hold_lease(thread, plan) as (lease, holder):
+        async with self._hold_lease(thread, plan) as (lease, holder_id):
             writer = _PlanWriter(
-                self._store, self._github, self._options, plan, head, thread, holder
+                self._store, self._github, self._options, plan, head, thread, holder_id
             )
             superseded = plan.reason is PlanReason.SUPERSEDED
             if superseded or head.has_moved:
@@ -121,16 +129,18 @@ class GithubReporter:
     @asynccontextmanager
     async def _hold_lease(self, thread: Thread, plan: Plan) -> AsyncIterator[tuple[Lease, str]]:
         """Keep other workers from reporting on `thread`. Raises RateLimited if one already is."""
-        holder = self._ids.new()
+        holder_id = self._ids.new()
         async with self._store.begin() as tx:
-            lease = await tx.acquire_lease(thread, plan, holder, LEASE_TIMEOUT)
+            lease = await tx.acquire_lease(thread, plan, holder_id, LEASE_TIMEOUT)
         if lease is None:
-            raise RateLimited("another plan of this pull request is being shown", _BUSY_DELAY)
+            raise RateLimited(
+                "another plan of this pull request is being shown", _LEASE_RETRY_DELAY
+            )
         try:
-            yield lease, holder
+            yield lease, holder_id
         finally:
             async with self._store.begin() as tx:
-                await tx.release_lease(thread, holder)
+                await tx.release_lease(thread, holder_id)
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +153,7 @@ class _PlanWriter:
     plan: Plan
     head: Head
     thread: Thread
-    holder: str
+    holder_id: str
 
     async def write_comment(self, report: PlanReport, lease: Lease, pr_number: int) -> None:
         """Write the comment of this deployment and pull request.
@@ -156,21 +166,21 @@ class _PlanWriter:
         )
         if not may_create and not lease.comment_digest:
             return
-        marker = make_marker(self.thread, self.options.key)
+        marker = make_marker(self.thread, self.options.signing_key)
 
         def format_body(limit: int) -> str:
             return f"{marker}\n{format_comment(report, limit - MARKER_LENGTH)}"
 
         body_digest = digest("comment1", format_body(COMMENT_LIMIT))
         unchanged = report.status is PlanStatus.COMPUTING and body_digest == lease.comment_digest
-        if unchanged or not await self._is_still_newest():
+        if unchanged or not await self._renew_lease():
             return
         if not lease.comment_digest:
             # If the response to its creation is lost, later plans must look for the comment.
-            await self._save_comment(None, _CREATING)
+            await self._save_comment(None, _PLACEHOLDER_DIGEST)
         comments = GithubComments(self.github, self.head.repository, pr_number)
         writer = CommentWriter(comments, marker, may_create)
-        comment_id = await _await_or_log_rejection(
+        comment_id = await _suppress_permanent_errors(
             writer.write(lease.comment_id, format_body), "comment"
         )
         if comment_id is not None:
@@ -184,20 +194,20 @@ class _PlanWriter:
         """Write a check for each target, or one for all, as soon as the targets are known."""
         if report.summary is None and report.status is PlanStatus.COMPUTING:
             return
-        for id, name, check in self._make_checks(report, lease):
+        for external_id, name, check in self._make_checks(report, lease):
             async with self.store.begin() as tx:
-                previous = await tx.claim_check(self.thread, self.plan, id)
-                await tx.renew_lease(self.thread, self.plan.id, self.holder, LEASE_TIMEOUT)
+                previous = await tx.claim_check(self.thread, self.plan, external_id)
+                await tx.renew_lease(self.thread, self.plan.id, self.holder_id, LEASE_TIMEOUT)
                 if previous is not None and not previous.name:
                     # If the response to its creation is lost, later plans must look for the check.
                     await tx.save_check(self.thread, replace(previous, name=name))
             if previous is not None:
                 await self._write_check(previous, name, check)
         if report.status is PlanStatus.COMPLETED:
-            await self._end_removed_checks()
+            await self._complete_removed_checks()
 
-    async def _end_removed_checks(self) -> None:
-        """End the checks of removed targets, which could block the merge.
+    async def _complete_removed_checks(self) -> None:
+        """Complete the checks of removed targets, which could block the merge.
 
         A plan with selectors doesn't contain all targets.
         """
@@ -207,7 +217,7 @@ class _PlanWriter:
         async with self.store.begin() as tx:
             dropped = await tx.list_dropped_checks(self.thread, self.plan)
         for previous in dropped:
-            await self._write_check(previous, previous.name, DROPPED)
+            await self._write_check(previous, previous.name, REMOVED_TARGET_CHECK)
 
     async def cancel_checks(self, *, of_this_plan: bool) -> None:
         """Cancel the open checks of older plans, or those of this plan if `of_this_plan`."""
@@ -216,11 +226,11 @@ class _PlanWriter:
                 self.thread, self.plan, of_this_plan=of_this_plan
             )
         for previous in outdated:
-            await self._write_check(previous, previous.name, CANCELED)
+            await self._write_check(previous, previous.name, SUPERSEDED_CHECK)
 
     async def _write_check(self, previous: PublishedCheck, name: str, check: Check) -> None:
         writer = make_check_writer(self.github, self.head.repository)
-        written = await _await_or_log_rejection(
+        written = await _suppress_permanent_errors(
             writer.write(previous, name, check), f"check {name}"
         )
         if written is not None and written != previous:
@@ -234,21 +244,21 @@ class _PlanWriter:
         deployment = choose_deployment_name(report, has_duplicate_name=lease.has_duplicate_name)
         other_count = request.webhook.other_deployment_count or 0
         if not 0 < len(report.targets) <= limit or other_count >= limit:
-            name = name_plan_check(prefix, deployment, request)
+            name = make_plan_check_name(prefix, deployment, request)
             return [(make_external_id(report, None, request), name, make_plan_check(report))]
-        named = name_target_checks(prefix, report, deployment if other_count else "")
+        check_names = make_target_check_names(prefix, report, deployment if other_count else "")
         return [
-            (make_external_id(report, row, request), name, make_target_check(report, row))
-            for name, row in named
+            (make_external_id(report, rollup, request), name, make_target_check(report, rollup))
+            for name, rollup in check_names
         ]
 
-    async def _is_still_newest(self) -> bool:
+    async def _renew_lease(self) -> bool:
         """Renew the lease, and return whether this plan is still the newest one to report."""
         async with self.store.begin() as tx:
-            return await tx.renew_lease(self.thread, self.plan.id, self.holder, LEASE_TIMEOUT)
+            return await tx.renew_lease(self.thread, self.plan.id, self.holder_id, LEASE_TIMEOUT)
 
 
-async def _await_or_log_rejection(request: Awaitable[T], name: str) -> T | None:
+async def _suppress_permanent_errors(request: Awaitable[T], name: str) -> T | None:
     """Return the result, or log a permanent error and return None."""
     try:
         return await request

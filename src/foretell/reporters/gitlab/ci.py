@@ -15,10 +15,10 @@ from foretell.kit.http import Http, Options
 from foretell.reporters.comment import Comments
 from foretell.reporters.gitlab.client import TOKEN_HINT, Gitlab
 from foretell.reporters.gitlab.notes import Notes
-from foretell.reporters.pipeline import CiJob, CiSystem, require_variable
+from foretell.reporters.pipeline import CiJob, CiSystem, require_env
 from foretell.settings import Settings
 
-_PASSING = (Conclusion.SUCCESS, Conclusion.NEUTRAL, Conclusion.SKIPPED)
+_PASSING_CONCLUSIONS = (Conclusion.SUCCESS, Conclusion.NEUTRAL, Conclusion.SKIPPED)
 
 
 class MergeRequest:
@@ -27,15 +27,15 @@ class MergeRequest:
     check_prefix = "foretell"
 
     def __init__(self, gitlab: Gitlab, environ: Mapping[str, str], status_check: str) -> None:
-        variable = partial(require_variable, environ)
+        getenv = partial(require_env, environ)
         self.job = _read_job(environ)
         self._gitlab = gitlab
         self._status_check = status_check
-        project = variable("CI_MERGE_REQUEST_PROJECT_ID")
+        project = getenv("CI_MERGE_REQUEST_PROJECT_ID")
         self._path = f"projects/{project}/merge_requests/{self.job.ref.pr_number}"
         # A status belongs to a pipeline, which can run in a fork or on the result of the merge.
-        self._statuses = f"projects/{variable('CI_PROJECT_ID')}/statuses/{self.job.pipeline_sha}"
-        self._pipeline_id = int(variable("CI_PIPELINE_ID"))
+        self._statuses_path = f"projects/{getenv('CI_PROJECT_ID')}/statuses/{self.job.pipeline_sha}"
+        self._pipeline_id = int(getenv("CI_PIPELINE_ID"))
         self.comments: Comments = Notes(gitlab, f"{self._path}/notes")
 
     async def get_head(self) -> str:
@@ -44,18 +44,18 @@ class MergeRequest:
     async def write_check(self, external_id: str, name: str, check: Check) -> None:
         status = {
             "name": name,
-            "state": "success" if check.conclusion in _PASSING else "failed",
+            "state": "success" if check.conclusion in _PASSING_CONCLUSIONS else "failed",
             "description": check.title,
             "target_url": self.job.url,
             "pipeline_id": self._pipeline_id,
         }
-        await self._gitlab.send("POST", self._statuses, status)
+        await self._gitlab.send("POST", self._statuses_path, status)
 
     async def write_result(self, *, passed: bool) -> None:
         """Set the external status check. Raises InvalidRequest if it doesn't exist."""
         if not self._status_check:
             return
-        checks = self._gitlab.read_pages(f"{self._path}/status_checks")
+        checks = self._gitlab.paginate(f"{self._path}/status_checks")
         ids = {check["name"]: check["id"] async for check in checks}
         if self._status_check not in ids:
             raise InvalidRequest(
@@ -92,21 +92,21 @@ async def open_merge_request(
         secrets=frozenset({token}),
         ca_file=environ.get("CI_SERVER_TLS_CA_FILE", ""),
     )
-    async with Http(require_variable(environ, "CI_API_V4_URL"), options) as http:
+    async with Http(require_env(environ, "CI_API_V4_URL"), options) as http:
         yield MergeRequest(Gitlab(http), environ, settings.gitlab_status_check)
 
 
 def _read_job(environ: Mapping[str, str]) -> CiJob:
-    variable = partial(require_variable, environ)
-    namespace, _, name = variable("CI_MERGE_REQUEST_PROJECT_PATH").rpartition("/")
-    commit = variable("CI_COMMIT_SHA")
+    getenv = partial(require_env, environ)
+    namespace, _, name = getenv("CI_MERGE_REQUEST_PROJECT_PATH").rpartition("/")
+    commit = getenv("CI_COMMIT_SHA")
     # The commits of both branches are only set in merged results pipelines.
     head = environ.get("CI_MERGE_REQUEST_SOURCE_BRANCH_SHA") or commit
     target = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_SHA")
     return CiJob(
-        ref=CommitRef(namespace, name, head, int(variable("CI_MERGE_REQUEST_IID"))),
-        target=target or variable("CI_MERGE_REQUEST_DIFF_BASE_SHA"),
-        url=variable("CI_JOB_URL"),
+        ref=CommitRef(namespace, name, head, int(getenv("CI_MERGE_REQUEST_IID"))),
+        target=target or getenv("CI_MERGE_REQUEST_DIFF_BASE_SHA"),
+        url=getenv("CI_JOB_URL"),
         pipeline_sha=commit,
     )
 

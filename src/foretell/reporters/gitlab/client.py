@@ -6,7 +6,7 @@ from typing import Any
 
 from foretell.domain.errors import RateLimited, Unavailable
 from foretell.kit.http import Http, Response
-from foretell.reporters.errors import choose_error
+from foretell.reporters.errors import make_status_error
 
 TOKEN_HINT = "an access token with the role Developer and the scope api"
 _DEFAULT_WAIT_SECONDS = 60
@@ -39,9 +39,9 @@ class Gitlab:
             raise Unavailable(message)
         if response.status in (401, 403, 404):
             message += f". Check that FORETELL_GITLAB_TOKEN is {TOKEN_HINT}"
-        raise choose_error(response, message)
+        raise make_status_error(response, message)
 
-    async def read_pages(self, path: str, **params: str) -> AsyncIterator[Any]:
+    async def paginate(self, path: str, **params: str) -> AsyncIterator[Any]:
         """Yield the items of all pages."""
         page = "1"
         while page:

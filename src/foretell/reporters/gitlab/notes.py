@@ -22,7 +22,7 @@ class Notes:
         user = (await self.gitlab.send("GET", "user")).json()
         return {
             note["id"]: note["body"]
-            async for note in self.gitlab.read_pages(self.path, sort="asc")
+            async for note in self.gitlab.paginate(self.path, sort="asc")
             if note["author"]["id"] == user["id"]
         }
 
