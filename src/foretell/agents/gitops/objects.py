@@ -89,7 +89,7 @@ def parse_objects(text: str, source: str) -> list[dict[str, Any]]:
 def read_objects(
     documents: Sequence[YamlDocument], deploy_spec: DeploySpec
 ) -> list[RenderedObject]:
-    """Return the objects with the variables, namespace and metadata of the spec."""
+    """Parse the objects, and apply the spec's variables, default namespace and common metadata."""
     if variables := deploy_spec.variables:
         documents = [
             replace(document, text=_substitute(value, variables))
@@ -118,7 +118,7 @@ def read_objects(
 
 
 def find_variables(objects: Iterable[RenderedObject]) -> list[str]:
-    """Return the names of the variables that are still in the objects."""
+    """Return the names of the Flux variables (`${NAME}`) that weren't substituted."""
     names = {match["name"] for item in objects for match in _VARIABLE.finditer(item.text)}
     return sorted(filter(None, names))
 

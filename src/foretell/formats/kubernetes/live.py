@@ -143,7 +143,7 @@ def _list_managed_fields(live: KubeObject) -> list[Any]:
     ]
 
 
-def _is_applied(entry: KubeObject) -> bool:
+def _is_applied(entry: dict[str, Any]) -> bool:
     """Return whether a `managedFields` entry comes from applying a manifest."""
     if entry.get("subresource"):
         return False
@@ -151,7 +151,7 @@ def _is_applied(entry: KubeObject) -> bool:
     return entry.get("operation") == "Apply" or manager.startswith(_APPLYING_MANAGERS)
 
 
-def _select_fields(value: Any, fields: KubeObject) -> Any:
+def _select_fields(value: Any, fields: dict[str, Any]) -> Any:
     """Return the parts of `value` that a `fieldsV1` tree of `managedFields` lists."""
     if not fields:
         return _ATOMIC if isinstance(value, dict | list) else value
@@ -166,7 +166,7 @@ def _select_fields(value: Any, fields: KubeObject) -> Any:
     return value
 
 
-def _select_list_item(item: Any, fields: KubeObject) -> Iterator[Any]:
+def _select_list_item(item: Any, fields: dict[str, Any]) -> Iterator[Any]:
     """Yield the managed fields of a list item, if a `k:` or `v:` entry of `fieldsV1` selects it."""
     for key, subfields in fields.items():
         prefix, _, selector_json = key.partition(":")

@@ -236,19 +236,23 @@ def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[Render]]:
             signatures = {id(manifest): _compute_signature(manifest) for manifest in manifests}
             signatures = dict(sorted(signatures.items(), key=lambda item: item[1].text))
             matches = {
-                key: number
-                for number, key in _match_by_content(signature_by_number, signatures).items()
+                manifest_id: number
+                for number, manifest_id in _match_by_content(
+                    signature_by_number, signatures
+                ).items()
             }
             free_numbers = (number for number in count(1) if number not in signature_by_number)
-            for key, signature in signatures.items():
-                numbers[key] = matches[key] if key in matches else next(free_numbers)
-                signature_by_number[numbers[key]] = signature
+            for manifest_id, signature in signatures.items():
+                numbers[manifest_id] = (
+                    matches[manifest_id] if manifest_id in matches else next(free_numbers)
+                )
+                signature_by_number[numbers[manifest_id]] = signature
 
     def add_number(manifest: Manifest) -> Identity:
         identity, number = manifest.identity, numbers.get(id(manifest), 1)
         if number == 1:
             return identity
-        if has_generated_name(identity):
+        if has_generated_name(identity):  # `<random>` becomes `<random 2>`
             return identity._replace(name=identity.name.replace(">", f" {number}>"))
         return identity._replace(number=number)
 
