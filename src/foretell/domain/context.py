@@ -39,7 +39,7 @@ class Version:
     config: JsonObject = field(default_factory=dict)
     metadata: JsonObject = field(default_factory=dict)
 
-    def describe(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Return the version for templates and policies."""
         return {
             "tag": self.tag,
@@ -94,7 +94,7 @@ class Side:
 
     def build_template_variables(self) -> dict[str, Any]:
         """Return the variables of templates. `release` is for Go templates."""
-        version = self.version.describe()
+        version = self.version.to_dict()
         return {
             "deployment": dict(self.deployment),
             "environment": dict(self.environment),
@@ -182,7 +182,7 @@ def resolve_variables(
 def _resolve_variable(definition: Variable, resource: Resource, matches: SelectorMatcher) -> Any:
     if definition.key in resource.variables:
         return resource.variables[definition.key]
-    scope = {"resource": resource.describe()}
+    scope = {"resource": resource.to_dict()}
     matching = [value for value in definition.values if matches(value.resource_selector, scope)]
     if matching:
         return _pick_highest_priority(definition, matching, resource).value
@@ -234,9 +234,9 @@ class SideBuilder:
             version=version,
             agent_config=merge_config(agent.config, self.deployment.job_agent_config),
             variables=resolved if variables is None else variables,
-            deployment=self.deployment.describe(),
-            environment=target.environment.describe(),
-            resource=target.resource.describe(),
+            deployment=self.deployment.to_dict(),
+            environment=target.environment.to_dict(),
+            resource=target.resource.to_dict(),
             source=self.source,
             inventory_variables=None if variables is None else resolved,
             request_config=request_config or {},

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, cached_property
+from typing import NamedTuple
 
 from foretell.domain.diff import remove_context, split_hunks
 from foretell.domain.digest import digest
@@ -151,21 +152,22 @@ class Edit:
         the digest covers the distinct contents of each environment.
         """
         changes, first = (*self.specific, *self.common), self.targets[0]
-        contents = set(map(_make_content_key, self.targets))
+        content_keys = set(map(_make_content_key, self.targets))
+        is_incomplete = any(shared.has_incomplete_diff for shared in changes)
         if any(map(is_destructive, first.resources)):
-            scope = contents
-        elif any(shared.has_incomplete_diff for shared in changes) or any(
-            map(_has_unlisted_changes, self.targets)
-        ):
-            scope = {(environment, *hashes) for environment, _, *hashes in contents}
+            covered = content_keys
+        elif is_incomplete or any(map(_has_unlisted_changes, self.targets)):
+            covered = {(environment, *hashes) for environment, _, *hashes in content_keys}
         else:
-            scope = set()
+            covered = set()
         failures = [
             (verdict.policy, verdict.rule, [denial.message for denial in verdict.denials])
             for verdict in first.verdicts
             if verdict.status is not VerdictStatus.PASSED
         ]
-        return digest("review1", sorted(shared.key for shared in changes), failures, sorted(scope))
+        return digest(
+            "review1", sorted(shared.key for shared in changes), failures, sorted(covered)
+        )
 
     @property
     def rank(self) -> float:
@@ -198,20 +200,23 @@ class Edit:
         return prefix + describe_change(change) + (f"; {count} more {noun}" if count else "")
 
 
+class _TargetGroup(NamedTuple):
+    targets: list[TargetRollup]
+    changes: list[SharedChange]
+
+
 def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
-    """Return the edits of a plan: the common edit, then the others by danger and size."""
-    groups: dict[Hashable, tuple[list[SharedChange], list[TargetRollup]]] = {}
+    """Group targets with identical changes. The common edit is first, then the riskiest ones."""
+    groups: dict[Hashable, _TargetGroup] = {}
     for rollup, changes in zip(targets, _deduplicate_changes(targets), strict=True):
         key = _make_status_key(rollup), frozenset(changes)
-        groups.setdefault(key, (changes, []))[1].append(rollup)
-    by_size = sorted(groups.values(), key=lambda group: -len(group[1]))
-    changed = (
-        changes
-        for changes, rollups in by_size
-        if classify_target(rollups[0]) is TargetCategory.CHANGED
-    )
-    common = next(changed, [])
-    edits = [_make_edit(rollups, changes, common) for changes, rollups in by_size]
+        groups.setdefault(key, _TargetGroup([], changes)).targets.append(rollup)
+    by_size = sorted(groups.values(), key=lambda group: -len(group.targets))
+    changed = [
+        group for group in by_size if classify_target(group.targets[0]) is TargetCategory.CHANGED
+    ]
+    common = changed[0].changes if changed else []
+    edits = [_make_edit(group.targets, group.changes, common) for group in by_size]
     return tuple(sorted(edits, key=lambda edit: (not edit.is_common, edit.rank)))
 
 
@@ -328,7 +333,7 @@ def _make_edit(
         targets=tuple(targets),
         is_common=changes is common,
         specific=tuple(sorted(specific, key=_rank_difference)),
-        common=tuple(sorted(filter(in_both.__contains__, changes), key=_rank_difference)),
+        common=tuple(sorted((item for item in changes if item in in_both), key=_rank_difference)),
         missing=tuple(sorted(missing, key=_rank_difference)) if is_complete else (),
     )
 

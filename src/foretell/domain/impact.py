@@ -11,7 +11,7 @@ from itertools import islice
 
 from foretell.domain.diff import split_hunks
 from foretell.domain.diff.outline import FieldChange, find_changed_fields
-from foretell.domain.result import KEPT_TAG, RECREATE_TAG_PREFIX, Action, Impact, ResourceChange
+from foretell.domain.result import KEPT_TAG, Action, Impact, ResourceChange
 
 _KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(rf"(?:^|_)(?:{words})(?:_|$)"))
@@ -145,7 +145,7 @@ def assess_change(change: ResourceChange) -> ResourceChange:
     if change.action is not Action.MODIFY:
         return replace(change, impact=determine_impact(change), summary="")
     if _classify_kind(change.kind) is Impact.SCHEMA:
-        # `served: false` can follow thousands of descriptions, and must not be collapsed with them.
+        # Read all fields of a CRD: `served: false` can follow thousands of changed descriptions.
         return assess_fields(change, [*find_changed_fields(change.diff)])
     return assess_fields(change, list_changed_fields(change.diff))
 
@@ -173,19 +173,14 @@ def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
     if len(hunks) < 2 or rank >= MINOR_RANK:
         return [(rank, hunk) for hunk in hunks]
     kind_impact = _classify_kind(change.kind)
-    immutable = tuple(
-        tag.removeprefix(RECREATE_TAG_PREFIX)
-        for tag in change.tags
-        if tag.startswith(RECREATE_TAG_PREFIX)
-    )
+    immutable = change.immutable_fields
 
     def rank_hunk(hunk: str) -> int:
         fields = list_changed_fields(hunk)
         if "forces replacement" in hunk or any(f.path.startswith(immutable) for f in fields):
             return RANKS[Impact.RECREATION]
-        return min(
-            (RANKS[_classify_field(f, kind_impact)] for f in fields), default=RANKS[kind_impact]
-        )
+        ranks = (RANKS[_classify_field(field, kind_impact)] for field in fields)
+        return min(ranks, default=RANKS[kind_impact])
 
     return sorted(((rank_hunk(hunk), hunk) for hunk in hunks), key=lambda pair: pair[0])
 
@@ -261,7 +256,7 @@ def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ())
 
 def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> Impact:
     """Return the most dangerous impact that the change's tags, kind and fields imply."""
-    if KEPT_TAG in change.tags or any(tag.startswith(RECREATE_TAG_PREFIX) for tag in change.tags):
+    if KEPT_TAG in change.tags or change.immutable_fields:
         return Impact.RECREATION
     if change.kind == "Service" and "\n+  type: LoadBalancer\n" in change.diff:
         return Impact.ACCESS

@@ -90,7 +90,7 @@ class Deployment:
     def ref(self) -> str:
         return self.slug
 
-    def describe(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Return the fields that selectors, templates and policies can use."""
         return {
             "id": self.id,
@@ -113,7 +113,7 @@ class Environment:
     def ref(self) -> str:
         return self.name
 
-    def describe(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Return the fields that selectors, templates and policies can use."""
         return {"id": self.id, "name": self.name, "metadata": dict(self.metadata)}
 
@@ -135,7 +135,7 @@ class Resource:
     def ref(self) -> str:
         return self.identifier
 
-    def describe(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Return the fields for selectors, templates and policies, without `variables`."""
         return {
             "id": self.id,
@@ -165,7 +165,7 @@ class AgentSpec:
     def ref(self) -> str:
         return self.name
 
-    def describe(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Return the fields that selectors can use. The config isn't included."""
         return {"id": self.id, "name": self.name, "type": self.type}
 

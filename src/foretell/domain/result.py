@@ -114,11 +114,15 @@ class ResourceChange:
     @property
     def hook_phases(self) -> str:
         """The phases of a hook, such as `pre-install, pre-upgrade`. Empty for other objects."""
-        return ", ".join(
-            tag.removeprefix(HOOK_TAG_PREFIX)
-            for tag in self.tags
-            if tag.startswith(HOOK_TAG_PREFIX)
-        )
+        return ", ".join(self._get_tag_values(HOOK_TAG_PREFIX))
+
+    @property
+    def immutable_fields(self) -> tuple[str, ...]:
+        """The changed fields that can't be updated in place."""
+        return self._get_tag_values(RECREATE_TAG_PREFIX)
+
+    def _get_tag_values(self, prefix: str) -> tuple[str, ...]:
+        return tuple(tag.removeprefix(prefix) for tag in self.tags if tag.startswith(prefix))
 
     @property
     def is_regenerated(self) -> bool:

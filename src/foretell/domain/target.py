@@ -63,14 +63,14 @@ def select_targets(
     matches: SelectorMatcher,
 ) -> tuple[Target, ...]:
     """Return all targets of the request, sorted by environment name and resource identifier."""
-    deployment_fields = deployment.describe()
+    deployment_fields = deployment.to_dict()
     # Filter the resources first, so that there are fewer pairs to check.
     candidates = [
         resource
         for resource in resources
         if matches(
             deployment.resource_selector,
-            {"deployment": deployment_fields, "resource": resource.describe()},
+            {"deployment": deployment_fields, "resource": resource.to_dict()},
         )
     ]
     targets = [
@@ -78,7 +78,7 @@ def select_targets(
         for environment in environments
         if matches(
             request.environment_selector,
-            {"deployment": deployment_fields, "environment": environment.describe()},
+            {"deployment": deployment_fields, "environment": environment.to_dict()},
         )
         for resource in candidates
         if _is_selected(deployment_fields, environment, resource, request, matches)
@@ -128,8 +128,8 @@ def _is_selected(
     """Return whether both the environment's and the request's selector match the resource."""
     scope = {
         "deployment": deployment_fields,
-        "environment": environment.describe(),
-        "resource": resource.describe(),
+        "environment": environment.to_dict(),
+        "resource": resource.to_dict(),
     }
     in_environment = matches(environment.resource_selector, scope)
     return in_environment and matches(request.resource_selector, scope)
@@ -140,14 +140,14 @@ def select_agents(
 ) -> tuple[AgentSpec, ...]:
     """Return the agents that plan this target, sorted by name. There may be none."""
     scope = {
-        "deployment": deployment.describe(),
-        "environment": target.environment.describe(),
-        "resource": target.resource.describe(),
+        "deployment": deployment.to_dict(),
+        "environment": target.environment.to_dict(),
+        "resource": target.resource.to_dict(),
     }
     selected = [
         agent
         for agent in agents
-        if matches(deployment.job_agent_selector, {**scope, "jobAgent": agent.describe()})
+        if matches(deployment.job_agent_selector, {**scope, "jobAgent": agent.to_dict()})
     ]
     return tuple(sorted(selected, key=lambda agent: agent.name))
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
-from foretell.domain.context import DispatchContext, Side
+from foretell.domain.context import DispatchContext
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import Policy
 from foretell.domain.override import (
@@ -161,17 +161,17 @@ def build_rule_input(context: DispatchContext, kinds: Mapping[str, KindDocument]
     """Return the input of policy rules. It has a key for each kind besides the reserved ones."""
     side = context.side
     return {
-        **{kind: _describe_kind(document) for kind, document in kinds.items()},
+        **{kind: _kind_to_dict(document) for kind, document in kinds.items()},
         "agent_type": context.agent.type,
         "deployment": dict(side.deployment),
         "environment": dict(side.environment),
         "resource": dict(side.resource),
-        "proposed_version": _describe_version(context.proposed),
-        "current_version": _describe_version(context.current),
+        "proposed_version": context.proposed.version.to_dict() if context.proposed else None,
+        "current_version": context.current.version.to_dict() if context.current else None,
     }
 
 
-def _describe_kind(document: KindDocument) -> dict[str, Any]:
+def _kind_to_dict(document: KindDocument) -> dict[str, Any]:
     """Return one kind of result, such as the manifests, as policy rules receive it."""
     return {
         "current": document.current,
@@ -179,10 +179,6 @@ def _describe_kind(document: KindDocument) -> dict[str, Any]:
         "has_changes": document.has_changes,
         "changes": [dict(change) for change in document.changes],
     }
-
-
-def _describe_version(side: Side | None) -> dict[str, Any] | None:
-    return side.version.describe() if side is not None else None
 
 
 def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict, ...]:

@@ -41,7 +41,8 @@ def find_version_bumps(diffs: Iterable[str]) -> frozenset[VersionBump]:
     bumps: set[VersionBump | None] = set()
     for diff in diffs:
         fields = _VERSION_FIELD.findall(diff)
-        old, new = ([value for sign, value in fields if sign == side] for side in "-+")
+        old = [value for sign, value in fields if sign == "-"]
+        new = [value for sign, value in fields if sign == "+"]
         bumps.update(map(_find_bump, old, new))
     return frozenset(filter(None, bumps))
 
@@ -80,7 +81,8 @@ def _count_bumped_lines(hunk: str, bumps: Set[VersionBump]) -> Counter[VersionBu
     counts = Counter[VersionBump]()
     for block in _CHANGED_LINES.finditer(hunk):
         lines = block[0].split("\n")
-        old, new = ([line[1:] for line in lines if line.startswith(sign)] for sign in "-+")
+        old = [line[1:] for line in lines if line.startswith("-")]
+        new = [line[1:] for line in lines if line.startswith("+")]
         if len(old) != len(new):
             return Counter()
         for bump in map(_find_bump, old, new):

@@ -191,7 +191,7 @@ def _uses_any_agent(
 
 
 def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: SelectorMatcher) -> bool:
-    scope = {"deployment": deployment.describe(), "jobAgent": agent.describe()}
+    scope = {"deployment": deployment.to_dict(), "jobAgent": agent.to_dict()}
     return matches(deployment.job_agent_selector, scope)
 
 

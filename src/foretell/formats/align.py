@@ -34,7 +34,8 @@ def align(before: list[Any], after: list[Any]) -> Pairing:
     matches = _pair_equal_elements(before, after)
     _pair_by_identity(before, after, matches)
     shared = _find_shared_fields([*before, *after])
-    old, new = ([_remove_fields(item, shared) for item in side] for side in (before, after))
+    old = [_remove_fields(item, shared) for item in before]
+    new = [_remove_fields(item, shared) for item in after]
     _pair_by_similarity(old, new, matches)
     _pair_by_position(before, after, matches, old, new)
     return _list_pairs(len(before), len(after), matches)
@@ -45,7 +46,8 @@ def _pair_equal_elements(before: list[Any], after: list[Any]) -> dict[int, int]:
 
     The common prefix and suffix are matched first.
     """
-    old, new = ([dump_canonical(item) for item in side] for side in (before, after))
+    old = [dump_canonical(item) for item in before]
+    new = [dump_canonical(item) for item in after]
     shorter = min(len(old), len(new))
     prefix = next((i for i in range(shorter) if old[i] != new[i]), shorter)
     suffix = next(

@@ -101,7 +101,7 @@ def make_target_report(comparison: Comparison) -> TargetReport:
 
 
 def _list_warnings(comparison: Comparison) -> tuple[str, ...]:
-    """Return the most important notes, the worst first, then the warnings."""
+    """Return the comparison's warnings, after a note if a side has no objects."""
     notes = []
     if comparison.deletes_everything:
         notes.append("deletes everything: none of the current objects remain")

@@ -15,7 +15,6 @@ from foretell.domain.edits import Edit, count_images, list_shared_changes
 from foretell.domain.impact import PAST_TENSE, get_impact, is_destructive, rank_by_risk
 from foretell.domain.result import (
     KEPT_TAG,
-    RECREATE_TAG_PREFIX,
     Action,
     Impact,
     ResourceChange,
@@ -222,7 +221,7 @@ def count_violations(rollup: TargetRollup) -> int:
 
 
 def list_notable_changes(rollup: TargetRollup) -> list[ResourceChange]:
-    """Return the changes that a target's row names, the most dangerous first.
+    """Return the changes to list in a target's table row, the most dangerous first.
 
     If no object of the target changes, these are other changes, such as outputs and moves. There
     are none for a target with an error, whose row shows the error.
@@ -415,12 +414,7 @@ def _find_destructive_changes(rollup: TargetRollup) -> Iterator[Finding]:
 def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Finding]:
     """Yield updates that an API server rejects. The objects must be deleted first."""
     for change in rollup.resources:
-        fields = [
-            tag.removeprefix(RECREATE_TAG_PREFIX)
-            for tag in change.tags
-            if tag.startswith(RECREATE_TAG_PREFIX)
-        ]
-        if fields:
+        if fields := change.immutable_fields:
             yield Finding(change.title, "", "denied", ", ".join(fields), is_object=True)
 
 

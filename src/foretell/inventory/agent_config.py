@@ -204,7 +204,7 @@ class _SideConfig:
             config = merge_config(config, layers[1])
         if not config:
             return config
-        variables = self._make_variables(side.version.describe(), side.variables, placeholders)
+        variables = self._make_variables(side.version.to_dict(), side.variables, placeholders)
         if self._tools.settings.trusted:
             config = await templates.render(config, variables)
             return config

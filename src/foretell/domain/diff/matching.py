@@ -160,8 +160,8 @@ def _match_blocks(old: Sequence[int], new: Sequence[int], block_lines: int) -> I
         return
     count = math.ceil(max(len(old), len(new)) / block_lines)
     for block in range(count):
-        i, stop_i = (len(old) * edge // count for edge in (block, block + 1))
-        j, stop_j = (len(new) * edge // count for edge in (block, block + 1))
+        i, stop_i = len(old) * block // count, len(old) * (block + 1) // count
+        j, stop_j = len(new) * block // count, len(new) * (block + 1) // count
         runs = _find_exact_runs(old[i:stop_i], new[j:stop_j], block_lines**2)
         for start_i, start_j, length in runs or ():
             yield i + start_i, j + start_j, length

@@ -81,7 +81,8 @@ def find_changed_fields(diff: str) -> Iterator[FieldChange]:
     """
     for header_path, lines in _split_hunks(diff):
         segments = _parse_header_path(header_path, lines)
-        before, after = (_read_fields([*segments], lines, sign) for sign in ("-", "+"))
+        before = _read_fields(segments.copy(), lines, "-")
+        after = _read_fields(segments.copy(), lines, "+")
         for path in filter(None, before | after):
             old, new = before.get(path, []), after.get(path, [])
             old_value, new_value = _join_values(old, path, after), _join_values(new, path, before)

@@ -101,10 +101,10 @@ def group_blocks(blocks: Iterable[Block], context: int) -> Iterator[list[Block]]
         if not block.equal or (group and len(block.current) <= 2 * context):
             group.append(block)
             continue
-        if _has_change(group):
+        if not all(item.equal for item in group):
             yield [*group, _keep_first_lines(block, context)]
         group = [_keep_last_lines(block, context)]
-    if _has_change(group):
+    if not all(item.equal for item in group):
         if group[-1].equal:
             group[-1] = _keep_first_lines(group[-1], context)
         yield group
@@ -119,10 +119,6 @@ def _make_blocks(runs: Sequence[Run]) -> Iterator[Block]:
         i, j = next_i + length, next_j + length
         if length:
             yield Block(True, range(next_i, i), range(next_j, j))
-
-
-def _has_change(blocks: Sequence[Block]) -> bool:
-    return any(not block.equal for block in blocks)
 
 
 def _keep_first_lines(block: Block, count: int) -> Block:

@@ -164,11 +164,9 @@ async def _plan_head(
     repository = make_repository(pull_request.host, pull_request.owner, pull_request.repo)
     deployments = await services.repositories.find(tx, repository)
     files = await find_changed_files(services, pull_request, deployments)
-    autoplanned = (
-        await _find_deployments_to_plan(services, pull_request, deployments, files)
-        if should_autoplan
-        else []
-    )
+    autoplanned: Deployments = []
+    if should_autoplan:
+        autoplanned = await _find_deployments_to_plan(services, pull_request, deployments, files)
     requested_by_comment = [
         find_named_deployments(comment, deployments) for comment in allowed_comments
     ]
@@ -220,7 +218,11 @@ async def _find_deployments_to_plan(
             plan.deployment_id
             for plan in await _list_current_plans(tx, pull_request, WEBHOOK_KEY_PREFIX)
         }
-    return [pair for pair in deployments if pair in changed or pair[1].id in planned]
+    return [
+        (workspace, deployment)
+        for workspace, deployment in deployments
+        if (workspace, deployment) in changed or deployment.id in planned
+    ]
 
 
 def _make_plan_requests(
@@ -383,7 +385,11 @@ def find_named_deployments(comment: PlanComment, deployments: Deployments) -> De
     if not comment.deployments:
         return deployments
     names = {name.lower() for name in comment.deployments}
-    selected = [pair for pair in deployments if names & _list_deployment_aliases(pair[1])]
+    selected = [
+        (workspace, deployment)
+        for workspace, deployment in deployments
+        if names & _list_deployment_aliases(deployment)
+    ]
     known_names = {
         name for _, deployment in selected for name in _list_deployment_aliases(deployment)
     }

@@ -206,7 +206,7 @@ def _format_summary(
 
 
 def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
-    """Yield a section for each agent of the targets with the same edit, agents and messages.
+    """Yield one section per agent. Targets with identical results share their sections.
 
     With many targets, only the common edit is shown in full. The others show how they differ.
     """
@@ -214,23 +214,17 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
     for edit in edits:
         groups: dict[tuple[object, ...], list[TargetRollup]] = {}
         for rollup in edit.targets:
-            groups.setdefault(tuple(map(_make_grouping_key, rollup.agents)), []).append(rollup)
-        is_variant = total > MANY_TARGETS and (
-            edit.common or any(shared.baseline for shared in edit.specific)
-        )
-        note = (
-            f"Differences from the common edit: {edit.title}"
-            if is_variant and (edit.specific or edit.missing)
-            else ""
-        )
+            groups.setdefault(tuple(map(_make_agent_key, rollup.agents)), []).append(rollup)
+        overlaps_common = edit.common or any(shared.baseline for shared in edit.specific)
+        omit_common = total > MANY_TARGETS and overlaps_common
+        note = ""
+        if omit_common and (edit.specific or edit.missing):
+            note = f"Differences from the common edit: {edit.title}"
         for rollups in groups.values():
-            for number, agent in enumerate(rollups[0].agents):
-                heading_targets = tuple(rollups) if number == 0 and total > 1 else ()
-                yield _AgentSection(
-                    heading_targets,
-                    _remove_common_changes(agent, edit) if is_variant else agent,
-                    note,
-                )
+            for index, agent in enumerate(rollups[0].agents):
+                heading_targets = tuple(rollups) if index == 0 and total > 1 else ()
+                content = _remove_common_changes(agent, edit) if omit_common else agent
+                yield _AgentSection(heading_targets, content, note)
 
 
 def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
@@ -255,7 +249,7 @@ def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
     return replace(agent, invocation=replace(agent.invocation, results=tuple(results)))
 
 
-def _make_grouping_key(agent: AgentRollup) -> tuple[object, ...]:
+def _make_agent_key(agent: AgentRollup) -> tuple[object, ...]:
     return (agent.invocation.agent, agent.status, agent.invocation.message)
 
 

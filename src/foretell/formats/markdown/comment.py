@@ -63,16 +63,14 @@ def format_comment(
     """
     opening = list(_format_opening(report))
     footer = footer or _format_show_command(report)
-    closing = [
-        *_format_closing(report),
-        describe_omitted_diffs(estimate_diff_count(report)) + footer,
-    ]
+    closing = list(_format_closing(report))
+    longest_footer = describe_omitted_diffs(estimate_diff_count(report)) + footer
     sections = collect_findings(report.targets)
     alert = _format_alert(report.targets, sections)
     # The alert can be dropped if it doesn't fit, because the summary line has the same counts.
-    if alert and len("\n\n".join([*opening, alert, *closing])) < limit:
+    if alert and len("\n\n".join([*opening, alert, *closing, longest_footer])) < limit:
         opening.append(alert)
-    remaining = limit - len("\n\n".join([*opening, *closing])) - 1
+    remaining = limit - len("\n\n".join([*opening, *closing, longest_footer])) - 1
     edits = group_edits(report.targets)
     if highlights := format_highlights(edits, remaining // 4):
         opening.append(highlights)
@@ -83,7 +81,7 @@ def format_comment(
     # The first diffs are worth more than the last rows.
     reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), remaining // 4)
     table = format_target_table(report.targets, edits, remaining - 2, reserved) if edits else ""
-    overview = "\n\n".join(part for part in [*opening, table, *closing[:-1], *findings] if part)
+    overview = "\n\n".join(part for part in [*opening, table, *closing, *findings] if part)
     return append_diffs_within_limit(overview, diffs, limit, footer)
 
 

@@ -61,10 +61,10 @@ def find_targets(inventory: Inventory) -> Targets:
 def make_policy_scope(deployment: Deployment, target: Target, agent: AgentSpec) -> dict[str, Any]:
     """Return the variables for the selector of a policy."""
     return {
-        "deployment": deployment.describe(),
-        "environment": target.environment.describe(),
-        "resource": target.resource.describe(),
-        "jobAgent": agent.describe(),
+        "deployment": deployment.to_dict(),
+        "environment": target.environment.to_dict(),
+        "resource": target.resource.to_dict(),
+        "jobAgent": agent.to_dict(),
     }
 
 

@@ -74,8 +74,8 @@ def test_each_path_is_a_deployment_and_each_application_a_target() -> None:
         for deployment in loaded.deployments
         for environment in loaded.environments
         for resource in loaded.resources
-        if matches(deployment.resource_selector, {"resource": resource.describe()})
-        and matches(environment.resource_selector, {"resource": resource.describe()})
+        if matches(deployment.resource_selector, {"resource": resource.to_dict()})
+        and matches(environment.resource_selector, {"resource": resource.to_dict()})
     }
     assert chosen == {
         ("charts-web", "eu", "argocd/web-eu"),
