@@ -105,6 +105,6 @@ def _print_table(plans: list[StoredPlan]) -> None:
 
 def _print_plan(stored: StoredPlan) -> None:
     plan = stored.plan
-    lines = [f"{name + ':':<13}{value}" for name, value in stored.facts.items()]
+    lines = [f"{name + ':':<13}{value}" for name, value in stored.details.items()]
     lines += [f"  {resource}" for resource in plan.summary.get("resources", ())]
     write("\n".join(map(escape_invisible, [*lines, *stored.caveats])))

@@ -216,7 +216,7 @@ def list_new_images(change: ResourceChange) -> Iterator[str]:
     options = _IMAGE_OPTION.findall(change.diff)
     old = {option: image for sign, option, image in options if sign == "-"}
     for sign, option, image in options:
-        if sign == "+" and old.get(option, image) != image:
+        if sign == "+" and option in old and old[option] != image:
             yield _describe_image(old[option], image)
 
 
@@ -286,9 +286,8 @@ def is_metadata(path: str) -> bool:
 def _classify_field(field: FieldChange, kind_impact: Impact) -> Impact:
     if field.path == "spec.type" and "LoadBalancer" in (field.before, field.after):
         return Impact.ACCESS
-    return next(
-        (impact for impact, pattern in _FIELD_PATTERNS if pattern.search(field.path)), kind_impact
-    )
+    impacts = (impact for impact, pattern in _FIELD_PATTERNS if pattern.search(field.path))
+    return next(impacts, kind_impact)
 
 
 def _summarize_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> str:

@@ -235,11 +235,8 @@ def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
     """Count the objects that are added, modified, deleted, or removed but kept in the cluster."""
     total = ResourceCounts()
     for change in changes:
-        total += (
-            _COUNTS_BY_ACTION[change.action]
-            if KEPT_TAG not in change.tags
-            else ResourceCounts(kept=1)
-        )
+        is_kept = KEPT_TAG in change.tags
+        total += ResourceCounts(kept=1) if is_kept else _COUNTS_BY_ACTION[change.action]
     return total
 
 

@@ -135,10 +135,12 @@ def _may_match(first: Any, second: Any) -> bool:
     """Return False for objects with different names, unless nearly everything else is equal."""
     if not (isinstance(first, dict) and isinstance(second, dict)):
         return True
-    name = next((key for key in NAME_FIELDS if first.get(key) and second.get(key)), None)
-    if name is None or is_same_value(first[name], second[name]):
+    name_key = next((key for key in NAME_FIELDS if first.get(key) and second.get(key)), None)
+    if name_key is None or is_same_value(first[name_key], second[name_key]):
         return True
-    others = [{key: item for key, item in side.items() if key != name} for side in (first, second)]
+    others = [
+        {key: item for key, item in side.items() if key != name_key} for side in (first, second)
+    ]
     return _measure_field_similarity(*others) >= _MIN_RENAME_SIMILARITY
 
 

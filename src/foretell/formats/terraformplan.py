@@ -19,7 +19,7 @@ class StoredPlan:
     document: dict[str, Any]
 
     @property
-    def facts(self) -> dict[str, str]:
+    def details(self) -> dict[str, str]:
         """The summary fields that are shown above the changed resources, by label."""
         plan, target = self.plan, self.target
         return {

@@ -144,7 +144,7 @@ async def _write_comment(
 
 
 async def _retry(request: Callable[[], Awaitable[T]]) -> T:
-    """Repeat a request after outages and short rate limits, as a server's queue does."""
+    """Retry a request after outages and short rate limits, as a server's queue does."""
     for seconds in _RETRY_SECONDS:
         try:
             return await request()

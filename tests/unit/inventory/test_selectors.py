@@ -265,7 +265,7 @@ def test_selectors_know_all_keys_of_their_variables() -> None:
         "resource": Resource(ResourceId("r"), "r", "r"),
         "jobAgent": AgentSpec(AgentId("a"), "a", "helm"),
     }
-    assert {name: frozenset(item.describe()) for name, item in items.items()} == KEYS
+    assert {name: frozenset(item.to_dict()) for name, item in items.items()} == KEYS
 
 
 def test_patterns_are_those_of_re2() -> None:

@@ -7,7 +7,6 @@ only. As in git and `patch`, "\\r" and U+2028 are content.
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import repeat
 
 from foretell.domain.diff.matching import DiffLimits, Run, find_equal_runs
 from foretell.domain.diff.outline import find_parent_paths
@@ -61,7 +60,7 @@ def diff_texts(
     if context < 0:
         raise InvalidRequest(f"the number of context lines must be 0 or more, not {context}")
     if current == proposed:
-        return TextDiff("", 0, 0, False)
+        return TextDiff("", additions=0, deletions=0, approximate=False)
     header = f"--- {_escape_newlines(current_name)}\n+++ {_escape_newlines(proposed_name)}\n"
     old, new = split_lines(current), split_lines(proposed)
     if note := _explain_too_large(current, proposed, limits):
@@ -70,7 +69,9 @@ def diff_texts(
     equal_count = sum(length for _, _, length in runs)
     hunks = [*group_blocks(_make_blocks(runs), context)]
     paths = _find_hunk_paths(hunks, old, new)
-    text = header + "".join(map(_format_hunk, hunks, repeat(old), repeat(new), paths))
+    text = header + "".join(
+        _format_hunk(hunk, old, new, path) for hunk, path in zip(hunks, paths, strict=True)
+    )
     return TextDiff(text, len(new) - equal_count, len(old) - equal_count, is_approximate)
 
 
@@ -190,4 +191,4 @@ def _estimate_diff(text: str, old: Sequence[str], new: Sequence[str]) -> TextDif
     deletions = (old_counts - new_counts).total()
     if additions == deletions == 0:  # the same lines in another order
         additions = deletions = 1
-    return TextDiff(text, additions, deletions, True)
+    return TextDiff(text, additions, deletions, approximate=True)

@@ -160,9 +160,12 @@ def _format_short_sha(sha: str) -> str:
 
 def _make_collapsible(group: DiffGroup) -> CollapsibleDiff:
     """Return a collapsible diff whose title names the object and its first target."""
-    others = len(group.target_names) - 1
-    suffix = f" and {others} more" if others > 0 else ""
-    notes = [join_target_names(group.target_names) if others > 0 else "", escape_inline(group.note)]
+    other_count = len(group.target_names) - 1
+    suffix = f" and {other_count} more" if other_count > 0 else ""
+    notes = [
+        join_target_names(group.target_names) if other_count > 0 else "",
+        escape_inline(group.note),
+    ]
     title = ": ".join([group.title, *group.target_names[:1]]) + suffix
     return CollapsibleDiff(title, group.diff, "\n\n".join(filter(None, notes)), group.ranks)
 

@@ -145,20 +145,15 @@ def format_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[s
 
     All sections get their share of the budget, so that no long one displaces the others.
     """
-    lists = [
-        (
-            f"**{section.title}**\n",
-            [_format_finding_line(*item) for item in section.findings.items()],
-        )
+    lists = {
+        f"**{section.title}**\n": [_format_finding_line(*item) for item in section.findings.items()]
         for section in sections
-    ]
-    share = compute_fair_share(
-        [len("\n".join([header, *lines])) + 2 for header, lines in lists], budget
-    )
-    for header, lines in lists:
-        numbered = dict(enumerate(lines))
+    }
+    lengths = [len("\n".join([header, *lines]) + "\n\n") for header, lines in lists.items()]
+    limit = compute_fair_share(lengths, budget) - len("\n\n")
+    for header, lines in lists.items():
         if text := join_lines_within_limit(
-            header, numbered, share - 2, len(lines), lambda n: f"- … and {n} more"
+            header, dict(enumerate(lines)), limit, len(lines), lambda count: f"- … and {count} more"
         ):
             yield text
 

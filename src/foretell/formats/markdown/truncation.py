@@ -150,24 +150,24 @@ def join_lines_within_limit(
     total: int,
     describe_omitted: Callable[[int], str],
 ) -> str:
-    """Return `header` and the first of `lines` that fit, sorted by their numbers.
+    """Join `header` and as many of `total` lines as fit in `budget` characters.
 
-    If lines are omitted, `describe_omitted(count)` is the last line. Returns "" if not even
-    `header` fits.
+    `lines` maps positions to lines, the most important first. If any are omitted,
+    `describe_omitted(count)` is the last line. Returns "" if not even `header` fits.
     """
-    full_text = "\n".join([header, *(lines[number] for number in sorted(lines))])
+    full_text = "\n".join([header, *(lines[position] for position in sorted(lines))])
     if len(lines) == total and len(full_text) <= budget:
         return full_text
     budget -= len(header) + len(describe_omitted(total)) + 1
     kept = []
-    for number, line in lines.items():
+    for position, line in lines.items():
         budget -= len(line) + 1
         if budget < 0:
             break
-        kept.append(number)
+        kept.append(position)
     if budget < 0 and not kept:
         return ""
-    fitting = [lines[number] for number in sorted(kept)]
+    fitting = [lines[position] for position in sorted(kept)]
     return "\n".join([header, *fitting, describe_omitted(total - len(kept))])
 
 
