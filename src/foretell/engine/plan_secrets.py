@@ -17,7 +17,7 @@ from foretell.domain.verdict import Denial, Verdict
 from foretell.formats.secrets.across_targets import PlanSecrets
 from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
 from foretell.formats.secrets.masking import MASK
-from foretell.formats.secrets.values import find_random_words
+from foretell.formats.secrets.randomness import find_random_words
 from foretell.ports import Job, Step, Tx
 
 WITHHELD: Final = "Details are shown only for a completed plan."

@@ -17,6 +17,7 @@ _BASE64_TEXT = re.compile(r"[A-Za-z0-9+/_-]{8,}+={0,2}")
 _BASE64_BLOCK = re.compile(
     r"(?<![\w+/])[A-Za-z0-9+/]{16,}+(?:\n *+[A-Za-z0-9+/]++(?==*+$))*={0,2}", re.MULTILINE
 )
+_SEPARATOR = re.compile(r"[\s:]")
 _DATA_URL = re.compile(r"(data:[^,;\s]*(?:;[^,;\s]+)*?(;base64)?,)(.*)", re.DOTALL)
 _BINARY = re.compile(r"[\0-\x08\x0e-\x1f\x7f-\x9f]")
 _GZIP: Final = "H4sI"
@@ -86,6 +87,8 @@ def find_base64_blocks(text: str, *, unpack: bool) -> Iterator[tuple[tuple[int, 
 
     It may be wrapped and indented. With `unpack`, it may be gzipped.
     """
+    if not _SEPARATOR.search(text):
+        return
     for block in _BASE64_BLOCK.finditer(text):
         joined = "".join(block[0].split())
         if encoded := decode_text(joined):

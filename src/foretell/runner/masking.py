@@ -12,7 +12,7 @@ from typing import Any, Final
 from foretell.formats.secrets.marks import Mark, get_member_mark, normalize_mark
 from foretell.formats.secrets.masking import MASK
 from foretell.formats.secrets.names import Names
-from foretell.formats.secrets.values import is_harmless
+from foretell.formats.secrets.readable import is_harmless
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import (
     DEFAULT_RULES,

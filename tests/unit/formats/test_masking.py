@@ -13,7 +13,7 @@ from foretell.formats.secrets.change_notes import note_changes
 from foretell.formats.secrets.marks import parse_path_rule, read_schema_marks, share_marks
 from foretell.formats.secrets.masking import Secrets, mask_credentials
 from foretell.formats.secrets.names import DEFAULT_NAMES
-from foretell.formats.secrets.values import is_common
+from foretell.formats.secrets.readable import is_common
 from foretell.formats.tfplan.redaction import Rules
 
 SECRET = "Canary-77-of-the-mine"

@@ -19,7 +19,7 @@ from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Done, Leftovers, Outcome, join_notes
 from foretell.formats.secrets.masking import Secrets as KnownSecrets
 from foretell.formats.secrets.names import DEFAULT_NAMES, Names
-from foretell.formats.secrets.values import is_harmless
+from foretell.formats.secrets.readable import is_harmless
 from foretell.formats.tfplan.fingerprint import make_fingerprint
 from foretell.formats.tfplan.hash import choose_plan_key
 from foretell.formats.tfplan.parse import parse

@@ -16,7 +16,7 @@ from foretell.formats.kubernetes.path import (
     is_equal,
     replace_at,
 )
-from foretell.formats.secrets.members import is_secret_manifest
+from foretell.formats.secrets.marks import is_secret_manifest
 
 SUPPRESSED = "<suppressed>"
 

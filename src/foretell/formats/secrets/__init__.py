@@ -1,12 +1,12 @@
-"""Decide what is secret, and mask it. The policy is docs/reference/secrets.md.
+"""Decide what is secret, and mask it. Callers use `masking.Secrets`.
 
-Callers use `masking.Secrets`. The other modules each implement one part of the policy:
+The modules follow the sections of docs/reference/secrets.md:
 
-1. It's marked               `marks` for Terraform, `members` for Kubernetes Secrets
-2. It has a secret name      `names`, applied to objects by `members` and to texts by `text`
-3. It has a known format     `credentials`
-Secret everywhere            `search` on one target, `across_targets` on the others
-The change is visible        `change_notes`
-Documents are parsed         `structure`
-Common values and names      `values`
+What is secret             `walker` applies the rules to a document, `scanner` to a string
+  1. It's marked           `marks`
+  2. It has a secret name  `names`, and `notations` for names in scripts and config files
+  3. It has a known format `credentials`
+Copies of a secret         `collector` and `search` on one target, `across_targets` on the others
+What stays readable        `readable`, and `documents` to parse a secret into fields
+What looks random          `randomness`
 """

@@ -13,14 +13,14 @@ from foretell.domain.result import KindResult, PolicySides, ResourceChange
 from foretell.formats.encoded_text import find_encoded_texts
 from foretell.formats.secrets.fingerprints import Fingerprints
 from foretell.formats.secrets.names import NAMING_ATTRIBUTE
-from foretell.formats.secrets.search import Span, merge_spans
-from foretell.formats.secrets.values import (
+from foretell.formats.secrets.readable import (
     MIN_SECRET_LENGTH,
     is_common,
     is_field_name,
     is_name_fragment,
     is_type,
 )
+from foretell.formats.secrets.search import Span, merge_spans
 
 _KEY: Final = re.compile(r"""[ +~!-]*+["']?([\w./-]++)["']?(?::(?: |$)| ++= )""")
 """The start of a line of YAML or HCL, up to the value."""

@@ -7,7 +7,7 @@ from typing import Any, Final
 from foretell.formats.align import align
 from foretell.formats.encoded_text import decode_text
 from foretell.formats.exact_json import dumps, is_same_value, parse_embedded
-from foretell.formats.secrets.masking import HIDDEN, Secrets, mask_lines
+from foretell.formats.secrets.masking import HIDDEN, MASK, Secrets
 
 _CHANGED_VALUE: Final = "(sensitive value, changed)"
 _CHANGED_PART: Final = " (sensitive part changed)"
@@ -16,34 +16,30 @@ _CHANGED_PART: Final = " (sensitive part changed)"
 def note_changes(
     secrets: Secrets, before: Any, after: Any, masked_before: Any, masked_after: Any
 ) -> Any:
-    """Return `masked_after` with a note at each secret that isn't the same as before.
-
-    `masked_before` and `masked_after` are the masked `before` and `after`.
-    """
+    """Return `masked_after` with a note at each secret that differs between the two sides."""
     if masked_after is after or before is None or is_same_value(before, after):
         return masked_after
     if masked_after == HIDDEN:
         return _describe_change(before, after) if masked_before == HIDDEN else masked_after
     match before, after, masked_before, masked_after:
         case dict(), dict(), dict(), dict():
-            old = dict(zip(before, masked_before.values(), strict=True))
-            return {
-                masked_key: note_changes(secrets, before[key], item, old[key], masked)
-                if key in before
-                else masked
-                for (key, item), (masked_key, masked) in zip(
-                    after.items(), masked_after.items(), strict=True
+            # Keys may be masked too, so fields are matched by position.
+            old_fields = dict(zip(before, masked_before.values(), strict=True))
+            fields = dict(masked_after)
+            for key, masked_key in zip(after, masked_after, strict=True):
+                fields[masked_key] = note_changes(
+                    secrets, before.get(key), after[key], old_fields.get(key), fields[masked_key]
                 )
-            }
+            return fields
         case list(), list(), list(), list():
-            return _note_list_changes(secrets, before, after, masked_before, masked_after)
+            return _annotate_list(secrets, before, after, masked_before, masked_after)
         case str(), str(), str(), str():
-            return _note_text_changes(secrets, before, after, masked_before, masked_after)
+            return _annotate_string(secrets, before, after, masked_before, masked_after)
         case _:
             return masked_after
 
 
-def _note_list_changes(
+def _annotate_list(
     secrets: Secrets,
     before: list[Any],
     after: list[Any],
@@ -61,22 +57,31 @@ def _note_list_changes(
     return items
 
 
-def _note_text_changes(
+def _annotate_string(
     secrets: Secrets, before: str, after: str, masked_before: str, masked_after: str
 ) -> str:
-    inner = [parse_embedded(text) for text in (before, after, masked_before, masked_after)]
-    if None not in inner:
-        return dumps(note_changes(secrets, *inner))
-    encoded = [
-        text for side in (before, after, masked_before, masked_after) if (text := decode_text(side))
-    ]
-    if len(encoded) == 4:
-        return encoded[-1].encode(_note_text_changes(secrets, *(side.text for side in encoded)))
-    lines = (
-        mask_lines(before, secrets.find_spans(before)),
-        mask_lines(after, secrets.find_spans(after)),
-    )
-    return "\n".join(_note_lines(*lines))
+    strings = before, after, masked_before, masked_after
+    documents = [parse_embedded(text) for text in strings]
+    if None not in documents:
+        return dumps(note_changes(secrets, *documents))
+    encoded = list(filter(None, map(decode_text, strings)))
+    if len(encoded) == len(strings):
+        return encoded[-1].encode(_annotate_string(secrets, *(side.text for side in encoded)))
+    return "\n".join(_annotate_lines(_mask_lines(secrets, before), _mask_lines(secrets, after)))
+
+
+def _mask_lines(secrets: Secrets, text: str) -> list[tuple[str, str]]:
+    """Return (original, masked) for each line. A multiline secret counts as one line."""
+    lines: list[tuple[str, str]] = []
+    line_start = position = 0
+    masked = ""
+    for start, end in [*secrets.find_spans(text), (len(text), len(text))]:
+        while (newline := text.find("\n", position, start)) >= 0:
+            lines.append((text[line_start:newline], masked + text[position:newline]))
+            line_start, position, masked = newline + 1, newline + 1, ""
+        masked += text[position:start] + (MASK if end > start else "")
+        position = end
+    return [*lines, (text[line_start:], masked)]
 
 
 def _describe_change(before: Any, after: Any) -> str:
@@ -91,7 +96,7 @@ def _describe_change(before: Any, after: Any) -> str:
     return f"(sensitive value: {total - equal} of {total} elements changed)"
 
 
-def _note_lines(
+def _annotate_lines(
     before: Sequence[tuple[str, str]], after: Sequence[tuple[str, str]]
 ) -> Iterator[str]:
     """Yield the masked lines of the new side. A note says where only the secret differs."""

@@ -1,19 +1,16 @@
-"""Rule 3: find tokens, private keys, and credentials in URLs and headers by their format.
-
-RE2 matches all token formats at once, in linear time for any text.
-"""
+"""Rule 3: find tokens, private keys, and credentials in URLs and headers by their format."""
 
 import re
 from collections.abc import Iterator
 from functools import cache
-from typing import Any, Final
+from typing import Final
 
 import re2
 
 from foretell.formats.secrets.gitleaks_rules import PATTERNS
 from foretell.formats.secrets.names import Names
-from foretell.formats.secrets.search import Span
-from foretell.formats.secrets.values import is_reference
+from foretell.formats.secrets.readable import is_reference
+from foretell.formats.secrets.search import PatternSet, Span
 
 _EXTRA_PATTERNS: Final = (
     r"-----BEGIN [A-Z ]*PRIVATE KEY(?: BLOCK)?-----(?s:.*?)(?:-----END [A-Z ]*-----|\z)",
@@ -26,10 +23,7 @@ _EXTRA_PATTERNS: Final = (
     r"archivist[\w.:-]*/v1/object/([^\s\"'<>]+)",
 )
 """Formats that gitleaks doesn't have, or has with one length only."""
-_TOKEN_PATTERNS: Final = (*_EXTRA_PATTERNS, *PATTERNS.values())
 _MIN_TOKEN_LENGTH: Final = 16
-_MAX_MEMORY_BYTES: Final = 256 * 1024 * 1024
-"""The most that RE2 may use. It needs about 20 MB."""
 
 _URL_USER = re.compile(r"\b([A-Za-z][A-Za-z0-9+.-]{0,20})://([^\s/?#'\"<>]{1,2048})@")
 _UNESCAPED_PASSWORD = re.compile(r"://([^\s/:@]{0,256}:(?!\d{1,5}(?:[/\s]|$))[^\s@]{1,512})@")
@@ -74,43 +68,32 @@ def _find_headers(text: str) -> Iterator[Span]:
 
 
 def _find_url_passwords(text: str) -> Iterator[Span]:
-    matches = [(match.start(2), match.end(2), match[1]) for match in _URL_USER.finditer(text)]
-    for start, end, scheme in matches:
+    matches = list(_URL_USER.finditer(text))
+    for match in matches:
+        scheme, (start, end) = match[1], match.span(2)
         if text.startswith("sha256:", end + 1):
             continue  # the digest of an image
-        password = text.find(":", start, end) + 1
-        if _PASSWORD_REFERENCE.fullmatch(text, password or start, end):
+        password_start = text.find(":", start, end) + 1
+        if _PASSWORD_REFERENCE.fullmatch(text, password_start or start, end):
             continue
         if _TOKEN_URL_SCHEME.fullmatch(scheme):
             yield start, end
-        elif password:
-            yield password, end
+        elif password_start:
+            yield password_start, end
     if not matches:
         yield from (match.span(1) for match in _UNESCAPED_PASSWORD.finditer(text))
 
 
 @cache
-def _compile_any_token() -> Any:
-    return _compile(*_TOKEN_PATTERNS)
-
-
-@cache
-def _compile(*patterns: str) -> Any:
-    """Compile a pattern that matches any of these, at the first use."""
-    options = re2.Options()
-    options.max_mem = _MAX_MEMORY_BYTES
-    options.never_capture = len(patterns) > 1  # returning all groups takes most of the time
-    return re2.compile("|".join(f"(?:{pattern})" for pattern in patterns), options)
+def _compile_token_formats() -> PatternSet:
+    return PatternSet((*_EXTRA_PATTERNS, *PATTERNS.values()))
 
 
 def _find_tokens(text: str) -> Iterator[Span]:
     """Yield where tokens and private keys are. The spans may overlap."""
     if len(text) < _MIN_TOKEN_LENGTH:
         return
-    encoded = text.encode(errors="replace")  # RE2 can't read lone surrogates
-    if _compile_any_token().search(encoded) is None:
-        return
-    text = encoded.decode()
-    for pattern in map(_compile, _TOKEN_PATTERNS):
-        for match in pattern.finditer(text):
+    for pattern in _compile_token_formats().find_matching(text):
+        without_surrogates = text.encode(errors="replace").decode()
+        for match in re2.finditer(pattern, without_surrogates):
             yield match.span(1) if match.re.groups and match[1] else match.span()

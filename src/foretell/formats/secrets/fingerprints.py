@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator
 from hashlib import blake2s
 from typing import Final
 
+from foretell.formats.secrets.readable import MIN_SECRET_LENGTH
 from foretell.formats.secrets.search import Span, list_line_forms
-from foretell.formats.secrets.values import MIN_SECRET_LENGTH
 
 _START_BYTES: Final = 3
 _HASH_BYTES: Final = 13

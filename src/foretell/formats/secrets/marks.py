@@ -1,7 +1,7 @@
-"""Sensitivity marks: trees of `true` with the shape of the value that they describe.
+"""Rule 1: marks say which parts of a value are secret. A mark has the shape of its value.
 
 As in the JSON of plans (`before_sensitive`, `sensitive_values`), `true` covers everything below it.
-Marks from schemas and path rules use "*" for every member.
+Marks from schemas and path rules use "*" for every key or index.
 """
 
 from collections.abc import Iterable, Mapping
@@ -13,12 +13,59 @@ from foretell.formats.align import align
 Mark = Any
 
 WILDCARD: Final = "*"
+SECRET_FIELDS: Final = "secret fields"
+"""Marks all scalars below it as the fields of a secret. Their keys stay readable."""
 ADDRESS: Final = "address"
 """The address of a Terraform resource. Its type and names stay readable."""
 PUBLIC: Final = "public"
 """Marks a value that is never secret, such as the type of a resource."""
 REPEATED: Final = "repeated"
 """Marks a tree that many resources share, such as `after_unknown`, so that it's masked once."""
+
+_READABLE_SECRET_FIELDS: Final = frozenset({"apiVersion", "kind", "type", "immutable"})
+_METADATA_FIELDS: Final = """
+    name namespace generateName labels annotations finalizers ownerReferences managedFields uid
+    resourceVersion generation selfLink creationTimestamp deletionTimestamp
+    deletionGracePeriodSeconds
+"""
+
+
+def is_secret_manifest(value: Any) -> bool:
+    """Return whether this is a Kubernetes Secret in any API group, and not a reference to one."""
+    return (
+        isinstance(value, Mapping)
+        and _get_kind(value) == "secret"
+        and any(key.lower() in ("metadata", "data", "stringdata") for key in value)
+    )
+
+
+def mark_manifest(manifest: Mapping[str, Any]) -> Mark:
+    """Return the mark of a Kubernetes Secret or SecretList, or None for any other object."""
+    if _get_kind(manifest) == "secretlist":
+        return {"items": _mark_secret(manifest.get("items"))}
+    return _mark_secret(manifest) if is_secret_manifest(manifest) else None
+
+
+def _mark_secret(secret: Any) -> Mark:
+    """Mark the data of a Secret, and unknown fields, which may be misspelled or misplaced data."""
+    if isinstance(secret, list):
+        return [_mark_secret(item) for item in secret]
+    if not isinstance(secret, Mapping):
+        return SECRET_FIELDS
+    mark: Mark = dict.fromkeys(secret.keys() - _READABLE_SECRET_FIELDS, SECRET_FIELDS)
+    for key in ("data", "stringData"):
+        if isinstance(secret.get(key), dict):
+            mark[key] = dict.fromkeys(secret[key], True)
+    if isinstance(metadata := secret.get("metadata"), dict):
+        unknown = metadata.keys() - _METADATA_FIELDS.split()
+        invalid = {key for key in ("labels", "annotations") if isinstance(metadata.get(key), list)}
+        mark["metadata"] = dict.fromkeys(unknown | invalid, SECRET_FIELDS)
+    return mark
+
+
+def _get_kind(manifest: Mapping[str, Any]) -> str:
+    kind = manifest.get("kind")
+    return kind.strip().lower() if isinstance(kind, str) else ""
 
 
 def merge_marks(first: Mark, second: Mark) -> Mark:
@@ -33,28 +80,23 @@ def merge_marks(first: Mark, second: Mark) -> Mark:
             }
         case list(), list():
             return [merge_marks(*items) for items in zip_longest(first, second)]
-        case (list(items), dict(every)) | (dict(every), list(items)):
-            return [merge_marks(item, every.get(WILDCARD)) for item in items]
+        case (list(items), {"*": wildcard_mark}) | ({"*": wildcard_mark}, list(items)):
+            return [merge_marks(item, wildcard_mark) for item in items]
         case _:
             return True
 
 
 def get_member_mark(mark: Mark, step: str | int) -> Mark:
-    """Return the mark of one member."""
+    """Return the mark of one field or list item."""
     if isinstance(mark, dict):
-        child_mark = mark.get(step)
-        return (
-            merge_marks(child_mark, mark[WILDCARD])
-            if WILDCARD in mark and step != WILDCARD
-            else child_mark
-        )
+        return merge_marks(mark.get(step), mark.get(WILDCARD))
     if isinstance(mark, list):
         return mark[step] if isinstance(step, int) and step < len(mark) else None
     return mark
 
 
-def get_member_marks(mark: Mark, keys: Iterable[str]) -> Mapping[str, Mark]:
-    """Return the mark of each member that has one."""
+def get_field_marks(mark: Mark, keys: Iterable[str]) -> Mapping[str, Mark]:
+    """Return the mark of each field that has one."""
     if not mark:
         return {}
     if type(mark) is dict and WILDCARD not in mark:
@@ -71,27 +113,21 @@ def share_marks(before: Any, after: Any, old: Mark, new: Mark) -> tuple[Mark, Ma
         return old or new, old or new
     match before, after:
         case dict(), dict():
-            pairs = {
-                key: share_marks(
-                    before.get(key),
-                    after.get(key),
-                    get_member_mark(old, key),
-                    get_member_mark(new, key),
+            keys = before.keys() | after
+            old = {key: get_member_mark(old, key) for key in keys}
+            new = {key: get_member_mark(new, key) for key in keys}
+            for key in keys:
+                old[key], new[key] = share_marks(
+                    before.get(key), after.get(key), old[key], new[key]
                 )
-                for key in before.keys() | after
-            }
-            return {k: pair[0] for k, pair in pairs.items()}, {
-                k: pair[1] for k, pair in pairs.items()
-            }
+            return old, new
         case list(), list():
-            left, right = (
-                [get_member_mark(old, i) for i in range(len(before))],
-                [get_member_mark(new, j) for j in range(len(after))],
-            )
+            old = [get_member_mark(old, index) for index in range(len(before))]
+            new = [get_member_mark(new, index) for index in range(len(after))]
             for i, j in align(before, after):
                 if i is not None and j is not None:
-                    left[i], right[j] = share_marks(before[i], after[j], left[i], right[j])
-            return left, right
+                    old[i], new[j] = share_marks(before[i], after[j], old[i], new[j])
+            return old, new
         case _:
             return merge_marks(old, new), merge_marks(old, new)
 
@@ -114,7 +150,7 @@ def remove_marked_keys(tree: Any, mark: Mark) -> Any:
     if mark is True:
         return False
     if isinstance(tree, dict):
-        marks = get_member_marks(mark, tree)
+        marks = get_field_marks(mark, tree)
         return tree | {
             key: remove_marked_keys(tree[key], marks[key]) for key in marks if key in tree
         }
@@ -145,41 +181,33 @@ def normalize_mark(mark: Any) -> Mark:
 
 def read_schema_marks(block: Mapping[str, Any]) -> Mark:
     """Return the marks of a block of `terraform providers schema -json`."""
-    marks = {
-        name: mark
-        for name, attribute in _list_members(block, "attributes")
-        if (mark := _make_attribute_mark(attribute))
-    }
-    for name, nested in _list_members(block, "block_types"):
-        inner = read_schema_marks(nested.get("block") or {})
-        if inner:
-            marks[name] = inner if nested.get("nesting_mode") == "single" else {WILDCARD: inner}
-    return marks
+    marks: dict[str, Mark] = {}
+    for name, attribute in _list_schemas(block, "attributes"):
+        if attribute.get("sensitive") is True:
+            marks[name] = True
+        elif isinstance(nested := attribute.get("nested_type"), Mapping):
+            marks[name] = _apply_nesting_mode(nested, read_schema_marks(nested))
+    for name, nested in _list_schemas(block, "block_types"):
+        marks[name] = _apply_nesting_mode(nested, read_schema_marks(nested.get("block") or {}))
+    return {name: mark for name, mark in marks.items() if mark}
 
 
-def _make_attribute_mark(attribute: Mapping[str, Any]) -> Mark:
-    if attribute.get("sensitive") is True:
-        return True
-    nested = attribute.get("nested_type")
-    if not isinstance(nested, Mapping):
-        return None
-    inner = read_schema_marks(nested)
-    return {WILDCARD: inner} if inner and nested.get("nesting_mode") != "single" else inner
+def _apply_nesting_mode(schema: Mapping[str, Any], mark: Mark) -> Mark:
+    return {WILDCARD: mark} if mark and schema.get("nesting_mode") != "single" else mark
 
 
-def _list_members(block: Mapping[str, Any], key: str) -> Iterable[tuple[str, Mapping[str, Any]]]:
-    members = block.get(key)
-    if isinstance(members, Mapping):
-        yield from ((k, v) for k, v in members.items() if isinstance(v, Mapping))
+def _list_schemas(block: Mapping[str, Any], key: str) -> Iterable[tuple[str, Mapping[str, Any]]]:
+    if isinstance(schemas := block.get(key), Mapping):
+        yield from ((name, item) for name, item in schemas.items() if isinstance(item, Mapping))
 
 
 def parse_path_rule(path: str) -> tuple[str, Mark]:
-    """Split a path rule `TYPE.attribute.*.member` into the resource type and its mark.
+    """Split a path rule `TYPE.attribute.*.field` into the resource type and its mark.
 
     `*` stands for any type or any element. `env[*].value` equals `env.*.value`.
     """
-    kind, *steps = path.replace("[", ".").replace("]", "").split(".")
+    resource_type, *steps = path.replace("[", ".").replace("]", "").split(".")
     mark: Mark = True
     for step in reversed(steps):
         mark = {step: mark}
-    return kind, mark
+    return resource_type, mark

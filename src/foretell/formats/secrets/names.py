@@ -1,33 +1,57 @@
 """Rule 2: decide by its name whether a value is secret.
 
-One list for every format: `db_password`, `DB-PASSWORD` and `dbPassword` are the same name. A name
-that ends in a word such as `length` or `url` is only about a secret.
+Names are compared in snake case, so `db_password`, `DB-PASSWORD` and `dbPassword` are the same.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterator
 from dataclasses import dataclass
-from enum import Enum
 from fnmatch import fnmatchcase
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 
-NAMING_ATTRIBUTE: Final = (
-    r"(?:\w+_)?(?:name|identifier)|(?:account_)?id|bucket|arn|project|domain|repository"
-)
-"""Terraform attributes that identify the object that is created, changed or destroyed."""
+from foretell.formats.secrets.search import PatternSet
 
-_SECRET: Final = re.compile(
-    r"passw(?:or)?d|passphrase|passcode|secret(?!ar)|token(?!i[sz])|credential|bearer"
-    r"|conn(?:ection)?_?str(?:ings?)?_|recovery_?code|priv_?key|_(?:db|admin|root|store|key)pass_"
-    r"|(?:api|access|private|account|auth|encryption|signing|shared|hmac|license|unseal)_?key"
-    r"|_(?:client|master|app|application|tls|ssl|instrumentation|integration|recovery)_key_"
-    r"|_(?:pass|pwd|pw|creds|dsn|psk|jwt|cookie|auth_header|basic_auth|webhook_url)_"
-    r"|_kube_?config_?(?:raw|data)?_\Z"
-)
-"""Parts of secret names. `_` is the edge of a word."""
-_SECRET_VARIABLE: Final = re.compile(r"_(?:key|auth|authorization|private)_(?:\d+_)?\Z")
-"""More endings of environment variables, headers and settings, such as `STRIPE_KEY`."""
+
+class _Spellings(NamedTuple):
+    """Space-separated spellings, by where in a name they count. Each `_` is optional."""
+
+    anywhere: str
+    whole_word: str = ""
+    last_word: str = ""
+
+
+_SECRET_NAMES: Final = {
+    "password": _Spellings(
+        anywhere="password passwd",
+        whole_word="pass pw pwd dbpass adminpass rootpass storepass keypass",
+    ),
+    "passphrase": _Spellings(anywhere="passphrase passcode recovery_code"),
+    "secret": _Spellings(anywhere="secret"),
+    "token": _Spellings(anywhere="token bearer", whole_word="jwt cookie"),
+    "API key": _Spellings(
+        anywhere="api_key auth_key license_key",
+        whole_word="app_key application_key instrumentation_key integration_key",
+    ),
+    "access key": _Spellings(
+        anywhere="access_key account_key shared_key unseal_key",
+        whole_word="master_key recovery_key psk",
+    ),
+    "private key": _Spellings(
+        anywhere="private_key priv_key encryption_key signing_key hmac_key",
+        whole_word="client_key tls_key ssl_key",
+    ),
+    "credentials": _Spellings(
+        anywhere="credential",
+        whole_word="creds basic_auth auth_header webhook_url",
+        last_word="kube_config kube_config_raw kube_config_data",
+    ),
+    "connection string": _Spellings(
+        anywhere="connection_string conn_string connstr", whole_word="connection_str conn_str dsn"
+    ),
+}
+_SECRET_VARIABLE_SUFFIXES: Final = ("key", "auth", "authorization", "private")
+"""Last words that are secret only in a variable or header, such as `STRIPE_KEY`."""
 
 _DESCRIPTIVE_WORDS: Final = """
     name names ref refs from reference references arn arns path paths file files dir url uri issuer
@@ -45,41 +69,43 @@ _DESCRIPTIVE_WORDS: Final = """
 """
 _DESCRIPTIVE_SUFFIXES: Final = frozenset(_DESCRIPTIVE_WORDS.split())
 """Last words of names that describe a secret or say where it is."""
-_NON_SECRET_KEY: Final = re.compile(
+_NON_SECRET_NAME: Final = re.compile(
     r"_(?:public|publishable|kms|partition|sort|range|routing|object|s3|cache|project|primary"
     r"|idempotency|state|site|topology|password)_key_\Z|_public_key"
     r"|_(?:max|no|existing|checksum|automount|image_pull|http|dkim)_(?:\w{0,60}_)?(?:secret|token|password)"
     r"|_cert_hash_\Z|_tokens_per_|_(?:proxy|fastcgi|uwsgi|grpc)_pass_"
 )
 """More names that aren't secret, such as `kms_key`, `max_tokens` and `existingSecret`."""
+_UNRELATED_WORD: Final = re.compile(r"secretar|tokeni[sz]")
 
-_VARIABLE_NAME = re.compile(
+NAMING_ATTRIBUTE: Final = (
+    r"(?:\w+_)?(?:name|identifier)|(?:account_)?id|bucket|arn|project|domain|repository"
+)
+"""Terraform attributes that identify the object that is created, changed or destroyed."""
+_VARIABLE_OR_HEADER: Final = re.compile(
     r"[A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+|(?:Proxy-)?Authorization|(?:Set-)?Cookie"
 )
-"""Environment variables and headers. `authorization = "NONE"` is an attribute."""
-_SECRET_ID: Final = re.compile(r"_(?:secret|access_key)_id_\Z")
-"""Credentials in some services, and names in others."""
-_HINTS: Final = (
-    *("pass", "secret", "token", "cred", "key", "pwd", "pw", "psk", "dsn", "jwt", "auth"),
-    *("cookie", "bearer", "private", "config", "conn", "webhook", "code"),
-)
-"""Each secret name contains one of these."""
 _MAX_NAME_LENGTH: Final = 200
-_CAMEL = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
-_NOT_WORD = re.compile(r"[\W_]+")
-_QUALIFIER = re.compile(r"(?<![\w.-])(?:[\w-]+\.)+[a-z]{2,}[/:]|secretsmanager:")
-"""The domain in a name: `token.actions.githubusercontent.com:sub`."""
+_CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
+_SEPARATORS: Final = re.compile(r"[\W_]+")
+_DOMAIN_PREFIX: Final = re.compile(r"(?<![\w.-])(?:[\w-]+\.)+[a-z]{2,}[/:]|secretsmanager:")
+"""The domain in a name such as `token.actions.githubusercontent.com:sub`."""
 
 
-class NameCategory(Enum):
-    """What a name says about its value."""
+def _list_name_patterns() -> Iterator[str]:
+    for spellings in _SECRET_NAMES.values():
+        anywhere, whole_word, last_word = (words.replace("_", "_?").split() for words in spellings)
+        yield from anywhere
+        yield from (f"_{word}_" for word in whole_word)
+        yield from (f"_{word}_$" for word in last_word)
 
-    SHOWN = "matches `showNames`"
-    MASKED = "matches `maskNames`"
-    SECRET = "a secret: `db_password`"
-    ABOUT_SECRET = "a property of a secret: `password_length`"
-    PROPERTY = "a property of anything else: `host`"
-    OTHER = "nothing"
+
+_SECRET_NAME: Final = re.compile("|".join(_list_name_patterns()))
+_ANY_SPELLING: Final = PatternSet(
+    "(?i)" + word.replace("_", "[^a-z]*")
+    for spellings in (*_SECRET_NAMES.values(), _SECRET_VARIABLE_SUFFIXES)
+    for word in " ".join(spellings).split()
+)
 
 
 @dataclass(frozen=True)
@@ -92,61 +118,60 @@ class Names:
     def is_secret(self, name: str, *, is_variable: bool = False) -> bool:
         """Return whether a value with this name is secret.
 
-        `is_variable`: it's the name of a variable or setting, and not of an attribute.
+        Set `is_variable` for the name of a variable or setting, as opposed to an attribute.
         """
-        return _classify(self.mask, self.show, name, is_variable) in (
-            NameCategory.MASKED,
-            NameCategory.SECRET,
-        )
+        if (override := self.get_override(name)) is not None:
+            return override
+        return has_secret_word(name, is_variable=is_variable) and not is_descriptive(name)
 
-    def classify(self, key: str) -> NameCategory:
-        """Return what the key of a member says about its value."""
-        return _classify(self.mask, self.show, key, False)
+    def get_override(self, name: str) -> bool | None:
+        """Return False if `show` matches the name, True if only `mask` does, and else None."""
+        for globs, is_secret in ((self.show, False), (self.mask, True)):
+            if globs and any(fnmatchcase(name.lower(), glob.lower()) for glob in globs):
+                return None if _is_sentence(name) else is_secret
+        return None
 
-    def may_be_in(self, text: str) -> bool:
-        """Return False if the text certainly has no secret name."""
-        return bool(self.mask) or any(map(text.lower().__contains__, _HINTS))
+    def may_occur_in(self, text: str) -> bool:
+        """Return False if the text certainly contains no secret name. This is a fast check."""
+        return bool(self.mask or _ANY_SPELLING.find_matching(text))
 
 
 DEFAULT_NAMES: Final = Names()
 
 
 @lru_cache(maxsize=16_384)
-def _classify(
-    mask: tuple[str, ...], show: tuple[str, ...], name: str, is_variable: bool
-) -> NameCategory:
-    if len(name) > _MAX_NAME_LENGTH or name.count(" ") > 2:  # a sentence, not a name
-        return NameCategory.PROPERTY
-    if _matches(name, show):
-        return NameCategory.SHOWN
-    if _matches(name, mask):
-        return NameCategory.MASKED
-    words = split_words(name)
-    is_variable = is_variable or _VARIABLE_NAME.fullmatch(name) is not None
-    if _SECRET.search(words) or (is_variable and _SECRET_VARIABLE.search(words)):
-        return NameCategory.ABOUT_SECRET if _is_property_name(words) else NameCategory.SECRET
-    return NameCategory.PROPERTY if _is_property_name(words) else NameCategory.OTHER
-
-
-def _is_property_name(words: str) -> bool:
-    """Return whether a name describes a value instead of holding it, such as `token_url`."""
-    if _SECRET_ID.search(words):
+def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
+    """Return whether a name contains a secret name, as `db_password` and `password_length` do."""
+    if _is_sentence(name):
         return False
-    last_word = words.strip("_0123456789").rpartition("_")[2]
-    return last_word in _DESCRIPTIVE_SUFFIXES or _NON_SECRET_KEY.search(words) is not None
+    words = normalize_name(name)
+    if _SECRET_NAME.search(_UNRELATED_WORD.sub("x", words)):
+        return True
+    is_variable = is_variable or _VARIABLE_OR_HEADER.fullmatch(name) is not None
+    return is_variable and _get_last_word(words) in _SECRET_VARIABLE_SUFFIXES
 
 
-def _matches(name: str, globs: Iterable[str]) -> bool:
-    return any(fnmatchcase(name.lower(), glob.lower()) for glob in globs)
-
-
+@lru_cache(maxsize=16_384)
 def is_descriptive(name: str) -> bool:
-    """Return whether a name says that its value is a name, a place or another property."""
-    return DEFAULT_NAMES.classify(name) in (NameCategory.ABOUT_SECRET, NameCategory.PROPERTY)
+    """Return whether a name stands for a property, such as `host` or `password_length`."""
+    if _is_sentence(name):
+        return True
+    words = normalize_name(name)
+    if words.endswith(("_secret_id_", "_access_key_id_")):  # credentials in Vault and AWS
+        return False
+    return _get_last_word(words) in _DESCRIPTIVE_SUFFIXES or bool(_NON_SECRET_NAME.search(words))
 
 
 @lru_cache(maxsize=4096)
-def split_words(name: str) -> str:
-    """Return a name in snake case, with `_` at both ends."""
-    words = _CAMEL.sub("_", _QUALIFIER.sub("", name, count=1))
-    return _NOT_WORD.sub("_", f"_{words}_").lower()
+def normalize_name(name: str) -> str:
+    """Return a name in snake case, with `_` at both ends and without a domain prefix."""
+    words = _CAMEL_CASE_BOUNDARY.sub("_", _DOMAIN_PREFIX.sub("", name, count=1))
+    return _SEPARATORS.sub("_", f"_{words}_").lower()
+
+
+def _get_last_word(normalized_name: str) -> str:
+    return normalized_name.strip("_0123456789").rpartition("_")[2]
+
+
+def _is_sentence(name: str) -> bool:
+    return len(name) > _MAX_NAME_LENGTH or name.count(" ") > 2

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from foretell.formats.secrets.names import Names
-from foretell.formats.secrets.search import Span
-from foretell.formats.secrets.values import is_reference
+from foretell.formats.secrets.readable import is_reference
+from foretell.formats.secrets.search import PatternSet, Span
 
 _QUOTED: Final = r""""[^"\n]*"|'[^'\n]*'"""
 _WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"
@@ -66,12 +66,12 @@ _SECRET_LOOKUP = re.compile(
     rf"\s--secret(?:-id)?[= \t]+({_WORD})"
 )
 """A command that reads a secret from a cloud contains only its name."""
-_COMMAND_HINTS: Final = frozenset(hint for hint, _ in _COMMANDS)
+_COMMAND_HINTS: Final = PatternSet(f"(?i){re.escape(hint)}" for hint, _ in _COMMANDS)
 
 
 def may_have_secret_name(text: str, names: Names) -> bool:
     """Return False if the text certainly has no secret name and no command with a password."""
-    return names.may_be_in(text) or any(map(text.lower().__contains__, _COMMAND_HINTS))
+    return names.may_occur_in(text) or bool(_COMMAND_HINTS.find_matching(text))
 
 
 def find_in_notations(text: str, names: Names) -> Iterator[Span]:
@@ -83,7 +83,7 @@ def find_in_notations(text: str, names: Names) -> Iterator[Span]:
 
 
 def _match_patterns(text: str, names: Names) -> Iterator[Span]:
-    yield from _find_assigned(text, names)
+    yield from _find_assignments(text, names)
     for pattern in _NAME_AND_VALUE:
         yield from (match.span(2) for match in pattern.finditer(text) if names.is_secret(match[1]))
     lowered = text.lower()
@@ -92,8 +92,8 @@ def _match_patterns(text: str, names: Names) -> Iterator[Span]:
             yield from (match.span(1) for match in pattern.finditer(text))
 
 
-def _find_assigned(text: str, names: Names) -> Iterator[Span]:
-    """Yield values of `name=value`. Harmless ones are searched too: `--set=password=…`."""
+def _find_assignments(text: str, names: Names) -> Iterator[Span]:
+    """Yield the secret values of `name=value`, even if nested as in `--set=password=…`."""
     value_end = 0
     for name in _ASSIGNED.finditer(text):
         is_secret = name.start() >= value_end and names.is_secret(name[1])

@@ -10,7 +10,10 @@ import re
 import unicodedata
 from base64 import b64encode
 from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
 from typing import Final
+
+import re2
 
 Span = tuple[int, int]
 """Start and end of a part of a text."""
@@ -22,35 +25,76 @@ _ESCAPED_IN_URLS: Final = tuple(re.compile(rf"[^A-Za-z0-9._~{extra}-]") for extr
 """Characters that a path, a query and a form escape (RFC 3986, section 2)."""
 _NEVER_ESCAPED: Final = re.compile(r"[A-Za-z0-9._~-]*+")
 _BASE64 = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=")
-_MAX_WINDOW: Final = 64
-"""The search looks at this many characters of a secret first."""
-_FEW_NEEDLES: Final = 50
-"""Up to this number, searching for each string is faster than the single pass."""
-_COMPARISONS: Final = 100_000
-_COMPARISONS_PER_CHARACTER: Final = 10
-"""The budget for a text. Real plans need less than one comparison per character."""
+_MAX_RE2_BYTES: Final = 256 * 1024 * 1024
+_MAX_PREFIX_LENGTH: Final = 12
+_COMPARISON_OVERHEAD: Final = 64
+_MIN_BUDGET: Final = 6_400_000
+_BUDGET_PER_CHARACTER: Final = 640
+"""Limits the compared characters for a text that was made to resemble many long secrets."""
 
 
-class KnownSecrets:
-    """Find all copies of some secrets, also of single lines of them."""
+class PatternSet:
+    """Regular expressions that RE2 searches for in one pass, in linear time."""
+
+    def __init__(self, patterns: Iterable[str]) -> None:
+        options = re2.Options()
+        options.max_mem, options.log_errors = _MAX_RE2_BYTES, False
+        self._patterns = list(patterns)
+        self._set = re2.Set.SearchSet(options)
+        for pattern in self._patterns:
+            self._set.Add(pattern)
+        self._set.Compile()
+
+    def find_matching(self, text: str) -> list[str]:
+        """Return the patterns that match somewhere in the text."""
+        indexes = self._set.Match(text.encode(errors="replace"))  # RE2 can't read lone surrogates
+        return [self._patterns[index] for index in indexes] if indexes else []
+
+
+class SecretIndex:
+    """Finds the copies of some secrets, and of their single lines.
+
+    RE2 takes seconds to compile long secrets, so it only searches for their prefixes.
+    """
 
     def __init__(self, secrets: Collection[str]) -> None:
-        plain = {form for secret in secrets for form in _list_plain_forms(secret)}
-        plain |= {form for secret in secrets for form in _list_hex_forms(secret)}
-        self._encoded = {form for secret in secrets for form in _list_base64_forms(secret)} - plain
-        self._finder = Finder(plain | self._encoded)
+        self._literal = {form for secret in secrets for form in _list_plain_forms(secret)}
+        self._literal |= {form for secret in secrets for form in _list_hex_forms(secret)}
+        self._base64 = {form for secret in secrets for form in _list_base64_forms(secret)}
+        forms = (self._literal | self._base64) - {""}
+        prefixes = {form[:_MAX_PREFIX_LENGTH] for form in forms}
+        self._prefix_length = min(map(len, prefixes), default=0)
+        self._lengths_by_prefix: dict[str, set[int]] = {}
+        for form in forms:
+            self._lengths_by_prefix.setdefault(form[: self._prefix_length], set()).add(len(form))
+        self._prefilter: PatternSet | None = None
+        with suppress(re2.error):  # too many for RE2
+            self._prefilter = PatternSet(map(re2.escape, prefixes))
 
     def find_spans(self, text: str) -> Iterator[Span]:
-        """Yield where secrets are. The spans may overlap."""
-        run_end = 0
-        for start, needle in self._finder.find(text):
-            span = start, start + len(needle)
-            if needle not in self._encoded:
-                yield span
-            elif span[1] > run_end:  # the last run doesn't cover it
-                span = _extend_to_base64_bounds(text, span)
-                run_end = span[1]
-                yield span
+        """Yield where secrets are, or the whole text if that takes too long. Spans may overlap."""
+        if self._prefilter and not self._prefilter.find_matching(text):
+            return
+        budget = _MIN_BUDGET + _BUDGET_PER_CHARACTER * len(text)
+        base64_end = 0
+        for start, candidate in self._list_candidates(text):
+            end = start + len(candidate)
+            budget -= _COMPARISON_OVERHEAD + len(candidate)
+            if budget < 0:
+                yield 0, len(text)
+                return
+            if candidate in self._literal:
+                yield start, end
+            elif candidate in self._base64 and end > base64_end:
+                base64_start, base64_end = _extend_to_base64_bounds(text, (start, end))
+                yield base64_start, base64_end
+
+    def _list_candidates(self, text: str) -> Iterator[tuple[int, str]]:
+        """Yield (offset, substring) for each substring with the prefix and length of a secret."""
+        for start in range(len(text) - self._prefix_length + 1):
+            prefix = text[start : start + self._prefix_length]
+            for length in self._lengths_by_prefix.get(prefix, ()):
+                yield start, text[start : start + length]
 
 
 def merge_spans(spans: Iterable[Span]) -> list[Span]:
@@ -133,55 +177,3 @@ def _extend_to_base64_bounds(text: str, span: Span) -> Span:
     while end < len(text) and text[end] in _BASE64:
         end += 1
     return start, end
-
-
-class Finder:
-    """Find all occurrences of many strings in one pass (Wu-Manber algorithm).
-
-    The time hardly grows with the number of strings. If a text needs too many comparisons, the
-    whole text counts as one occurrence.
-    """
-
-    def __init__(self, needles: Iterable[str]) -> None:
-        longest_first = sorted(set(needles), key=len, reverse=True)
-        self._window = min((*map(len, longest_first), _MAX_WINDOW)) if longest_first else 0
-        self._block = min(4 if len(longest_first) > 1000 else 3, self._window)
-        self._max_shift = self._window - self._block + 1
-        self._shifts: dict[str, int] = {}
-        self._needles = frozenset(longest_first)
-        self._lengths: dict[str, dict[int, None]] = {}
-        """The lengths of the strings that begin with a window, longest first."""
-        for needle in longest_first:
-            self._add(needle)
-
-    def _add(self, needle: str) -> None:
-        self._lengths.setdefault(needle[: self._window], {})[len(needle)] = None
-        for end in range(self._block, self._window + 1):
-            block = needle[end - self._block : end]
-            shift = self._window - end
-            self._shifts[block] = min(self._shifts.get(block, self._max_shift), shift)
-
-    def find(self, text: str) -> list[tuple[int, str]]:
-        """Return (start, string) of every occurrence, including overlapping ones."""
-        if len(self._needles) <= _FEW_NEEDLES and not any(map(text.__contains__, self._needles)):
-            return []
-        window, block, max_shift = self._window, self._block, self._max_shift
-        shift_of, lengths_of = self._shifts.get, self._lengths.get
-        end, length = window, len(text)
-        hits: list[tuple[int, str]] = []
-        budget = _COMPARISONS + _COMPARISONS_PER_CHARACTER * length
-        while end <= length and window:
-            shift = shift_of(text[end - block : end], max_shift)
-            if shift:
-                end += shift
-                continue
-            start = end - window
-            for size in lengths_of(text[start:end], ()):
-                candidate = text[start : start + size]
-                budget -= 1 + len(candidate) // _MAX_WINDOW
-                if candidate in self._needles:
-                    hits.append((start, candidate))
-            if budget < 0:
-                return [(0, text)]
-            end += 1
-        return hits

@@ -1,7 +1,4 @@
-"""Parse texts that consist of members: JSON, YAML, URLs and connection strings, also in base64.
-
-The members decide what is secret. Of `AccountName=shop;AccountKey=…` only the key is.
-"""
+"""Parse a secret into its fields if it's JSON, YAML, a URL or a connection string."""
 
 import re
 from typing import Any, Final
@@ -12,7 +9,7 @@ from foretell.formats.encoded_text import decode_text
 from foretell.formats.exact_json import parse_embedded
 from foretell.formats.yaml import Limits, load_documents
 
-_LIMITS: Final = Limits(characters=4 * 1024 * 1024, alias_nodes=10_000)
+YAML_LIMITS: Final = Limits(characters=4 * 1024 * 1024, alias_nodes=10_000)
 _URL = re.compile(r"(?:jdbc:)?[A-Za-z][A-Za-z0-9+.-]{0,20}://\S+")
 _SEPARATORS: Final = (";", "\n", " ")
 _SETTING = re.compile(r"\s*(?:export\s+)?([A-Za-z_][\w .-]{0,99})=(?!=)(.*)", re.DOTALL)
@@ -20,12 +17,12 @@ _COMMENT = re.compile(r"\s*(?:[#;\[].*)?")
 _YAML_KEY = re.compile(r"""^[ \t-]*+["']?[\w./-]++["']?:(?:[ \t]|$)""", re.MULTILINE)
 
 
-def parse_members(text: str) -> Any:
-    """Return the members as an object or list, or None if the text has none."""
+def parse_fields(text: str) -> Any:
+    """Return the fields as an object or list, or None if the text has none."""
     if (value := parse_embedded(text)) is not None:
         return value
     if (encoded := decode_text(text)) is not None:
-        return parse_members(encoded.text)
+        return parse_fields(encoded.text)
     if _URL.fullmatch(text.strip()):
         return _parse_url(text.strip())
     for separator in _SEPARATORS:
@@ -55,15 +52,15 @@ def _parse_settings(text: str, separator: str) -> dict[str, str] | None:
     """Return the settings of a connection string or an `.env` file."""
     parts = [part for part in text.split(separator) if not _COMMENT.fullmatch(part)]
     settings = [match for part in parts if (match := _SETTING.fullmatch(part))]
-    is_one_text = len(settings) == 1 and not settings[0][2].startswith(('"', "'"))
-    if len(settings) < len(parts) or is_one_text:
+    may_be_single_value = len(settings) == 1 and not settings[0][2].startswith(('"', "'"))
+    if len(settings) < len(parts) or may_be_single_value:
         return None
     return {match[1].strip(): match[2].strip().strip("\"'") for match in settings}
 
 
 def _parse_yaml(text: str) -> Any:
     try:
-        documents = load_documents(text, source="", limits=_LIMITS)
+        documents = load_documents(text, source="", limits=YAML_LIMITS)
     except InvalidRequest:
         return None
     values = [document.value for document in documents]

@@ -1,0 +1,186 @@
+"""Collect the values whose copies are masked everywhere."""
+
+import re
+from collections.abc import Iterable, Iterator
+from functools import cache, partial
+from typing import Any, Final
+from urllib.parse import unquote
+
+from foretell.formats.encoded_text import decode_text, find_base64_blocks
+from foretell.formats.exact_json import parse_embedded
+from foretell.formats.secrets import readable
+from foretell.formats.secrets.documents import parse_fields
+from foretell.formats.secrets.marks import SECRET_FIELDS
+from foretell.formats.secrets.names import Names, is_descriptive
+from foretell.formats.secrets.randomness import find_random_words
+from foretell.formats.secrets.scanner import scan_string
+from foretell.formats.secrets.walker import Walker, list_descendants
+
+_USER_KEYS: Final = ("user", "username", "user_name", "login")
+_NAME_SEPARATOR: Final = re.compile(r"([-_./])")
+_MAX_NAME_SPLITS: Final = 8
+_PREFIX_SEPARATOR: Final = re.compile(r"[\s:]")
+_USER_AND_PASSWORD: Final = re.compile(r"[\w.@+-]+:(?!//)(\S+)")
+
+
+class Collector(Walker):
+    """Adds the secrets of each document to `secrets`, except for those that stay readable."""
+
+    def __init__(self, names: Names, configured_secrets: Iterable[str]) -> None:
+        super().__init__(names)
+        self.secrets = {
+            value
+            for value in map(str.strip, configured_secrets)
+            if readable.is_ambiguous_reference(value)
+            or not readable.is_common(value, has_secret_name=True)
+        }
+        self.scan = cache(partial(scan_string, names))
+        self._object_names: set[str] = set()
+        self._name_parts: set[str] | None = None
+        self._seen_strings: set[str] = set()
+        self._seen_values: set[tuple[str, str, bool]] = set()
+
+    def add_object_names(self, names: Iterable[str]) -> None:
+        """Register the names of the objects in the plan."""
+        self._object_names.update(names)
+        self._name_parts = None
+
+    def is_object_name(self, text: str) -> bool:
+        """Return whether the text is the name of an object in the plan, and isn't random."""
+        return text in self._object_names and readable.is_name(text)
+
+    def visit_marked(self, value: Any, key: str) -> Any:
+        self.walk(value)  # the other rules apply too
+        if value is None and find_random_words(key):
+            self._add(key)  # YAML reads `stringData: {TOKEN}` as a key without a value
+        text = self._decode(value)
+        if not (key.lower().endswith(_USER_KEYS) and self._is_name_field(key, text)):
+            self._collect_marked(text, key)
+        for field, item in list_descendants(value, key):
+            is_attribute = field.isidentifier() and not find_random_words(field)
+            if field != key and not is_attribute and not self._is_public(field):
+                self._add(field)
+            if not self._is_name_field(field, text := self._decode(item)):
+                self._collect_marked(text, field)
+        return value
+
+    def visit_secret_field(self, value: Any, key: str) -> Any:
+        self.walk(value)
+        text = self._decode(value)
+        if self.names.is_secret(key):
+            self._collect_marked(text, key)
+        elif not (self._is_name_field(key, text) or readable.is_account_or_host_field(key, text)):
+            self._collect_value(text, key, has_secret_name=False)
+        return value
+
+    def visit_named(self, value: Any, key: str) -> Any:
+        self.walk(value)
+        self._collect_value(self._decode(value), key, has_secret_name=True)
+        return value
+
+    def visit_string(self, text: str, key: str = "") -> str:
+        if len(text) < readable.MIN_SECRET_LENGTH or text in self._seen_strings:
+            return text
+        self._seen_strings.add(text)
+        if (document := parse_embedded(text)) is not None:
+            self.walk(document)
+        elif (encoded := decode_text(text)) is not None:
+            self.visit_string(encoded.text)
+            if basic_auth := _USER_AND_PASSWORD.fullmatch(encoded.text):
+                self._add(basic_auth[1])
+        else:
+            for _, decoded in find_base64_blocks(text, unpack=False):
+                self.visit_string(decoded)
+            for start, end in self.scan(text):
+                self._collect_span(text, start, end)
+        return text
+
+    def _decode(self, value: Any) -> str:
+        """Return a secret string or integer as plain text, or "" for any other value.
+
+        If base64 decodes to a common value, add the encoded form, which can still be searched for.
+        """
+        text = str(value) if type(value) in (str, int) else ""
+        if (encoded := decode_text(text)) is None or self.is_object_name(text):
+            return text.strip()
+        if readable.is_common(encoded.text.strip()):
+            self._add(text)
+        return encoded.text.strip()
+
+    def _collect_marked(self, text: str, key: str) -> None:
+        if readable.is_ambiguous_reference(text):
+            self.secrets.add(text)
+        self._collect_value(text, key, has_secret_name=self.names.is_secret(key))
+
+    def _collect_value(self, text: str, key: str, *, has_secret_name: bool) -> None:
+        """Add a secret value, or its secret fields if it's a document."""
+        if (text, key, has_secret_name) in self._seen_values:
+            return
+        self._seen_values.add((text, key, has_secret_name))
+        # A long word or number that only inherits the name of its parent is probably a setting.
+        has_own_name = has_secret_name and (key == "value" or self.names.is_secret(key))
+        if readable.is_common(text, has_secret_name=has_own_name):
+            return
+        if (fields := parse_fields(text)) is not None:
+            self.walk(fields, SECRET_FIELDS, key)
+            if has_secret_name or _is_single_value(text):
+                self._add(text)
+        elif has_secret_name or not self._is_public(text):
+            self._add_with_tokens(text, has_secret_name=has_own_name)
+
+    def _collect_span(self, text: str, start: int, end: int) -> None:
+        """Add the part of a string that is secret by its name or format."""
+        secret = text[start:end].strip("\"'")
+        is_url_user = text.endswith("://", 0, start) and ":" not in secret
+        if is_url_user and secret.islower() and readable.is_name_field("user", secret):
+            return
+        if (encoded := decode_text(secret)) is not None:
+            secret = encoded.text
+        self._add_with_tokens(secret, has_secret_name=True)
+        if secret.count("\n") <= 1:  # the password after `user:`, `Bearer ` or `|`
+            self._add(_PREFIX_SEPARATOR.split(secret)[-1])
+
+    def _add_with_tokens(self, secret: str, *, has_secret_name: bool) -> None:
+        """Add a secret and the random words in it, such as the token in `user/TOKEN@host`."""
+        self._add(secret, has_secret_name=has_secret_name)
+        if _is_single_value(secret):
+            for word in find_random_words(secret):
+                self._add(word)
+
+    def _add(self, secret: str, *, has_secret_name: bool = False) -> None:
+        """Add a secret, unless it's a common value or the name of an object."""
+        if self.is_object_name(secret) or readable.is_common(
+            secret, has_secret_name=has_secret_name
+        ):
+            return
+        self.secrets.add(secret)
+        if not readable.is_common(unescaped := unquote(secret), has_secret_name=True):
+            self.secrets.add(unescaped)
+
+    def _is_name_field(self, key: str, text: str) -> bool:
+        """Return whether a field of a secret only contains a name, such as that of a user."""
+        if self.names.is_secret(key) or not is_descriptive(key):
+            return False
+        return text in self._object_names or readable.is_name_field(key, text)
+
+    def _is_public(self, text: str) -> bool:
+        """Return whether the text is a well-known identifier, or part of an object's name."""
+        if readable.is_identifier(text):
+            return True
+        if not readable.is_name_fragment(text):
+            return False
+        if self._name_parts is None:
+            self._name_parts = {part for name in self._object_names for part in _list_parts(name)}
+        return text in self._name_parts
+
+
+def _list_parts(name: str) -> Iterator[str]:
+    """Yield each sequence of words in a name: `a`, `a-b` and `b` for `a-b`."""
+    pieces = _NAME_SEPARATOR.split(name, _MAX_NAME_SPLITS)  # words and separators alternate
+    for start in range(0, len(pieces), 2):
+        yield from ("".join(pieces[start : end + 1]) for end in range(start, len(pieces), 2))
+
+
+def _is_single_value(text: str) -> bool:
+    """Return whether the text is neither a file nor a URL, whose parts may be harmless."""
+    return "\n" not in text and "://" not in text

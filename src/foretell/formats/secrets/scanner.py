@@ -1,0 +1,104 @@
+"""Find secrets inside a string: by its fields if it's YAML, and else by `notations`."""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from foretell.formats.secrets.credentials import find_credentials
+from foretell.formats.secrets.documents import YAML_LIMITS
+from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.notations import find_in_notations, may_have_secret_name
+from foretell.formats.secrets.readable import MIN_SECRET_LENGTH, is_common, is_reference
+from foretell.formats.secrets.search import Span
+from foretell.formats.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker, list_descendants
+from foretell.formats.yaml import ParseError, parse_yaml
+
+_SECRET_KIND = re.compile(
+    r"""(?:^|[{,])[ \t-]*["']?kind["']?\s*:\s*["']?Secret["']?\s*(?:$|[,}#])""", re.MULTILINE
+)
+_BLOCK_HEADER = re.compile(r"(?:[&!]\S*+ +)*+[|>].*\n")
+_DATA_KEY = re.compile(r"""(?:^|[{,])[ \t-]*["']?(?:data|stringData)["']?\s*:""", re.MULTILINE)
+_IN_COMMENT = re.compile(r"#[ \t]*+([\w.-]++)[:=][ \t]*+([^\s#]++)$", re.MULTILINE)
+
+
+def scan_string(names: Names, text: str) -> tuple[Span, ...]:
+    """Return the parts that are secret by their name or format. The spans may overlap."""
+    return (*_find_named_values(text, names), *find_credentials(text, names))
+
+
+def _find_named_values(text: str, names: Names) -> Iterator[Span]:
+    has_separator = "=" in text or ":" in text or " " in text or "</" in text
+    if len(text) < MIN_SECRET_LENGTH or not has_separator or not may_have_secret_name(text, names):
+        return
+    for match in _IN_COMMENT.finditer(text):
+        if names.is_secret(match[1]) and not is_common(match[2].strip("\"'")):
+            yield match.span(2)
+    if ":" in text and (documents := _parse_with_offsets(text)):
+        scanner = _YamlScanner(text, names)
+        scanner.walk(documents)
+        yield from scanner.spans
+    elif "Secret" in text and _SECRET_KIND.search(text) and _DATA_KEY.search(text):
+        yield 0, len(text)  # the template of a Kubernetes Secret
+    else:
+        yield from find_in_notations(text, names)
+
+
+def _parse_with_offsets(text: str) -> list[Any]:
+    """Return the YAML documents, or [] if they are invalid or only scalars."""
+    try:
+        documents = list(parse_yaml(text, YAML_LIMITS, with_positions=True))
+    except ParseError:
+        return []
+    if any(document.duplicate_keys for document in documents):
+        return []
+    values = [document.value for document in documents]
+    return values if any(isinstance(value, dict | list) for value in values) else []
+
+
+class _YamlScanner(Walker):
+    """Records where secrets are in YAML source. Scalars are strings with `start` and `end`."""
+
+    def __init__(self, source: str, names: Names) -> None:
+        super().__init__(names)
+        self._source = source
+        self.spans: list[Span] = []
+
+    def visit_marked(self, value: Any, key: str) -> Any:
+        for _, item in [(key, value), *list_descendants(value)]:
+            if not isinstance(item, dict | list):
+                source = self._source[item.start : item.end].rstrip()  # a block ends in a newline
+                self.spans.append((item.start, item.start + len(source)))
+        return value
+
+    visit_named = visit_secret_field = visit_marked
+
+    def visit_string(self, text: Any, key: str) -> Any:
+        if key in LAST_APPLIED_ANNOTATIONS:
+            return self.visit_marked(text, key)
+        source = self._source[text.start : text.end]
+        header = _BLOCK_HEADER.match(source)
+        if "\\" in source and source.endswith('"') and not header:  # escapes shift the offsets
+            self._add_matches(
+                text, _find_named_values(str(text), self.names), (text.start, text.end)
+            )
+        else:
+            offset = text.start + (header.end() if header else 0)
+            spans = _find_named_values(self._source[offset : text.end], self.names)
+            self.spans += ((offset + start, offset + end) for start, end in spans)
+        return text
+
+    def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
+        for key in keys:
+            if " " in key or "=" in key:  # a command with a colon in it looks like a key
+                self._add_matches(key, find_in_notations(key, self.names), (0, len(self._source)))
+        return keys
+
+    def _add_matches(self, text: str, spans: Iterable[Span], region: Span) -> None:
+        """Record where spans of a parsed string occur in a region of the source.
+
+        If one doesn't occur because it's escaped, record the whole region.
+        """
+        for secret in {text[start:end] for start, end in spans}:
+            if not is_reference(secret.strip("\"'")):
+                matches = re.compile(re.escape(secret)).finditer(self._source, *region)
+                self.spans += [match.span() for match in matches] or [region]

@@ -1,0 +1,243 @@
+"""Classify each value of a document: it's marked, it has a secret name, or neither."""
+
+import operator
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from foretell.formats.exact_json import format_number
+from foretell.formats.secrets.marks import (
+    ADDRESS,
+    PUBLIC,
+    REPEATED,
+    SECRET_FIELDS,
+    Mark,
+    get_field_marks,
+    get_member_mark,
+    mark_manifest,
+    merge_marks,
+)
+from foretell.formats.secrets.names import Names, has_secret_word, is_descriptive, normalize_name
+from foretell.formats.secrets.readable import is_name, is_reference
+
+LAST_APPLIED_ANNOTATIONS: Final = {
+    "kubectl.kubernetes.io/last-applied-configuration",
+    "kapp.k14s.io/original",
+    "objectset.rio.cattle.io/applied",
+    "banzaicloud.com/last-applied",
+}
+"""Annotations that contain a copy of the whole object."""
+_LABELED_BLOCKS: Final = ("module_calls", "output_changes")
+"""Maps in a Terraform plan whose keys aren't field names: a module `secrets` isn't secret."""
+_NAME_KEY: Final = re.compile(r"(?i)(?:parameter|header)?_?(?:name|key)?|variable|env|field|path")
+_VALUE_KEY: Final = re.compile(r"(?i)(?:parameter|header)?_?values?|value_string|default|val")
+"""The keys of a variable such as `{name: API_KEY, value: …}`."""
+_SECRET_STORES: Final = ("PARAMETER_STORE", "SECRETS_MANAGER")
+"""A variable of this type contains only the name of a secret."""
+_AMBIGUOUS_KEY: Final = re.compile(r"(?i)(?:ssh|primary|secondary|deploy)[-_]?key")
+"""Keys that are secret only if they contain a token: a `primary_key` can also be a column."""
+_SELECTOR_SIBLINGS: Final = {
+    "key": ("name",),
+    "secretKey": ("remoteRef", "sourceRef"),
+    "secret": ("version", "versions", "items"),
+}
+"""Keys that only select a stored secret if they have one of these siblings."""
+_SELECTOR_KEY: Final = re.compile(
+    r"_secrets_\Z|_(?:tls|ssl|ssh|ca|cert|certificate|username|password|credentials?|auth)_secrets?_\Z"
+)
+"""Keys for the name of a Kubernetes Secret, such as `tlsSecret`."""
+_JSON_SCHEMA_TYPES: Final = ("string", "object", "array", "integer", "number", "boolean")
+_OPTION: Final = re.compile(r"--?([A-Za-z][\w-]+)")
+_TOKEN_ALPHABET: Final = re.compile(r"(?=.*[a-z])(?=.*[A-Z])(?=.*\d)[\w+=~-]{16,}")
+"""Hashes and UUIDs don't match, because they don't mix cases."""
+_MAX_SETTING_DIGITS: Final = 3
+
+
+class Walker(ABC):
+    """Calls a `visit_*` method for each value of a document, which returns its replacement."""
+
+    def __init__(self, names: Names) -> None:
+        self.names = names
+        self._candidates_cache: dict[tuple[str, ...], list[str]] = {}
+        self._repeated_cache: dict[str, Any] = {}
+
+    @abstractmethod
+    def visit_marked(self, value: Any, key: str) -> Any:
+        """Visit a marked value (rule 1), which can be a whole object or list."""
+
+    @abstractmethod
+    def visit_secret_field(self, value: Any, key: str) -> Any:
+        """Visit a scalar in a secret document."""
+
+    @abstractmethod
+    def visit_named(self, value: Any, key: str) -> Any:
+        """Visit a scalar that has a secret name (rule 2)."""
+
+    @abstractmethod
+    def visit_string(self, text: str, key: str) -> Any:
+        """Visit any other string. It can still contain secrets."""
+
+    def visit_address(self, address: str) -> Any:
+        """Visit the address of a Terraform resource."""
+        return self.visit_string(address, "")
+
+    def visit_number(self, number: Any) -> Any:
+        """Visit any other number or boolean."""
+        return number
+
+    def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
+        """Visit the keys of an object."""
+        return keys
+
+    def walk(
+        self, value: Any, mark: Mark = None, key: str = "", has_secret_name: bool = False
+    ) -> Any:
+        """Return the value with the replacements. It's the same object if there are none."""
+        if mark is True:
+            return self.visit_marked(value, key)
+        if value is None or mark is PUBLIC:
+            return value
+        if type(value) is dict:
+            if mark is REPEATED:
+                return self._walk_repeated(value)
+            return self._walk_object(value, mark, key, has_secret_name)
+        if type(value) is list:
+            return self._walk_list(value, mark, key, has_secret_name)
+        return self._visit_scalar(value, mark, key, has_secret_name)
+
+    def _visit_scalar(self, value: Any, mark: Mark, key: str, has_secret_name: bool) -> Any:
+        if mark is SECRET_FIELDS:
+            return self.visit_secret_field(value, key)
+        if has_secret_name and not _is_reference_or_setting(value):
+            return self.visit_named(value, key)
+        if not isinstance(value, str):
+            return self.visit_number(value)
+        return self.visit_address(value) if mark is ADDRESS else self.visit_string(value, key)
+
+    def _walk_object(
+        self, fields: dict[str, Any], mark: Mark, parent_key: str, has_secret_name: bool
+    ) -> dict[str, Any]:
+        if "kind" in fields and (secret_mark := mark_manifest(fields)):
+            mark, has_secret_name = merge_marks(mark, secret_mark), False
+        keys, marks = tuple(fields), get_field_marks(mark, fields)
+        secret_keys = self._find_secret_keys(fields, parent_key, has_secret_name)
+        replacements = {}
+        for key, value in fields.items():
+            if type(value) is str and key not in marks and key not in secret_keys:
+                replacement = self.visit_string(value, key)  # a shortcut for most fields
+            else:
+                replacement = self.walk(value, marks.get(key), key, key in secret_keys)
+            if replacement is not value:
+                replacements[key] = replacement
+        if replacements:
+            fields = fields | replacements
+        new_keys = self.visit_keys(keys)
+        return fields if new_keys == keys else dict(zip(new_keys, fields.values(), strict=True))
+
+    def _walk_list(
+        self, items: list[Any], mark: Mark, key: str, has_secret_name: bool
+    ) -> list[Any]:
+        new_items, previous = [], None
+        for index, item in enumerate(items):
+            is_secret = has_secret_name or self._is_secret_argument(previous, item)
+            item_key = "" if type(item) is dict else key
+            new_items.append(self.walk(item, get_member_mark(mark, index), item_key, is_secret))
+            previous = item
+        return items if all(map(operator.is_, new_items, items)) else new_items
+
+    def _walk_repeated(self, tree: dict[str, Any]) -> Any:
+        """Walk a tree that many resources share only once."""
+        cache_key = repr(tree)
+        if cache_key not in self._repeated_cache:
+            new_tree = self.walk(tree)
+            self._repeated_cache[cache_key] = None if new_tree is tree else new_tree
+        return self._repeated_cache[cache_key] or tree
+
+    # Rule 2: the name is a key, the key of a parent, a `name` beside the `value`, or an option.
+
+    def _find_secret_keys(
+        self, fields: Mapping[str, Any], parent_key: str, has_secret_name: bool
+    ) -> set[str]:
+        """Return the keys of the fields that have a secret name, or inherit one from the object."""
+        if has_secret_name:
+            if "value" not in fields and fields.get("type") in _JSON_SCHEMA_TYPES:
+                return {"default"} if _is_token(fields.get("default")) else set()
+            return {key for key in fields if self._is_secret_field(key, fields, parent_key)}
+        keys = tuple(fields)
+        if (candidates := self._candidates_cache.get(keys)) is None:
+            candidates = self._candidates_cache[keys] = list(filter(self._may_be_secret, keys))
+        if not candidates or parent_key in _LABELED_BLOCKS:
+            return set()
+        return {key for key in candidates if self._is_secret_field(key, fields, None)}
+
+    def _may_be_secret(self, key: str) -> bool:
+        return bool(
+            has_secret_word(key)
+            or self.names.get_override(key)
+            or _VALUE_KEY.fullmatch(key)
+            or _AMBIGUOUS_KEY.fullmatch(key)
+        )
+
+    def _is_secret_field(
+        self, key: str, fields: Mapping[str, Any], secret_parent: str | None
+    ) -> bool:
+        """Apply rule 2 to a field. `secret_parent` is the object's key if it has a secret name."""
+        if _VALUE_KEY.fullmatch(key) and self._is_secret_variable(fields):
+            return True
+        if (override := self.names.get_override(key)) is not None:
+            return override
+        if not has_secret_word(key):
+            if secret_parent is None:
+                return _AMBIGUOUS_KEY.fullmatch(key) is not None and _is_token(fields[key])
+            if secret_parent.lower().endswith("passwords"):
+                return True  # the keys are accounts, such as `user` or `database`
+        return _is_token(fields[key]) if is_descriptive(key) else not _is_selector(key, fields)
+
+    def _is_secret_variable(self, fields: Mapping[str, Any]) -> bool:
+        """Return whether the object is a variable such as `{name: API_KEY, value: …}`."""
+        names = (fields[key] for key in fields if _NAME_KEY.fullmatch(key))
+        return fields.get("type") not in _SECRET_STORES and any(
+            isinstance(name, str) and self.names.is_secret(name, is_variable=True) for name in names
+        )
+
+    def _is_secret_argument(self, previous: Any, argument: Any) -> bool:
+        """Return whether a list item is the value of an option such as `--token`."""
+        if not isinstance(previous, str) or not isinstance(argument, str):
+            return False
+        option = _OPTION.fullmatch(previous)
+        return bool(option and not argument.startswith("-") and self.names.is_secret(option[1]))
+
+
+def _is_selector(key: str, fields: Mapping[str, Any]) -> bool:
+    """Return whether a field only names a stored secret, as in `{secret: db, version: latest}`."""
+    has_selector_key = (
+        ("/" in key and "secret" in key.lower())  # an annotation such as `nginx.org/auth-secret`
+        or key.endswith("secret_id")
+        or _SELECTOR_KEY.search(normalize_name(key)) is not None
+        or not fields.keys().isdisjoint(("secretName", *_SELECTOR_SIBLINGS.get(key, ())))
+    )
+    values = fields[key] if isinstance(fields[key], list) else [fields[key]]
+    return has_selector_key and all(
+        value is None or (isinstance(value, str) and all(map(is_name, value.split("/"))))
+        for value in values
+    )
+
+
+def _is_token(value: Any) -> bool:
+    return isinstance(value, str) and bool(_TOKEN_ALPHABET.fullmatch(value)) and not is_name(value)
+
+
+def _is_reference_or_setting(value: Any) -> bool:
+    if isinstance(value, str):
+        return is_reference(value)
+    return isinstance(value, bool) or len(format_number(value)) <= _MAX_SETTING_DIGITS
+
+
+def list_descendants(value: Any, key: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield (key, value) for everything below a value. List items have the key of their list."""
+    if isinstance(value, dict | list):
+        children = value.items() if isinstance(value, dict) else [(key, item) for item in value]
+        for child_key, child in children:
+            yield child_key, child
+            yield from list_descendants(child, child_key)
