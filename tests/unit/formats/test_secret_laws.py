@@ -2,15 +2,19 @@
 
 import json
 import random
+import re
 import string
 from base64 import b64encode
 from collections.abc import Iterator
 from typing import Any
 
-from hypothesis import given
+import pytest
+from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from foretell.formats.kubernetes import compare
+from foretell.formats.secrets.names import NAMING_ATTRIBUTE
+from foretell.formats.secrets.readable import is_common, is_name
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from tests.unit.formats.manifests import config_map, deployment, fuzz, secret, stream
@@ -56,6 +60,9 @@ OBJECTS = [
     deployment("web", template={"spec": {"containers": [{"name": "web", **SERVER}]}}),
 ]
 ALPHABETS = (
+    string.ascii_lowercase,
+    string.ascii_lowercase + string.digits,
+    "0123456789abcdef",
     string.ascii_letters,
     string.ascii_letters + string.digits,
     string.ascii_letters + string.digits + "!#%&+-_<>\"'\\{}$ é",
@@ -67,7 +74,20 @@ def random_secrets(draw: st.DrawFn) -> str:
     """Return a text like those that password generators make."""
     choices = random.Random(draw(st.integers(0, 2**32)))
     alphabet = draw(st.sampled_from(ALPHABETS))
-    return f"k{''.join(choices.choices(alphabet, k=18))}Q"
+    length = draw(st.sampled_from([8, 12, 20]))
+    token = f"e{''.join(choices.choices(alphabet, k=length - 2))}d"
+    assume(length == 20 or not is_common(token))  # the next test limits how often
+    return token
+
+
+@pytest.mark.parametrize("alphabet", ALPHABETS)
+@pytest.mark.parametrize(("length", "max_share"), [(6, 0.2), (8, 0.08), (12, 0.01), (16, 0)])
+def test_few_secrets_pass_for_a_word_or_number(
+    alphabet: str, length: int, max_share: float
+) -> None:
+    choices = random.Random(0)
+    tokens = ["".join(choices.choices(alphabet, k=length)) for _ in range(2000)]
+    assert sum(map(is_common, tokens)) <= max_share * len(tokens)
 
 
 def list_texts(value: Any, path: Path = ()) -> Iterator[tuple[Path, str]]:
@@ -115,6 +135,9 @@ def test_a_secret_that_is_marked_once_is_in_no_output(plan: Any, data: Any, toke
     if not texts:
         return
     index, path, text = data.draw(st.sampled_from(texts))
+    keys = [str(step) for _, other_path, other in texts if text in other for step in other_path]
+    is_used_as_name = any(re.fullmatch(f"{NAMING_ATTRIBUTE}|username", key) for key in keys)
+    assume(not (is_used_as_name and is_name(token)))  # names stay readable
     changed = json.loads(json.dumps(plan))
     for entry in changed["resource_changes"]:
         entry["change"] |= replace_text(

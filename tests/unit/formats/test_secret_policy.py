@@ -266,6 +266,10 @@ def show_copy(marked: Any, copy: str) -> list[str]:
         *((value, value) for value in ("$UPERSECRET", "{{k9Xq}}", "my.secret.pass")),
         *((value, value) for value in ("1234-5678-9012-3456", "a3f9c17be2d4.hooks.net")),
         *((value, value) for value in ("BlueHorseStaple", "correct/horse/battery")),
+        *((value, value) for value in ("deadbeefcafe", "ajeiwoqnuvke", "uqaxojiw", "correcthorse")),
+        *((value, value) for value in ("ws-qhzkvmtrpwlxnbcd", "admin:1.2abc", "admin:1.2-abc")),
+        *((value, value) for value in ("ajeiwoqnuvke.pem", f"git.test/bot:{TOKEN}")),
+        (f'{{"project_id": "https://in.test/{TOKEN}"}}', TOKEN),
         (f"s.{TOKEN.lower()}.io", f"s.{TOKEN.lower()}.io"),
         ('{"password": "$UPERSECRET"}', "$UPERSECRET"),
         (TOKEN, TOKEN.encode().hex()),
@@ -287,6 +291,8 @@ def test_masks_copies_of_a_secret_that_looks_harmless(marked: Any, copy: str) ->
     [
         *((value, value) for value in ("${cluster_name}", "123456789012", "db.svc", "t3.micro")),
         *((value, value) for value in ("1024Mi", "config.yaml", "application/json")),
+        *((value, value) for value in ("postgresql", "rabbitmq", "project", "infrastructure")),
+        *((value, value) for value in ("redis:7.2-alpine", "ghcr.io/acme/web:sha-3f9a1c7e5b2d")),
         (f"AccountName=st7f3a9c;AccountKey={TOKEN}", "st7f3a9c"),
         (f"postgres://app:{TOKEN}@a3f9c17be2d4.db.xyz/app", "a3f9c17be2d4.db.xyz"),
         ("title: '{{ .Labels.alert }}'\nretries: 3\n", "{{ .Labels.alert }}"),
@@ -294,6 +300,25 @@ def test_masks_copies_of_a_secret_that_looks_harmless(marked: Any, copy: str) ->
 )
 def test_shows_copies_of_harmless_parts_of_a_secret(marked: str, copy: str) -> None:
     assert all(f"start {copy} now" in text for text in show_copy(marked, copy))
+
+
+@pytest.mark.parametrize("key", ["name", "endpoint", "client_id"])
+def test_a_descriptive_key_does_not_reveal_a_marked_value(key: str) -> None:
+    objects = stream(secret(stringData={key: "blue-horse-9"}), config_map("c", a="blue-horse-9"))
+    assert "blue-horse-9" not in compare("", objects).proposed
+    values = {key: "blue-horse-9", "copy": "blue-horse-9"}
+    assert "blue-horse-9" not in terraform_text(created("x.a", values, key))
+
+
+def test_marks_apply_when_a_list_becomes_an_object() -> None:
+    marks: Any = {"before_sensitive": {"a": [True]}, "after_sensitive": {"a": {"b": True}}}
+    update = change("x.a", "update", {"a": ["old"]}, {"a": {"b": TOKEN}}, **marks)
+    assert TOKEN not in terraform_text(update)
+
+
+def test_a_marked_host_hides_no_abbreviated_name() -> None:
+    values = {"name": "kvshopprdneu", "url": "kvshopprdneu.vault.azure.net"}
+    assert '"kvshopprdneu"' in terraform_text(deleted("x.a", values, "url"))
 
 
 def test_masks_a_token_that_became_a_key_of_a_secret() -> None:

@@ -86,7 +86,8 @@ class Collector(Walker):
             self.walk(document)
         elif (encoded := decode_text(text)) is not None:
             self.visit_string(encoded.text)
-            if basic_auth := _USER_AND_PASSWORD.fullmatch(encoded.text):
+            basic_auth = _USER_AND_PASSWORD.fullmatch(encoded.text)
+            if basic_auth and not readable.is_identifier(encoded.text):
                 self._add(basic_auth[1])
         else:
             for _, decoded in find_base64_blocks(text, unpack=False):
@@ -143,8 +144,8 @@ class Collector(Walker):
     def _add_with_tokens(self, secret: str, *, has_secret_name: bool) -> None:
         """Add a secret and the random words in it, such as the token in `user/TOKEN@host`."""
         self._add(secret, has_secret_name=has_secret_name)
-        if _is_single_value(secret):
-            for word in find_random_words(secret):
+        for word in find_random_words(secret) if _is_single_value(secret) else ():
+            if not (word.islower() and word in self._object_names):  # as in `NAME.example.com`
                 self._add(word)
 
     def _add(self, secret: str, *, has_secret_name: bool = False) -> None:
@@ -167,7 +168,7 @@ class Collector(Walker):
         """Return whether the text is a well-known identifier, or part of an object's name."""
         if readable.is_identifier(text):
             return True
-        if not readable.is_name_fragment(text):
+        if not readable.is_name(text, allow_suffix=True):
             return False
         if self._name_parts is None:
             self._name_parts = {part for name in self._object_names for part in _list_parts(name)}

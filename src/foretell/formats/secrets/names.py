@@ -101,6 +101,7 @@ def _list_name_patterns() -> Iterator[str]:
 
 
 _SECRET_NAME: Final = re.compile("|".join(_list_name_patterns()))
+_SECRET_VARIABLE: Final = re.compile(rf"_(?:{'|'.join(_SECRET_VARIABLE_SUFFIXES)})_(?:\d+_)?\Z")
 _ANY_SPELLING: Final = PatternSet(
     "(?i)" + word.replace("_", "[^a-z]*")
     for spellings in (*_SECRET_NAMES.values(), _SECRET_VARIABLE_SUFFIXES)
@@ -148,7 +149,7 @@ def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
     if _SECRET_NAME.search(_UNRELATED_WORD.sub("x", words)):
         return True
     is_variable = is_variable or _VARIABLE_OR_HEADER.fullmatch(name) is not None
-    return is_variable and _get_last_word(words) in _SECRET_VARIABLE_SUFFIXES
+    return is_variable and _SECRET_VARIABLE.search(words) is not None
 
 
 @lru_cache(maxsize=16_384)
@@ -159,7 +160,8 @@ def is_descriptive(name: str) -> bool:
     words = normalize_name(name)
     if words.endswith(("_secret_id_", "_access_key_id_")):  # credentials in Vault and AWS
         return False
-    return _get_last_word(words) in _DESCRIPTIVE_SUFFIXES or bool(_NON_SECRET_NAME.search(words))
+    last_word = words.strip("_0123456789").rpartition("_")[2]
+    return last_word in _DESCRIPTIVE_SUFFIXES or bool(_NON_SECRET_NAME.search(words))
 
 
 @lru_cache(maxsize=4096)
@@ -167,10 +169,6 @@ def normalize_name(name: str) -> str:
     """Return a name in snake case, with `_` at both ends and without a domain prefix."""
     words = _CAMEL_CASE_BOUNDARY.sub("_", _DOMAIN_PREFIX.sub("", name, count=1))
     return _SEPARATORS.sub("_", f"_{words}_").lower()
-
-
-def _get_last_word(normalized_name: str) -> str:
-    return normalized_name.strip("_0123456789").rpartition("_")[2]
 
 
 def _is_sentence(name: str) -> bool:

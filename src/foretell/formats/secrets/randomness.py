@@ -5,19 +5,19 @@ from itertools import pairwise
 from typing import Final
 
 _COMMON_PAIRS_TEXT: Final = """
-    ab ac ad af ag ai ak al am an ap ar as at au av aw ax ay ba bb be bi bl bo br bs bu ca cc ce ch
-    ci ck cl co cr cs ct cu cy da db dd de df dg di dl do dr ds du ea eb ec ed ee ef eg ei el em en
-    eo ep er es et eu ev ew ex ey fa fe ff fi fl fo fr ft fu fy ga ge gg gh gi gl gn go gr gs gu ha
-    he hi ho hr ht hu hy ia ib ic id ie if ig ik il im in io ip ir is it iv ix iz ja ka ke kf ki kl
-    ko ks la lc ld le li ll lm lo lp ls lt lu ly ma mb me mi ml mm mo mp mq ms mu my na nc nd ne nf
-    ng ni nk nl nn no np ns nt nu nv ny oa ob oc od of og oi ok ol om on oo op or os ot ou ov ow ox
-    pa pd pe pg ph pi pl po pp pr ps pt pu py ql qu ra rb rc rd re rf rg ri rk rl rm rn ro rp rr rs
-    rt ru rv ry sa sc sd se sh si sk sl sm sn so sp sq ss st su sw sy ta tc te tf tg th ti tl tm to
-    tp tr ts tt tu tw ty ua ub uc ud ue ug ui ul um un up ur us ut ux va ve vi vo wa we wh wi wo ws
-    xi xp xt ya yc yd ye yi yl ym yn yo yp yr ys yt ze zi
+    ab ac ad af ag ai ak al am an ap ar as at au av aw ax ay az ba bb be bi bl bo br bs bu ca cc ce
+    ch ci ck cl co cr cs ct cu cy da db dd de df dg di dl do dr ds du dy ea eb ec ed ee ef eg ei el
+    em en eo ep er es et eu ev ew ex ey fa fe ff fi fl fo fr fs ft fu fy ga ge gg gh gi gl gn go gr
+    gs gu ha he hi ho hr ht hu hy ia ib ic id ie if ig ik il im in io ip ir is it iv ix iz ja je ka
+    ke kf ki kl ko ks la lc ld le li ll lm lo lp ls lt lu ly ma mb me mi ml mm mo mp mq ms mu my na
+    nc nd ne nf ng ni nk nl nn no np ns nt nu nv ny oa ob oc od of og oi ok ol om on oo op or os ot
+    ou ov ow ox pa pd pe pg ph pi pl po pp pr ps pt pu py ql qu ra rb rc rd re rf rg ri rk rl rm rn
+    ro rp rr rs rt ru rv rw ry sa sc sd se sh si sk sl sm sn so sp sq ss st su sw sy ta tc te tf tg
+    th ti tl tm to tp tr ts tt tu tw ty ua ub uc ud ue ug ui ul um un up ur us ut ux va ve vi vo wa
+    we wh wi wn wo ws xi xp xt ya yc yd ye yi yl ym yn yo yp yr ys yt ze zi
 """
 _COMMON_PAIRS: Final = frozenset(_COMMON_PAIRS_TEXT.split())
-"""The 45% of all letter pairs that are most frequent in English words and names of software."""
+"""Letter pairs that are frequent in English and in software names: under half of all pairs."""
 _SEGMENT: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d+")
 _MIN_AVERAGE_SEGMENT_LENGTH: Final = 3
 _HEX: Final = re.compile(r"(?i)[a-f]+|[a-f\d]{16,}")

@@ -20,6 +20,7 @@ def _compile_any(*patterns: str) -> re.Pattern[str]:
 _HOST: Final = re.compile(r"(?:\*\.)?(?:[a-z\d][a-z\d-]{0,62}\.)+[a-z]{2,24}(?::\d{1,5})?")
 _PORT: Final = re.compile(r":\d{1,5}\Z")
 _OVERLONG_WORD: Final = re.compile(r"[A-Za-z][a-z]{15}|[A-Z]{16}")
+_ACCOUNT: Final = re.compile(r"[\w .@-]+")
 _ACCOUNT_KEY: Final = re.compile(r"(?i)(?:account|bucket|project|tenant|subscription)_?(?:name|id)")
 
 
@@ -31,7 +32,9 @@ def is_name_field(key: str, value: str) -> bool:
 
 def is_account_or_host_field(key: str, value: str) -> bool:
     """Return whether a field contains a cloud account or a host, which may look random."""
-    return bool(_ACCOUNT_KEY.fullmatch(key) or (is_descriptive(key) and _HOST.fullmatch(value)))
+    if _ACCOUNT_KEY.fullmatch(key):
+        return _ACCOUNT.fullmatch(value) is not None
+    return is_descriptive(key) and _HOST.fullmatch(value) is not None
 
 
 # Names of objects
@@ -43,15 +46,18 @@ _NAME: Final = re.compile(rf"{_NAME_PART}(?:[-_.](?:{_NAME_PART}|\d{{1,6}}))*+")
 _GENERATED_SUFFIX: Final = re.compile(r"-[a-z\d]{4,10}\Z")
 
 
-def is_name(text: str) -> bool:
-    """Return whether the text consists of words and numbers, such as `us-east-1` or `mainDb`."""
-    return _NAME.fullmatch(text) is not None and not find_random_words(text)
+def is_name(text: str, *, allow_suffix: bool = False) -> bool:
+    """Return whether the text consists of words and numbers, such as `us-east-1` or `mainDb`.
+
+    With `allow_suffix`, it may end in a generated suffix, as `logs-7f3a9c` does.
+    """
+    name = _GENERATED_SUFFIX.sub("", text) if allow_suffix else text
+    return _NAME.fullmatch(name) is not None and not find_random_words(name)
 
 
 def is_name_fragment(text: str) -> bool:
-    """Return whether the text can be part of a name with a generated suffix, like `logs-7f3a9c`."""
-    completions = (text, f"x{text}", f"x{text}x")  # it may start or end in the middle of a word
-    return any(is_name(_GENERATED_SUFFIX.sub("", name)) for name in completions)
+    """Return whether the text can be a substring of a name, as `3_bucket` is of `s3_bucket`."""
+    return any(is_name(name, allow_suffix=True) for name in (text, f"x{text}", f"x{text}x"))
 
 
 # Types of objects, and field names
