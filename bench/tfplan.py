@@ -151,7 +151,7 @@ def _measure_wall_and_cpu(call: Callable[[], object]) -> tuple[float, float]:
 
 def _run_foretell(text: bytes) -> None:
     plan = parse(text)
-    make_summary(redact(plan, for_rules=False), classify_plan(plan))
+    make_summary(redact(plan, for_policies=False), classify_plan(plan))
     hash_plan(plan, b"k" * 32)
 
 

@@ -32,7 +32,7 @@ from foretell.formats.runner_result import Changes, ErrorKind, RunResult
 from foretell.formats.secrets.names import Names
 from foretell.formats.tfplan.fingerprint import Fingerprint, compare_fingerprints, make_fingerprint
 from foretell.formats.tfplan.plan import Plan
-from foretell.formats.tfplan.redaction import Rules, redact
+from foretell.formats.tfplan.redaction import MaskingRules, redact
 from foretell.formats.tfplan.verdict import classify_plan
 from foretell.kit.scratch import get_scratch_folder
 from foretell.kit.terraform.fingerprints import load_fingerprint, save_fingerprint
@@ -160,12 +160,15 @@ def _describe_success(changes: Changes | None) -> str:
     return f"Applied the approved plan: {counts}{imported}."
 
 
-def _explain_refusal(expected: str, plan: Plan, key: bytes, rules: Rules, cache_dir: Path) -> None:
+def _explain_refusal(
+    expected: str, plan: Plan, key: bytes, rules: MaskingRules, cache_dir: Path
+) -> None:
     """Print the new plan, how it differs from the approved one, and its hash."""
     current = make_fingerprint(plan, key, rules)
     save_fingerprint(cache_dir, current)
     typer.echo(
-        "\n" + format_plan(redact(plan, rules, for_rules=False), classify_plan(plan), Output.TEXT)
+        "\n"
+        + format_plan(redact(plan, rules, for_policies=False), classify_plan(plan), Output.TEXT)
     )
     typer.echo("Nothing was applied, because this plan differs from the approved one:")
     for line in _list_differences(load_fingerprint(cache_dir, expected), current):

@@ -25,7 +25,7 @@ from foretell.formats.tfplan.fingerprint import make_fingerprint
 from foretell.formats.tfplan.parse import BINARY_PLAN, parse
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.plan_text import format_plan_text
-from foretell.formats.tfplan.redaction import Rules, redact
+from foretell.formats.tfplan.redaction import MaskingRules, redact
 from foretell.formats.tfplan.report import make_summary, write_markdown
 from foretell.formats.tfplan.values import Line
 from foretell.formats.tfplan.verdict import PlanCategory, PlanVerdict, classify_plan
@@ -232,16 +232,16 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     rules = read_rules(mask_env, mask, hide, schemas)
     source_plan = read_plan(plan, program)
     verdict = classify_plan(source_plan)
-    _write(format_plan(redact(source_plan, rules, for_rules=False), verdict, output))
+    _write(format_plan(redact(source_plan, rules, for_policies=False), verdict, output))
     raise CommandExit(_choose_exit_code(verdict, detailed=detailed_exitcode))
 
 
 def read_rules(
     mask_env: MaskEnvOption, mask: MaskOption, hide: HideOption, schemas: Schemas
-) -> Rules:
+) -> MaskingRules:
     """Return the masking rules that the options describe."""
     secrets = tuple(_read_environment_values(mask_env))
-    return Rules(
+    return MaskingRules(
         secrets=frozenset(secrets),
         patterns=(*mask, *map(_make_word_pattern, secrets)),
         paths=tuple(hide),

@@ -20,12 +20,12 @@ _BASE64_BLOCK = re.compile(
 _SEPARATOR = re.compile(r"[\s:]")
 _DATA_URL = re.compile(r"(data:[^,;\s]*(?:;[^,;\s]+)*?(;base64)?,)(.*)", re.DOTALL)
 _BINARY = re.compile(r"[\0-\x08\x0e-\x1f\x7f-\x9f]")
-_GZIP: Final = "H4sI"
+_GZIP_PREFIX: Final = "H4sI"
 """The start of gzip data in base64."""
-_MAX_UNPACKED_BYTES: Final = 1024 * 1024
+_MAX_DECOMPRESSED_BYTES: Final = 1024 * 1024
 _MAX_EXPANSION: Final = 20
 """Data that grows by a larger factor isn't unpacked, so a small input can't flood a report."""
-_SAFE: Final = "/:=,;+"
+_URL_SAFE_CHARACTERS: Final = "/:=,;+"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,17 +38,23 @@ class EncodedText:
 
     def encode(self, text: str) -> str:
         """Encode another text in the same way."""
-        encoded = b64encode(text.encode()).decode() if self.is_base64 else quote(text, safe=_SAFE)
+        encoded = (
+            b64encode(text.encode()).decode()
+            if self.is_base64
+            else quote(text, safe=_URL_SAFE_CHARACTERS)
+        )
         return self.prefix + encoded
 
 
-def unpack_text(value: str) -> str:
+def gunzip_text(value: str) -> str:
     """Return up to 1 MiB of the text in a result of `base64gzip`, or "" for any other value."""
-    if not value.startswith(_GZIP):
+    if not value.startswith(_GZIP_PREFIX):
         return ""
     try:
-        unpacker = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)
-        return unpacker.decompress(b64decode(value), _MAX_UNPACKED_BYTES).decode(errors="replace")
+        decompressor = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)
+        return decompressor.decompress(b64decode(value), _MAX_DECOMPRESSED_BYTES).decode(
+            errors="replace"
+        )
     except (ValueError, zlib.error):
         return ""
 
@@ -77,15 +83,15 @@ def find_encoded_texts(text: str) -> Iterator[tuple[tuple[int, int], str]]:
         for match in pattern.finditer(text)
     }
     for span, candidate in candidates.items():
-        unpacked = unpack_text(candidate)[: len(candidate) * _MAX_EXPANSION]
-        if decoded := unpacked or _decode_hex_or_base64(candidate):
+        decompressed = gunzip_text(candidate)[: len(candidate) * _MAX_EXPANSION]
+        if decoded := decompressed or _decode_hex_or_base64(candidate):
             yield span, decoded
 
 
-def find_base64_blocks(text: str, *, unpack: bool) -> Iterator[tuple[tuple[int, int], str]]:
+def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, int], str]]:
     """Yield (span, decoded text) for each file in base64 within a text, as in a cloud-init config.
 
-    It may be wrapped and indented. With `unpack`, it may be gzipped.
+    It may be wrapped and indented. With `gunzip`, it may be gzipped.
     """
     if not _SEPARATOR.search(text):
         return
@@ -93,8 +99,8 @@ def find_base64_blocks(text: str, *, unpack: bool) -> Iterator[tuple[tuple[int, 
         joined = "".join(block[0].split())
         if encoded := decode_text(joined):
             yield block.span(), encoded.text
-        elif unpack and (unpacked := unpack_text(joined)):
-            yield block.span(), unpacked[: len(joined) * _MAX_EXPANSION]
+        elif gunzip and (decompressed := gunzip_text(joined)):
+            yield block.span(), decompressed[: len(joined) * _MAX_EXPANSION]
 
 
 def _decode_hex_or_base64(candidate: str) -> str:
@@ -112,20 +118,20 @@ def decode_for_display(masked: str) -> str | None:
     """
     if encoded := decode_text(masked):
         return encoded.text
-    text = unpack_text(masked) if _BASE64.fullmatch(masked) else ""
-    limit = min(len(masked) * _MAX_EXPANSION, _MAX_UNPACKED_BYTES)
+    text = gunzip_text(masked) if _BASE64.fullmatch(masked) else ""
+    limit = min(len(masked) * _MAX_EXPANSION, _MAX_DECOMPRESSED_BYTES)
     if not 0 < len(text.encode()) < limit or "\ufffd" in text or _BINARY.search(text):
         return None
     if text.startswith("data:") or _BASE64.fullmatch(text) or parse_embedded(text) is not None:
         return None
     # A second gzip member would be invisible.
-    unpacker = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)
-    unpacker.decompress(b64decode(masked))
-    return text if unpacker.eof and not unpacker.unused_data else None
+    decompressor = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)
+    decompressor.decompress(b64decode(masked))
+    return text if decompressor.eof and not decompressor.unused_data else None
 
 
-def name_encoding(encoded: str) -> str:
+def describe_encoding(encoded: str) -> str:
     """Return the encoding of a value that `decode_for_display` decodes."""
     if encoded.startswith("data:"):
         return "a data URL"
-    return "gzipped base64" if encoded.startswith(_GZIP) else "base64"
+    return "gzipped base64" if encoded.startswith(_GZIP_PREFIX) else "base64"

@@ -13,7 +13,7 @@ from msgspec import structs
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.runner_result import ErrorKind, Image, RunResult, make_result
-from foretell.formats.tfplan.redaction import Rules, get_member, list_members
+from foretell.formats.tfplan.redaction import MaskingRules, get_object_at, list_child_objects
 from foretell.kit.terraform.plan_key import read_key_file
 from foretell.kit.terraform.program import QUIET
 from foretell.runner.masking import Masker, find_marked_strings
@@ -63,7 +63,7 @@ def _prepare(request: Request, pod: Pod, inherited: Mapping[str, str], control: 
     try:
         key = read_key_file(pod.plan_key_file) if needs_key else b""
         _copy_config(pod.config, root)
-        rules = Rules(secrets=frozenset(_find_sensitive_inputs(root)))
+        rules = MaskingRules(secrets=frozenset(_find_sensitive_inputs(root)))
         masker = Masker({**inherited, **request.backend_values}, rules)
         environment = _filter_environment(inherited, control) | _configure_runtime(pod)
     except (InvalidRequest, OSError) as error:
@@ -100,7 +100,7 @@ def _copy_config(config: Path, root: Path) -> None:
 
 def _find_sensitive_inputs(root: Path) -> Iterator[str]:
     """Yield the values of all variables, except those that are declared as not sensitive."""
-    declarations = dict(list_members(_read_json_object(root / _ROOT_MODULE).get("variable")))
+    declarations = dict(list_child_objects(_read_json_object(root / _ROOT_MODULE).get("variable")))
     for name, value in _read_json_object(root / _VARIABLES).items():
         if name == "bootstrap_data" and isinstance(value, str):
             yield value
@@ -112,7 +112,9 @@ def _find_sensitive_inputs(root: Path) -> Iterator[str]:
 
 def _read_json_object(file: Path) -> Mapping[str, Any]:
     try:
-        return get_member(json.loads(file.read_text("utf-8", "replace"))) if file.exists() else {}
+        return (
+            get_object_at(json.loads(file.read_text("utf-8", "replace"))) if file.exists() else {}
+        )
     except json.JSONDecodeError as error:
         raise InvalidRequest(f"{file.name} is not JSON: {error}") from None
 

@@ -9,16 +9,16 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from foretell.formats.secrets.marks import Mark, get_member_mark, normalize_mark
+from foretell.formats.secrets.marks import Mark, get_child_mark, normalize_mark
 from foretell.formats.secrets.masking import MASK
 from foretell.formats.secrets.names import Names
 from foretell.formats.secrets.readable import is_harmless
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import (
     DEFAULT_RULES,
-    Rules,
+    MaskingRules,
     collect_secrets,
-    get_member,
+    get_object_at,
     list_resources,
 )
 from foretell.kit.terraform.diagnostics import read_diagnostics
@@ -44,7 +44,7 @@ class Masker:
     so does every long value of the environment.
     """
 
-    def __init__(self, environment: Mapping[str, str], rules: Rules = DEFAULT_RULES) -> None:
+    def __init__(self, environment: Mapping[str, str], rules: MaskingRules = DEFAULT_RULES) -> None:
         # A value may not be UTF-8. Decode it like the output in which it is searched.
         environment = {
             name: os.fsencode(value).decode(errors="replace") for name, value in environment.items()
@@ -99,7 +99,7 @@ def find_marked_strings(value: Any, mark: Mark) -> Iterator[str]:
         yield value
     elif isinstance(value, dict | list) and mark:
         for step, member in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from find_marked_strings(member, mark is True or get_member_mark(mark, step))
+            yield from find_marked_strings(member, mark is True or get_child_mark(mark, step))
 
 
 def _find_strings(text: str) -> Iterator[str]:
@@ -117,7 +117,7 @@ def _find_sensitive_values(plan: Plan) -> Iterator[str]:
         yield from find_marked_strings(change.before, normalize_mark(change.before_sensitive))
         yield from find_marked_strings(change.after, normalize_mark(change.after_sensitive))
     for resource in list_resources(
-        get_member(plan.document, "prior_state", "values", "root_module")
+        get_object_at(plan.document, "prior_state", "values", "root_module")
     ):
         mark = normalize_mark(resource.get("sensitive_values"))
         yield from find_marked_strings(resource.get("values"), mark)

@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.encoded_text import decode_text
-from foretell.formats.secrets.change_notes import note_changes
+from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.marks import parse_path_rule, read_schema_marks, share_marks
 from foretell.formats.secrets.masking import Secrets, mask_credentials
 from foretell.formats.secrets.names import DEFAULT_NAMES
 from foretell.formats.secrets.readable import is_common
-from foretell.formats.tfplan.redaction import Rules
+from foretell.formats.tfplan.redaction import MaskingRules
 
 SECRET = "Canary-77-of-the-mine"
 ODD = 'p"a\\ss<&>word\té%/+'
@@ -31,7 +31,7 @@ def mask_pair(secrets: Secrets, before, after, old=None, new=None):
     """Mask both sides of a change."""
     old, new = share_marks(before, after, old, new)
     was, now = secrets.mask_value(before, old), secrets.mask_value(after, new)
-    return was, note_changes(secrets, before, after, was, now)
+    return was, annotate_changes(secrets, before, after, was, now)
 
 
 def b64(text: str) -> str:
@@ -346,7 +346,9 @@ def test_patterns_are_applied_last_and_an_invalid_one_is_named() -> None:
 
 
 def test_a_repr_contains_no_secret() -> None:
-    assert SECRET not in repr(Rules(secrets=frozenset({SECRET}))) + repr(Secrets(values=[SECRET]))
+    assert SECRET not in repr(MaskingRules(secrets=frozenset({SECRET}))) + repr(
+        Secrets(values=[SECRET])
+    )
 
 
 def test_marks_of_a_schema_apply_to_nested_blocks() -> None:

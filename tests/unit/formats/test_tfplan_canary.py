@@ -11,7 +11,7 @@ import pytest
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.redaction import Rules, collect_secrets, redact
+from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets, redact
 from foretell.formats.tfplan.verdict import classify_plan
 from tests.unit.formats.plan_samples import (
     REAL_PLANS,
@@ -302,7 +302,7 @@ def test_masks_by_schema_and_path_rule() -> None:
         }
     }
     redacted = redact(
-        parse(json.dumps(document(entry))), Rules(schemas=schemas, paths=("x.q[*].v",))
+        parse(json.dumps(document(entry))), MaskingRules(schemas=schemas, paths=("x.q[*].v",))
     )
     assert redacted.changes[0].before == {
         "pin": "(sensitive value)",
@@ -336,7 +336,7 @@ def test_redacting_twice_changes_nothing() -> None:
 
 def test_can_omit_sections_that_only_rules_read() -> None:
     parsed = parse(json.dumps(MARKED))
-    whole, short = redact(parsed), redact(parsed, for_rules=False)
+    whole, short = redact(parsed), redact(parsed, for_policies=False)
     assert short.document == {
         name: part
         for name, part in whole.document.items()

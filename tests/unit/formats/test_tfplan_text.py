@@ -13,7 +13,7 @@ from foretell.formats.exact_json import dumps, loads
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.plan_text import format_plan_text
-from foretell.formats.tfplan.redaction import Rules, redact
+from foretell.formats.tfplan.redaction import MaskingRules, redact
 from foretell.formats.tfplan.report import make_summary, write_markdown
 from foretell.formats.tfplan.result import make_plan_result
 from foretell.formats.tfplan.verdict import classify_plan
@@ -489,7 +489,7 @@ def test_a_sensitivity_change_is_shown_without_the_value() -> None:
 def test_notes_name_failed_checks_without_secrets() -> None:
     problem = {"problems": [{"message": f"port is\n  closed for {SECRET}"}]}
     check = {"address": {"to_display": "check.port"}, "status": "fail", "instances": [problem]}
-    result = make_plan_result(plan(checks=[check]), rules=Rules(secrets=frozenset({SECRET})))
+    result = make_plan_result(plan(checks=[check]), rules=MaskingRules(secrets=frozenset({SECRET})))
     assert result.notes == ("failed checks: 1", "check.port: port is closed for ***")
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.formats.tfplan.redaction import Rules
+from foretell.formats.tfplan.redaction import MaskingRules
 from foretell.runner.masking import Masker
 from tests.unit.formats.plan_samples import SECRET, change, plan
 
@@ -38,7 +38,7 @@ def test_sensitive_values_of_the_plan_and_of_data_sources() -> None:
 
 
 def test_secrets_in_an_address_are_masked_but_common_words_are_not() -> None:
-    masker = Masker({}, Rules(secrets=frozenset({SECRET, "role"})))
+    masker = Masker({}, MaskingRules(secrets=frozenset({SECRET, "role"})))
     assert masker.mask_address(f'module.role.a.b["{SECRET}"]') == 'module.role.a.b["(sensitive)"]'
 
 

@@ -6,7 +6,7 @@ from typing import Any
 from foretell.domain.diff import diff_texts
 from foretell.domain.digest import Key, digest_with_key
 from foretell.domain.result import Kind, KindResult
-from foretell.formats.secrets.change_notes import note_changes
+from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.yaml import dump
 
@@ -28,7 +28,9 @@ def compare_values(
         secrets.collect(side)
     masked_current, masked_proposed = secrets.mask_value(current), secrets.mask_value(proposed)
     before = _dump_values(masked_current)
-    after = _dump_values(note_changes(secrets, current, proposed, masked_current, masked_proposed))
+    after = _dump_values(
+        annotate_changes(secrets, current, proposed, masked_current, masked_proposed)
+    )
     diff = diff_texts(
         before, after, current_name="values (current)", proposed_name="values (proposed)"
     )

@@ -23,7 +23,7 @@ from foretell.formats.secrets.readable import is_harmless
 from foretell.formats.tfplan.fingerprint import make_fingerprint
 from foretell.formats.tfplan.hash import choose_plan_key
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.redaction import Rules
+from foretell.formats.tfplan.redaction import MaskingRules
 from foretell.formats.tfplan.result import PlanResult, make_plan_result
 from foretell.formats.tfplan.verdict import RunOutcome
 from foretell.inventory.ignore import choose_names
@@ -193,7 +193,7 @@ class TerraformAgent(Agent):
         path = config.repository.path
         async with self._plans.create_folder(context.invocation_id, tree, path) as folder:
             var_files = [_check_var_file(folder, name) for name in config.var_files]
-            rules = Rules(choose_names(context.compare), prepared.secrets)
+            rules = MaskingRules(choose_names(context.compare), prepared.secrets)
             terraform = Commands(
                 program, folder, config.timeout, prepared.variables, prepared.mask, rules.names
             )
@@ -226,7 +226,7 @@ class TerraformAgent(Agent):
         return await terraform.plan(var_files, destroy=destroy)
 
 
-def _read_plan(output: PlanOutput, key: Key, rules: Rules) -> PlanResult:
+def _read_plan(output: PlanOutput, key: Key, rules: MaskingRules) -> PlanResult:
     """Return the result. Raises AgentRejected if the plan can't be read or has failed."""
     run = RunOutcome(exit_code=output.exit_code)
     try:
@@ -238,7 +238,7 @@ def _read_plan(output: PlanOutput, key: Key, rules: Rules) -> PlanResult:
     return result
 
 
-def _save_fingerprint(cache_dir: Path, output: PlanOutput, key: Key, rules: Rules) -> None:
+def _save_fingerprint(cache_dir: Path, output: PlanOutput, key: Key, rules: MaskingRules) -> None:
     save_fingerprint(cache_dir, make_fingerprint(parse(output.document), key.secret, rules))
 
 

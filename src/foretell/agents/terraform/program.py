@@ -14,7 +14,7 @@ from foretell.agents.terraform.running_plans import DATA_DIR, WorkingDirectory
 from foretell.domain.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.formats.secrets.names import DEFAULT_NAMES, Names
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.redaction import Rules, collect_secrets
+from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets
 from foretell.kit.process import (
     Completed,
     Limits,
@@ -138,7 +138,7 @@ class Commands:
             return error
         document = await self._run("show", "-no-color", "-json", str(self.folder.plan_file))
         try:
-            mask = collect_secrets(parse(document.stdout), rules=Rules(self.names)).mask_text
+            mask = collect_secrets(parse(document.stdout), rules=MaskingRules(self.names)).mask_text
         except InvalidRequest:
             return error
         return replace(self, mask=lambda text: mask(self.mask(text)))._explain_failure(

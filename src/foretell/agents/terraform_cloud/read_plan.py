@@ -26,7 +26,7 @@ from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable, 
 from foretell.domain.result import Action, Done, KindResult, Outcome, Phase, ResourceChange
 from foretell.formats.secrets.names import Names
 from foretell.formats.tfplan.parse import parse
-from foretell.formats.tfplan.redaction import Rules, collect_secrets
+from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets
 from foretell.formats.tfplan.result import PLAN_KIND, PlanResult, make_plan_result
 from foretell.formats.tfplan.verdict import UNKNOWN_RUN, RunOutcome
 from foretell.inventory.ignore import choose_names
@@ -381,7 +381,7 @@ async def _read_failure_reason(invocation: Invocation, plan: RunPlan | None) -> 
 
 
 def _mask_secrets(text: str, document: bytes, names: Names) -> str:
-    return collect_secrets(parse(document), rules=Rules(names)).mask_text(text)
+    return collect_secrets(parse(document), rules=MaskingRules(names)).mask_text(text)
 
 
 async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan) -> PlanResult:
@@ -394,11 +394,11 @@ async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan
     if not output.is_full and plan.has_changes is not None:
         run = RunOutcome(exit_code=2 if plan.has_changes else 0)
     secrets = invocation.secrets
-    rules = Rules(choose_names(invocation.context.compare), secrets.values)
+    rules = MaskingRules(choose_names(invocation.context.compare), secrets.values)
     return await invocation.isolation.run(_make_result, output.document, secrets.key, rules, run)
 
 
-def _make_result(document: bytes, key: Key, rules: Rules, run: RunOutcome) -> PlanResult:
+def _make_result(document: bytes, key: Key, rules: MaskingRules, run: RunOutcome) -> PlanResult:
     return make_plan_result(parse(document), key=key, rules=rules, run=run)
 
 

@@ -11,7 +11,7 @@ from foretell.domain.result import (
     Action,
     ResourceChange,
 )
-from foretell.formats.encoded_text import decode_for_display, name_encoding
+from foretell.formats.encoded_text import decode_for_display, describe_encoding
 from foretell.formats.kubernetes.identity import Identity, KubeObject, read_hook_phases
 from foretell.formats.kubernetes.ignore import apply_ignore_rules
 from foretell.formats.kubernetes.immutable import find_immutable_changes
@@ -27,7 +27,7 @@ from foretell.formats.kubernetes.pairing import Pair
 from foretell.formats.kubernetes.path import get_map, is_equal
 from foretell.formats.kubernetes.sides import Sides
 from foretell.formats.line_endings import unify_line_endings
-from foretell.formats.secrets.change_notes import note_changes
+from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.marks import is_secret_manifest
 from foretell.formats.yaml import Writer
 
@@ -119,7 +119,9 @@ class Differ:
         old_value, new_value = self._secrets.mask_value(before), self._secrets.mask_value(after)
         has_leak = new_value is not after and not is_secret_manifest(after)
         return _MaskedPair(
-            old_value, note_changes(self._secrets, before, after, old_value, new_value), has_leak
+            old_value,
+            annotate_changes(self._secrets, before, after, old_value, new_value),
+            has_leak,
         )
 
     def _dump(self, value: KubeObject | None) -> str:
@@ -199,7 +201,7 @@ def _decode_binary_data(
             old_value
             and new_value
             and old_value != new_value
-            and name_encoding(values[0]) == name_encoding(values[1])
+            and describe_encoding(values[0]) == describe_encoding(values[1])
         ):
             old_decoded[key], new_decoded[key] = old_value, new_value
     if not old_decoded:

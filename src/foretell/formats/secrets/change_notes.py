@@ -7,27 +7,27 @@ from typing import Any, Final
 from foretell.formats.align import align
 from foretell.formats.encoded_text import decode_text
 from foretell.formats.exact_json import dumps, is_same_value, parse_embedded
-from foretell.formats.secrets.masking import HIDDEN, MASK, Secrets
+from foretell.formats.secrets.masking import MASK, MASKED_VALUE, Secrets
 
 _CHANGED_VALUE: Final = "(sensitive value, changed)"
 _CHANGED_PART: Final = " (sensitive part changed)"
 
 
-def note_changes(
+def annotate_changes(
     secrets: Secrets, before: Any, after: Any, masked_before: Any, masked_after: Any
 ) -> Any:
     """Return `masked_after` with a note at each secret that differs between the two sides."""
     if masked_after is after or before is None or is_same_value(before, after):
         return masked_after
-    if masked_after == HIDDEN:
-        return _describe_change(before, after) if masked_before == HIDDEN else masked_after
+    if masked_after == MASKED_VALUE:
+        return _describe_change(before, after) if masked_before == MASKED_VALUE else masked_after
     match before, after, masked_before, masked_after:
         case dict(), dict(), dict(), dict():
             # Keys may be masked too, so fields are matched by position.
             old_fields = dict(zip(before, masked_before.values(), strict=True))
             fields = dict(masked_after)
             for key, masked_key in zip(after, masked_after, strict=True):
-                fields[masked_key] = note_changes(
+                fields[masked_key] = annotate_changes(
                     secrets, before.get(key), after[key], old_fields.get(key), fields[masked_key]
                 )
             return fields
@@ -47,13 +47,17 @@ def _annotate_list(
     masked_after: list[Any],
 ) -> list[Any]:
     if masked_before == masked_after:  # secrets may have changed places
-        return list(map(partial(note_changes, secrets), before, after, masked_before, masked_after))
+        return list(
+            map(partial(annotate_changes, secrets), before, after, masked_before, masked_after)
+        )
     items, pairs = list(masked_after), align(before, after)
     removed = [i for i, j in pairs if j is None]
     added = [j for i, j in pairs if i is None]
     for i, j in (*pairs, *zip(removed, added, strict=False)):
         if i is not None and j is not None:
-            items[j] = note_changes(secrets, before[i], after[j], masked_before[i], masked_after[j])
+            items[j] = annotate_changes(
+                secrets, before[i], after[j], masked_before[i], masked_after[j]
+            )
     return items
 
 
@@ -63,7 +67,7 @@ def _annotate_string(
     strings = before, after, masked_before, masked_after
     documents = [parse_embedded(text) for text in strings]
     if None not in documents:
-        return dumps(note_changes(secrets, *documents))
+        return dumps(annotate_changes(secrets, *documents))
     encoded = list(filter(None, map(decode_text, strings)))
     if len(encoded) == len(strings):
         return encoded[-1].encode(_annotate_string(secrets, *(side.text for side in encoded)))

@@ -90,7 +90,7 @@ class Collector(Walker):
             if basic_auth and not readable.is_identifier(encoded.text):
                 self._add(basic_auth[1])
         else:
-            for _, decoded in find_base64_blocks(text, unpack=False):
+            for _, decoded in find_base64_blocks(text, gunzip=False):
                 self.visit_string(decoded)
             for start, end in self.scan(text):
                 self._collect_span(text, start, end)

@@ -75,7 +75,7 @@ def merge_marks(first: Mark, second: Mark) -> Mark:
     match first, second:
         case dict(), dict():
             return {
-                key: merge_marks(get_member_mark(first, key), get_member_mark(second, key))
+                key: merge_marks(get_child_mark(first, key), get_child_mark(second, key))
                 for key in first | second
             }
         case list(), list():
@@ -86,7 +86,7 @@ def merge_marks(first: Mark, second: Mark) -> Mark:
             return True
 
 
-def get_member_mark(mark: Mark, step: str | int) -> Mark:
+def get_child_mark(mark: Mark, step: str | int) -> Mark:
     """Return the mark of one field or list item."""
     if isinstance(mark, dict):
         return merge_marks(mark.get(step), mark.get(WILDCARD))
@@ -101,7 +101,7 @@ def get_field_marks(mark: Mark, keys: Iterable[str]) -> Mapping[str, Mark]:
         return {}
     if type(mark) is dict and WILDCARD not in mark:
         return mark  # the most common case
-    return {key: get_member_mark(mark, key) for key in keys}
+    return {key: get_child_mark(mark, key) for key in keys}
 
 
 def share_marks(before: Any, after: Any, old: Mark, new: Mark) -> tuple[Mark, Mark]:
@@ -114,16 +114,16 @@ def share_marks(before: Any, after: Any, old: Mark, new: Mark) -> tuple[Mark, Ma
     match before, after:
         case dict(), dict():
             keys = before.keys() | after
-            old = {key: get_member_mark(old, key) for key in keys}
-            new = {key: get_member_mark(new, key) for key in keys}
+            old = {key: get_child_mark(old, key) for key in keys}
+            new = {key: get_child_mark(new, key) for key in keys}
             for key in keys:
                 old[key], new[key] = share_marks(
                     before.get(key), after.get(key), old[key], new[key]
                 )
             return old, new
         case list(), list():
-            old = [get_member_mark(old, index) for index in range(len(before))]
-            new = [get_member_mark(new, index) for index in range(len(after))]
+            old = [get_child_mark(old, index) for index in range(len(before))]
+            new = [get_child_mark(new, index) for index in range(len(after))]
             for i, j in align(before, after):
                 if i is not None and j is not None:
                     old[i], new[j] = share_marks(before[i], after[j], old[i], new[j])
@@ -132,14 +132,14 @@ def share_marks(before: Any, after: Any, old: Mark, new: Mark) -> tuple[Mark, Ma
             return merge_marks(old, new), merge_marks(old, new)
 
 
-def cut_path_at_mark(path: Iterable[str | int], mark: Mark) -> list[str | int]:
+def truncate_path_at_mark(path: Iterable[str | int], mark: Mark) -> list[str | int]:
     """Return the path up to the first mark, because keys below it are secret too."""
     visible: list[str | int] = []
     for step in path:
         if mark is True:
             break
         visible.append(step)
-        mark = get_member_mark(mark, step)
+        mark = get_child_mark(mark, step)
     return visible
 
 
@@ -155,7 +155,7 @@ def remove_marked_keys(tree: Any, mark: Mark) -> Any:
             key: remove_marked_keys(tree[key], marks[key]) for key in marks if key in tree
         }
     return [
-        remove_marked_keys(item, get_member_mark(mark, index)) for index, item in enumerate(tree)
+        remove_marked_keys(item, get_child_mark(mark, index)) for index, item in enumerate(tree)
     ]
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.encoded_text import decode_text, find_base64_blocks, unpack_text
+from foretell.formats.encoded_text import decode_text, find_base64_blocks, gunzip_text
 from foretell.formats.exact_json import dumps, format_number, parse_embedded
 from foretell.formats.secrets.collector import Collector
 from foretell.formats.secrets.credentials import find_credentials
@@ -23,9 +23,9 @@ from foretell.formats.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker
 
 MASK: Final = "***"
 """Replaces a secret inside a longer string."""
-HIDDEN: Final = "(sensitive value)"
+MASKED_VALUE: Final = "(sensitive value)"
 """Replaces a whole value."""
-HIDDEN_NOTE: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
+MASKED_VALUE_PATTERN: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
 """Matches the mask of a whole value, including variants such as `(sensitive value, changed)`."""
 _INSTANCE_KEY: Final = re.compile(r'(\["(?:[^"\\]|\\.)*+"\])')
 
@@ -97,13 +97,13 @@ class _Masker(Walker):
         self._keys_cache: dict[tuple[str, ...], tuple[str, ...]] = {}
 
     def visit_marked(self, value: Any, key: str) -> Any:
-        return None if value is None else HIDDEN
+        return None if value is None else MASKED_VALUE
 
     visit_named = visit_secret_field = visit_marked
 
     def visit_string(self, text: str, key: str) -> str:
         if key in LAST_APPLIED_ANNOTATIONS and not _is_json_manifest(text):
-            return HIDDEN  # it may be the copy of a Secret
+            return MASKED_VALUE  # it may be the copy of a Secret
         masked = self._mask_string(text)
         if masked is not text and is_type(key, text) and not self._has_own_secret(text):
             return text
@@ -112,7 +112,7 @@ class _Masker(Walker):
     def visit_number(self, number: Any) -> Any:
         is_copy = type(number) is int and str(number) in self._collector.secrets
         if is_copy or (self._patterns and self._matches_pattern(format_number(number))):
-            return HIDDEN
+            return MASKED_VALUE
         return number
 
     def visit_address(self, address: str) -> str:
@@ -148,14 +148,14 @@ class _Masker(Walker):
     def find_spans(self, text: str) -> list[Span]:
         """Return the spans of all secrets in a string value. They may overlap."""
         spans = [*self._scan(text), *self.find_copies(text)]
-        for span, decoded in find_base64_blocks(text, unpack=True):
+        for span, decoded in find_base64_blocks(text, gunzip=True):
             if self._scan(decoded) or self.find_copies(decoded):
                 spans.append(span)
         return spans
 
     def _mask_key(self, key: str) -> str:
         masked = key if is_field_name(key) else self._mask_string(key)
-        return MASK if masked == HIDDEN else masked
+        return MASK if masked == MASKED_VALUE else masked
 
     def _mask_string(self, text: str) -> str:
         """Return the masked string, which is the same object if it has no secret."""
@@ -172,13 +172,13 @@ class _Masker(Walker):
         if (encoded := decode_text(text)) is not None:
             masked = self._mask_string(encoded.text)
             if masked is not encoded.text:
-                return encoded.encode(masked) if _has_readable_parts(masked) else HIDDEN
-        if (unpacked := unpack_text(text)) and self.find_spans(unpacked):
-            return HIDDEN
+                return encoded.encode(masked) if _has_readable_parts(masked) else MASKED_VALUE
+        if (decompressed := gunzip_text(text)) and self.find_spans(decompressed):
+            return MASKED_VALUE
         if not (spans := self.find_spans(text)) or self._is_readable_object_name(text):
             return text
         masked = _mask_spans(text, spans)
-        return HIDDEN if masked == MASK else masked
+        return MASKED_VALUE if masked == MASK else masked
 
     def _is_readable_object_name(self, text: str) -> bool:
         """Return whether the text names an object, and at most contains a secret as a substring."""
@@ -230,4 +230,6 @@ def _is_json_manifest(text: str) -> bool:
 
 def _has_readable_parts(masked: str) -> bool:
     """Return whether a masked string is JSON or has several words, so that it's worth showing."""
-    return masked != HIDDEN and (masked.startswith(("{", "[")) or any(map(str.isspace, masked)))
+    return masked != MASKED_VALUE and (
+        masked.startswith(("{", "[")) or any(map(str.isspace, masked))
+    )

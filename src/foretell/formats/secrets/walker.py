@@ -13,8 +13,8 @@ from foretell.formats.secrets.marks import (
     REPEATED,
     SECRET_FIELDS,
     Mark,
+    get_child_mark,
     get_field_marks,
-    get_member_mark,
     mark_manifest,
     merge_marks,
 )
@@ -142,7 +142,7 @@ class Walker(ABC):
         for index, item in enumerate(items):
             is_secret = has_secret_name or self._is_secret_argument(previous, item)
             item_key = "" if type(item) is dict else key
-            new_items.append(self.walk(item, get_member_mark(mark, index), item_key, is_secret))
+            new_items.append(self.walk(item, get_child_mark(mark, index), item_key, is_secret))
             previous = item
         return items if all(map(operator.is_, new_items, items)) else new_items
 

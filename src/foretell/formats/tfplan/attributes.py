@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from foretell.domain.impact import TAG_ATTRIBUTES, is_metadata
 from foretell.formats.align import align
-from foretell.formats.secrets.marks import Mark, get_member_mark, normalize_mark
+from foretell.formats.secrets.marks import Mark, get_child_mark, normalize_mark
 from foretell.formats.tfplan.plan import Change
 from foretell.formats.tfplan.value_changes import (
     FORCES,
@@ -125,7 +125,7 @@ def _list_notes(change: Change, name: str, before: Any, after: Any) -> Iterator[
         yield FORCES
     marks = change.before_sensitive, change.after_sensitive
     if name:
-        marks = get_member_mark(marks[0], name), get_member_mark(marks[1], name)
+        marks = get_child_mark(marks[0], name), get_child_mark(marks[1], name)
     if is_reclassified(before, after, *marks):
         yield SENSITIVITY
     if is_reformatted(before, after):
@@ -141,15 +141,13 @@ def is_reclassified(before: Any, after: Any, old: Mark, new: Mark) -> bool:
         case dict(), dict() if True not in (old, new):
             return any(
                 is_reclassified(
-                    before[key], after[key], get_member_mark(old, key), get_member_mark(new, key)
+                    before[key], after[key], get_child_mark(old, key), get_child_mark(new, key)
                 )
                 for key in before.keys() & after.keys()
             )
         case list(), list() if True not in (old, new):
             return any(
-                is_reclassified(
-                    before[i], after[j], get_member_mark(old, i), get_member_mark(new, j)
-                )
+                is_reclassified(before[i], after[j], get_child_mark(old, i), get_child_mark(new, j))
                 for i, j in align(before, after)
                 if i is not None and j is not None
             )

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.exact_json import dump_canonical
-from foretell.formats.secrets.marks import cut_path_at_mark, merge_marks, normalize_mark
+from foretell.formats.secrets.marks import merge_marks, normalize_mark, truncate_path_at_mark
 from foretell.formats.tfplan.hash import (
     Path,
     describe_effect,
@@ -16,7 +16,7 @@ from foretell.formats.tfplan.hash import (
 )
 from foretell.formats.tfplan.plan import Change, Plan
 from foretell.formats.tfplan.plan_text import make_natural_key
-from foretell.formats.tfplan.redaction import DEFAULT_RULES, Rules, collect_secrets
+from foretell.formats.tfplan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
 
 ONLY_FIRST: Final = "only in the first"
 ONLY_SECOND: Final = "only in the second"
@@ -37,7 +37,9 @@ class Difference:
         return f"{self.address}: {self.description}{where}"
 
 
-def compare(first: Plan, second: Plan, rules: Rules = DEFAULT_RULES) -> tuple[Difference, ...]:
+def compare(
+    first: Plan, second: Plan, rules: MaskingRules = DEFAULT_RULES
+) -> tuple[Difference, ...]:
     """Return all differences by address, or () if both plans do the same.
 
     Covers everything in the `p2:` hash, deferred changes, actions, and whether the plans are
@@ -103,7 +105,7 @@ def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
         for side in (change.before_sensitive, change.after_sensitive)
     ]
     mark = reduce(merge_marks, marks)
-    paths = {tuple(cut_path_at_mark(path, mark)) for path in _find_leaf_paths(old, new)}
+    paths = {tuple(truncate_path_at_mark(path, mark)) for path in _find_leaf_paths(old, new)}
     yield from map(format_path, sorted(paths, key=_make_sort_key))
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from foretell.formats.align import IDENTITY_FIELDS, Pairing
 from foretell.formats.exact_json import dump_canonical
-from foretell.formats.secrets.masking import HIDDEN_NOTE
+from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 from foretell.formats.tfplan.values import UNKNOWN, format_key, format_scalar_or_size
 
 _MAX_COMBINED: Final = 8
@@ -96,7 +96,7 @@ def _flatten(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
 
 
 def _is_masked(value: Any) -> bool:
-    return isinstance(value, str) and HIDDEN_NOTE.fullmatch(value) is not None
+    return isinstance(value, str) and MASKED_VALUE_PATTERN.fullmatch(value) is not None
 
 
 def _rank_usefulness(path: Path) -> tuple[int, int, str]:

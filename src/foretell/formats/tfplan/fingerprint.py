@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from foretell.domain.digest import digest_with_key, make_key_with_id
-from foretell.formats.secrets.marks import cut_path_at_mark, merge_marks, normalize_mark
+from foretell.formats.secrets.marks import merge_marks, normalize_mark, truncate_path_at_mark
 from foretell.formats.tfplan.compare import VALUES, Difference, format_path
 from foretell.formats.tfplan.hash import (
     describe_effect,
@@ -15,7 +15,7 @@ from foretell.formats.tfplan.hash import (
 )
 from foretell.formats.tfplan.plan import Change, Plan
 from foretell.formats.tfplan.plan_text import format_actions, make_natural_key
-from foretell.formats.tfplan.redaction import DEFAULT_RULES, Rules, collect_secrets
+from foretell.formats.tfplan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
 
 _DIGITS: Final = 16
 """Short digests are enough, because they only explain. The plan hash decides."""
@@ -40,7 +40,7 @@ class Fingerprint:
     changes: dict[str, ChangeFingerprint]
 
 
-def make_fingerprint(plan: Plan, key: bytes, rules: Rules = DEFAULT_RULES) -> Fingerprint:
+def make_fingerprint(plan: Plan, key: bytes, rules: MaskingRules = DEFAULT_RULES) -> Fingerprint:
     """Return the fingerprint. Raises InvalidRequest for a short key and for a redacted plan."""
     hash_, mask = hash_plan(plan, key), collect_secrets(plan, rules=rules).mask_text
     changes = {
@@ -86,7 +86,9 @@ def _make_change_fingerprint(
     leaves: dict[str, list[str]] = {}
     if change.mode != "output" and change.after is not None:
         for path, leaf in find_changed_leaves(replace(change, before=change.before or {})):
-            leaves.setdefault(format_path(tuple(cut_path_at_mark(path[:1], mark))), []).append(leaf)
+            leaves.setdefault(format_path(tuple(truncate_path_at_mark(path[:1], mark))), []).append(
+                leaf
+            )
     # With the address in each digest, equal values of two resources can't be recognized.
     return ChangeFingerprint(
         address=mask(change.address),

@@ -6,20 +6,20 @@ from dataclasses import dataclass, field
 from functools import reduce
 from typing import Any, Final
 
-from foretell.formats.secrets.change_notes import note_changes
+from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.marks import (
     ADDRESS,
     PUBLIC,
     REPEATED,
     Mark,
-    cut_path_at_mark,
-    get_member_mark,
+    get_child_mark,
     merge_marks,
     normalize_mark,
     parse_path_rule,
     read_schema_marks,
     remove_marked_keys,
     share_marks,
+    truncate_path_at_mark,
 )
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, Names
@@ -29,7 +29,7 @@ from foretell.formats.tfplan.plan import Plan
 _OMITTED_SECTIONS: Final = frozenset({"provider_schemas"})
 """Schemas have hundreds of kilobytes and no values."""
 _POLICY_SECTIONS: Final = frozenset({"planned_values", "prior_state", "configuration"})
-"""Only rules read these sections. They are the largest part of most plans."""
+"""Only policies read these sections. They are the largest part of most plans."""
 _CHANGES: Final = ("resource_changes", "resource_drift", "deferred_changes", "output_changes")
 _BOTH_SIDES: Final = {"before": True, "after": True}
 _PUBLIC_FIELDS: Final = {
@@ -41,7 +41,7 @@ _FLAG_TREES: Final = dict.fromkeys(
     ("after_unknown", "before_sensitive", "after_sensitive"), REPEATED
 )
 _SCHEMAS: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
-_NAMING: Final = re.compile(NAMING_ATTRIBUTE)
+_NAMING_ATTRIBUTE: Final = re.compile(NAMING_ATTRIBUTE)
 _SECRET_RESOURCE_TYPE: Final = re.compile(
     r"(?:^|_)(?:password|credentials?|secret(?:_v\d+|_version)?|ssm_parameter|sensitive_file|token"
     r"|(?:api|access)_key)\Z"
@@ -58,11 +58,11 @@ _SECRET_ATTRIBUTES: Final = dict.fromkeys(
 
 
 @dataclass(frozen=True, slots=True)
-class Rules:
+class MaskingRules:
     """What is secret besides marked values.
 
     `secrets` are values from elsewhere, such as tokens of the config. `patterns` are regular
-    expressions. `paths` have the form `TYPE.attribute.*.member`. `schemas` is the parsed output of
+    expressions. `paths` have the form `TYPE.attribute.*.field`. `schemas` is the parsed output of
     `terraform providers schema -json`.
     """
 
@@ -73,38 +73,38 @@ class Rules:
     schemas: Mapping[str, Any] | None = field(default=None, repr=False)
 
 
-DEFAULT_RULES: Final = Rules()
+DEFAULT_RULES: Final = MaskingRules()
 
 
-def redact(plan: Plan, rules: Rules = DEFAULT_RULES, *, for_rules: bool = True) -> Plan:
+def redact(plan: Plan, rules: MaskingRules = DEFAULT_RULES, *, for_policies: bool = True) -> Plan:
     """Return the plan with all secrets masked. Masking twice changes nothing.
 
-    `document` of the result is the input of policies. Without `for_rules` it lacks the sections
+    `document` of the result is the input of policies. Without `for_policies` it lacks the sections
     that only policies read.
     """
-    return split_secrets(plan, rules, for_rules=for_rules)[0]
+    return redact_and_list_secrets(plan, rules, for_policies=for_policies)[0]
 
 
-def split_secrets(
-    plan: Plan, rules: Rules, *, for_rules: bool = True
+def redact_and_list_secrets(
+    plan: Plan, rules: MaskingRules, *, for_policies: bool = True
 ) -> tuple[Plan, frozenset[str]]:
     """Return the result of `redact`, and the secrets that it masked everywhere."""
     if plan.redacted:
         return plan, frozenset()
     mark = _DocumentMarks(plan.document, rules).mark_document()
     secrets = _collect_from_documents([(plan.document, mark)], rules)
-    omitted = _OMITTED_SECTIONS if for_rules else _OMITTED_SECTIONS | _POLICY_SECTIONS
+    omitted = _OMITTED_SECTIONS if for_policies else _OMITTED_SECTIONS | _POLICY_SECTIONS
     document = {name: part for name, part in plan.document.items() if name not in omitted}
     masked = secrets.mask_value(document, mark)
     changes: dict[str, Any] = {
-        name: _note_changes(secrets, document[name], masked[name], mark[name])
+        name: _annotate_changes(secrets, document[name], masked[name], mark[name])
         for name in _CHANGES
         if name in document
     }
     return parse_document({**masked, **changes}, redacted=True), secrets.list_values()
 
 
-def collect_secrets(*plans: Plan, rules: Rules = DEFAULT_RULES) -> Secrets:
+def collect_secrets(*plans: Plan, rules: MaskingRules = DEFAULT_RULES) -> Secrets:
     """Return the secrets of the plans, to mask them in messages and logs too."""
     documents = [plan.document for plan in plans]
     return _collect_from_documents(
@@ -114,20 +114,20 @@ def collect_secrets(*plans: Plan, rules: Rules = DEFAULT_RULES) -> Secrets:
 
 
 def _collect_from_documents(
-    documents: Sequence[tuple[dict[str, Any], dict[str, Mark]]], rules: Rules
+    documents: Sequence[tuple[dict[str, Any], dict[str, Mark]]], rules: MaskingRules
 ) -> Secrets:
     """Return the secrets of plans, each given as its JSON and its tree of sensitive flags."""
     secrets = Secrets(rules.names, rules.secrets, rules.patterns)
     for document, mark in documents:
         secrets.add_object_names(_find_object_names(document, mark))
     for document, mark in documents:
-        for value, value_mark in _find_changed_values(document, mark):
+        for value, value_mark in _list_change_sides(document, mark):
             secrets.collect(value, value_mark)
-        secrets.collect(_remove_changed_values(document), mark)
+        secrets.collect(_omit_resource_changes(document), mark)
     return secrets
 
 
-def _find_changed_values(document: Mapping[str, Any], mark: Mark) -> Iterator[tuple[Any, Mark]]:
+def _list_change_sides(document: Mapping[str, Any], mark: Mark) -> Iterator[tuple[Any, Mark]]:
     """Yield both sides of each changed resource with their marks."""
     entries = document.get("resource_changes") or ()
     for entry, entry_mark in zip(entries, mark["resource_changes"], strict=True):
@@ -135,20 +135,20 @@ def _find_changed_values(document: Mapping[str, Any], mark: Mark) -> Iterator[tu
             yield entry["change"].get(side), entry_mark["change"][side]
 
 
-def _remove_changed_values(document: Mapping[str, Any]) -> dict[str, Any]:
+def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
     """Leave out changed resources, also from the planned values, which usually repeat them all."""
     changed = {
         str(entry.get("address")): entry["change"].get("after")
         for entry in document.get("resource_changes") or ()
     }
-    is_repetition = all(
+    are_duplicates = all(
         resource.get("values") == changed.get(str(resource.get("address")))
-        for resource in list_resources(get_member(document, "planned_values", "root_module"))
+        for resource in list_resources(get_object_at(document, "planned_values", "root_module"))
     )
     omitted = {
         "resource_changes",
         *_OMITTED_SECTIONS,
-        *(["planned_values"] if is_repetition else ()),
+        *(["planned_values"] if are_duplicates else ()),
     }
     return {name: part for name, part in document.items() if name not in omitted}
 
@@ -156,18 +156,18 @@ def _remove_changed_values(document: Mapping[str, Any]) -> dict[str, Any]:
 def _find_object_names(document: Mapping[str, Any], mark: Mark) -> Iterator[Any]:
     """Yield the names of changed objects that nothing marks as sensitive."""
     yield from (entry.get("name") for entry in document.get("resource_changes") or ())
-    for value, value_mark in _find_changed_values(document, mark):
+    for value, value_mark in _list_change_sides(document, mark):
         if isinstance(value, dict):
-            names = filter(_NAMING.fullmatch, value)
-            yield from (value[key] for key in names if not get_member_mark(value_mark, key))
+            names = filter(_NAMING_ATTRIBUTE.fullmatch, value)
+            yield from (value[key] for key in names if not get_child_mark(value_mark, key))
 
 
-def _note_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
+def _annotate_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
     """Return `masked`, the masked copy of `value`, with a note at each secret that changes."""
     if isinstance(value, list) and isinstance(masked, list):
         pairs = enumerate(zip(value, masked, strict=True))
         return [
-            _note_changes(secrets, *pair, get_member_mark(mark, index)) for index, pair in pairs
+            _annotate_changes(secrets, *pair, get_child_mark(mark, index)) for index, pair in pairs
         ]
     if not (isinstance(value, dict) and isinstance(masked, dict)):
         return masked
@@ -176,19 +176,21 @@ def _note_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
         return {
             masked_key: masked_item
             if masked_item is item
-            else _note_changes(secrets, item, masked_item, get_member_mark(mark, key))
+            else _annotate_changes(secrets, item, masked_item, get_child_mark(mark, key))
             for (key, item), (masked_key, masked_item) in pairs_by_key
         }
-    marked = merge_marks(get_member_mark(mark, "before"), get_member_mark(mark, "after"))
+    marked = merge_marks(get_child_mark(mark, "before"), get_child_mark(mark, "after"))
     paths = value.get("replace_paths") or ()
     sides = value.get("before"), value.get("after"), masked.get("before"), masked.get("after")
     return {
         **masked,
-        "after": note_changes(secrets, *sides),
+        "after": annotate_changes(secrets, *sides),
         "after_unknown": secrets.mask_value(
             remove_marked_keys(value.get("after_unknown"), marked), REPEATED
         ),
-        "replace_paths": [secrets.mask_value(cut_path_at_mark(path, marked)) for path in paths],
+        "replace_paths": [
+            secrets.mask_value(truncate_path_at_mark(path, marked)) for path in paths
+        ],
     }
 
 
@@ -198,7 +200,7 @@ class _DocumentMarks:
     Sections may have any content, because only those with changes are checked before.
     """
 
-    def __init__(self, document: Mapping[str, Any], rules: Rules) -> None:
+    def __init__(self, document: Mapping[str, Any], rules: MaskingRules) -> None:
         self._document = document
         self._names = rules.names
         self._paths = [parse_path_rule(path) for path in rules.paths]
@@ -209,7 +211,7 @@ class _DocumentMarks:
     def mark_document(self) -> dict[str, Mark]:
         """Return the marks of the whole document."""
         get = self._document.get
-        configuration = get_member(self._document, "configuration", "root_module")
+        configuration = get_object_at(self._document, "configuration", "root_module")
         outputs = (
             name
             for name in get("output_changes") or ()
@@ -231,7 +233,7 @@ class _DocumentMarks:
             },
             "planned_values": self._mark_state(get("planned_values")),
             "prior_state": {
-                "values": self._mark_state(get_member(self._document, "prior_state", "values"))
+                "values": self._mark_state(get_object_at(self._document, "prior_state", "values"))
             },
             "configuration": {"root_module": _mark_configured_module(configuration)},
             "action_invocations": _mark_invocations(get("action_invocations")),
@@ -260,8 +262,8 @@ class _DocumentMarks:
 
     def _find_marks(self, provider: str, mode: str, resource_type: str) -> Iterator[Mark]:
         """Yield a type's sensitive attributes from its schema, built-in rules and path rules."""
-        schemas = get_member(self._schemas, "provider_schemas", provider, _SCHEMAS.get(mode, ""))
-        yield read_schema_marks(get_member(schemas, resource_type, "block"))
+        schemas = get_object_at(self._schemas, "provider_schemas", provider, _SCHEMAS.get(mode, ""))
+        yield read_schema_marks(get_object_at(schemas, resource_type, "block"))
         yield _SECRET_ATTRIBUTES if _SECRET_RESOURCE_TYPE.search(resource_type) else None
         yield from (mark for name, mark in self._paths if name in (resource_type, "*"))
 
@@ -269,7 +271,7 @@ class _DocumentMarks:
         """Return which outputs and resource attributes of a state are sensitive."""
         return {
             "outputs": {name: {"value": True} for name in self._outputs},
-            "root_module": self._mark_module(get_member(state, "root_module")),
+            "root_module": self._mark_module(get_object_at(state, "root_module")),
         }
 
     def _mark_module(self, module: Any) -> Mark:
@@ -296,8 +298,8 @@ class _DocumentMarks:
 def _mark_configured_module(module: Mapping[str, Any]) -> Mark:
     """Mark the defaults of sensitive variables, and constants that are passed to them."""
     calls = {}
-    for name, call in list_members(module.get("module_calls")):
-        called_module = get_member(call, "module")
+    for name, call in list_child_objects(module.get("module_calls")):
+        called_module = get_object_at(call, "module")
         arguments = _list_sensitive_names(called_module.get("variables"))
         calls[name] = {
             "expressions": {argument: {"constant_value": True} for argument in arguments},
@@ -319,11 +321,13 @@ def _mark_invocations(node: Any) -> Mark:
 
 def _list_sensitive_names(declarations: Any) -> list[str]:
     """Return the names of the variables or outputs that have `sensitive: true`."""
-    return [name for name, item in list_members(declarations) if item.get("sensitive") is True]
+    return [
+        name for name, item in list_child_objects(declarations) if item.get("sensitive") is True
+    ]
 
 
 def _find_sensitive_outputs(document: Mapping[str, Any]) -> Iterator[str]:
-    for name, change in list_members(document.get("output_changes")):
+    for name, change in list_child_objects(document.get("output_changes")):
         if change.get("before_sensitive") or change.get("after_sensitive"):
             yield name
     for path in (
@@ -331,7 +335,7 @@ def _find_sensitive_outputs(document: Mapping[str, Any]) -> Iterator[str]:
         ("prior_state", "values", "outputs"),
         ("configuration", "root_module", "outputs"),
     ):
-        yield from _list_sensitive_names(get_member(document, *path))
+        yield from _list_sensitive_names(get_object_at(document, *path))
 
 
 def _list_items(parent: Any, key: str) -> list[Any]:
@@ -346,14 +350,14 @@ def list_resources(module: Any) -> Iterator[dict[str, Any]]:
         yield from list_resources(child)
 
 
-def get_member(holder: Any, *steps: str) -> Mapping[str, Any]:
+def get_object_at(parent: Any, *steps: str) -> Mapping[str, Any]:
     """Return the object at a path, or {} if there is none."""
     for step in steps:
-        holder = holder.get(step) if isinstance(holder, dict) else None
-    return holder if isinstance(holder, dict) else {}
+        parent = parent.get(step) if isinstance(parent, dict) else None
+    return parent if isinstance(parent, dict) else {}
 
 
-def list_members(holder: Any) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield the members that are objects."""
-    if isinstance(holder, dict):
-        yield from ((key, value) for key, value in holder.items() if isinstance(value, dict))
+def list_child_objects(parent: Any) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield (key, value) for each field whose value is an object."""
+    if isinstance(parent, dict):
+        yield from ((key, value) for key, value in parent.items() if isinstance(value, dict))

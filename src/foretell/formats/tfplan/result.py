@@ -22,7 +22,7 @@ from foretell.formats.tfplan.plan_text import (
     select_outputs,
     select_resources,
 )
-from foretell.formats.tfplan.redaction import DEFAULT_RULES, Rules, split_secrets
+from foretell.formats.tfplan.redaction import DEFAULT_RULES, MaskingRules, redact_and_list_secrets
 from foretell.formats.tfplan.values import escape_text
 from foretell.formats.tfplan.verdict import (
     UNKNOWN_RUN,
@@ -58,7 +58,7 @@ def make_plan_result(
     plan: Plan,
     *,
     key: Key | None = None,
-    rules: Rules = DEFAULT_RULES,
+    rules: MaskingRules = DEFAULT_RULES,
     run: RunOutcome = UNKNOWN_RUN,
     context: int = 3,
 ) -> PlanResult:
@@ -70,7 +70,7 @@ def make_plan_result(
     """
     verdict = classify_plan(plan, run)
     hashable = key is not None and not plan.is_hcp_redacted and not plan.redacted
-    redacted, secrets = split_secrets(plan, rules)
+    redacted, secrets = redact_and_list_secrets(plan, rules)
     resources = tuple(_make_resource_changes(redacted, context))
     texts = _join_sides(resources)
     return PlanResult(

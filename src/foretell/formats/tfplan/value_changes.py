@@ -7,11 +7,11 @@ from typing import Any, Final
 from foretell.domain.diff import compare_lines, group_blocks
 from foretell.formats.align import NAME_FIELDS, align
 from foretell.formats.diff_lines import find_changed_ranges
-from foretell.formats.encoded_text import name_encoding
+from foretell.formats.encoded_text import describe_encoding
 from foretell.formats.exact_json import is_same_value, parse_embedded
 from foretell.formats.line_endings import describe_line_endings
 from foretell.formats.plural import pluralize
-from foretell.formats.secrets.masking import HIDDEN_NOTE
+from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 from foretell.formats.tfplan.elements import Element, Siblings, find_moved_elements, format_member
 from foretell.formats.tfplan.values import (
     ABSENT,
@@ -128,9 +128,11 @@ def _compare_texts(prefix: str, before: str, after: str) -> list[Line]:
     """Compare two texts after decoding them, and say if their encoding changes."""
     old, new = decode(before), decode(after)
     old_text, new_text = old[0] if old else before, new[0] if new else after
-    old_encoding = _name_encoding(before) if old else "plain text"
-    new_encoding = _name_encoding(after) if new else "plain text"
-    if old_encoding != new_encoding and not any(map(HIDDEN_NOTE.fullmatch, (before, after))):
+    old_encoding = _describe_encoding(before) if old else "plain text"
+    new_encoding = _describe_encoding(after) if new else "plain text"
+    if old_encoding != new_encoding and not any(
+        map(MASKED_VALUE_PATTERN.fullmatch, (before, after))
+    ):
         note = f"encoding changes from {old_encoding} to {new_encoding}"
     elif old and new and old_text != new_text:
         note = old[1]
@@ -141,12 +143,12 @@ def _compare_texts(prefix: str, before: str, after: str) -> list[Line]:
     return [add_notes(first, [note]), *others]
 
 
-def _name_encoding(encoded: str) -> str:
+def _describe_encoding(encoded: str) -> str:
     """Return the name of the encoding, or the start of a data URL with its media type."""
     return (
         format_scalar(encoded.partition(",")[0])
         if encoded.startswith("data:")
-        else name_encoding(encoded)
+        else describe_encoding(encoded)
     )
 
 

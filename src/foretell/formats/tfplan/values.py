@@ -5,10 +5,10 @@ from collections.abc import Iterable, Iterator
 from json.encoder import encode_basestring
 from typing import Any, Final, NamedTuple
 
-from foretell.formats.encoded_text import decode_for_display, name_encoding
+from foretell.formats.encoded_text import decode_for_display, describe_encoding
 from foretell.formats.exact_json import dumps, format_number, parse_embedded
 from foretell.formats.plural import pluralize
-from foretell.formats.secrets.masking import HIDDEN_NOTE
+from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 
 ABSENT: Final = object()
 """A missing member, as opposed to null."""
@@ -76,7 +76,11 @@ def format_scalar(value: Any) -> str:
     if value is UNKNOWN:
         return str(value)
     if isinstance(value, str):
-        return value if HIDDEN_NOTE.fullmatch(value) else escape_text(encode_basestring(value))
+        return (
+            value
+            if MASKED_VALUE_PATTERN.fullmatch(value)
+            else escape_text(encode_basestring(value))
+        )
     return escape_text(dumps(value)) if isinstance(value, dict | list) else format_number(value)
 
 
@@ -113,7 +117,7 @@ def format_lines(value: Any, prefix: str = "", sign: str = "", depth: int = 0) -
 def decode(text: str) -> tuple[str, str] | None:
     """Return the text that a base64 or `data:` value encodes, and a note that says so."""
     decoded = decode_for_display(text) if len(text) >= _MIN_ENCODED_LENGTH else None
-    return None if decoded is None else (decoded, f"decoded from {name_encoding(text)}")
+    return None if decoded is None else (decoded, f"decoded from {describe_encoding(text)}")
 
 
 def add_notes(line: Line, notes: Iterable[str]) -> Line:

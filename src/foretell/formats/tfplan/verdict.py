@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Final
 
 from foretell.formats.tfplan.plan import FORGET_AND_CREATE, Change, Plan
-from foretell.formats.tfplan.redaction import get_member, list_members, list_resources
+from foretell.formats.tfplan.redaction import get_object_at, list_child_objects, list_resources
 
 _BUCKET: Final = {("create",): "create", ("update",): "update", ("delete",): "delete"}
 
@@ -121,7 +121,7 @@ def _lacks_resources(plan: Plan) -> bool:
     if _read_version(plan) < _FIRST_VERSION_WITH_FULL_ADDRESSES:
         return False
     listed = {change.address for change in plan.changes}
-    resources = list_resources(get_member(plan.document, "prior_state", "values", "root_module"))
+    resources = list_resources(get_object_at(plan.document, "prior_state", "values", "root_module"))
     return bool(listed) and any(
         resource.get("mode") == "managed" and resource.get("address") not in listed
         for resource in resources
@@ -133,16 +133,16 @@ def _lacks_outputs(plan: Plan) -> bool:
     if _read_version(plan) < _FIRST_VERSION_WITH_ALL_OUTPUTS:
         return False
     listed = {output.name for output in plan.outputs}
-    return any(name not in listed for name, _ in list_members(_list_expected_outputs(plan)))
+    return any(name not in listed for name, _ in list_child_objects(_list_expected_outputs(plan)))
 
 
 def _list_expected_outputs(plan: Plan) -> object:
     """Return the outputs of the configuration. A destroy plan lists only those in the state."""
-    before = get_member(plan.document, "prior_state", "values")
+    before = get_object_at(plan.document, "prior_state", "values")
     destroys = all("delete" in change.actions for change in plan.changes)
     if destroys and (plan.changes or not before):
         return before.get("outputs")
-    return get_member(plan.document, "configuration", "root_module", "outputs")
+    return get_object_at(plan.document, "configuration", "root_module", "outputs")
 
 
 class PlanCategory(StrEnum):
