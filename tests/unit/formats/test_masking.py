@@ -528,6 +528,11 @@ def test_the_data_of_a_secret_manifest_is_masked() -> None:
     assert masked == {**manifest, "data": {"any": "(sensitive value)"}}
 
 
+def test_more_secrets_than_the_prefilter_takes_are_masked() -> None:
+    secrets = Secrets(values=[f"{number}-canary" for number in range(11_000)])
+    assert secrets.mask_text("a 10999-canary b") == "a *** b"
+
+
 def test_a_long_secret_is_masked() -> None:
     long = "".join(f"{number:x}+" for number in range(1000))
     assert (

@@ -10,7 +10,6 @@ import re
 import unicodedata
 from base64 import b64encode
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import suppress
 from typing import Final
 
 import re2
@@ -26,6 +25,7 @@ _ESCAPED_IN_URLS: Final = tuple(re.compile(rf"[^A-Za-z0-9._~{extra}-]") for extr
 _NEVER_ESCAPED: Final = re.compile(r"[A-Za-z0-9._~-]*+")
 _BASE64 = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=")
 _MAX_RE2_BYTES: Final = 256 * 1024 * 1024
+_MAX_RE2_PATTERNS: Final = 10_000
 _MAX_PREFIX_LENGTH: Final = 12
 _COMPARISON_OVERHEAD: Final = 64
 _MIN_BUDGET: Final = 6_400_000
@@ -38,7 +38,7 @@ class PatternSet:
 
     def __init__(self, patterns: Iterable[str]) -> None:
         options = re2.Options()
-        options.max_mem, options.log_errors = _MAX_RE2_BYTES, False
+        options.max_mem = _MAX_RE2_BYTES
         self._patterns = list(patterns)
         self._set = re2.Set.SearchSet(options)
         for pattern in self._patterns:
@@ -68,7 +68,7 @@ class SecretIndex:
         for form in forms:
             self._lengths_by_prefix.setdefault(form[: self._prefix_length], set()).add(len(form))
         self._prefilter: PatternSet | None = None
-        with suppress(re2.error):  # too many for RE2
+        if len(prefixes) <= _MAX_RE2_PATTERNS:
             self._prefilter = PatternSet(map(re2.escape, prefixes))
 
     def find_spans(self, text: str) -> Iterator[Span]:
@@ -93,8 +93,9 @@ class SecretIndex:
         """Yield (offset, substring) for each substring with the prefix and length of a secret."""
         for start in range(len(text) - self._prefix_length + 1):
             prefix = text[start : start + self._prefix_length]
-            for length in self._lengths_by_prefix.get(prefix, ()):
-                yield start, text[start : start + length]
+            if prefix in self._lengths_by_prefix:
+                for length in self._lengths_by_prefix[prefix]:
+                    yield start, text[start : start + length]
 
 
 def merge_spans(spans: Iterable[Span]) -> list[Span]:
