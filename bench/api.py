@@ -134,7 +134,7 @@ async def _measure(data: Path, file: Path) -> Line:
 async def create_finished_plan(dsn: str) -> tuple[str, str, bytes]:
     """Return the path of a completed plan, a token for it, and its bytes."""
     await migrate_async(dsn)
-    store = await open_store(dsn)
+    store = await open_store(dsn, bytes(32))
     try:
         workspace = Workspace(WorkspaceId(_IDS.new()), "bench", "Bench")
         deployment = Deployment(DeploymentId(_IDS.new()), "web", "Web")
@@ -229,7 +229,7 @@ async def _open_app(kind: str, argument: str) -> AsyncIterator[Any]:
     if kind == "memory":
         yield _serve_from_memory(Path(argument).read_bytes())
         return
-    store = await open_store(argument)
+    store = await open_store(argument, bytes(32))
     try:
         app = create_app(
             Services(

@@ -1,6 +1,5 @@
 """A server with pages, and a release to many clusters whose steps the test runs one by one."""
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -178,16 +177,13 @@ class Fleet:
         agents = OneAgent(ScriptedAgent(self._answer))
         await fan_out(store, agents, selectors, clock, self.site.ids, plan.id)
         async with store.begin() as tx:
-            ids = iter([row.invocations[0].id for row in await tx.get_targets(plan.id)][:count])
-
-        async def work() -> None:
-            for id in ids:
-                await invoke(store, agents, clock, bytes(32), id)
-                await validate(
-                    store, _Rules(), selectors, clock, id, self.site.app.state.services.isolation
-                )
-
-        await asyncio.gather(work(), work(), work())
+            ids = [row.invocations[0].id for row in await tx.get_targets(plan.id)][:count]
+        for id in ids:
+            await invoke(store, agents, clock, bytes(32), id)
+        await settle(store, clock, bytes(32), plan.id)
+        isolation = self.site.app.state.services.isolation
+        for id in ids:
+            await validate(store, _Rules(), selectors, clock, id, isolation)
         await settle(store, clock, bytes(32), plan.id)
 
     async def plan(self, **request: Any) -> str:

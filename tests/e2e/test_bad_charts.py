@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import psycopg
 import pytest
 
+from tests.database_dump import dump_database
 from tests.e2e.bad_charts import (
     CANARY,
     CANARY_VARIABLE,
@@ -99,22 +99,10 @@ def test_the_secret_is_in_no_output_log_or_row(charts_home: Home, planned: dict[
         }
         answers += [client.get(f"{PLAN}/{planned['id']}/results/{id}").text for id in results]
     assert len(results) > 1
-    everything = [*answers, server.log.read_text(), server.output, dump(charts_home.dsn())]
+    key = (charts_home.data_folder / "secret.key").read_bytes().strip()
+    database = dump_database(charts_home.dsn(), key)
+    everything = [*answers, server.log.read_text(), server.output, database]
     assert "postgresql://web:" in answers[0]
     for place, text in enumerate(everything):
         assert CANARY not in text, place
         assert ENCODED not in text, place
-
-
-def dump(dsn: str) -> str:
-    """Return every row of every table as text."""
-    with psycopg.connect(dsn) as connection:
-        tables = connection.execute(
-            "SELECT format('%I', tablename) FROM pg_tables WHERE schemaname = 'public'"
-        ).fetchall()
-        assert ("deployment_plan",) in tables
-        return "\n".join(
-            str(row)
-            for (table,) in tables
-            for row in connection.execute(f"SELECT t::text FROM {table} t".encode())
-        )

@@ -108,6 +108,11 @@ class _Stream:
                 events.append(_format_event("target", f"{self.sent_bitmap:x}", document))
         if has_ended:
             events.append(_format_event("summary", END, encode(make_end_document(report))))
+            return events
+        planned = sum(target.is_planned for target in report.targets)
+        if planned > self.sent_bitmap.bit_count():  # the others wait for the rules
+            progress = encode({"planned": planned, "total": len(report.targets)})
+            events.append(_format_event("progress", f"{self.sent_bitmap:x}", progress))
         return events
 
 

@@ -140,7 +140,7 @@ def migrate(
         bool,
         typer.Option(
             "--new-secret-key",
-            help="Use this machine's secret key from now on, because the old one is lost.",
+            help="Replace a lost secret key with this machine's. Deletes the stored plans.",
         ),
     ] = False,
 ) -> None:

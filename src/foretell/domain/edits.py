@@ -365,7 +365,8 @@ def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
         )
         for verdict in rollup.verdicts
     )
-    return classify_target(rollup), explain_missing_result(rollup), kinds, verdicts
+    group = "rules pending" if rollup.is_planned and not rollup.settled else classify_target(rollup)
+    return group, explain_missing_result(rollup), kinds, verdicts
 
 
 def _make_content_key(rollup: TargetRollup) -> tuple[str, ...]:

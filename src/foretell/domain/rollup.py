@@ -82,7 +82,7 @@ def strip_before_after(changes: Iterable[ResourceChange]) -> tuple[ResourceChang
 class InvocationState:
     """One invocation. `results` is empty until the agent has finished.
 
-    `seconds` is the time from its first attempt until it was settled. Only the store knows it.
+    `seconds` is the time from its first attempt until the agent finished. Only the store knows it.
     """
 
     id: InvocationId
@@ -140,6 +140,14 @@ class TargetRollup:
     has_changes: bool | None
     reason: str = ""
     message: str = ""
+
+    @property
+    def is_planned(self) -> bool:
+        """Whether all its agents have finished. Unless it's `settled`, it waits for the rules."""
+        return all(
+            invocation.results or invocation.status is not Status.COMPUTING
+            for invocation in self.target.invocations
+        )
 
     @property
     def results(self) -> tuple[ResultState, ...]:

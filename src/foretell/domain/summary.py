@@ -413,6 +413,8 @@ def describe_changes(target: TargetRollup) -> str:
     category = classify_target(target)
     if category is TargetCategory.CHANGED:
         return describe_counts(count_changes(target.resources)) or "Changed"
+    if category is TargetCategory.COMPUTING and target.is_planned:
+        return f"{describe_counts(count_changes(target.resources)) or 'Planned'}, rules pending"
     suppressed = sum(result.suppressed for result in target.results)
     if suppressed and category is TargetCategory.UNCHANGED:
         return f"{_CATEGORY_LABELS[category]} ({suppressed} suppressed)"

@@ -84,15 +84,15 @@ async def fan_out(
             await tx.stop_plan(plan.fail(PlanReason.INTERNAL, clock.now(), error.message))
             return
         await tx.insert_targets(plan, targets, clock.now())
-        next_jobs = await reuse_results(tx, plan, targets, clock.now())
-        invocations = [
-            next_jobs.get(invocation.id) or Job(Step.INVOKE, invocation.id)
+        reused_ids = await reuse_results(tx, plan, targets, clock.now())
+        jobs = [
+            Job(Step.INVOKE, invocation.id)
             for target in targets
             for invocation in target.invocations
-            if invocation.status is Status.COMPUTING
+            if invocation.status is Status.COMPUTING and invocation.id not in reused_ids
         ]
-        if invocations:
-            await tx.enqueue([*invocations, *make_progress_job(plan, clock.now())])
+        if jobs:
+            await tx.enqueue([*jobs, *make_progress_job(plan, clock.now())])
         else:
             await tx.enqueue([Job(Step.SETTLE, plan.id)])
 

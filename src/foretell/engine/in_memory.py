@@ -19,13 +19,19 @@ from foretell.domain.rollup import InvocationState, ResultState, TargetState, ag
 from foretell.domain.summary import PlanReport, make_report
 from foretell.domain.verdict import Verdict, make_errored_verdicts
 from foretell.engine.fan_out import build_targets
-from foretell.engine.invoke import Answer, AskAgain, abandon_invocation, ask_agent, needs_rules
-from foretell.engine.plan_secrets import replace_secrets
+from foretell.engine.invoke import (
+    Answer,
+    AskAgain,
+    abandon_invocation,
+    ask_agent,
+    collect_secrets,
+    needs_rules,
+)
 from foretell.engine.submit import Submission, make_plan
 from foretell.engine.sweep import LEFTOVER_AGE, sweep_agents
 from foretell.engine.validate import evaluate_invocation, select_rules
 from foretell.formats.secrets.across_targets import PlanSecrets
-from foretell.formats.secrets.fingerprints import Fingerprints
+from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
 from foretell.inventory.identity import make_workspace_id
 from foretell.ports import (
     Agents,
@@ -162,9 +168,13 @@ class _Run:
                 has_policies=bool(self._policies),
             )
             invocation, answer = await self._poll_agent(invocation)
+            if secrets := await collect_secrets(self._runner.agents, invocation, answer):
+                fingerprints = await asyncio.to_thread(make_fingerprints, secrets, self._key)
+                self._fingerprints[planned.id] = fingerprints
             if isinstance(answer, Done):
-                answer, self._fingerprints[planned.id] = await replace_secrets(answer, self._key)
-                self.invocations[planned.id], self._answers[planned.id] = invocation, answer
+                results = tuple(replace(result, secrets=frozenset()) for result in answer.results)
+                self._answers[planned.id] = replace(answer, results=results)
+                self.invocations[planned.id] = invocation
                 answer = Settled.of(answer)
             self._outcomes[planned.id] = answer
         self._settled += 1

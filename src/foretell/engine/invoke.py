@@ -10,10 +10,13 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.plan import InvocationId, PlanReason, PlanStatus
 from foretell.domain.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
 from foretell.domain.verdict import RESERVED_INPUT_KEYS
-from foretell.engine.plan_secrets import derive_plan_key, replace_secrets
-from foretell.ports import Agent, Agents, Clock, Job, Settled, Step, Store
+from foretell.engine.plan_secrets import derive_fingerprint_key
+from foretell.formats.secrets.fingerprints import make_fingerprints
+from foretell.formats.secrets.masking import Secrets
+from foretell.ports import Agent, Agents, Clock, Job, Settled, Step, Store, Tx
 
 _MAX_RETRY_DELAY = timedelta(seconds=60)
+_LIST_SECRETS_TIMEOUT = timedelta(seconds=15)
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,53 +36,56 @@ Answer = Done | Settled | AskAgain
 
 
 async def invoke(
-    store: Store, agents: Agents, clock: Clock, key: bytes, invocation_id: InvocationId
+    store: Store, agents: Agents, clock: Clock, installation_key: bytes, invocation_id: InvocationId
 ) -> None:
-    """Ask the agent and save its answer together with the job that follows.
-
-    `key` is the installation's key.
-    """
+    """Call the agent, and save its response together with the next job."""
     async with store.begin() as tx:
         invocation = await tx.start_attempt(invocation_id, clock.now())
     if invocation is None:
         return
     answer = await ask_agent(agents, clock, invocation)
-    fingerprints = b""
-    if isinstance(answer, Done):
-        plan_key = derive_plan_key(key, invocation.plan_id)
-        answer, fingerprints = await replace_secrets(answer, plan_key)
-    if not await _save_answer(store, clock, invocation, answer, fingerprints):
+    secrets = await collect_secrets(agents, invocation, answer)
+    async with store.begin() as tx:
+        is_saved = await _save_answer(tx, invocation, answer, clock.now())
+        if is_saved and secrets:
+            hash_key = await derive_fingerprint_key(tx, installation_key, invocation.plan_id)
+            fingerprints = await asyncio.to_thread(make_fingerprints, secrets, hash_key)
+            await tx.save_fingerprints(invocation.plan_id, invocation.id, fingerprints)
+    if not is_saved:
         # The plan was stopped during the call, so this call has to clean up.
         await abandon_invocation(agents, invocation)
 
 
-async def _save_answer(
-    store: Store, clock: Clock, invocation: Invocation, answer: Answer, fingerprints: bytes
-) -> bool:
-    """Save the answer and enqueue the next job. Returns False if the invocation is settled."""
+async def _save_answer(tx: Tx, invocation: Invocation, answer: Answer, now: datetime) -> bool:
+    """Save the response and enqueue the next job. Returns False if there is a final one already."""
     next_job = Job(Step.SETTLE, invocation.plan_id)
-    async with store.begin() as tx:
-        match answer:
-            case AskAgain(pending=Pending() as pending):
-                saved = await tx.save_pending(invocation.id, pending)
-                next_job = Job(Step.INVOKE, invocation.id, answer.after)
-            case AskAgain():
-                saved = await tx.save_message(invocation.id, answer.message)
-                next_job = Job(Step.INVOKE, invocation.id, answer.after)
-            case Done():
-                needs_validation = needs_rules(invocation, answer)
-                saved = await tx.save_done(
-                    invocation, answer, clock.now(), settled=not needs_validation
-                )
-                if saved and fingerprints:
-                    await tx.save_fingerprints(invocation, fingerprints)
-                if needs_validation:
-                    next_job = Job(Step.VALIDATE, invocation.id)
-            case Settled():
-                saved = await tx.save_settled(invocation.id, answer, clock.now())
-        if saved:
-            await tx.enqueue([next_job])
-    return saved
+    match answer:
+        case AskAgain(pending=Pending() as pending):
+            is_saved = await tx.save_pending(invocation.id, pending)
+            next_job = Job(Step.INVOKE, invocation.id, answer.after)
+        case AskAgain():
+            is_saved = await tx.save_message(invocation.id, answer.message)
+            next_job = Job(Step.INVOKE, invocation.id, answer.after)
+        case Done():
+            is_settled = not needs_rules(invocation, answer)
+            is_saved = await tx.save_done(invocation.id, answer, now, settled=is_settled)
+        case Settled():
+            is_saved = await tx.save_settled(invocation.id, answer, now)
+    if is_saved:
+        await tx.enqueue([next_job])
+    return is_saved
+
+
+async def collect_secrets(agents: Agents, invocation: Invocation, answer: Answer) -> frozenset[str]:
+    """Return the secrets of a finished invocation, to mask them on the other targets."""
+    if isinstance(answer, Done):
+        return frozenset(secret for result in answer.results for secret in result.secrets)
+    agent = agents.find(invocation.context.agent.type)
+    if agent and isinstance(answer, Settled) and invocation.plan_status is PlanStatus.COMPUTING:
+        with suppress(Exception):  # such as an invalid config, which the response already reports
+            async with asyncio.timeout(_LIST_SECRETS_TIMEOUT.total_seconds()):
+                return Secrets(values=await agent.list_secrets(invocation.context)).list_values()
+    return frozenset()
 
 
 def needs_rules(invocation: Invocation, done: Done) -> bool:

@@ -10,57 +10,38 @@ from foretell.domain.diff.hunks import remove_context, remove_header
 from foretell.domain.digest import derive_key
 from foretell.domain.errors import Conflict
 from foretell.domain.plan import Plan, PlanId, PlanStatus
-from foretell.domain.result import Done
 from foretell.domain.rollup import ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import Denial, Verdict
 from foretell.formats.secrets.across_targets import PlanSecrets
-from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
+from foretell.formats.secrets.fingerprints import Fingerprints
 from foretell.formats.secrets.masking import MASK
 from foretell.formats.secrets.randomness import find_random_words
-from foretell.ports import Job, Step, Tx
+from foretell.ports import Tx
 
 WITHHELD: Final = "Details are shown only for a completed plan."
 
 
-def derive_plan_key(installation_key: bytes, plan_id: PlanId) -> bytes:
-    """Return the key of a plan's fingerprints. Those of two plans can't be compared."""
-    return derive_key(installation_key, "secret-fingerprints", plan_id)
+async def derive_fingerprint_key(tx: Tx, installation_key: bytes, plan_id: PlanId) -> bytes:
+    """Return the hash key of a plan's fingerprints. Only a plan and its retries share one."""
+    return derive_key(installation_key, "secret-fingerprints", await tx.get_root_plan_id(plan_id))
 
 
-async def replace_secrets(done: Done, plan_key: bytes) -> tuple[Done, bytes]:
-    """Return the answer without the `secrets` of its results, and their fingerprints."""
-    secrets = {secret for result in done.results for secret in result.secrets}
-    if not secrets:
-        return done, b""
-    results = tuple(replace(result, secrets=frozenset()) for result in done.results)
-    fingerprints = await asyncio.to_thread(make_fingerprints, secrets, plan_key)
-    return replace(done, results=results), fingerprints
-
-
-async def mask_saved_results(tx: Tx, plan_id: PlanId, plan_key: bytes) -> None:
-    """Mask the plan's secrets in all its results and messages, and delete their fingerprints.
-
-    Call it when no invocation is open. If a result with verdicts changes, its invocation is open
-    again until the rules are evaluated on the masked result.
-    """
-    groups = await tx.take_fingerprints(plan_id)
-    if not groups:
+async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -> None:
+    """Mask the plan's secrets in all its results and messages. All agents must have finished."""
+    by_invocation = await tx.list_fingerprints(plan_id)
+    if not by_invocation:
         return
-    # A retry needs the secrets again, so it repeats one invocation for each distinct set of them.
-    await tx.forbid_reuse(list({group: id for id, group in groups.items()}.values()))
-    fingerprints = await asyncio.to_thread(Fingerprints, groups.values(), plan_key)
-    secrets = PlanSecrets(fingerprints)
+    hash_key = await derive_fingerprint_key(tx, installation_key, plan_id)
+    fingerprints = await asyncio.to_thread(Fingerprints, by_invocation.values(), hash_key)
+    masker = PlanSecrets(fingerprints)
     for id, message in (await tx.list_messages(plan_id)).items():
-        if not fingerprints.has_more_than(groups.get(id, b"")):
-            continue  # its agent knew all secrets
+        if not fingerprints.has_more_than(by_invocation.get(id, b"")):
+            continue  # its agent has already masked all secrets
         results = await tx.list_results(id)
-        masked, masked_message = await asyncio.to_thread(secrets.mask_answer, results, message)
+        masked, masked_message = await asyncio.to_thread(masker.mask_answer, results, message)
         if (masked, masked_message) != (results, message):
             await tx.replace_texts(id, masked, masked_message)
-            await tx.forbid_reuse([id])  # another plan numbers its masks differently
-        if masked != results and await tx.delete_verdicts(id):
-            await tx.enqueue([Job(Step.VALIDATE, id)])
 
 
 async def check_texts_are_masked(tx: Tx, plan: Plan) -> None:
@@ -130,7 +111,7 @@ def _mask_random_words(text: str) -> str:
 
 
 def _withhold_verdict(verdict: Verdict) -> Verdict:
-    """Return the verdict with placeholders for its messages, which may contain secrets."""
+    """Return the verdict without messages and files: GitHub can't replace an annotation."""
     return replace(
         verdict,
         denials=(Denial(WITHHELD),) * len(verdict.denials),

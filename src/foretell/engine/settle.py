@@ -1,4 +1,4 @@
-"""Step 5: complete the plan after its last invocation.
+"""Step 5: mask secrets after the last agent, and complete the plan after the last verdict.
 
 An invocation is settled in its own transaction, and this step counts in a later one. In a single
 transaction, two invocations that finish at the same time wouldn't see each other, and the plan
@@ -9,6 +9,7 @@ import asyncio
 from dataclasses import replace
 
 from foretell.domain.plan import Plan, PlanId, PlanStatus, make_supersede_key
+from foretell.domain.result import Status
 from foretell.domain.summary import (
     PlanReport,
     PushChanges,
@@ -16,48 +17,63 @@ from foretell.domain.summary import (
     compute_target_digests,
     update_commit_history,
 )
-from foretell.engine.plan_secrets import derive_plan_key, mask_saved_results
+from foretell.engine.plan_secrets import mask_saved_results
 from foretell.engine.progress import make_progress_job
 from foretell.formats.document import encode_report
-from foretell.ports import Clock, Job, Step, Store, Tx
+from foretell.ports import Clock, Job, Settled, Step, Store, Tx
 
 
-async def settle(store: Store, clock: Clock, key: bytes, plan_id: PlanId) -> None:
-    """Complete the plan if it has its targets and no invocation is open.
-
-    Masks secrets across targets first, even in a plan that was stopped. `key` is the
-    installation's key.
-    """
+async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
+    """Mask, validate and complete the plan, as far as its invocations have finished."""
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id)
         if plan is None or plan.status is PlanStatus.COMPLETED or not plan.fanned_out_at:
             return
-        if not await tx.has_open_invocations(plan_id):
-            await _finish_plan(tx, clock, key, plan_id)
+        if not await tx.has_running_agents(plan_id):
+            await _finish_plan(tx, clock, installation_key, plan_id)
         elif plan.status is PlanStatus.COMPUTING:
             await tx.enqueue(make_progress_job(plan, clock.now()))
 
 
-async def _finish_plan(tx: Tx, clock: Clock, key: bytes, plan_id: PlanId) -> None:
+async def _finish_plan(tx: Tx, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
     # Each of the last invocations enqueues this step, but only one job should load all results.
     await tx.lock_results(plan_id)
-    await mask_saved_results(tx, plan_id, derive_plan_key(key, plan_id))
     plan = await tx.get_plan(plan_id)
-    if plan is None or plan.status is not PlanStatus.COMPUTING:
+    if plan is None or plan.status is PlanStatus.COMPLETED:
         return
+    if plan.status is PlanStatus.FAILED:
+        await _clean_up_stopped_plan(tx, clock, installation_key, plan)
+        return
+    if not await tx.is_masked(plan_id):
+        await mask_saved_results(tx, installation_key, plan_id)
+        await tx.mark_masked(plan_id)
+        await tx.enqueue_open_invocations(plan_id)  # to evaluate their rules
     if await tx.has_open_invocations(plan_id):
-        return  # masking has reopened invocations, to evaluate their rules again
-    if await _save_completed_plan(tx, plan.complete(clock.now())):
-        await tx.enqueue([Job(Step.REPORT, plan_id)])
+        await tx.enqueue(make_progress_job(plan, clock.now()))
+    else:
+        await _save_completed_plan(tx, plan.complete(clock.now()))
 
 
-async def _save_completed_plan(tx: Tx, plan: Plan) -> bool:
-    """Save the completed plan with its JSON, which readers get unchanged."""
+async def _clean_up_stopped_plan(tx: Tx, clock: Clock, installation_key: bytes, plan: Plan) -> None:
+    """Mask the known secrets, but skip the rules: the secrets of unfinished targets are unknown."""
+    await mask_saved_results(tx, installation_key, plan.id)
+    await tx.delete_fingerprints(plan.id)
+    message = "the plan was stopped before the rules were evaluated"
+    error = Settled(Status.ERRORED, plan.reason or "", message)
+    await tx.settle_open_invocations(plan.id, error, clock.now())
+
+
+async def _save_completed_plan(tx: Tx, plan: Plan) -> None:
+    """Save the completed plan with its report as JSON, and enqueue the job that publishes it."""
     report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
+    can_be_retried = any(row.status is Status.ERRORED for row in report.targets)
+    if not can_be_retried:
+        await tx.delete_fingerprints(plan.id)
     push = await _compare_with_previous_commit(tx, plan, report)
     final = replace(report, status=plan.status, completed_at=plan.completed_at, push=push)
-    return await tx.complete_plan(plan, await asyncio.to_thread(encode_report, final), push)
+    if await tx.complete_plan(plan, await asyncio.to_thread(encode_report, final), push):
+        await tx.enqueue([Job(Step.REPORT, plan.id)])
 
 
 async def _compare_with_previous_commit(

@@ -1,4 +1,4 @@
-"""Step 4: evaluate the policy rules on an agent's results. Every rule gets a verdict."""
+"""Step 4: evaluate the policy rules on fully masked results. Every rule gets a verdict."""
 
 import asyncio
 from collections.abc import Iterable, Sequence
@@ -7,7 +7,7 @@ from dataclasses import replace
 from foretell.domain.errors import ForetellError
 from foretell.domain.inventory import Policy
 from foretell.domain.plan import InvocationId, JsonObject
-from foretell.domain.result import Invocation, Status
+from foretell.domain.result import Invocation
 from foretell.domain.verdict import (
     Rule,
     Verdict,
@@ -34,7 +34,7 @@ async def validate(
     """
     async with store.begin() as tx:
         invocation = await tx.get_invocation_to_validate(invocation_id)
-        if invocation is None or invocation.status is not Status.COMPUTING:
+        if invocation is None:
             return
         policies = await tx.list_policies(invocation.context.workspace_id)
     rules = select_rules(selectors, policies, invocation)

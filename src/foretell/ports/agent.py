@@ -53,6 +53,10 @@ class Agent(ABC):
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Do one step of the plan. `state` is from the last `Pending`, None at first."""
 
+    async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
+        """Return the secrets to mask on other targets if this invocation ends without results."""
+        return frozenset()
+
     async def abandon(  # noqa: B027 (most agents leave nothing to abandon)
         self, context: DispatchContext, state: JsonObject | None
     ) -> None:

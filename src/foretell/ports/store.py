@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager
 from datetime import datetime
 from typing import Protocol
 
-from foretell.domain.context import Deployed
+from foretell.domain.context import Deployed, DispatchContext
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory, Policy
 from foretell.domain.override import PlanOverride
 from foretell.domain.plan import (
@@ -108,7 +108,7 @@ class PlanTx(Protocol):
         """Save the reason why an open invocation has no answer yet."""
 
     async def save_done(
-        self, invocation: Invocation, done: Done, at: datetime, *, settled: bool
+        self, invocation_id: InvocationId, done: Done, at: datetime, *, settled: bool
     ) -> bool:
         """Save the results. If not `settled`, the policy rules still have to be evaluated."""
 
@@ -117,7 +117,7 @@ class PlanTx(Protocol):
     ) -> bool: ...
 
     async def get_invocation_to_validate(self, invocation_id: InvocationId) -> Invocation | None:
-        """Return an invocation with its results, for policy rules."""
+        """Return an open invocation with its results, or None until its plan is masked."""
 
     async def get_answered_invocation(self, plan_id: PlanId, id: str) -> Invocation | None:
         """Return an answered invocation with its results. `id` may also be that of a result."""
@@ -127,11 +127,26 @@ class PlanTx(Protocol):
     ) -> bool:
         """Save the verdicts and settle the invocation."""
 
-    async def save_fingerprints(self, invocation: Invocation, fingerprints: bytes) -> None:
-        """Save the fingerprints of the invocation's secrets, in the transaction of `save_done`."""
+    async def settle_open_invocations(
+        self, plan_id: PlanId, settled: Settled, at: datetime
+    ) -> None:
+        """Give all open invocations this final status. They keep their results."""
 
-    async def take_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]:
-        """Delete and return the plan's fingerprints. Other callers wait for this transaction."""
+    async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None: ...
+
+    async def save_fingerprints(
+        self, plan_id: PlanId, invocation_id: InvocationId, fingerprints: bytes
+    ) -> None:
+        """Add the fingerprints of an invocation's secrets to the plan."""
+
+    async def list_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]: ...
+
+    async def delete_fingerprints(self, plan_id: PlanId) -> None: ...
+
+    async def get_root_plan_id(self, plan_id: PlanId) -> PlanId:
+        """Return the first plan of a chain of retries, or `plan_id` if it isn't a retry."""
+
+    async def set_root_plan_id(self, plan_id: PlanId, root_plan_id: PlanId) -> None: ...
 
     async def list_messages(self, plan_id: PlanId) -> Mapping[InvocationId, str]:
         """Return the message of every invocation, "" if it has none."""
@@ -144,14 +159,10 @@ class PlanTx(Protocol):
     ) -> None:
         """Overwrite the message, and the texts of the saved results of the same kinds."""
 
-    async def delete_verdicts(self, invocation_id: InvocationId) -> bool:
-        """Delete the verdicts and reopen the invocation. Returns False if it has none."""
+    async def is_masked(self, plan_id: PlanId) -> bool:
+        """Return whether secrets have been masked across the plan's targets."""
 
-    async def forbid_reuse(self, ids: Sequence[InvocationId]) -> None:
-        """Make a retry repeat these invocations instead of copying their results."""
-
-    async def list_reusable_invocations(self, plan_id: PlanId) -> frozenset[InvocationId]:
-        """Return the invocations that weren't passed to `forbid_reuse`."""
+    async def mark_masked(self, plan_id: PlanId) -> None: ...
 
     async def lock_results(self, plan_id: PlanId) -> None:
         """Make other callers for this plan wait until this transaction ends."""
@@ -159,8 +170,11 @@ class PlanTx(Protocol):
     async def has_open_invocations(self, plan_id: PlanId) -> bool:
         """Return whether an invocation is still computing, without counting all of them."""
 
-    async def count_open_invocations(self, plan_id: PlanId) -> int:
-        """Return how many invocations are not settled."""
+    async def has_running_agents(self, plan_id: PlanId) -> bool:
+        """Return whether an invocation still waits for its agent."""
+
+    async def count_open_invocations(self, plan_id: PlanId) -> tuple[int, int]:
+        """Return how many invocations wait for their agents, and how many for policy rules."""
 
     async def get_targets(self, plan_id: PlanId) -> Sequence[TargetState]:
         """Return all targets, without the texts of their results."""
@@ -299,7 +313,8 @@ class InstallationTx(Protocol):
     async def get_installation_key_id(self, key_id: str) -> str:
         """Return the id of the key that all workers share. The first call sets it."""
 
-    async def replace_installation_key_id(self, key_id: str) -> None: ...
+    async def replace_installation_key_id(self, key_id: str) -> None:
+        """Save the id. If it replaces another one, delete all plans."""
 
 
 class Tx(

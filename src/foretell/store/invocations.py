@@ -5,13 +5,15 @@ from dataclasses import asdict
 from datetime import datetime
 from typing import Any
 
+from foretell.domain.context import DispatchContext
 from foretell.domain.errors import IllegalTransition
 from foretell.domain.plan import InvocationId, Plan, PlanId, ResultId
 from foretell.domain.result import Done, Invocation, KindResult, Pending, Status
 from foretell.domain.rollup import strip_before_after
 from foretell.domain.verdict import Verdict
 from foretell.ports import PlannedInvocation, PlannedTarget, Settled
-from foretell.store.codec import dump
+from foretell.store.codec import decode, dump
+from foretell.store.encryption import Encrypted
 from foretell.store.rows import (
     list_texts,
     read_answered_invocation,
@@ -50,30 +52,29 @@ class Invocations(Session):
             "save_pending",
             {
                 "invocation_id": invocation_id,
-                "state": Json(dump(pending.state)),
-                "message": pending.message,
+                "state": Encrypted(dump(pending.state)),
+                "message": Encrypted(pending.message),
             },
         )
 
     async def save_message(self, invocation_id: InvocationId, message: str) -> bool:
         return await self.has_row(
-            "save_message", {"invocation_id": invocation_id, "message": message}
+            "save_message", {"invocation_id": invocation_id, "message": Encrypted(message)}
         )
 
     async def save_done(
-        self, invocation: Invocation, done: Done, at: datetime, *, settled: bool
+        self, invocation_id: InvocationId, done: Done, at: datetime, *, settled: bool
     ) -> bool:
         """Save the results, of which there is at least one."""
         first, *others = done.results
         outcome = Settled.of(done)
         values = {
-            "invocation_id": invocation.id,
+            "invocation_id": invocation_id,
             "status": outcome.status if settled else Status.COMPUTING,
             "reason": outcome.reason,
-            "settled": settled,
             "at": at,
             "completed_at": at if settled else None,
-            "message": outcome.message,
+            "message": Encrypted(outcome.message),
             "phases": Json(dump(done.phases)),
             **_list_kind_values(first),
         }
@@ -86,9 +87,8 @@ class Invocations(Session):
     async def save_settled(
         self, invocation_id: InvocationId, settled: Settled, at: datetime
     ) -> bool:
-        return await self.has_row(
-            "save_settled", {"invocation_id": invocation_id, "at": at, **asdict(settled)}
-        )
+        values = asdict(settled) | {"message": Encrypted(settled.message), "at": at}
+        return await self.has_row("save_settled", {"invocation_id": invocation_id, **values})
 
     async def get_invocation_to_validate(self, invocation_id: InvocationId) -> Invocation | None:
         return read_answered_invocation(
@@ -115,13 +115,35 @@ class Invocations(Session):
             },
         )
 
-    async def save_fingerprints(self, invocation: Invocation, fingerprints: bytes) -> None:
-        ids = {"plan_id": invocation.plan_id, "invocation_id": invocation.id}
-        await self.send("save_fingerprints", {**ids, "fingerprints": fingerprints})
+    async def settle_open_invocations(
+        self, plan_id: PlanId, settled: Settled, at: datetime
+    ) -> None:
+        await self.send(
+            "settle_open_invocations", {"plan_id": plan_id, "at": at, **asdict(settled)}
+        )
 
-    async def take_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]:
-        rows = await self.fetch_rows("take_fingerprints", {"plan_id": plan_id})
+    async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None:
+        context = await self.fetch_value("dispatch_context", {"invocation_id": invocation_id})
+        return decode(DispatchContext, context) if context else None
+
+    async def save_fingerprints(
+        self, plan_id: PlanId, invocation_id: InvocationId, fingerprints: bytes
+    ) -> None:
+        values = {"plan_id": plan_id, "invocation_id": invocation_id, "fingerprints": fingerprints}
+        await self.send("save_fingerprints", values)
+
+    async def list_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]:
+        rows = await self.fetch_rows("fingerprints", {"plan_id": plan_id})
         return {id: fingerprints for fingerprints, ids in rows for id in ids}
+
+    async def delete_fingerprints(self, plan_id: PlanId) -> None:
+        await self.send("delete_fingerprints", {"plan_id": plan_id})
+
+    async def get_root_plan_id(self, plan_id: PlanId) -> PlanId:
+        return PlanId(await self.fetch_value("root_plan_id", {"plan_id": plan_id}) or plan_id)
+
+    async def set_root_plan_id(self, plan_id: PlanId, root_plan_id: PlanId) -> None:
+        await self.send("set_root_plan_id", {"plan_id": plan_id, "root_plan_id": root_plan_id})
 
     async def list_messages(self, plan_id: PlanId) -> Mapping[InvocationId, str]:
         return dict(await self.fetch_rows("messages", {"plan_id": plan_id}))
@@ -134,19 +156,15 @@ class Invocations(Session):
         self, invocation_id: InvocationId, results: Sequence[KindResult], message: str
     ) -> None:
         ids = {"invocation_id": invocation_id}
-        await self.send("replace_message", {**ids, "message": message})
+        await self.send("replace_message", {**ids, "message": Encrypted(message)})
         for result in results:
             await self.send("replace_texts", {**ids, **_list_kind_values(result)})
 
-    async def delete_verdicts(self, invocation_id: InvocationId) -> bool:
-        return await self.has_row("delete_verdicts", {"invocation_id": invocation_id})
+    async def is_masked(self, plan_id: PlanId) -> bool:
+        return await self.has_row("is_masked", {"plan_id": plan_id})
 
-    async def forbid_reuse(self, ids: Sequence[InvocationId]) -> None:
-        await self.send("forbid_reuse", {"ids": list(ids)})
-
-    async def list_reusable_invocations(self, plan_id: PlanId) -> frozenset[InvocationId]:
-        rows = await self.fetch_rows("reusable_invocations", {"plan_id": plan_id})
-        return frozenset(id for (id,) in rows)
+    async def mark_masked(self, plan_id: PlanId) -> None:
+        await self.send("mark_masked", {"plan_id": plan_id})
 
     async def lock_results(self, plan_id: PlanId) -> None:
         await self.send("lock_key", {"key": f"results {plan_id}"})
@@ -154,8 +172,12 @@ class Invocations(Session):
     async def has_open_invocations(self, plan_id: PlanId) -> bool:
         return await self.has_row("first_open_invocation", {"plan_id": plan_id})
 
-    async def count_open_invocations(self, plan_id: PlanId) -> int:
-        return int(await self.fetch_value("open_invocations", {"plan_id": plan_id}))
+    async def has_running_agents(self, plan_id: PlanId) -> bool:
+        return await self.has_row("first_running_invocation", {"plan_id": plan_id})
+
+    async def count_open_invocations(self, plan_id: PlanId) -> tuple[int, int]:
+        (counts,) = await self.fetch_rows("open_invocations", {"plan_id": plan_id})
+        return counts
 
     async def list_live_invocations(self) -> frozenset[InvocationId]:
         return frozenset(row[0] for row in await self.fetch_rows("live_invocations", {}))
@@ -208,15 +230,15 @@ def _list_kind_values(result: KindResult) -> dict[str, Any]:
         "has_changes": result.has_changes,
         "content_hash": result.content_hash,
         "plan_key_id": result.plan_key_id,
-        "current": result.current,
-        "proposed": result.proposed,
-        "diff": result.diff,
+        "current": Encrypted(result.current),
+        "proposed": Encrypted(result.proposed),
+        "diff": None if result.diff is None else Encrypted(result.diff),
         "additions": result.additions,
         "deletions": result.deletions,
         "suppressed": result.suppressed,
-        "resources": Json(dump(strip_before_after(result.resources))),
-        "resource_texts": Json(dump(list_texts(result.resources))),
-        "policy_sides": result.policy and Json(dump(result.policy)),
+        "resources": Encrypted(dump(strip_before_after(result.resources))),
+        "resource_texts": Encrypted(dump(list_texts(result.resources))),
+        "policy_sides": result.policy and Encrypted(dump(result.policy)),
     }
 
 

@@ -1,6 +1,7 @@
 """The store: rows and jobs in one transaction, on a pool of connections."""
 
 import asyncio
+import os
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
@@ -10,19 +11,21 @@ from typing import Any
 import psycopg
 from psycopg_pool import AsyncConnectionPool
 
+from foretell.domain.digest import MIN_KEY_BYTES
 from foretell.domain.errors import Unavailable
 from foretell.domain.plan import PlanId
 from foretell.ports import Store, Tx
 from foretell.settings import Settings
 from foretell.store.clock import DatabaseClock
 from foretell.store.embedded import EmbeddedPostgres
+from foretell.store.encryption import Cipher
 from foretell.store.inventory import Installation, Inventories, Tokens
 from foretell.store.invocations import Invocations
 from foretell.store.migrate import migrate_async
 from foretell.store.pages import Pages
 from foretell.store.plans import Plans
 from foretell.store.pull_requests import PullRequests, Reports
-from foretell.store.session import Connection, Pool, Session, register_types, translate_errors
+from foretell.store.session import Connection, Pool, Session, make_adapters, translate_errors
 
 
 class PostgresBudget:
@@ -181,26 +184,27 @@ class PostgresStore:
 
 
 async def open_store(
-    dsn: str, *, size: int = 10, wait_for: timedelta = CONNECT_TIMEOUT
+    dsn: str,
+    installation_key: bytes | None = None,
+    *,
+    size: int = 10,
+    wait_for: timedelta = CONNECT_TIMEOUT,
 ) -> PostgresStore:
     """Return a store with `size` connections to the migrated database at `dsn`.
 
+    Without `installation_key`, it uses a random key, and can't share results with other stores.
     Waits for a server that is starting. Raises Unavailable if it doesn't answer in time.
     """
     clock = DatabaseClock()
-
-    async def configure(connection: Connection) -> None:
-        register_types(connection)
-        # The pool replaces its connections every hour, which keeps the clock right.
-        await clock.adjust(connection)
-
+    cipher = Cipher(installation_key or os.urandom(MIN_KEY_BYTES))
     pool: Pool = AsyncConnectionPool(
         dsn,
         min_size=min(size, 2),
         max_size=size,
         open=False,
-        kwargs=OPTIONS,
-        configure=configure,
+        kwargs=OPTIONS | {"context": make_adapters(cipher)},
+        # The pool replaces its connections every hour, which keeps the clock right.
+        configure=clock.adjust,
         timeout=wait_for.total_seconds(),
     )
     try:
@@ -213,7 +217,9 @@ async def open_store(
 
 
 @asynccontextmanager
-async def open_database(settings: Settings) -> AsyncIterator[tuple[str, Store]]:
+async def open_database(
+    settings: Settings, installation_key: bytes | None = None
+) -> AsyncIterator[tuple[str, Store]]:
     """Yield the migrated database and its store; an embedded database if no DSN is set."""
     async with AsyncExitStack() as stack:
         if settings.database_url is not None:
@@ -221,6 +227,6 @@ async def open_database(settings: Settings) -> AsyncIterator[tuple[str, Store]]:
         else:
             dsn = await stack.enter_async_context(EmbeddedPostgres(settings.data_dir))
         await migrate_async(dsn)
-        store = await open_store(dsn, size=settings.worker_concurrency + 2)
+        store = await open_store(dsn, installation_key, size=settings.worker_concurrency + 2)
         stack.push_async_callback(store.close)
         yield dsn, store

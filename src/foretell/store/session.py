@@ -11,12 +11,13 @@ from typing import Any, TypeAlias
 
 import psycopg
 from psycopg import AsyncCursor, errors, postgres
-from psycopg.adapt import Buffer, Dumper, Loader
+from psycopg.adapt import AdaptersMap, Buffer, Dumper, Loader
 from psycopg_pool import AsyncConnectionPool
 
 from foretell.domain.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 from foretell.ports import Job
 from foretell.store.codec import escape_text, unescape_text
+from foretell.store.encryption import Cipher, Encrypted
 from foretell.store.queue import enqueue
 
 MANY_JOBS = 2000
@@ -87,26 +88,29 @@ class _TextDumper(Dumper):
         return escape_text(obj).encode()
 
 
-class _TextLoader(Loader):
-    def load(self, data: Buffer) -> str:
-        return unescape_text(bytes(data).decode())
+def make_adapters(cipher: Cipher) -> AdaptersMap:
+    """Return adapters that escape and encrypt parameters, and load ids and JSON as strings."""
 
+    class EncryptingDumper(Dumper):
+        def dump(self, obj: Encrypted) -> Buffer:
+            return cipher.encrypt(obj.plaintext)
 
-class _PlainLoader(Loader):
-    """Load JSON and UUIDs as text."""
+    class DecryptingLoader(Loader):
+        def load(self, data: Buffer) -> str:
+            return cipher.decrypt(bytes(data)).decode()
 
-    def load(self, data: Buffer) -> str:
-        return bytes(data).decode()
+    class TextLoader(DecryptingLoader):
+        def load(self, data: Buffer) -> str:
+            return unescape_text(super().load(data))
 
-
-def register_types(connection: Connection) -> None:
-    """Register adapters that load ids and JSON as text, and escape unsupported characters."""
-    adapters = connection.adapters
+    adapters = AdaptersMap(postgres.adapters)
     adapters.register_dumper(Json, _JsonDumper)
     adapters.register_dumper(str, _TextDumper)
-    adapters.register_loader("text", _TextLoader)
+    adapters.register_dumper(Encrypted, EncryptingDumper)
+    adapters.register_loader("text", TextLoader)
     for name in ("json", "jsonb", "uuid"):
-        adapters.register_loader(name, _PlainLoader)
+        adapters.register_loader(name, DecryptingLoader)
+    return adapters
 
 
 class Session:

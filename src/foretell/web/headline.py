@@ -54,7 +54,7 @@ def build_headline(
     if summary is None:
         return [Clause("Computing", DisplayStatus.COMPUTING)]
     if status is PlanStatus.COMPUTING:
-        planned = summary.total - summary.computing
+        planned = sum(target.is_planned for target in targets)
         return [Clause(f"{planned:,} of {summary.total:,} planned", DisplayStatus.COMPUTING)]
     problems = [
         Clause(text, display_status, True)

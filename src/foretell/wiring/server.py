@@ -8,7 +8,7 @@ from foretell.agents.registry import Registry
 from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.template import Templates
 from foretell.kit.clock import RandomIds
-from foretell.kit.key import check_shared_key
+from foretell.kit.key import check_shared_key, read_installation_key
 from foretell.kit.sandbox import FunctionSandbox
 from foretell.kit.scratch import remove_leftovers
 from foretell.kit.tree import make_private
@@ -62,7 +62,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
     make_private(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
     async with (
-        open_database(settings) as (dsn, store),
+        open_database(settings, read_installation_key(settings)) as (dsn, store),
         Templates() as templates,
         FunctionSandbox() as isolation,
         FunctionSandbox() as request_isolation,
@@ -110,7 +110,7 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
     from foretell.web.app import add_pages
 
     secret = backend.settings.github_webhook_secret
-    store = await open_store(backend.dsn, size=API_CONNECTIONS)
+    store = await open_store(backend.dsn, backend.tasks.key, size=API_CONNECTIONS)
     services = Services(
         store=store,
         selectors=backend.tasks.selectors,

@@ -119,12 +119,12 @@ class InvocationTests(StoreTests):
         async with world.store.begin() as tx:
             invocation = await tx.start_attempt(id, NOW)
             assert invocation is not None
-            assert await tx.save_done(invocation, DONE, NOW, settled=True)
+            assert await tx.save_done(invocation.id, DONE, NOW, settled=True)
         async with world.store.begin() as tx:
             before = await tx.get_targets(plan.id)
             assert await tx.start_attempt(id, NOW) is None
-            assert not await tx.save_done(invocation, SMALL, NOW, settled=True)
-            assert not await tx.save_done(invocation, DONE, NOW, settled=False)
+            assert not await tx.save_done(invocation.id, SMALL, NOW, settled=True)
+            assert not await tx.save_done(invocation.id, DONE, NOW, settled=False)
             assert not await tx.save_settled(id, TIMEOUT, NOW)
             assert not await tx.save_pending(id, Pending({}, MINUTE))
             assert not await tx.save_message(id, "late")
@@ -136,13 +136,17 @@ class InvocationTests(StoreTests):
         async with world.store.begin() as tx:
             invocation = await tx.start_attempt(id, NOW)
             assert invocation is not None
-            assert await tx.save_done(invocation, DONE, NOW, settled=False)
+            assert await tx.save_done(invocation.id, DONE, NOW, settled=False)
         async with world.store.begin() as tx:
             assert await tx.start_attempt(id, NOW) is None
-            assert not await tx.save_done(invocation, SMALL, NOW, settled=False)
+            assert not await tx.save_done(invocation.id, SMALL, NOW, settled=False)
             assert not await tx.save_pending(id, Pending({}, MINUTE))
+            assert not await tx.save_message(id, "late")
+            assert not await tx.save_settled(id, Settled(Status.ERRORED), NOW)
+            assert await tx.get_invocation_to_validate(id) is None
+            await tx.mark_masked(plan.id)
             waiting = await tx.get_invocation_to_validate(id)
-            assert await tx.count_open_invocations(plan.id) == 4
+            assert await tx.count_open_invocations(plan.id) == (3, 1)
         assert waiting is not None
         assert waiting.status is Status.COMPUTING
         assert waiting.results == DONE.results
@@ -151,11 +155,12 @@ class InvocationTests(StoreTests):
         plan, (id, unanswered, *_) = await world.fanned_out()
         await world.answer(id, DONE, settled=False)
         async with world.store.begin() as tx:
+            await tx.mark_masked(plan.id)
             assert not await tx.save_verdicts(unanswered, VERDICTS, NOW)
             assert await tx.save_verdicts(id, VERDICTS, NOW)
             assert not await tx.save_verdicts(id, (), NOW)
             assert await tx.get_invocation_to_validate(id) is None
-            assert await tx.count_open_invocations(plan.id) == 3
+            assert await tx.count_open_invocations(plan.id) == (3, 0)
             states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
         state = next(state for state in states if state.id == id)
         assert (state.status, state.verdicts) == (Status.COMPLETED, VERDICTS)
@@ -198,9 +203,9 @@ class InvocationTests(StoreTests):
     ) -> None:
         plan, (id, *_) = await world.fanned_out()
         async with world.store.begin() as tx:
-            assert await tx.count_open_invocations(plan.id) == 4
+            assert await tx.count_open_invocations(plan.id) == (4, 0)
             await world.answer(id, SMALL)
-            assert await tx.count_open_invocations(plan.id) == 3
+            assert await tx.count_open_invocations(plan.id) == (3, 0)
 
     async def test_live_invocations_are_those_that_are_not_settled(self, world: World) -> None:
         _, (first, second, *others) = await world.fanned_out()

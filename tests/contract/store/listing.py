@@ -70,7 +70,7 @@ class ListingTests(StoreTests):
         )
         async with world.store.begin() as tx:
             await tx.insert_targets(plan, [target], NOW)
-            assert await tx.count_open_invocations(plan.id) == 0
+            assert await tx.count_open_invocations(plan.id) == (0, 0)
             ((state,),) = [target.invocations for target in await tx.get_targets(plan.id)]
         assert state.agent == nobody.agent
         assert (state.status, state.reason, state.message) == (Status.UNSUPPORTED, "reason", ODD)

@@ -57,6 +57,7 @@ class QueueTests(StoreTests):
         await world.answer(first, SMALL)
         await world.answer(second, SMALL, settled=False)
         async with world.store.begin() as tx:
+            await tx.mark_masked(plan.id)
             await tx.enqueue([Job(Step.INVOKE, others[0], 60 * MINUTE)])
             await tx.stop_plan(plan.fail(PlanReason.CANCELED, NOW))
         woken = [(Step.VALIDATE, second), *((Step.INVOKE, id) for id in others)]
@@ -74,6 +75,7 @@ class QueueTests(StoreTests):
         await world.answer(first, SMALL)
         await world.answer(second, SMALL, settled=False)
         async with world.store.begin() as tx:
+            await tx.mark_masked(plan.id)
             assert await tx.enqueue_missing_jobs() == 3
             assert await tx.enqueue_missing_jobs() == 0
         assert (await queued()).keys() == {

@@ -20,7 +20,7 @@ class WatchTests(StoreTests):
             async with world.store.watch(plan.id) as wakes:
                 async for _ in wakes:
                     async with world.store.begin() as tx:
-                        if await tx.count_open_invocations(plan.id) <= count:
+                        if sum(await tx.count_open_invocations(plan.id)) <= count:
                             return
 
         async with asyncio.timeout(PATIENCE_SECONDS):

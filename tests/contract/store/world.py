@@ -154,7 +154,7 @@ class World:
         async with self.store.begin() as tx:
             invocation = await tx.start_attempt(id, NOW)
             return invocation is not None and await tx.save_done(
-                invocation, outcome, NOW, settled=settled
+                invocation.id, outcome, NOW, settled=settled
             )
 
     async def plan(self, plan_id: PlanId) -> Plan:

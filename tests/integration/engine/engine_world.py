@@ -41,10 +41,12 @@ from foretell.store.postgres import open_store
 from foretell.testing.clock import ManualClock
 from foretell.testing.scripted import ScriptedAgent
 from foretell.worker.tasks import Tasks
+from tests.database_dump import dump_database
 from tests.fakes import FakeAgents, ScriptedValidator
 
 SECOND = timedelta(seconds=1)
 MINUTE = timedelta(minutes=1)
+KEY = bytes(32)
 _ids = RandomIds()
 
 
@@ -112,7 +114,7 @@ class World:
             References({}, None),
             self.clock,
             RandomIds(),
-            key=bytes(32),
+            key=KEY,
         )
 
     async def submit(self, request: PlanRequest | None = None, *, key: str | None = None) -> Plan:
@@ -194,6 +196,10 @@ class World:
             cursor = await connection.execute(statement.encode())
             return await cursor.fetchall()
 
+    def dump(self) -> str:
+        """Return the whole database, decrypted."""
+        return dump_database(self.dsn, KEY)
+
     async def take(self, step: Step | None = None) -> list[Queued]:
         """Take the jobs of one step, or all, out of the queue as a worker does."""
         jobs = [job for job in await self.queued() if step in (None, job.step)]
@@ -253,7 +259,7 @@ def with_agents(world: World, *agents: Agent) -> World:
 
 @asynccontextmanager
 async def open_world(dsn: str) -> AsyncIterator[World]:
-    store = await open_store(dsn, size=5)
+    store = await open_store(dsn, KEY, size=5)
     try:
         yield World(dsn, store)
     finally:

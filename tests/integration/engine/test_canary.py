@@ -38,15 +38,6 @@ class Leaking(ScriptedAgent):
             raise RuntimeError(f"cannot log in with {config}") from error
 
 
-async def everything_stored(world: World) -> str:
-    names = await world.rows("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
-    rows = [
-        await world.rows(f"SELECT row_to_json(part)::text FROM {name} AS part") for (name,) in names
-    ]
-    assert len(rows) > 10
-    return repr(rows)
-
-
 def leaking_world(world: World) -> World:
     world.agents = FakeAgents(Leaking(Pending({"run": 1}, MINUTE)))
     world.specs = [
@@ -66,7 +57,7 @@ async def test_a_secret_in_an_agents_error_is_never_stored(
     await world.tasks.sweep()
     state = await world.the_invocation(plan)
     assert (state.status, state.reason) == (Status.ERRORED, "internal")
-    stored = await everything_stored(world)
+    stored = world.dump()
     assert '"env": "TOKEN"' in stored or '"env":"TOKEN"' in stored.replace("\\", "")
     outputs = [
         stored,
@@ -97,4 +88,4 @@ async def test_the_worker_logs_no_secret(world: World, capfd: pytest.CaptureFixt
         await queue.stop()
         await running
     assert (await world.the_invocation(plan)).reason == "internal"
-    assert CANARY not in "".join([await everything_stored(world), *capfd.readouterr()])
+    assert CANARY not in "".join([world.dump(), *capfd.readouterr()])

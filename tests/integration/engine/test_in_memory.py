@@ -154,7 +154,7 @@ async def test_a_plan_in_memory_gives_the_report_of_a_server(
 
     plan = await world.submit(request)
     # While other jobs wait, `drain` would ask a pending agent again too early.
-    for step in (Step.FAN_OUT, Step.INVOKE, Step.VALIDATE, Step.SETTLE):
+    for step in (Step.FAN_OUT, Step.INVOKE, Step.SETTLE, Step.VALIDATE, Step.SETTLE):
         await world.run(step)
     await world.drain()
     on_server = await world.report(plan)

@@ -9,12 +9,14 @@ import pytest
 from foretell.domain.context import DispatchContext
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import JsonObject, Plan, PlanStatus
-from foretell.domain.result import Done, Kind, Outcome
+from foretell.domain.result import Done, Kind, Outcome, Status
 from foretell.domain.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.formats.document import encode_report
 from foretell.formats.markdown import format_comment
+from foretell.formats.markdown.check import make_target_check
 from foretell.ports import Step
 from foretell.testing.scripted import ScriptedAgent
+from tests.database_dump import dump_database
 from tests.fakes import FakeAgents, RecordingReporter, ScriptedValidator
 from tests.integration.engine.engine_world import World, a_policy, some_resources
 from tests.unit.formats.manifests import config_map, secret
@@ -39,6 +41,7 @@ class QuotingRules(ScriptedValidator):
     """Denies with its input in upper case, which no search for the password would find."""
 
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
+        self.documents.append(document)
         denials = (Denial(str(document["manifest"]["proposed"]).upper()),)
         return [Verdict(r.policy, r.name, VerdictStatus.DENIED, denials=denials) for r in rules]
 
@@ -51,9 +54,9 @@ async def plan(world: World) -> Plan:
     return await world.fanned_out()
 
 
-async def dump_database(world: World) -> str:
-    tables = await world.rows("SELECT tablename FROM pg_tables WHERE schemaname = current_schema")
-    return str([await world.rows(f"SELECT * FROM {table}") for (table,) in tables]).lower()
+def list_rule_inputs(world: World) -> Sequence[JsonObject]:
+    assert isinstance(world.validator, QuotingRules)
+    return world.validator.documents
 
 
 def assert_masked(document: bytes) -> None:
@@ -64,11 +67,14 @@ def assert_masked(document: bytes) -> None:
 
 
 @pytest.mark.parametrize("order", [1, -1], ids=["secret first", "secret last"])
-async def test_no_report_and_no_row_has_the_secret(world: World, plan: Plan, order: int) -> None:
+async def test_no_report_row_or_rule_input_has_the_secret(
+    world: World, plan: Plan, order: int
+) -> None:
     reporter = RecordingReporter()
     world.reporters = [reporter]
     for invocation in (await world.invocations(plan))[::order]:
         await world.tasks.invoke(invocation.id)
+        assert PASSWORD not in dump_database(world.dsn, None)
         await world.tasks.validate(invocation.id)
         await world.tasks.report(plan.id)
     await world.drain()
@@ -77,8 +83,9 @@ async def test_no_report_and_no_row_has_the_secret(world: World, plan: Plan, ord
     assert "ConfigMap/web" in format_comment(progress[-1])
     assert final.status is PlanStatus.COMPLETED
     assert_masked(encode_report(final))
-    assert PASSWORD not in await dump_database(world)
-    assert await world.rows("SELECT * FROM secret_fingerprint") == []
+    assert PASSWORD not in world.dump().lower()
+    assert len(list_rule_inputs(world)) == 2
+    assert PASSWORD not in str(list_rule_inputs(world))
 
 
 async def test_only_fingerprints_are_stored_and_they_differ_by_plan(
@@ -86,29 +93,114 @@ async def test_only_fingerprints_are_stored_and_they_differ_by_plan(
 ) -> None:
     for each_plan in (plan, await world.fanned_out()):
         await world.tasks.invoke((await world.invocations(each_plan))[0].id)
-    assert PASSWORD not in await dump_database(world)
+    assert PASSWORD not in world.dump().lower()
     assert len(await world.rows("SELECT DISTINCT fingerprints FROM secret_fingerprint")) == 2
 
 
-async def test_parallel_jobs_wait_for_the_new_verdicts(world: World, plan: Plan) -> None:
+async def test_parallel_jobs_wait_for_the_verdicts(world: World, plan: Plan) -> None:
     await world.run(Step.INVOKE)
-    await world.run(Step.VALIDATE)
     await asyncio.gather(*(world.tasks.settle(plan.id) for _ in range(3)))
     assert (await world.plan(plan.id)).status is PlanStatus.COMPUTING
-    assert await world.run(Step.VALIDATE) == 1
+    assert await world.run(Step.VALIDATE) == 2
     await world.drain()
     assert_masked(encode_report(await world.report(plan)))
 
 
-async def test_a_stopped_plan_is_masked_too(world: World, plan: Plan) -> None:
+async def test_a_stopped_plan_is_masked_and_skips_the_rules(world: World, plan: Plan) -> None:
     for invocation in (await world.invocations(plan))[:2]:
         await world.tasks.invoke(invocation.id)
     await world.cancel(plan)
+    await world.run(Step.INVOKE)
+    await world.take()  # the sweep recovers the lost job
+    await world.tasks.sweep()
     await world.drain()
-    assert PASSWORD not in await dump_database(world)
+    assert {(row.status, row.reason) for row in await world.targets(plan)} == {
+        (Status.ERRORED, "cancelled")
+    }
+    assert list_rule_inputs(world) == []
+    assert await world.rows("SELECT FROM secret_fingerprint") == []
+    assert PASSWORD not in world.dump().lower()
 
 
 async def test_a_plan_in_memory_is_masked_before_rules_read_it(world: World, plan: Plan) -> None:
     async with world.store.begin() as tx:
         basis = await tx.get_basis(plan)
     assert_masked(encode_report(await world.plan_in_memory(basis)))
+
+
+async def test_rules_wait_for_a_hanging_target_until_the_deadline(world: World, plan: Plan) -> None:
+    for invocation in (await world.invocations(plan))[:2]:
+        await world.tasks.invoke(invocation.id)
+    await world.run(Step.SETTLE)
+    await world.take()
+    await world.tasks.sweep()
+    assert await world.steps() == [Step.INVOKE]
+    report = await world.report(plan)
+    check = make_target_check(report, report.targets[0])
+    assert (check.title, check.conclusion) == ("1 added, rules pending", None)
+
+    world.clock.advance(world.limits.deadline)
+    await world.drain()
+    rows = await world.targets(plan)
+    assert [(row.reason, len(row.verdicts)) for row in rows] == [("", 1), ("", 1), ("timeout", 0)]
+
+
+class FlakyAgent(ScriptedAgent):
+    """Fails on the targets that have no entry in `objects`, and records its calls."""
+
+    def __init__(self, **objects: tuple[list[JsonObject], list[JsonObject]]) -> None:
+        super().__init__()
+        self.objects = objects
+        self.planned: list[str] = []
+        self.references: frozenset[str] = frozenset()
+
+    async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
+        name = context.side.resource["name"]
+        self.planned.append(name)
+        if name not in self.objects:
+            raise AgentRejected("out of order")
+        return Done((make_manifest_result(*self.objects[name]),))
+
+    async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
+        return self.references
+
+
+async def test_an_errored_target_contributes_its_references(world: World, plan: Plan) -> None:
+    agent = FlakyAgent(r00=([], [config_map("web", run=f"restart {PASSWORD}")]))
+    agent.references, world.agents = frozenset({PASSWORD, "restart"}), FakeAgents(agent)
+    await world.drain()
+    async with world.store.begin() as tx:
+        basis = await tx.get_basis(plan)
+    for report in (await world.report(plan), await world.plan_in_memory(basis)):
+        assert "restart (sensitive value 1)" in str(report.targets[0].diff)
+
+
+async def test_a_chain_of_retries_inherits_the_secrets(world: World, plan: Plan) -> None:
+    rotated = "green-zebra-7"
+    agent = FlakyAgent(
+        r00=([], [secret("db", stringData={"a": PASSWORD})]),
+        r01=([config_map("web", run=PASSWORD)], [config_map("web", run=rotated)]),
+    )
+    world.agents = FakeAgents(agent)
+    await world.drain()
+    agent.planned.clear()
+    first_retry, _ = await world.completed(replace(plan.request, retry_of=plan.id))
+    await world.rows(f"DELETE FROM deployment_plan WHERE id = '{plan.id}' RETURNING id")
+    objects = [secret("db", stringData={"a": rotated}), config_map("web", run=PASSWORD)]
+    agent.objects["r02"] = ([], [*objects])
+    last_retry, report = await world.completed(replace(plan.request, retry_of=first_retry.id))
+
+    assert agent.planned == ["r02", "r02"]
+    assert PASSWORD not in f"{world.dump()} {list_rule_inputs(world)}"
+    assert rotated not in f"{report} {list_rule_inputs(world)[-3:]}"
+    assert "-  run: (sensitive value 1)\n+  run: (sensitive value 2)" in str(report.targets[1].diff)
+    async with world.store.begin() as tx:
+        assert await tx.list_fingerprints(last_retry.id) == {}
+
+
+async def test_a_new_installation_key_deletes_the_plans(world: World, plan: Plan) -> None:
+    async with world.store.begin() as tx:
+        await tx.replace_installation_key_id(await tx.get_installation_key_id("old"))
+        assert await tx.get_plan(plan.id)
+        await tx.replace_installation_key_id("new")
+        assert await tx.get_plan(plan.id) is None

@@ -360,6 +360,7 @@ async def test_an_answer_is_judged_before_the_invocation_is_settled(world: World
     await world.write()
     plan = await world.fanned_out()
     await world.run(Step.INVOKE)
+    await world.run(Step.SETTLE)
     (job,) = await world.queued()
     assert (job.step, job.id) == (Step.VALIDATE, (await world.the_invocation(plan)).id)
     assert (await world.the_invocation(plan)).status is Status.COMPUTING

@@ -78,7 +78,7 @@ async def test_the_sweep_enqueues_lost_jobs(world: World) -> None:
     await world.write()
     plan = await world.submit()
     attempts = []
-    for _ in range(4):
+    for _ in range(5):
         await world.take()
         assert await world.queued() == []
         await swept(world)
@@ -86,7 +86,13 @@ async def test_the_sweep_enqueues_lost_jobs(world: World) -> None:
         attempts.append(steps)
         for step in steps:
             await world.run(step)
-    assert attempts == [{Step.FAN_OUT}, {Step.INVOKE}, {Step.VALIDATE}, {Step.SETTLE}]
+    assert attempts == [
+        {Step.FAN_OUT},
+        {Step.INVOKE},
+        {Step.SETTLE},
+        {Step.VALIDATE},
+        {Step.SETTLE},
+    ]
     assert (await world.plan(plan.id)).status is PlanStatus.COMPLETED
 
 

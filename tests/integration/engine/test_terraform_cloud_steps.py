@@ -101,8 +101,14 @@ async def test_a_deployment_that_does_not_enable_the_agent_causes_no_call(
 async def test_no_secret_is_stored(world: World, cloud: Cloud) -> None:
     await planned_by(world, cloud)
     await world.completed()
-    for table in ("deployment_plan_target_result", "deployment_plan"):
-        rows = await world.rows(f"SELECT t::text FROM {table} t")
-        assert rows
-        for secret in (TOKEN, ENVIRON["DB_PW"], "SIGNED"):
-            assert secret not in str(rows)
+    for secret in (TOKEN, ENVIRON["DB_PW"], "SIGNED"):
+        assert secret not in world.dump()
+
+
+async def test_a_target_that_times_out_leaves_fingerprints(world: World, cloud: Cloud) -> None:
+    await planned_by(world, cloud)
+    plan = await world.fanned_out()
+    world.clock.advance(world.limits.deadline)
+    await world.drain()
+    assert (await world.the_invocation(plan)).reason == "timeout"
+    assert await world.rows("SELECT FROM secret_fingerprint")

@@ -111,7 +111,7 @@ class Gate:
         for step in (Step.INVOKE, Step.VALIDATE):
             for invocation in await self.computing(plan):
                 await tasks.get_handlers()[step](invocation)
-        await tasks.settle(plan.id)
+            await tasks.settle(plan.id)
         async with self.store.begin() as tx:
             report = await tx.get_report(plan.id)
         assert report is not None

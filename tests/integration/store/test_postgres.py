@@ -106,7 +106,7 @@ async def test_an_attempt_takes_one_statement_and_an_answer_three(
     sent.clear()
     assert invocation is not None
     async with world.store.begin() as tx:
-        assert await tx.save_done(invocation, DONE, NOW, settled=True)
+        assert await tx.save_done(invocation.id, DONE, NOW, settled=True)
         await tx.enqueue([Job(Step.SETTLE, plan.id)])
     assert sent == ["BEGIN", "WITH", "--", "COMMIT"]
 
@@ -116,13 +116,15 @@ async def test_every_other_operation_takes_one_statement(
 ) -> None:
     plan, (first, second, *_) = await world.fanned_out()
     await world.answer(first, SMALL, settled=False)
+    async with world.store.begin() as tx:
+        await tx.mark_masked(plan.id)
     sent = _count(monkeypatch)
     async with world.store.begin() as tx:
         assert await tx.get_invocation_to_validate(first)
         assert await tx.save_verdicts(first, (), NOW)
         assert await tx.save_pending(second, Pending({}, timedelta(0)))
         assert await tx.save_settled(second, Settled(Status.ERRORED), NOW)
-        assert await tx.count_open_invocations(plan.id) == 2
+        assert await tx.count_open_invocations(plan.id) == (2, 0)
         await tx.get_targets(plan.id)
         await tx.get_basis(plan)
     assert len(sent) == 7 + len(["BEGIN", "COMMIT"])

@@ -28,7 +28,6 @@ async def retry(fleet: Fleet, path: str, edit: str = "") -> Plan:
         plan = await tx.get_plan(PlanId(response.headers["location"].rpartition("/")[2]))
     assert plan
     await fleet.advance(plan)
-    await fleet.advance(plan)  # evaluates the rules again on results that were masked
     return plan
 
 
@@ -66,36 +65,22 @@ async def test_a_retried_target_does_not_reveal_the_secret_of_another(fleet: Fle
     client, path = await fleet.sign_in(), locate(await retry(fleet, await fleet.plan()))
     dialog = await read(client, f"{path}?edit={await find_target(client, path, 'af-south-01')}")
     assert "greeting: (sensitive value" in dialog
-    assert len(fleet.planned) == 3  # the errored targets, and one that has the secret
+    assert sorted(fleet.planned) == ["af-south-01", "me-central-01"]
 
 
-async def test_a_retry_recovers_the_secret_after_an_inventory_change(fleet: Fleet) -> None:
+async def test_a_retry_keeps_the_secret_after_an_inventory_change(fleet: Fleet) -> None:
     fleet.render = render_with_secret
     path = await fleet.plan()
-    await fleet.put_clusters({await find_repeated_cluster(fleet, path): "slow"})
+    await fleet.put_clusters(dict.fromkeys(fleet.planned, "slow"))
     client, path = await fleet.sign_in(), locate(await retry(fleet, path))
     dialog = await read(client, f"{path}?edit={await find_target(client, path, 'af-south-01')}")
     assert "greeting: (sensitive value" in dialog
 
 
-async def test_a_failed_target_with_the_secret_is_repeated_by_the_next_retry(fleet: Fleet) -> None:
-    fleet.render = render_with_secret
-    path = await fleet.plan()
-    cluster = await find_repeated_cluster(fleet, path)
+async def test_a_retry_keeps_an_unsupported_target(fleet: Fleet) -> None:
     fleet.outcome = Unsupported("out of order")
-    assert await find_repeated_cluster(fleet, locate(await retry(fleet, path))) == cluster
-
-
-async def find_repeated_cluster(fleet: Fleet, path: str) -> str:
-    """Return the cluster that a retry plans again only to get its secrets."""
-    plan_id = PlanId(path.rpartition("/")[2])
-    async with fleet.site.store.begin() as tx:
-        reusable, targets = (
-            await tx.list_reusable_invocations(plan_id),
-            await tx.get_targets(plan_id),
-        )
-    (name,) = (row.resource_name for row in targets if row.invocations[0].id not in reusable)
-    return name
+    await retry(fleet, await fleet.plan())
+    assert sorted(fleet.planned) == ["af-south-01", "me-central-01"]
 
 
 async def test_only_a_planner_can_retry_and_only_the_newest_plan(fleet: Fleet) -> None:

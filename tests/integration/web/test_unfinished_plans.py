@@ -1,9 +1,12 @@
 """An unfinished plan shows no copy of a secret that only an unfinished target knows."""
 
+from foretell.api.events import stream_plan_events
 from foretell.domain.edits import group_edits
 from foretell.domain.result import Done
 from foretell.engine.plan_secrets import WITHHELD, withhold_values
+from foretell.formats.document import DiffMode
 from tests.fleet import Fleet, locate
+from tests.integration.web.test_pages import read
 from tests.unit.formats.manifests import config_map
 from tests.unit.formats.test_secrets_across_targets import TOKEN, make_manifest_result
 
@@ -44,3 +47,18 @@ async def test_withheld_diffs_are_grouped_like_the_real_ones(fleet: Fleet) -> No
         for version in (report, withhold_values(report))
     )
     assert withheld == real
+
+
+async def test_targets_that_wait_for_the_rules_count_as_progress(fleet: Fleet) -> None:
+    plan = await fleet.submit()
+    fleet.errors.clear()
+    await fleet.advance(plan, 4)
+    text = await read(await fleet.sign_in(), locate(plan))
+    assert "4 of 9 planned" in text
+    assert (text.count("rules pending"), text.count("passed")) == (4, 0)
+
+    events = stream_plan_events(fleet.site.app.state.services, plan, DiffMode.NONE, None)
+    assert (await anext(events)).startswith(b"retry:")
+    assert await anext(events) == b'event: progress\nid: 0\ndata: {"planned":4,"total":9}\n\n'
+    await fleet.advance(plan)
+    assert b"".join([event async for event in events]).count(b"event: target") == 9

@@ -4,6 +4,7 @@ import gzip
 import json
 import string
 from base64 import b64encode
+from dataclasses import replace
 from typing import Any
 from urllib.parse import quote
 
@@ -14,7 +15,7 @@ from hypothesis import strategies as st
 from foretell.agents.manifests import DiffConfig, Manifests, compare_renders
 from foretell.domain.digest import Key
 from foretell.domain.inventory import CompareSettings
-from foretell.domain.result import KindResult
+from foretell.domain.result import KindResult, PolicySides
 from foretell.formats.policy_input import parse_manifests
 from foretell.formats.secrets.across_targets import PlanSecrets
 from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
@@ -147,3 +148,9 @@ def test_a_password_hides_no_deletion_from_rules(passwords: list[str]) -> None:
         entry = result.policy.proposed["resource_changes"][0]
         assert (entry["type"], entry["change"]["actions"]) == ("aws_s3_bucket", ["delete"])
         assert entry["address"] == result.resources[0].name == "aws_s3_bucket.a"
+
+
+def test_masks_a_copy_that_is_a_number_in_json() -> None:
+    sides = PolicySides(None, {"card": 4929173650284417, "port": 5432, "public": True})
+    result = mask(replace(make_terraform_result(), policy=sides), "4929173650284417")
+    assert result.policy == PolicySides(None, {"card": MASK, "port": 5432, "public": True})

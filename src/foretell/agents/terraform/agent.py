@@ -147,6 +147,10 @@ class TerraformAgent(Agent):
                 planned = await self._plan_in_folder(context, prepared, program, tree)
         return Done((planned.result,), join_notes(planned.notes), phases.list_phases())
 
+    async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
+        """Return the secrets of the config and the environment. Other states may have copies."""
+        return (await self._prepare(context, context.side)).secrets
+
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Stop the plan if it runs on this machine, and remove the files of a dead worker."""
         await self._plans.stop(context.invocation_id)

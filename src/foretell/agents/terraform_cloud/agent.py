@@ -130,6 +130,10 @@ class TerraformCloudAgent(Agent):
             with reject_unreachable_hosts(self._tools.settings.trusted and not progress.run):
                 return await step(invocation, progress)
 
+    async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
+        """Return the secrets of the config. The states of other workspaces may have copies."""
+        return (await self._resolve_config(context, context.side)).secrets
+
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Cancel the run, even if its creation wasn't stored."""
         progress = read_progress(state)

@@ -76,12 +76,16 @@ async def _wait_for_plan(
     client: Client, deployment: DeploymentAddress, report: PlanReport, progress: ProgressCallback
 ) -> None:
     settled: set[str] = set()
-    total = report.summary.total if report.summary else 0
+    planned, total = 0, report.summary.total if report.summary else 0
     async for event in client.stream_events(deployment, report.id):
-        if event.name != "target":
+        if event.name == "progress":
+            planned, total = event.data["planned"], event.data["total"]
+        elif event.name == "target":
+            settled.add(event.id)
+            planned = max(planned, len(settled))
+        else:
             continue
-        settled.add(event.id)
-        progress(report.deployment_name, len(settled), max(total, len(settled)), "")
+        progress(report.deployment_name, planned, max(total, planned), "")
 
 
 async def fetch_report(

@@ -5,8 +5,10 @@ quotes, because rules parse the texts.
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import count
 from typing import Any, Final
 
 from foretell.domain.result import KindResult, PolicySides, ResourceChange
@@ -27,6 +29,7 @@ _KEY: Final = re.compile(r"""[ +~!-]*+["']?([\w./-]++)["']?(?::(?: |$)| ++= )"""
 _OBJECT_NAME: Final = re.compile(
     rf"^(?:apiVersion:|kind:|  name:|  namespace:| ++(?:{NAMING_ATTRIBUTE}) ++=) (.++)", re.M
 )
+_NUMBERED_MASK: Final = re.compile(r"\(sensitive value \d++\)")
 _QUOTES: Final = "\"'"
 _MAX_CACHED_CHARACTERS: Final = 4_000_000
 _MAX_ENCODINGS: Final = 2
@@ -57,7 +60,8 @@ class PlanSecrets:
         spans = {line: hits for line in lines - self._clean_lines if (hits := self._search(line))}
         if not spans:
             return results, message
-        mask = _NumberedMasks(spans, _join_object_names(results)).mask_text
+        existing_masks = {mask for text in texts for mask in _NUMBERED_MASK.findall(text)}
+        mask = _NumberedMasks(spans, _join_object_names(results), existing_masks).mask_text
         return tuple(_mask_result(result, mask) for result in results), mask(message)
 
     def _search(self, line: str) -> list[Span]:
@@ -105,9 +109,14 @@ def _join_object_names(results: Sequence[KindResult]) -> str:
 class _NumberedMasks:
     """Replaces the secrets that were found in the lines of one invocation."""
 
-    def __init__(self, spans: dict[str, list[Span]], object_names: str) -> None:
+    def __init__(
+        self, spans: dict[str, list[Span]], object_names: str, existing_masks: set[str]
+    ) -> None:
         self._spans = spans
-        self._numbers: dict[str, int] = {}
+        # A result that a retry reuses has masks already. Repeating one could hide a change.
+        all_masks = (f"(sensitive value {number})" for number in count(1))
+        unused_masks = (mask for mask in all_masks if mask not in existing_masks)
+        self._mask_by_secret: dict[str, str] = defaultdict(lambda: next(unused_masks))
         matches = {line[start:end] for line, hits in spans.items() for start, end in hits}
         self._names = {text for text in matches if is_name_fragment(text) and text in object_names}
         self._pieces = {piece for text in matches - self._names for piece in _list_pieces(text)}
@@ -121,8 +130,7 @@ class _NumberedMasks:
             spans += self._find_shortened_secrets(line)
         parts, done = [], 0
         for start, end in merge_spans(spans):
-            number = self._numbers.setdefault(line[start:end], len(self._numbers) + 1)
-            parts += [line[done:start], f"(sensitive value {number})"]
+            parts += [line[done:start], self._mask_by_secret[line[start:end]]]
             done = end
         return "".join(parts) + line[done:]
 
@@ -175,6 +183,8 @@ def _mask_json(value: Any, mask: Mask) -> Any:
     match value:
         case str():
             return mask(value)
+        case int() | float() if (masked := mask(str(value))) != str(value):
+            return masked
         case list():
             return [_mask_json(item, mask) for item in value]
         case dict():

@@ -47,6 +47,7 @@ JOIN deployment_plan_target_result AS part
 WHERE anchor.id = %(invocation_id)s
     AND anchor.status = 'computing'
     AND anchor.answered_at IS NOT NULL
+    AND plan.is_masked
 ORDER BY part.position
 
 -- The id can be that of the invocation or of one of its results.
@@ -63,6 +64,9 @@ WHERE anchor.plan_id = %(plan_id)s
     AND anchor.answered_at IS NOT NULL
 ORDER BY part.position
 
+-- name: dispatch_context
+SELECT dispatch_context FROM deployment_plan_target_result WHERE id = %(invocation_id)s
+
 -- name: save_pending
 UPDATE deployment_plan_target_result
 SET agent_state = %(state)s, message = %(message)s
@@ -72,7 +76,7 @@ RETURNING set_config('synchronous_commit', 'off', TRUE)
 -- name: save_message
 UPDATE deployment_plan_target_result
 SET message = %(message)s
-WHERE id = %(invocation_id)s AND status = 'computing'
+WHERE id = %(invocation_id)s AND status = 'computing' AND answered_at IS NULL
 RETURNING set_config('synchronous_commit', 'off', TRUE)
 
 -- name: save_done
@@ -85,7 +89,7 @@ SET status = %(status)s, answered_at = %(at)s, completed_at = %(completed_at)s,
     suppressed = %(suppressed)s, resources = %(resources)s, resource_texts = %(resource_texts)s,
     policy_sides = %(policy_sides)s
 WHERE id = %(invocation_id)s AND status = 'computing' AND answered_at IS NULL
-RETURNING CASE WHEN %(settled)s THEN pg_notify('foretell_plan', plan_id::text)::text END,
+RETURNING pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 
 -- name: save_done_kinds
@@ -122,7 +126,7 @@ more AS (
         deletions, suppressed, resources, resource_texts, policy_sides, position
     )
 )
-SELECT CASE WHEN %(settled)s THEN pg_notify('foretell_plan', plan_id::text)::text END,
+SELECT pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 FROM anchor
 
@@ -130,9 +134,14 @@ FROM anchor
 UPDATE deployment_plan_target_result
 SET status = %(status)s, reason = %(reason)s, message = %(message)s, completed_at = %(at)s,
     agent_state = NULL
-WHERE id = %(invocation_id)s AND status = 'computing'
+WHERE id = %(invocation_id)s AND status = 'computing' AND answered_at IS NULL
 RETURNING pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
+
+-- name: settle_open_invocations
+UPDATE deployment_plan_target_result
+SET status = %(status)s, reason = %(reason)s, message = %(message)s, completed_at = %(at)s
+WHERE plan_id = %(plan_id)s AND status = 'computing'
 
 -- name: save_verdicts
 WITH anchor AS (
@@ -159,8 +168,13 @@ SELECT id FROM deployment_plan_target_result
 WHERE plan_id = %(plan_id)s AND status = 'computing'
 LIMIT 1
 
+-- name: first_running_invocation
+SELECT id FROM deployment_plan_target_result
+WHERE plan_id = %(plan_id)s AND status = 'computing' AND answered_at IS NULL
+LIMIT 1
+
 -- name: open_invocations
-SELECT count(*) FROM deployment_plan_target_result
+SELECT count(*) - count(answered_at), count(answered_at) FROM deployment_plan_target_result
 WHERE plan_id = %(plan_id)s AND status = 'computing'
 
 -- name: live_invocations
@@ -171,7 +185,7 @@ SELECT target.id, target.environment_id, target.environment_name, target.resourc
     target.resource_name, target.resource_identifier, target.change,
     part.invocation_id, part.position, part.agent_id, part.agent_name, part.agent_type,
     part.status, part.reason, part.message, part.phases, part.answered_at IS NOT NULL,
-    date_part('epoch', part.completed_at - part.started_at),
+    date_part('epoch', COALESCE(part.answered_at, part.completed_at) - part.started_at),
     part.id, part.kind, part.has_changes, part.content_hash, part.plan_key_id, part.diff,
     part.additions, part.deletions, part.resources, part.suppressed,
     CASE WHEN part.position = 0 THEN (
@@ -192,19 +206,28 @@ JOIN deployment_plan_target_result AS anchor ON anchor.id = part.invocation_id
 WHERE part.id = %(result_id)s AND part.plan_id = %(plan_id)s AND part.answered_at IS NOT NULL
 
 -- name: open_jobs
-SELECT CASE WHEN answered_at IS NULL THEN 'invoke' ELSE 'validate' END, id
-FROM deployment_plan_target_result
-WHERE plan_id = %(plan_id)s AND status = 'computing'
-ORDER BY id
+SELECT CASE WHEN answered_at IS NULL THEN 'invoke' ELSE 'validate' END, result.id
+FROM deployment_plan_target_result AS result
+JOIN deployment_plan AS plan ON plan.id = result.plan_id
+WHERE plan.id = %(plan_id)s AND result.status = 'computing' AND (answered_at IS NULL OR is_masked)
+ORDER BY result.id
 
 -- Match jobs by payload, because a running job has released its deduplication key.
 -- EXCEPT is never planned as a nested loop. NOT EXISTS is, if the statistics say that the queue is
 -- empty, and then takes minutes for 50,000 jobs.
 -- name: stalled_jobs
-WITH expected (step, id) AS (
-    SELECT CASE WHEN answered_at IS NULL THEN 'invoke' ELSE 'validate' END, id::text
-    FROM deployment_plan_target_result
-    WHERE status = 'computing'
+WITH invocation AS (
+    SELECT result.id, plan_id,
+        CASE WHEN answered_at IS NULL THEN 'invoke' WHEN is_masked THEN 'validate' END AS step
+    FROM deployment_plan_target_result AS result
+    JOIN deployment_plan AS plan ON plan.id = result.plan_id
+    WHERE result.status = 'computing'
+),
+expected (step, id) AS (
+    SELECT step, id::text FROM invocation WHERE step IS NOT NULL
+    UNION ALL
+    -- Plans whose open invocations all wait to be masked.
+    SELECT 'settle', plan_id::text FROM invocation GROUP BY plan_id HAVING count(step) = 0
     UNION ALL
     SELECT CASE WHEN fanned_out_at IS NULL THEN 'fan_out' ELSE 'settle' END, plan.id::text
     FROM deployment_plan AS plan

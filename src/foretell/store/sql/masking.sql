@@ -5,11 +5,20 @@ INSERT INTO secret_fingerprint (plan_id, invocation_id, fingerprints)
 VALUES (%(plan_id)s, %(invocation_id)s, %(fingerprints)s)
 
 -- Grouped, because many targets have the same secrets.
--- name: take_fingerprints
-WITH taken AS (
-    DELETE FROM secret_fingerprint WHERE plan_id = %(plan_id)s RETURNING invocation_id, fingerprints
-)
-SELECT fingerprints, array_agg(invocation_id::text) FROM taken GROUP BY fingerprints
+-- name: fingerprints
+SELECT fingerprints, array_agg(invocation_id::text)
+FROM secret_fingerprint
+WHERE plan_id = %(plan_id)s
+GROUP BY fingerprints
+
+-- name: delete_fingerprints
+DELETE FROM secret_fingerprint WHERE plan_id = %(plan_id)s
+
+-- name: root_plan_id
+SELECT root_plan_id FROM deployment_plan WHERE id = %(plan_id)s
+
+-- name: set_root_plan_id
+UPDATE deployment_plan SET root_plan_id = %(root_plan_id)s WHERE id = %(plan_id)s
 
 -- name: messages
 SELECT id, message FROM deployment_plan_target_result WHERE plan_id = %(plan_id)s AND position = 0
@@ -23,8 +32,7 @@ WHERE (id = %(invocation_id)s OR (invocation_id = %(invocation_id)s AND position
 ORDER BY position
 
 -- name: replace_message
-UPDATE deployment_plan_target_result SET message = %(message)s
-WHERE id = %(invocation_id)s AND message <> %(message)s
+UPDATE deployment_plan_target_result SET message = %(message)s WHERE id = %(invocation_id)s
 
 -- name: replace_texts
 UPDATE deployment_plan_target_result
@@ -33,19 +41,8 @@ SET current = %(current)s, proposed = %(proposed)s, diff = %(diff)s, resources =
 WHERE (id = %(invocation_id)s OR (invocation_id = %(invocation_id)s AND position > 0))
     AND kind = %(kind)s
 
--- name: delete_verdicts
-WITH deleted AS (
-    DELETE FROM deployment_plan_target_result_validation
-    WHERE result_id = %(invocation_id)s
-    RETURNING id
-)
-UPDATE deployment_plan_target_result SET status = 'computing', completed_at = NULL
-WHERE id = %(invocation_id)s AND EXISTS (SELECT FROM deleted)
-RETURNING id
+-- name: is_masked
+SELECT id FROM deployment_plan WHERE id = %(plan_id)s AND is_masked
 
--- name: forbid_reuse
-UPDATE deployment_plan_target_result SET is_reusable = FALSE WHERE id = ANY(%(ids)s::uuid[])
-
--- name: reusable_invocations
-SELECT id FROM deployment_plan_target_result
-WHERE plan_id = %(plan_id)s AND position = 0 AND is_reusable
+-- name: mark_masked
+UPDATE deployment_plan SET is_masked = TRUE WHERE id = %(plan_id)s

@@ -1,7 +1,7 @@
 """Update the page of a computing plan with server-sent events.
 
 htmx swaps the parts in unnamed events into the page. The event `reload` reloads the page, and `end`
-closes the connection. After a reconnect, all settled targets are sent again.
+closes the connection. After a reconnect, all planned targets are sent again.
 """
 
 import asyncio
@@ -40,17 +40,17 @@ class _Page:
     def __init__(self, query: Query, is_empty: bool) -> None:
         self._query = query
         self._is_empty = is_empty
-        self._rows: set[tuple[str, str, str]] = set()
+        self._rows: set[tuple[str, bool, str, str]] = set()
 
     def render_update(self, view: PlanView) -> str:
         """Return the events that bring the page up to date."""
         if self._is_empty:
             return _HEARTBEAT if view.is_computing and not view.targets else _RELOAD
-        # Title and icon of a settled target change if another edit becomes the common one.
+        # Title and icon of a planned target change if another edit becomes the common one.
         rows = {
-            (id, row.edit_row.title, row.edit_row.icon): row
+            (id, row.rollup.settled, row.edit_row.title, row.edit_row.icon): row
             for id, row in view.targets.items()
-            if row.rollup.settled
+            if row.rollup.is_planned
         }
         changed = [row for key, row in rows.items() if key not in self._rows]
         self._rows = set(rows)
