@@ -50,18 +50,16 @@ class Collector(Walker):
         return text in self._object_names and readable.is_name(text)
 
     def visit_marked(self, value: Any, key: str) -> Any:
-        self.walk(value)  # the other rules apply too
-        if value is None and find_random_words(key):
+        self.walk(value)  # rules 2 and 3 apply inside a marked value too
+        if isinstance(value, dict | list):
+            self._collect_marked_fields(value, key)
+        elif value is not None:
+            text = self._decode(value)
+            is_user_name = key.lower().endswith(_USER_KEYS) and self._is_name_field(key, text)
+            if not is_user_name:
+                self._collect_marked(text, key)
+        elif find_random_words(key):
             self._add(key)  # YAML reads `stringData: {TOKEN}` as a key without a value
-        text = self._decode(value)
-        if not (key.lower().endswith(_USER_KEYS) and self._is_name_field(key, text)):
-            self._collect_marked(text, key)
-        for field, item in list_descendants(value, key):
-            is_attribute = field.isidentifier() and not find_random_words(field)
-            if field != key and not is_attribute and not self._is_public(field):
-                self._add(field)
-            if not self._is_name_field(field, text := self._decode(item)):
-                self._collect_marked(text, field)
         return value
 
     def visit_secret_field(self, value: Any, key: str) -> Any:
@@ -107,6 +105,15 @@ class Collector(Walker):
         if readable.is_common(encoded.text.strip()):
             self._add(text)
         return encoded.text.strip()
+
+    def _collect_marked_fields(self, parent: Any, parent_key: str) -> None:
+        """Add the keys and values in a marked object or list, except for attributes and names."""
+        for key, value in list_descendants(parent, parent_key):
+            is_attribute = key.isidentifier() and not find_random_words(key)
+            if key != parent_key and not is_attribute and not self._is_public(key):
+                self._add(key)
+            if not self._is_name_field(key, text := self._decode(value)):
+                self._collect_marked(text, key)
 
     def _collect_marked(self, text: str, key: str) -> None:
         if readable.is_ambiguous_reference(text):

@@ -76,14 +76,14 @@ class Walker(ABC):
 
     @abstractmethod
     def visit_string(self, text: str, key: str) -> Any:
-        """Visit any other string. It can still contain secrets."""
+        """Visit a string without a mark or a secret name. It can still contain secrets."""
 
     def visit_address(self, address: str) -> Any:
         """Visit the address of a Terraform resource."""
         return self.visit_string(address, "")
 
     def visit_number(self, number: Any) -> Any:
-        """Visit any other number or boolean."""
+        """Visit a number or boolean without a mark or a secret name."""
         return number
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
