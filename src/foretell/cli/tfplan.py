@@ -26,7 +26,7 @@ from foretell.formats.tfplan.parse import BINARY_PLAN, parse
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import MaskingRules, redact
-from foretell.formats.tfplan.report import make_summary, write_markdown
+from foretell.formats.tfplan.report import format_markdown, make_summary
 from foretell.formats.tfplan.values import Line
 from foretell.formats.tfplan.verdict import PlanCategory, PlanVerdict, classify_plan
 from foretell.kit.output import tail
@@ -271,7 +271,7 @@ def format_plan(plan: Plan, verdict: PlanVerdict, output: Output) -> str:
             format_line = _color_line if colors else Line.format_plain
             return f"{format_plan_text(plan, verdict, format_line)}\nVerdict: {verdict.category}\n"
         case Output.MARKDOWN:
-            return write_markdown(plan, verdict)
+            return format_markdown(plan, verdict)
         case Output.HTML:
             from foretell.web.files import render_terraform_file  # Jinja is slow to import
 

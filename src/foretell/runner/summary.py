@@ -9,7 +9,7 @@ from foretell.formats.runner_result import MAX_TAIL_BYTES, Changes, Drift, PlanS
 from foretell.formats.tfplan.hash import hash_plan
 from foretell.formats.tfplan.plan import Change, Plan
 from foretell.formats.tfplan.plan_text import format_actions
-from foretell.formats.tfplan.verdict import count
+from foretell.formats.tfplan.verdict import count_changes
 
 Mask = Callable[[str], str]
 """Masks an address, whose `for_each` key may contain a secret."""
@@ -21,7 +21,7 @@ _SUMMARY_LINE: Final = re.compile(rb"(?m)^(?:Apply|Destroy) complete! Resources:
 
 def summarize_plan(plan: Plan, key: bytes, mask: Mask) -> PlanSummary:
     """Return the hash, the counts, and the first 50 changes by address."""
-    counts = count(plan)
+    counts = count_changes(plan)
     changes = sorted(
         (change for change in plan.changes if change.has_effect), key=lambda change: change.address
     )
@@ -45,7 +45,7 @@ def summarize_plan(plan: Plan, key: bytes, mask: Mask) -> PlanSummary:
 
 def summarize_drift(plan: Plan, mask: Mask) -> Drift:
     """Return the counts and the first 20 addresses. Outputs, imports and moves aren't drift."""
-    counts = count(plan)
+    counts = count_changes(plan)
     addresses = [change.address for change in plan.changes if _DRIFT_ACTIONS & {*change.actions}]
     return Drift(
         detected=bool(addresses),

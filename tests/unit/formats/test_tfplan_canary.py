@@ -469,7 +469,7 @@ def test_keeps_terraforms_words_that_also_occur_in_a_secret() -> None:
     ]
     assert (redacted.deferred[0].reason, redacted.checks) == ("unknown", parsed.checks)
     assert [item.name for item in redacted.outputs] == ["config"]
-    assert redacted.program_version == "1.11.4"
+    assert redacted.terraform_version == "1.11.4"
 
 
 def test_errors_contain_no_value_of_an_invalid_plan() -> None:

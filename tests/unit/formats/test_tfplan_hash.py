@@ -5,7 +5,7 @@ import json
 import pytest
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.tfplan.hash import EMPTY_HASH, describe_effect, hash_plan
+from foretell.formats.tfplan.hash import EMPTY_HASH, hash_plan, serialize_change
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import redact
@@ -54,14 +54,14 @@ VECTORS = [
 @pytest.mark.parametrize(("entry", "text", "digest"), VECTORS)
 def test_hashes_match_the_specification(entry, text: str, digest: str) -> None:
     parsed = plan(entry)
-    assert describe_effect(parsed.changes[0]) == text
+    assert serialize_change(parsed.changes[0]) == text
     assert hash_plan(parsed, KEY) == f"p2:{digest}"
 
 
 def test_hash_of_an_output_matches_the_specification() -> None:
     parsed = plan(outputs={"endpoint": output("update", "a", "b<c")})
     assert (
-        describe_effect(parsed.outputs[0])
+        serialize_change(parsed.outputs[0])
         == '{"paths":[{"path":[],"before":"a","after":"b\\u003cc"}]}'
     )
     assert hash_plan(parsed, KEY) == (

@@ -10,7 +10,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.tfplan.hash import hash_plan
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import redact
-from foretell.formats.tfplan.report import write_markdown
+from foretell.formats.tfplan.report import format_markdown
 from foretell.formats.tfplan.result import make_plan_result
 from foretell.formats.tfplan.verdict import classify_plan
 from tests.unit.formats.plan_samples import KEY, REAL_PLANS, SECRET, change, document, plan
@@ -28,7 +28,7 @@ def test_parses_text_bytes_and_dicts_alike() -> None:
     assert plans[0] == plans[1] == plans[2]
     assert len({hash_plan(plan, KEY) for plan in plans}) == 1
     assert classify_plan(plans[2]).category == "changes"
-    assert "a.b" in write_markdown(redact(plans[2]), classify_plan(plans[2]))
+    assert "a.b" in format_markdown(redact(plans[2]), classify_plan(plans[2]))
 
 
 @pytest.mark.parametrize(
@@ -61,7 +61,7 @@ def test_parses_text_bytes_and_dicts_alike() -> None:
         ({"resource_changes": [{"change": {"actions": []}}]}, r"\[0\].address is missing"),
         (
             {"resource_changes": [{"address": "a.b", "change": {"actions": "create"}}]},
-            r"\[0\].change.actions must be a list of words, not a string",
+            r"\[0\].change.actions must be a list of strings, not a string",
         ),
         ({"output_changes": {SECRET: 1}}, r"output_changes.\[…\] must be an object"),
         ({"complete": "yes"}, "complete must be true or false, not a string"),

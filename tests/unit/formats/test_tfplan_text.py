@@ -14,7 +14,7 @@ from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import MaskingRules, redact
-from foretell.formats.tfplan.report import make_summary, write_markdown
+from foretell.formats.tfplan.report import format_markdown, make_summary
 from foretell.formats.tfplan.result import make_plan_result
 from foretell.formats.tfplan.verdict import classify_plan
 from foretell.web.files import render_terraform_file
@@ -570,7 +570,7 @@ def test_markdown_is_colored_and_html_links_to_changes() -> None:
         change("x.c", "no-op", {}, {}, previous_address="x.d", importing={"id": "i"}),
     )
     redacted, verdict = redact(given), classify_plan(given)
-    rows = write_markdown(redacted, verdict).split("\n")
+    rows = format_markdown(redacted, verdict).split("\n")
     assert "| `x.b` | delete, move | +0 -4 | moved from x.old |" in rows
     assert '| `x.c` | import, move | +1 -1 | moved from x.d, imported from "i" |' in rows
     assert "!       t = <<-EOT" in rows
@@ -587,7 +587,7 @@ def test_markdown_fits_into_a_comment(limit: int) -> None:
     names = [f'x.r["{"long" * 100}{n:03}"]' for n in range(200)]
     ticks = "`" * (limit // 10)
     given = plan(*(change(name, "create", None, {"t": f"{ticks}\né"}) for name in names))
-    text = write_markdown(redact(given), classify_plan(given), limit=limit)
+    text = format_markdown(redact(given), classify_plan(given), limit=limit)
     assert len(text) <= limit
     assert "200 to add" in text
     assert " more | | | |" in text
@@ -741,7 +741,7 @@ def test_equal_updates_share_a_block_and_a_row_after_the_different_one() -> None
             for n in range(6)
         )
     )
-    text = write_markdown(redact(given), classify_plan(given))
+    text = format_markdown(redact(given), classify_plan(given))
     assert text.count("30 -> 60") == 1
     assert text.index("30 -> 5") < text.index("the same change on 5 resources")
     assert "| `x.q0` (and 4 more) | update | +5 -5 | changes ttl |" in text
@@ -769,7 +769,7 @@ def test_the_exception_among_many_updates_comes_first(noise: str, is_folded: boo
     before = json.loads(noise % "old") | {"timeout": 30}
     afters = [json.loads(noise % n) | {"timeout": 5 if n == 7 else 30} for n in range(9)]
     given = plan(*(change(f"x.q{n}", "update", before, after) for n, after in enumerate(afters)))
-    text = write_markdown(redact(given), classify_plan(given))
+    text = format_markdown(redact(given), classify_plan(given))
     assert text.index("x.q7") < text.index("timeout") < text.index("x.q0")
     assert ("(x.q7 also changes timeout)" in text) is is_folded
     assert make_plan_result(given).result.resources[0].name == "x.q7"
@@ -786,7 +786,7 @@ def test_a_few_tags_with_different_values_are_all_shown() -> None:
 def test_replacements_are_listed_above_the_table() -> None:
     replaced = change("x.a", "delete+create", {"zone": 1}, {"zone": 2}, replace_paths=[["zone"]])
     given = plan(replaced, change("x.b", "delete", {"v": 1}))
-    for write in (write_markdown, render_terraform_file):
+    for write in (format_markdown, render_terraform_file):
         text = write(redact(given), classify_plan(given))
         assert text.index("forced by zone") < text.index("Object")
 

@@ -5,7 +5,7 @@ from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.report import make_summary
 from foretell.formats.tfplan.result import make_plan_result
-from foretell.formats.tfplan.verdict import PlanCategory, RunOutcome, classify_plan, count
+from foretell.formats.tfplan.verdict import PlanCategory, RunOutcome, classify_plan, count_changes
 from tests.unit.formats.plan_samples import change, output, plan, real
 
 SAME = ({"v": 1}, {"v": 1})
@@ -13,7 +13,7 @@ NEW = (None, {"v": 1})
 
 
 def counted(*changes, **more) -> dict[str, int]:
-    return {name: n for name, n in count(plan(*changes, **more)).as_json().items() if n}
+    return {name: n for name, n in count_changes(plan(*changes, **more)).to_dict().items() if n}
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_counts_outputs_deferred_changes_and_actions() -> None:
 
 
 def test_terraforms_sum_counts_a_replacement_twice() -> None:
-    counts = count(
+    counts = count_changes(
         plan(change("a.b", "delete+create"), change("a.c", "create"), change("a.d", "delete"))
     )
     assert (counts.add, counts.destroy, counts.replace) == (2, 2, 1)
@@ -245,4 +245,4 @@ def test_real_plans_have_the_right_verdict(
 ) -> None:
     verdict = classify_plan(real(name))
     assert verdict.category is category
-    assert {key: n for key, n in verdict.counts.as_json().items() if n} == counts
+    assert {key: n for key, n in verdict.counts.to_dict().items() if n} == counts

@@ -1,7 +1,8 @@
-"""Compare the attributes of a change, and write what differs as signed lines."""
+"""Compare the attributes of a change, and format the differences as diff lines."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import zip_longest
 from typing import Any, Final
 
 from foretell.domain.impact import TAG_ATTRIBUTES, is_metadata
@@ -9,14 +10,14 @@ from foretell.formats.align import align
 from foretell.formats.secrets.marks import Mark, get_child_mark, normalize_mark
 from foretell.formats.tfplan.plan import Change
 from foretell.formats.tfplan.value_changes import (
-    FORCES,
-    FORMATTING,
+    FORMATTING_NOTE,
+    REPLACEMENT_NOTE,
     are_equal,
     compare_values,
     format_hidden_count,
     format_unchanged,
-    is_empty,
     is_reformatted,
+    is_unset,
     make_comment_line,
 )
 from foretell.formats.tfplan.values import (
@@ -31,12 +32,12 @@ from foretell.formats.tfplan.values import (
 
 Path = tuple[Any, ...]
 
-SENSITIVITY: Final = "sensitivity changes"
-NO_DIFFERENCE: Final = "the plan shows no difference for this update"
+SENSITIVITY_NOTE: Final = "sensitivity changes"
+NO_DIFFERENCE_NOTE: Final = "the plan shows no difference for this update"
 
 _TAG_PARENTS: Final = frozenset((*TAG_ATTRIBUTES, "metadata", "annotations"))
 _MAX_LISTED: Final = 5
-_NAMING: Final = ("id", "name")
+_ALWAYS_SHOWN: Final = ("id", "name")
 """Unchanged attributes that are shown, because they identify the object."""
 
 
@@ -67,9 +68,8 @@ def list_attributes(change: Change) -> list[Attribute]:
     """
     after = add_unknowns(change.after, change.after_unknown)
     before = change.before
-    if not (isinstance(before, dict | None) and isinstance(after, dict | None)):
-        return [_make_attribute(change, "", before, after)]
-    if change.mode == "output":
+    is_object = isinstance(before, dict | None) and isinstance(after, dict | None)
+    if not is_object or change.mode == "output":
         return [_make_attribute(change, "", before, after)]
     old, new = remove_nulls(before or {}), remove_nulls(after or {})
     return [
@@ -79,7 +79,7 @@ def list_attributes(change: Change) -> list[Attribute]:
 
 
 def remove_nulls(value: Any) -> Any:
-    """Remove members that are null. Providers write all attributes, even unset ones."""
+    """Remove fields that are null. Providers write all attributes, even unset ones."""
     match value:
         case dict():
             return {key: remove_nulls(item) for key, item in value.items() if item is not None}
@@ -95,21 +95,13 @@ def add_unknowns(after: Any, unknown: Any) -> Any:
         return UNKNOWN
     match after, unknown:
         case ((dict() | None), dict()) if any(normalize_mark(mark) for mark in unknown.values()):
-            members = after or {}
-            marked = {name: add_unknowns(members.get(name), mark) for name, mark in unknown.items()}
-            return members | {name: value for name, value in marked.items() if value is not None}
+            fields = after or {}
+            marked = {name: add_unknowns(fields.get(name), mark) for name, mark in unknown.items()}
+            return fields | {name: value for name, value in marked.items() if value is not None}
         case list(), list():
-            longer = max(len(after), len(unknown))
-            return [
-                add_unknowns(_get_item(after, index), _get_item(unknown, index))
-                for index in range(longer)
-            ]
+            return [add_unknowns(item, mark) for item, mark in zip_longest(after, unknown)]
         case _:
             return after
-
-
-def _get_item(items: list[Any], index: int) -> Any:
-    return items[index] if index < len(items) else None
 
 
 def _make_attribute(change: Change, name: str, before: Any, after: Any) -> Attribute:
@@ -122,32 +114,34 @@ def _make_attribute(change: Change, name: str, before: Any, after: Any) -> Attri
 def _list_notes(change: Change, name: str, before: Any, after: Any) -> Iterator[str]:
     """Yield notes if the attribute forces a replacement, or changes sensitivity or formatting."""
     if any(path[:1] == (name,) for path in change.replace_paths):
-        yield FORCES
+        yield REPLACEMENT_NOTE
     marks = change.before_sensitive, change.after_sensitive
     if name:
         marks = get_child_mark(marks[0], name), get_child_mark(marks[1], name)
-    if is_reclassified(before, after, *marks):
-        yield SENSITIVITY
+    if changes_sensitivity(before, after, *marks):
+        yield SENSITIVITY_NOTE
     if is_reformatted(before, after):
-        yield FORMATTING
+        yield FORMATTING_NOTE
 
 
-def is_reclassified(before: Any, after: Any, old: Mark, new: Mark) -> bool:
+def changes_sensitivity(before: Any, after: Any, old: Mark, new: Mark) -> bool:
     """Return whether a value on both sides is sensitive on only one of them."""
     old, new = normalize_mark(old), normalize_mark(new)
-    if old == new or is_empty(before) or is_empty(after):
+    if old == new or is_unset(before) or is_unset(after):
         return False
     match before, after:
         case dict(), dict() if True not in (old, new):
             return any(
-                is_reclassified(
+                changes_sensitivity(
                     before[key], after[key], get_child_mark(old, key), get_child_mark(new, key)
                 )
                 for key in before.keys() & after.keys()
             )
         case list(), list() if True not in (old, new):
             return any(
-                is_reclassified(before[i], after[j], get_child_mark(old, i), get_child_mark(new, j))
+                changes_sensitivity(
+                    before[i], after[j], get_child_mark(old, i), get_child_mark(new, j)
+                )
                 for i, j in align(before, after)
                 if i is not None and j is not None
             )
@@ -158,10 +152,10 @@ def is_reclassified(before: Any, after: Any, old: Mark, new: Mark) -> bool:
 def find_changed_tags(change: Change) -> tuple[str, ...]:
     """Return the tags and labels that an update changes, () if it changes anything else."""
     paths = list_changed_paths(change)
-    return paths if has_only_metadata(change, paths) and "description" not in paths else ()
+    return paths if is_metadata_only(change, paths) and "description" not in paths else ()
 
 
-def has_only_metadata(change: Change, paths: tuple[str, ...]) -> bool:
+def is_metadata_only(change: Change, paths: tuple[str, ...]) -> bool:
     """Return whether an update with these changed paths only changes tags and descriptions."""
     return (
         bool(paths)
@@ -189,11 +183,11 @@ def _find_changed_paths(
         if are_equal(old, new):
             continue
         match old, new:
-            case (dict(old_members), dict(new_members)) | (
-                [dict(old_members)],
-                [dict(new_members)],
+            case (dict(old_tags), dict(new_tags)) | (
+                [dict(old_tags)],
+                [dict(new_tags)],
             ) if name in _TAG_PARENTS:
-                yield from [*_find_changed_paths(old_members, new_members, f"{path}.")] or [path]
+                yield from [*_find_changed_paths(old_tags, new_tags, f"{path}.")] or [path]
             case [dict(), *_], [dict(), *_] if name == "tag":
                 yield f"{path}[]"
             case _:
@@ -205,26 +199,28 @@ def is_update_without_difference(change: Change, attributes: list[Attribute]) ->
     return change.actions == ("update",) and not any(item.differs for item in attributes)
 
 
-def format_body(attributes: list[Attribute], *, fold: bool) -> Iterator[Line]:
-    """Yield the changed attributes and count the others. `fold` puts computed ones on one line."""
-    folded = [item.name for item in attributes if fold and item.name and item.is_computed_only]
-    hidden = 0
+def format_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Iterator[Line]:
+    """Yield the diff of a resource body. `collapse_unknown` lists unknown values on one line."""
+    collapsed = [
+        item.name for item in attributes if collapse_unknown and item.name and item.is_computed_only
+    ]
+    unchanged_count = 0
     for attribute in attributes:
-        if attribute.name in folded:
+        if attribute.name in collapsed:
             continue
         if attribute.differs:
             yield from format_attribute(attribute)
-        elif attribute.name in _NAMING:
+        elif attribute.name in _ALWAYS_SHOWN:
             yield format_unchanged(attribute.name, attribute.after)
         else:
-            hidden += 1
-    if folded:
-        yield make_comment_line(summarize_unknowns(folded))
-    yield from format_hidden_count(hidden, "unchanged attribute")
+            unchanged_count += 1
+    if collapsed:
+        yield make_comment_line(summarize_unknowns(collapsed))
+    yield from format_hidden_count(unchanged_count, "unchanged attribute")
 
 
 def summarize_unknowns(names: list[str]) -> str:
-    """Return for example `40 known after apply: a, b, c, d, e and 35 more`."""
+    """Count the attributes that are known only after apply, and name the first few."""
     listed = ", ".join(format_key(name) for name in names[:_MAX_LISTED])
     others = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
     return f"{len(names)} known after apply: {listed}{others}"
@@ -233,10 +229,9 @@ def summarize_unknowns(names: list[str]) -> str:
 def format_attribute(attribute: Attribute) -> Iterator[Line]:
     """Yield the attribute's lines. Notes that no inner line shows are on the first one."""
     prefix = f"{format_key(attribute.name)} = " if attribute.name else ""
-    first, *others = compare_values(
-        prefix, attribute.before, attribute.after, attribute.replace_paths
-    ) or [Line(f"{prefix}{format_scalar_or_size(attribute.after)}", "~")]
-    inside = [line.text for line in others]
-    notes = (note for note in attribute.notes if not any(text.endswith(note) for text in inside))
+    lines = compare_values(prefix, attribute.before, attribute.after, attribute.replace_paths)
+    first, *others = lines or [Line(f"{prefix}{format_scalar_or_size(attribute.after)}", "~")]
+    nested = [line.text for line in others]
+    notes = (note for note in attribute.notes if not any(text.endswith(note) for text in nested))
     yield add_notes(first, notes)
     yield from others

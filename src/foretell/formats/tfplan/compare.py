@@ -10,18 +10,18 @@ from foretell.formats.exact_json import dump_canonical
 from foretell.formats.secrets.marks import merge_marks, normalize_mark, truncate_path_at_mark
 from foretell.formats.tfplan.hash import (
     Path,
-    describe_effect,
     find_changed_leaves,
     select_hashed_changes,
+    serialize_change,
 )
 from foretell.formats.tfplan.plan import Change, Plan
-from foretell.formats.tfplan.plan_text import make_natural_key
+from foretell.formats.tfplan.plan_text import make_natural_sort_key
 from foretell.formats.tfplan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
 
 ONLY_FIRST: Final = "only in the first"
 ONLY_SECOND: Final = "only in the second"
-ACTIONS: Final = "other actions"
-VALUES: Final = "other values"
+ACTIONS_DIFFER: Final = "other actions"
+VALUES_DIFFER: Final = "other values"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,12 +57,8 @@ def compare(
     mask = collect_secrets(first, second, rules=rules).mask_text
     return tuple(
         Difference(mask(item.address), item.description, tuple(map(mask, item.paths)))
-        for item in sorted(differences, key=_make_address_key)
+        for item in sorted(differences, key=lambda item: make_natural_sort_key(item.address))
     )
-
-
-def _make_address_key(difference: Difference) -> list[tuple[int, int, str]]:
-    return make_natural_key(difference.address)
 
 
 def _compare_changes(first: Plan, second: Plan) -> Iterator[Difference]:
@@ -86,9 +82,11 @@ def _compare_changes_at_address(
 ) -> Iterator[Difference]:
     for old_change, new_change in zip(old, new, strict=False):
         if old_change.actions != new_change.actions:
-            yield Difference(address, ACTIONS)
-        elif describe_effect(old_change) != describe_effect(new_change):
-            yield Difference(address, VALUES, tuple(_find_differing_paths(old_change, new_change)))
+            yield Difference(address, ACTIONS_DIFFER)
+        elif serialize_change(old_change) != serialize_change(new_change):
+            yield Difference(
+                address, VALUES_DIFFER, tuple(_find_differing_paths(old_change, new_change))
+            )
     yield from (Difference(address, ONLY_FIRST) for _ in old[len(new) :])
     yield from (Difference(address, ONLY_SECOND) for _ in new[len(old) :])
 
@@ -106,7 +104,7 @@ def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
     ]
     mark = reduce(merge_marks, marks)
     paths = {tuple(truncate_path_at_mark(path, mark)) for path in _find_leaf_paths(old, new)}
-    yield from map(format_path, sorted(paths, key=_make_sort_key))
+    yield from map(format_path, sorted(paths, key=_make_path_sort_key))
 
 
 def _find_leaf_paths(first: Change, second: Change) -> set[Path]:
@@ -157,23 +155,25 @@ def _list_actions_and_deferred_changes(plan: Plan) -> Iterator[_Entry]:
         yield _Entry(f"action {item.address}", item.effect)
     for deferred in plan.deferred:
         change = deferred.change
-        yield _Entry(f"deferred {change.address}", [deferred.reason, describe_effect(change)])
+        yield _Entry(f"deferred {change.address}", [deferred.reason, serialize_change(change)])
 
 
 def _compare_completeness(first: Plan, second: Plan) -> Iterator[Difference]:
-    for word, old, new in (
+    for status, old, new in (
         ("errored", first.errored is True, second.errored is True),
         ("incomplete", first.complete is False, second.complete is False),
     ):
         if old != new:
-            yield Difference("(the whole plan)", f"{word} {ONLY_FIRST if old else ONLY_SECOND}")
+            yield Difference("(the whole plan)", f"{status} {ONLY_FIRST if old else ONLY_SECOND}")
 
 
 def format_path(path: Path) -> str:
     """Return the path as `a.b[0]`, or "(the whole value)" if it is empty."""
-    text = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in path)
+    text = "".join(
+        f"[{segment}]" if isinstance(segment, int) else f".{segment}" for segment in path
+    )
     return text.removeprefix(".") or "(the whole value)"
 
 
-def _make_sort_key(path: Path) -> list[tuple[int, int, str]]:
-    return [(0, step, "") if isinstance(step, int) else (1, 0, step) for step in path]
+def _make_path_sort_key(path: Path) -> list[tuple[int, int, str]]:
+    return [(0, segment, "") if isinstance(segment, int) else (1, 0, segment) for segment in path]

@@ -11,7 +11,7 @@ from foretell.formats.exact_json import dump_canonical
 from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 from foretell.formats.tfplan.values import UNKNOWN, format_key, format_scalar_or_size
 
-_MAX_COMBINED: Final = 8
+_MAX_CANDIDATE_PATHS: Final = 8
 """Only this many values of an element are tried in combination."""
 _MAX_COMBINED_PATHS: Final = 3
 _MAX_VALUE_LENGTH: Final = 80
@@ -27,17 +27,17 @@ class Siblings:
         self._values = [dict(_flatten(item)) for item in elements]
         self._counts: dict[tuple[Path, ...], Counter[tuple[str | None, ...]]] = {}
 
-    def identify(self, index: int, members: Collection[str]) -> dict[Path, Any]:
-        """Return the fewest values below `members` that only this element has, by path.
+    def identify(self, index: int, fields: Collection[str]) -> dict[Path, Any]:
+        """Return the fewest values below `fields` that only this element has, by path.
 
         Returns {} if they don't identify it. In a list with one element, only a name counts.
         """
         values = self._values[index]
-        paths = sorted((path for path in values if path[0] in members), key=_rank_usefulness)
+        paths = sorted((path for path in values if path[0] in fields), key=_rank_identifying_path)
         if len(self.elements) == 1:
             return {path: values[path] for path in paths[:1] if path[-1] in IDENTITY_FIELDS}
-        for number in range(1, _MAX_COMBINED_PATHS + 1):
-            for chosen in combinations(paths if number == 1 else paths[:_MAX_COMBINED], number):
+        for size in range(1, _MAX_COMBINED_PATHS + 1):
+            for chosen in combinations(paths if size == 1 else paths[:_MAX_CANDIDATE_PATHS], size):
                 if self._is_unique(chosen, index):
                     return {path: values[path] for path in chosen}
         return {}
@@ -45,12 +45,12 @@ class Siblings:
     def describe(self, index: int) -> str:
         """Return an element on one line: a scalar, or what identifies an object."""
         element = self.elements[index]
-        names = self.identify(index, element) if isinstance(element, dict) else {}
-        if not names:
+        identity = self.identify(index, element) if isinstance(element, dict) else {}
+        if not identity:
             text = format_scalar_or_size(element)
             return text if len(text) <= _MAX_VALUE_LENGTH else f"{text[:_MAX_VALUE_LENGTH]}…"
-        ending = ", …" if len(element) > len(names) else ""
-        return f"{{ {', '.join(format_member(*item) for item in names.items())}{ending} }}"
+        ending = ", …" if len(element) > len(identity) else ""
+        return f"{{ {', '.join(format_field(*item) for item in identity.items())}{ending} }}"
 
     def _is_unique(self, paths: tuple[Path, ...], index: int) -> bool:
         """Return whether only the element at `index` has its combination of values at `paths`."""
@@ -65,12 +65,12 @@ class Element(NamedTuple):
     siblings: Siblings
     position: int
 
-    def identify(self, members: Collection[str]) -> dict[Path, Any]:
-        """Return the fewest values below `members` that only this element has, by path."""
-        return self.siblings.identify(self.position, members)
+    def identify(self, fields: Collection[str]) -> dict[Path, Any]:
+        """Return the fewest values below `fields` that only this element has, by path."""
+        return self.siblings.identify(self.position, fields)
 
     @property
-    def is_only(self) -> bool:
+    def is_only_element(self) -> bool:
         """Whether the list has no other element."""
         return len(self.siblings.elements) == 1
 
@@ -81,7 +81,7 @@ def _dump_values_at(values: dict[Path, Any], paths: tuple[Path, ...]) -> tuple[s
 
 
 def _flatten(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
-    """Yield the readable scalars of an object with their paths."""
+    """Yield the known, unmasked strings and numbers of an object with their paths."""
     match value:
         case dict():
             for name, item in value.items():
@@ -99,17 +99,20 @@ def _is_masked(value: Any) -> bool:
     return isinstance(value, str) and MASKED_VALUE_PATTERN.fullmatch(value) is not None
 
 
-def _rank_usefulness(path: Path) -> tuple[int, int, str]:
-    """Sort key: values near the top first, and names before others."""
+def _rank_identifying_path(path: Path) -> tuple[int, int, str]:
+    """Sort key: shallow paths first, then identity fields such as `name`."""
     rank = IDENTITY_FIELDS.index(path[-1]) if path[-1] in IDENTITY_FIELDS else len(IDENTITY_FIELDS)
     return len(path), rank, str(path)
 
 
-def format_member(path: Path, value: Any) -> str:
-    """Return for example `match[0].host = "a.test"`."""
+def format_field(path: Path, value: Any) -> str:
+    """Format a nested field as an assignment, such as `match[0].host = "a.test"`."""
     first, *others = path
-    steps = (f"[{step}]" if isinstance(step, int) else f".{format_key(step)}" for step in others)
-    return f"{format_key(str(first))}{''.join(steps)} = {format_scalar_or_size(value)}"
+    segments = (
+        f"[{segment}]" if isinstance(segment, int) else f".{format_key(segment)}"
+        for segment in others
+    )
+    return f"{format_key(str(first))}{''.join(segments)} = {format_scalar_or_size(value)}"
 
 
 def find_moved_elements(pairs: Pairing) -> dict[int, int]:

@@ -6,18 +6,18 @@ from typing import Final
 
 from foretell.domain.digest import digest_with_key, make_key_with_id
 from foretell.formats.secrets.marks import merge_marks, normalize_mark, truncate_path_at_mark
-from foretell.formats.tfplan.compare import VALUES, Difference, format_path
+from foretell.formats.tfplan.compare import VALUES_DIFFER, Difference, format_path
 from foretell.formats.tfplan.hash import (
-    describe_effect,
     find_changed_leaves,
     hash_plan,
     select_hashed_changes,
+    serialize_change,
 )
 from foretell.formats.tfplan.plan import Change, Plan
-from foretell.formats.tfplan.plan_text import format_actions, make_natural_key
+from foretell.formats.tfplan.plan_text import format_actions, make_natural_sort_key
 from foretell.formats.tfplan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
 
-_DIGITS: Final = 16
+_DIGEST_LENGTH: Final = 16
 """Short digests are enough, because they only explain. The plan hash decides."""
 
 
@@ -42,18 +42,18 @@ class Fingerprint:
 
 def make_fingerprint(plan: Plan, key: bytes, rules: MaskingRules = DEFAULT_RULES) -> Fingerprint:
     """Return the fingerprint. Raises InvalidRequest for a short key and for a redacted plan."""
-    hash_, mask = hash_plan(plan, key), collect_secrets(plan, rules=rules).mask_text
+    plan_hash, mask = hash_plan(plan, key), collect_secrets(plan, rules=rules).mask_text
     changes = {
         _digest(key, change.address, change.deposed): _make_change_fingerprint(change, key, mask)
         for change in select_hashed_changes(plan)
     }
-    return Fingerprint(hash_, make_key_with_id(key).id, changes)
+    return Fingerprint(plan_hash, make_key_with_id(key).id, changes)
 
 
 def compare_fingerprints(approved: Fingerprint, current: Fingerprint) -> list[Difference]:
     """Return the differences by address. Both fingerprints must have the same key."""
     differences = _find_differences(approved.changes, current.changes)
-    return sorted(differences, key=lambda difference: make_natural_key(difference.address))
+    return sorted(differences, key=lambda difference: make_natural_sort_key(difference.address))
 
 
 def _find_differences(
@@ -67,7 +67,7 @@ def _find_differences(
             yield Difference(new.address, f"{new.actions} instead of {old.actions}")
         elif new.digest != old.digest:
             names = {name for name, _ in old.attributes.items() ^ new.attributes.items()}
-            yield Difference(new.address, VALUES, tuple(sorted(names)))
+            yield Difference(new.address, VALUES_DIFFER, tuple(sorted(names)))
     for identity, new in current.items():
         if identity not in approved:
             yield Difference(new.address, f"{new.actions} was not approved")
@@ -86,17 +86,16 @@ def _make_change_fingerprint(
     leaves: dict[str, list[str]] = {}
     if change.mode != "output" and change.after is not None:
         for path, leaf in find_changed_leaves(replace(change, before=change.before or {})):
-            leaves.setdefault(format_path(tuple(truncate_path_at_mark(path[:1], mark))), []).append(
-                leaf
-            )
+            attribute = format_path(tuple(truncate_path_at_mark(path[:1], mark)))
+            leaves.setdefault(attribute, []).append(leaf)
     # With the address in each digest, equal values of two resources can't be recognized.
     return ChangeFingerprint(
         address=mask(change.address),
         actions=format_actions(change),
-        digest=_digest(key, change.address, change.actions, describe_effect(change)),
-        attributes={name: _digest(key, change.address, texts) for name, texts in leaves.items()},
+        digest=_digest(key, change.address, change.actions, serialize_change(change)),
+        attributes={name: _digest(key, change.address, values) for name, values in leaves.items()},
     )
 
 
 def _digest(key: bytes, *parts: object) -> str:
-    return digest_with_key("fingerprint1", key, *parts)[-_DIGITS:]
+    return digest_with_key("fingerprint1", key, *parts)[-_DIGEST_LENGTH:]

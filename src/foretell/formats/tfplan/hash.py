@@ -23,30 +23,30 @@ _HASHED_IN_FULL: Final = frozenset({("create",), ("read",)})
 _HASHED_WITHOUT_VALUES: Final = frozenset({("delete",), ("forget",)})
 
 
-def describe_effect(change: Change) -> str:
-    """Return what a change does as canonical JSON. Equal texts mean equal effects."""
-    members = [
-        *_write_json_member("importing", change.importing),
-        *(_write_json_member("previous_address", change.previous_address or None)),
+def serialize_change(change: Change) -> str:
+    """Return what a change does as canonical JSON. Equal strings mean equal effects."""
+    fields = [
+        *_dump_optional_field("importing", change.importing),
+        *(_dump_optional_field("previous_address", change.previous_address or None)),
     ]
     if change.actions in _HASHED_IN_FULL:
-        members += _describe_creation(change)
+        fields += _dump_created_fields(change)
     elif change.actions not in _HASHED_WITHOUT_VALUES:
         leaves = ",".join(leaf for _, leaf in find_changed_leaves(change))
-        members += [f'"paths":[{leaves}]'] if leaves else []
-    return "{" + ",".join(members) + "}"
+        fields += [f'"paths":[{leaves}]'] if leaves else []
+    return "{" + ",".join(fields) + "}"
 
 
-def _describe_creation(change: Change) -> list[str]:
-    """Return the JSON members that are hashed for a new object."""
+def _dump_created_fields(change: Change) -> list[str]:
+    """Return the JSON fields that are hashed for a new object."""
     return [
-        *_write_json_member("after", change.after),
-        *_write_json_member("after_unknown", normalize_mark(change.after_unknown)),
-        *_write_json_member("after_sensitive", normalize_mark(change.after_sensitive)),
+        *_dump_optional_field("after", change.after),
+        *_dump_optional_field("after_unknown", normalize_mark(change.after_unknown)),
+        *_dump_optional_field("after_sensitive", normalize_mark(change.after_sensitive)),
     ]
 
 
-def _write_json_member(name: str, value: Any) -> list[str]:
+def _dump_optional_field(name: str, value: Any) -> list[str]:
     """Return `['"name":value']`, or [] if `value` is None."""
     return [] if value is None else [f'"{name}":{dump_canonical(value)}']
 
@@ -67,19 +67,19 @@ def _find_leaves(
     """
     if unknown is True:
         # The old value is left out, because the new one may be anything.
-        yield path, _make_leaf(path, None, None, True, sensitive)
+        yield path, _dump_leaf(path, None, None, True, sensitive)
         return
-    steps = _list_child_keys(before, after, unknown)
-    if steps is None:
+    keys = _list_child_keys(before, after, unknown)
+    if keys is None:
         yield from _compare_values(path, before, after, unknown, sensitive)
         return
-    for step in steps:
+    for key in keys:
         yield from _find_leaves(
-            (*path, step),
-            _get_member(before, step),
-            _get_member(after, step),
-            _get_mark(unknown, step),
-            (_get_mark(sensitive[0], step), _get_mark(sensitive[1], step)),
+            (*path, key),
+            _get_child(before, key),
+            _get_child(after, key),
+            _get_mark(unknown, key),
+            (_get_mark(sensitive[0], key), _get_mark(sensitive[1], key)),
         )
 
 
@@ -108,50 +108,50 @@ def _compare_values(
         or _are_different(before, after)
         or normalize_mark(sensitive[0]) != normalize_mark(sensitive[1])
     ):
-        yield path, _make_leaf(path, before, after, unknown, sensitive)
+        yield path, _dump_leaf(path, before, after, unknown, sensitive)
 
 
 def _are_different(before: Any, after: Any) -> bool:
     """Compare as text: `1` and `1.0` are different values here."""
     if isinstance(before, str) and isinstance(after, str):
         return before != after
-    return _write_value(before) != _write_value(after)
+    return _dump_value(before) != _dump_value(after)
 
 
-def _write_value(value: Any) -> str:
+def _dump_value(value: Any) -> str:
     return "null" if value is _MISSING else dump_canonical(value)
 
 
-def _make_leaf(
+def _dump_leaf(
     path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
 ) -> str:
     """Return the canonical JSON that is hashed for one changed value."""
-    members = [
+    fields = [
         f'"path":{dump_canonical(list(path))}',
-        f'"before":{_write_value(before)}',
-        f'"after":{_write_value(after)}',
+        f'"before":{_dump_value(before)}',
+        f'"after":{_dump_value(after)}',
         *(['"before_absent":true'] if before is _MISSING else []),
         *(['"after_absent":true'] if after is _MISSING else []),
-        *_write_json_member("unknown", unknown),
-        *_write_json_member("before_sensitive", normalize_mark(sensitive[0])),
-        *_write_json_member("after_sensitive", normalize_mark(sensitive[1])),
+        *_dump_optional_field("unknown", unknown),
+        *_dump_optional_field("before_sensitive", normalize_mark(sensitive[0])),
+        *_dump_optional_field("after_sensitive", normalize_mark(sensitive[1])),
     ]
-    return "{" + ",".join(members) + "}"
+    return "{" + ",".join(fields) + "}"
 
 
-def _get_member(value: Any, step: str | int) -> Any:
+def _get_child(value: Any, key: str | int) -> Any:
     if isinstance(value, dict):
-        return value.get(step, _MISSING)
-    if isinstance(value, list) and isinstance(step, int) and step < len(value):
-        return value[step]
+        return value.get(key, _MISSING)
+    if isinstance(value, list) and isinstance(key, int) and key < len(value):
+        return value[key]
     return _MISSING
 
 
-def _get_mark(mark: Any, step: str | int) -> Any:
-    """Return a member's sensitive or unknown flags. A boolean applies to all nested values."""
+def _get_mark(mark: Any, key: str | int) -> Any:
+    """Return a child's sensitive or unknown flags. A boolean applies to all nested values."""
     if isinstance(mark, bool):
         return mark
-    value = _get_member(mark, step)
+    value = _get_child(mark, key)
     return None if value is _MISSING else value
 
 
@@ -181,11 +181,11 @@ def select_hashed_changes(plan: Plan) -> Iterator[Change]:
 def _list_lines_to_hash(plan: Plan, key: bytes) -> Iterator[str]:
     """Yield `address|actions|HMAC of the effect` for each change."""
     for change in select_hashed_changes(plan):
-        mac = hmac.digest(key, describe_effect(change).encode(), "sha256").hex()
+        mac = hmac.digest(key, serialize_change(change).encode(), "sha256").hex()
         yield f"{change.address}|{','.join(change.actions)}|{mac}"
 
 
-def choose_plan_key(configured: str | None, installation: bytes, context: DispatchContext) -> Key:
+def choose_plan_key(configured: str | None, secret_key: bytes, context: DispatchContext) -> Key:
     """Return the key for a target's plan hashes, and its id.
 
     `configured` is the text of `planKey`. Other programs with the same key get the same hashes.
@@ -196,4 +196,4 @@ def choose_plan_key(configured: str | None, installation: bytes, context: Dispat
         return make_key_with_id(configured.encode())
     side = context.side
     target = [str(part["id"]) for part in (side.deployment, side.environment, side.resource)]
-    return derive_key_with_id(installation, "plan key", str(context.workspace_id), *target)
+    return derive_key_with_id(secret_key, "plan key", str(context.workspace_id), *target)

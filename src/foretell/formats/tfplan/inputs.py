@@ -50,7 +50,7 @@ def hash_inputs(inputs: Inputs) -> str:
 
 
 def hash_for_approval(inputs: Inputs) -> str:
-    """Return the inputs hash, for a pool without its bootstrap data."""
+    """Return the inputs hash, ignoring the bootstrap data of a machine pool."""
     is_pool = inputs.role == "machinepool"
     return hash_inputs(inputs.with_values(bootstrap_data="") if is_pool else inputs)
 
@@ -68,5 +68,5 @@ def _reject_fractions(value: Any, path: str) -> None:
     if isinstance(value, float | Decimal):
         raise InvalidRequest(f"{path}: expected an integer. Pass other numbers as strings")
     if isinstance(value, dict | list):
-        for key, member in value.items() if isinstance(value, dict) else enumerate(value):
-            _reject_fractions(member, f"{path}.{key}")
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            _reject_fractions(item, f"{path}.{key}")

@@ -19,7 +19,7 @@ _PLAN_START: Final = re.compile(
     r'^(?:\x1b\[[\d;]*m)*(\{\s*"(?:plan_)?format_version")', re.MULTILINE
 )
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)(?:\D.*)?\Z")
-_FAILING: Final = frozenset({"fail", "error"})
+_FAILED_STATUSES: Final = frozenset({"fail", "error"})
 _USAGE: Final = "pass the whole output of `terraform show -json PLANFILE`"
 _ONE_AT_A_TIME: Final = "pass one plan at a time (with terragrunt, use --json-out-dir)"
 _OTHER_DOCUMENTS: Final = {
@@ -33,7 +33,7 @@ _OTHER_DOCUMENTS: Final = {
     "remote_plan_format": "the address of a plan in HCP Terraform",
     "encrypted_data": "an encrypted file",
 }
-"""Other JSON documents of Terraform, by a member that identifies them. "" is a plan."""
+"""Other JSON documents of Terraform, by a field that identifies them. "" is a plan."""
 _MAX_PREAMBLE_LENGTH: Final = 100_000
 """The JSON has to start within this many characters."""
 BINARY_PLAN: Final = b"PK\x03\x04"
@@ -68,11 +68,10 @@ def _extract_json(text: str | bytes) -> str | bytes:
     if match is None:
         return text
     start = match.start(1)
-    return (
-        _slice_json(text, start, "\n::", "}")
-        if isinstance(text, str)
-        else _slice_json(text, start, b"\n::", b"}")
-    )
+    # GitHub Actions commands, such as `::debug::`, may follow the JSON.
+    if isinstance(text, str):
+        return _slice_json(text, start, "\n::", "}")
+    return _slice_json(text, start, b"\n::", b"}")
 
 
 def _slice_json(text: AnyStr, start: int, stop: AnyStr, close: AnyStr) -> AnyStr:
@@ -83,7 +82,7 @@ def _slice_json(text: AnyStr, start: int, stop: AnyStr, close: AnyStr) -> AnyStr
 
 
 def _decode_bytes(text: str | bytes) -> str:
-    """Decode byte by byte, so that positions stay the same."""
+    """Decode as Latin-1, so that character offsets equal byte offsets."""
     return text if isinstance(text, str) else text.decode("latin-1")
 
 
@@ -93,7 +92,7 @@ def parse_document(document: dict[str, Any], *, redacted: bool = False) -> Plan:
     version = _check_version(document, is_hcp_redacted)
     return Plan(
         format_version=version,
-        program_version=_read_text(document, "terraform_version", ""),
+        terraform_version=_read_string(document, "terraform_version", ""),
         changes=_read_changes(document, "resource_changes"),
         outputs=_read_outputs(document),
         drift=_read_changes(document, "resource_drift"),
@@ -101,9 +100,9 @@ def parse_document(document: dict[str, Any], *, redacted: bool = False) -> Plan:
         deferred_invocations=_read_invocations(document, "deferred_action_invocations"),
         invocations=_read_invocations(document, "action_invocations"),
         checks=tuple(_read_failing_checks(document)),
-        applyable=_read_flag(document, "applyable"),
-        complete=_read_flag(document, "complete"),
-        errored=_read_flag(document, "errored"),
+        applyable=_read_bool(document, "applyable"),
+        complete=_read_bool(document, "complete"),
+        errored=_read_bool(document, "errored"),
         document=document,
         is_hcp_redacted=is_hcp_redacted,
         redacted=redacted,
@@ -116,7 +115,7 @@ def _check_version(document: dict[str, Any], is_hcp_redacted: bool) -> str:
     `is_hcp_redacted` means the redacted JSON of HCP Terraform.
     """
     key = "plan_format_version" if is_hcp_redacted else "format_version"
-    kind = next((kind for member, kind in _OTHER_DOCUMENTS.items() if member in document), "")
+    kind = next((kind for field, kind in _OTHER_DOCUMENTS.items() if field in document), "")
     if kind and not is_hcp_redacted:
         raise InvalidRequest(f"this is {kind}, not a plan; {_USAGE}")
     version = document.get(key)
@@ -138,12 +137,12 @@ def _read_change(entry: dict[str, Any], field_path: str) -> Change:
     change = _read_object(entry, "change", field_path)
     return Change(
         address=_read_address(entry, field_path),
-        mode=_read_text(entry, "mode", "managed", field_path),
-        type=_read_text(entry, "type", "", field_path),
-        name=_read_text(entry, "name", "", field_path),
-        deposed=_read_text(entry, "deposed", "", field_path),
-        previous_address=_read_text(entry, "previous_address", "", field_path),
-        reason=_read_text(entry, "action_reason", "", field_path),
+        mode=_read_string(entry, "mode", "managed", field_path),
+        type=_read_string(entry, "type", "", field_path),
+        name=_read_string(entry, "name", "", field_path),
+        deposed=_read_string(entry, "deposed", "", field_path),
+        previous_address=_read_string(entry, "previous_address", "", field_path),
+        reason=_read_string(entry, "action_reason", "", field_path),
         replace_paths=_read_paths(change.get("replace_paths")),
         importing=change.get("importing"),
         **_read_actions_and_values(change, f"{field_path}.change"),
@@ -165,7 +164,7 @@ def _read_actions(change: dict[str, Any], field_path: str) -> tuple[str, ...]:
     actions = change.get("actions")
     if not isinstance(actions, list) or not all(isinstance(action, str) for action in actions):
         raise InvalidRequest(
-            f"{field_path}.actions must be a list of words, not {_describe_type(actions)}"
+            f"{field_path}.actions must be a list of strings, not {_describe_type(actions)}"
         )
     return tuple(actions)
 
@@ -196,7 +195,7 @@ def _read_outputs(document: dict[str, Any]) -> tuple[Change, ...]:
 def _read_deferred(document: dict[str, Any]) -> tuple[Deferred, ...]:
     return tuple(
         Deferred(
-            _read_text(entry, "reason", "unknown", field_path),
+            _read_string(entry, "reason", "unknown", field_path),
             _read_change(
                 _read_object(entry, "resource_change", field_path), f"{field_path}.resource_change"
             ),
@@ -217,15 +216,15 @@ def _read_invocation(entry: dict[str, Any], field_path: str) -> ActionInvocation
     inner = entry.get("action_invocation")
     invocation = inner if isinstance(inner, dict) else entry
     return ActionInvocation(
-        _read_text(invocation, "address", "", field_path),
-        _read_text(invocation, "type", "", field_path),
+        _read_string(invocation, "address", "", field_path),
+        _read_string(invocation, "type", "", field_path),
         effect=entry,
     )
 
 
 def _read_failing_checks(document: dict[str, Any]) -> Iterator[Check]:
     for entry, field_path in _read_objects(document, "checks", "checks"):
-        if str(entry.get("status")) in _FAILING:
+        if str(entry.get("status")) in _FAILED_STATUSES:
             address = entry.get("address")
             name = address.get("to_display") if isinstance(address, dict) else None
             yield Check(
@@ -265,14 +264,12 @@ def _read_object(parent: dict[str, Any], key: str, field_path: str) -> dict[str,
 
 
 def _read_address(entry: dict[str, Any], field_path: str) -> str:
-    if not _read_text(entry, "address", "", field_path) and not _read_text(
-        entry, "name", "", field_path
-    ):
+    if not any(_read_string(entry, key, "", field_path) for key in ("address", "name")):
         raise InvalidRequest(f"{field_path}.address is missing")
     return read_entry_address(entry)
 
 
-def _read_text(parent: dict[str, Any], key: str, default: str, field_path: str = "") -> str:
+def _read_string(parent: dict[str, Any], key: str, default: str, field_path: str = "") -> str:
     value = parent.get(key)
     if value is None:
         return default
@@ -282,7 +279,7 @@ def _read_text(parent: dict[str, Any], key: str, default: str, field_path: str =
     return value
 
 
-def _read_flag(document: dict[str, Any], key: str) -> bool | None:
+def _read_bool(document: dict[str, Any], key: str) -> bool | None:
     value = document.get(key)
     if value is not None and not isinstance(value, bool):
         raise InvalidRequest(f"{key} must be true or false, not {_describe_type(value)}")

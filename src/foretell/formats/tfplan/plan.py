@@ -12,8 +12,8 @@ REPLACE: Final = frozenset({("delete", "create"), ("create", "delete")})
 FORGET_AND_CREATE: Final = frozenset({("create", "forget"), ("forget", "create")})
 """A new object is created and the old one is kept. Terraform and OpenTofu order the pair
 differently."""
-ONE_STEP: Final = frozenset({("create",), ("update",), ("delete",), ("read",), ("forget",)})
-_EPHEMERAL_STEPS: Final = frozenset({("open",), ("renew",), ("close",)})
+_SINGLE_ACTIONS: Final = frozenset({("create",), ("update",), ("delete",), ("read",), ("forget",)})
+_EPHEMERAL_ACTIONS: Final = frozenset({("open",), ("renew",), ("close",)})
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -50,12 +50,12 @@ class Change:
     @property
     def is_known(self) -> bool:
         """Return whether Foretell knows these actions."""
-        known_actions = {NO_OP} | ONE_STEP | REPLACE | FORGET_AND_CREATE
+        known_actions = {NO_OP} | _SINGLE_ACTIONS | REPLACE | FORGET_AND_CREATE
         return self.actions in known_actions or self.is_ephemeral
 
     @property
     def is_ephemeral(self) -> bool:
-        return self.mode == "ephemeral" and self.actions in _EPHEMERAL_STEPS
+        return self.mode == "ephemeral" and self.actions in _EPHEMERAL_ACTIONS
 
     @property
     def is_moved(self) -> bool:
@@ -112,13 +112,13 @@ class Check:
 class Plan:
     """A plan.
 
-    `applyable`, `complete` and `errored` are None if the program doesn't say: older Terraform and
+    `applyable`, `complete` and `errored` are None if the plan omits them: older Terraform and
     OpenTofu. `is_hcp_redacted` means that the plan is HCP Terraform's redacted JSON, which
     omits some sections and can't be hashed.
     """
 
     format_version: str
-    program_version: str
+    terraform_version: str
     changes: tuple[Change, ...]
     outputs: tuple[Change, ...]
     drift: tuple[Change, ...]
@@ -141,8 +141,7 @@ def read_entry_address(entry: Mapping[str, Json]) -> str:
     """Return the address of an entry. Terraform 1.0 omits it in `resource_drift`."""
     if address := entry.get("address"):
         return str(address)
-    steps = (entry.get("module_address"), entry.get("type"), entry.get("name"))
+    parts = (entry.get("module_address"), entry.get("type"), entry.get("name"))
     index = entry.get("index")
-    return ".".join(str(step) for step in steps if step) + (
-        "" if index is None else f"[{json.dumps(index)}]"
-    )
+    suffix = "" if index is None else f"[{json.dumps(index)}]"
+    return ".".join(str(part) for part in parts if part) + suffix

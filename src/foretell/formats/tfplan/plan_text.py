@@ -12,19 +12,19 @@ from foretell.domain.result import Action, Impact, ResourceChange
 from foretell.formats.line_endings import unify_line_endings
 from foretell.formats.plural import pluralize
 from foretell.formats.tfplan.attributes import (
-    NO_DIFFERENCE,
-    SENSITIVITY,
+    NO_DIFFERENCE_NOTE,
+    SENSITIVITY_NOTE,
     Attribute,
     find_changed_tags,
     format_body,
-    has_only_metadata,
+    is_metadata_only,
     is_update_without_difference,
     list_attributes,
     list_changed_paths,
     summarize_unknowns,
 )
 from foretell.formats.tfplan.plan import FORGET_AND_CREATE, Change, Plan
-from foretell.formats.tfplan.value_changes import FORMATTING, make_comment_line
+from foretell.formats.tfplan.value_changes import FORMATTING_NOTE, is_unset, make_comment_line
 from foretell.formats.tfplan.values import (
     ABSENT,
     Line,
@@ -36,7 +36,7 @@ from foretell.formats.tfplan.values import (
 )
 from foretell.formats.tfplan.verdict import PlanCategory, PlanVerdict
 
-_WORDS: Final = {
+_REASON_DESCRIPTIONS: Final = {
     "replace_because_cannot_update": "cannot be updated in place",
     "replace_because_tainted": "tainted",
     "replace_by_request": "requested by -replace",
@@ -63,8 +63,8 @@ _WORDS: Final = {
 
 
 _DIGITS: Final = re.compile(r"(\d+)")
-_STEP: Final = re.compile(r'(?:[^.\[]|\["(?:[^"\\]|\\.)*"\]|\[\d+\])+')
-_RANKS: Final = {
+_ADDRESS_SEGMENT: Final = re.compile(r'(?:[^.\[]|\["(?:[^"\\]|\\.)*"\]|\[\d+\])+')
+_ACTION_RANKS: Final = {
     ("delete",): 0,
     ("delete", "create"): 1,
     ("create", "delete"): 1,
@@ -78,7 +78,7 @@ _RANKS: Final = {
 }
 _UNKNOWN_RANK: Final = 2
 _MAX_LISTED: Final = 20
-_SIMILAR_BLOCKS: Final = 3
+_GROUPING_THRESHOLD: Final = 3
 """Above this number, similar updates share one block. Equal updates of tags always share one."""
 _SIGNS: Final = {
     ("delete", "create"): "-/+",
@@ -90,7 +90,7 @@ _SIGNS: Final = {
     ("create", "forget"): "+/.",
     ("forget", "create"): "./+",
 }
-_SENTENCES: Final = {
+_ACTION_PHRASES: Final = {
     ("delete", "create"): "must be replaced",
     ("create", "delete"): "must be replaced (the new object is created first)",
     ("create",): "will be created",
@@ -117,7 +117,7 @@ _INDENT: Final = "  "
 
 def describe_reason(reason: str) -> str:
     """Return the description of a reason such as `delete_because_no_resource_config`."""
-    return _WORDS.get(reason, reason)
+    return _REASON_DESCRIPTIONS.get(reason, reason)
 
 
 def select_changes(plan: Plan) -> list[Change]:
@@ -133,7 +133,7 @@ def select_resources(plan: Plan) -> list[Change]:
     changes = [(change, list_changed_paths(change)) for change in plan.changes if change.is_shown]
     counts = Counter(paths for _, paths in changes if paths)
     changes.sort(
-        key=lambda pair: _rank_resource(pair[0], is_frequent=counts[pair[1]] > _SIMILAR_BLOCKS)
+        key=lambda pair: _rank_resource(pair[0], is_frequent=counts[pair[1]] > _GROUPING_THRESHOLD)
     )
     return [change for change, _ in changes]
 
@@ -144,7 +144,7 @@ def classify_resource(change: Change) -> Impact:
         return Impact.RECREATION
     if change.mode == "output" or change.is_no_op or change.actions == ("read",):
         return Impact.NONE
-    if has_only_metadata(change, list_changed_paths(change)):
+    if is_metadata_only(change, list_changed_paths(change)):
         return Impact.METADATA
     action = Action.DELETE if "delete" in change.actions else Action.MODIFY
     return determine_impact(ResourceChange(change.type, change.name, action))
@@ -159,8 +159,8 @@ def group_resources(plan: Plan) -> list[list[Change]]:
         similar.setdefault(_make_similarity_key(change), []).append(change)
     groups: list[list[Change]] = []
     for changes in similar.values():
-        is_merged = len(changes) > _SIMILAR_BLOCKS or (
-            find_changed_tags(changes[0]) and _have_equal_values(changes)
+        is_merged = len(changes) > _GROUPING_THRESHOLD or (
+            find_changed_tags(changes[0]) and _have_identical_diffs(changes)
         )
         groups += [changes] if is_merged else [[change] for change in changes]
     return sorted(
@@ -180,45 +180,43 @@ def _make_similarity_key(change: Change) -> Hashable:
     return find_changed_tags(change) or (change.type, _list_changed_lines(change))
 
 
-def _have_equal_values(changes: Sequence[Change]) -> bool:
+def _have_identical_diffs(changes: Sequence[Change]) -> bool:
     """Return whether all resources have exactly the same changed lines."""
-    return (
-        len(
-            {tuple(line for line in _list_changed_lines(change) if line.sign) for change in changes}
-        )
-        == 1
-    )
+    diffs = {tuple(line for line in _list_changed_lines(change) if line.sign) for change in changes}
+    return len(diffs) == 1
 
 
 def _list_changed_lines(change: Change) -> tuple[Line, ...]:
     return tuple(
-        format_body([item for item in list_attributes(change) if item.differs], fold=False)
+        format_body(
+            [item for item in list_attributes(change) if item.differs], collapse_unknown=False
+        )
     )
 
 
 def _rank_resource(change: Change, *, is_frequent: bool = False) -> tuple[int, bool, object]:
     """Return a sort key: highest impact first, and rare updates before frequent ones."""
-    return RANKS[classify_resource(change)], is_frequent, rank_severity(change)
+    return RANKS[classify_resource(change)], is_frequent, _rank_by_action(change)
 
 
 def select_outputs(plan: Plan) -> list[Change]:
     """Return the changed outputs."""
-    return sorted((output for output in plan.outputs if not output.is_no_op), key=rank_severity)
+    return sorted((output for output in plan.outputs if not output.is_no_op), key=_rank_by_action)
 
 
-def rank_severity(change: Change) -> tuple[int, list[tuple[int, int, str]], str]:
+def _rank_by_action(change: Change) -> tuple[int, list[tuple[int, int, str]], str]:
     """Return a key that sorts by action, then by address.
 
     The order is: delete, replace, unknown, update, create, forget, move, read.
     """
     return (
-        _RANKS.get(change.actions, _UNKNOWN_RANK),
-        make_natural_key(change.address),
+        _ACTION_RANKS.get(change.actions, _UNKNOWN_RANK),
+        make_natural_sort_key(change.address),
         change.deposed,
     )
 
 
-def make_natural_key(address: str) -> list[tuple[int, int, str]]:
+def make_natural_sort_key(address: str) -> list[tuple[int, int, str]]:
     """Sort key for addresses: index 2 comes before index 10."""
     return [
         (0, len(part.lstrip("0")), part.lstrip("0")) if part.isdecimal() else (1, 0, part)
@@ -229,7 +227,7 @@ def make_natural_key(address: str) -> list[tuple[int, int, str]]:
 
 def split_address(address: str) -> list[str]:
     """Split an address at its dots, except for dots in index keys."""
-    return _STEP.findall(address)
+    return _ADDRESS_SEGMENT.findall(address)
 
 
 def group_moves(moves: list[Change]) -> dict[tuple[str, str], list[Change]]:
@@ -271,13 +269,11 @@ def format_plan_lines(plan: Plan, verdict: PlanVerdict) -> Iterator[Line]:
         *_format_drift(plan, verdict),
         [Line(format_counts(verdict))],
     )
-    first = True
+    separator: list[Line] = []
     for block in blocks:
-        lines = iter(block)
-        if head := next(lines, None):
-            yield from (head,) if first else (Line(""), head)
-            yield from lines
-            first = False
+        if lines := list(block):
+            yield from separator + lines
+            separator = [Line("")]
 
 
 def _format_banner(verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
@@ -297,7 +293,7 @@ def list_replacements(plan: Plan) -> list[tuple[str, str]]:
     replaced = sorted(
         (change for change in visible_changes if change.is_replace), key=_rank_resource
     )
-    items = [(format_title(change), ", ".join(_describe_actions(change))) for change in replaced]
+    items = [(format_title(change), ", ".join(_list_action_tags(change))) for change in replaced]
     if len(items) > _MAX_LISTED:
         items[_MAX_LISTED:] = [("", f"and {len(items) - _MAX_LISTED} more")]
     return items if len(visible_changes) > 1 else []
@@ -312,17 +308,16 @@ def _format_replacements(plan: Plan) -> Iterator[Line]:
 def _format_resources(plan: Plan) -> Iterator[Iterable[Line]]:
     """Yield a block for each change. Resources that change in the same way share one."""
     groups = [group for group in group_resources(plan) if not is_move_only(group[0])]
-    singles = {
+    ungrouped_paths = {
         format_title(first): set(list_changed_paths(first))
         for first, *others in groups
         if not others
     }
     for group in groups:
-        yield (
-            format_resource(group[0])
-            if len(group) == 1
-            else _format_similar_updates(group, singles)
-        )
+        if len(group) == 1:
+            yield format_resource(group[0])
+        else:
+            yield _format_similar_updates(group, ungrouped_paths)
 
 
 def is_move_only(change: Change) -> bool:
@@ -333,37 +328,36 @@ def is_move_only(change: Change) -> bool:
 def format_resource(change: Change) -> Iterator[Line]:
     """Yield one change: what happens and why, then its attributes."""
     unknown = f"has unknown actions: {escape_text(', '.join(change.actions) or 'none')}"
-    yield from _format_heading(change, _SENTENCES.get(change.actions, unknown))
+    yield from _format_heading(change, _ACTION_PHRASES.get(change.actions, unknown))
     if change.actions != ("forget",) and not change.is_no_op:
         yield from _format_block(change, _SIGNS.get(change.actions, "?"))
 
 
 def _format_similar_updates(
-    changes: Sequence[Change], singles: Mapping[str, set[str]]
+    changes: Sequence[Change], ungrouped_paths: Mapping[str, set[str]]
 ) -> Iterator[Line]:
     """Yield the first update and the total count, then the addresses of the others.
 
-    `singles` has the changed paths of the resources that have a block of their own.
+    `ungrouped_paths` maps the address of each ungrouped resource to its changed paths.
     """
     first, *others = changes
     note = f"the same change on {len(changes)} resources"
     if find_changed_tags(first):
         note = f"only these tags change, on {len(changes)} resources"
-        if not _have_equal_values(changes):
+        if not _have_identical_diffs(changes):
             note += ". The values are those of the first"
-    yield from _format_heading(first, _SENTENCES[first.actions])
+    yield from _format_heading(first, _ACTION_PHRASES[first.actions])
     yield Line(f"({note})", "#")
-    if outliers := describe_outliers(set(list_changed_paths(first)), singles):
+    if outliers := describe_outliers(set(list_changed_paths(first)), ungrouped_paths):
         yield Line(f"({outliers})", "#")
     yield from _format_block(first, "~")
     for change in others:
-        yield from _format_heading(change, f"{_SENTENCES[change.actions]}, as above")
+        yield from _format_heading(change, f"{_ACTION_PHRASES[change.actions]}, as above")
 
 
-def _format_heading(change: Change, sentence: str) -> Iterator[Line]:
+def _format_heading(change: Change, action_phrase: str) -> Iterator[Line]:
     """Yield what happens to the address, and why."""
-    deposed = f" (deposed object {escape_text(change.deposed)})" if change.deposed else ""
-    yield Line(f"{escape_text(change.address)}{deposed} {sentence}", "#")
+    yield Line(f"{format_title(change)} {action_phrase}", "#")
     if change.reason:
         yield Line(f"({escape_text(describe_reason(change.reason))})", "#")
     if change.is_moved:
@@ -373,13 +367,14 @@ def _format_heading(change: Change, sentence: str) -> Iterator[Line]:
 
 
 def _format_block(change: Change, sign: str) -> Iterator[Line]:
-    kind = "data" if change.mode == "data" else "resource"
-    yield Line(f'{kind} "{escape_text(change.type)}" "{escape_text(change.name)}" {{', sign)
-    fold = change.is_replace or "create" in change.actions
-    items = list_attributes(change)
-    if is_update_without_difference(change, items):
-        yield make_comment_line(NO_DIFFERENCE).indent()
-    yield from (line.indent() for line in format_body(items, fold=fold))
+    yield Line(_format_block_header(change), sign)
+    collapse_unknown = change.is_replace or "create" in change.actions
+    attributes = list_attributes(change)
+    if is_update_without_difference(change, attributes):
+        yield make_comment_line(NO_DIFFERENCE_NOTE).indent()
+    yield from (
+        line.indent() for line in format_body(attributes, collapse_unknown=collapse_unknown)
+    )
     yield Line("}", "")
 
 
@@ -400,11 +395,11 @@ def _format_moves(plan: Plan) -> Iterator[Line]:
 def _describe_moves(moves: list[Change]) -> Iterator[str]:
     for (old, new), group in sorted(group_moves(moves).items()):
         if len(group) == 1:
-            (only,) = group
-            yield f"  {escape_text(only.previous_address)} -> {escape_text(only.address)}"
+            (move,) = group
+            yield f"  {escape_text(move.previous_address)} -> {escape_text(move.address)}"
         else:
-            places = (escape_text(place) or "the root module" for place in (old, new))
-            yield f"  {' -> '.join(places)} ({len(group)} objects)"
+            prefixes = (escape_text(prefix) or "the root module" for prefix in (old, new))
+            yield f"  {' -> '.join(prefixes)} ({len(group)} objects)"
 
 
 def _format_outputs(plan: Plan) -> Iterator[Line]:
@@ -419,7 +414,9 @@ def _format_output(change: Change) -> Iterator[Line]:
     """Yield the lines of one output, starting with its name."""
     (attribute,) = list_attributes(change)
     unchanged = [Line("(unchanged value)", "~")]
-    first, *others = format_body([attribute], fold=False) if attribute.differs else unchanged
+    first, *others = (
+        format_body([attribute], collapse_unknown=False) if attribute.differs else unchanged
+    )
     yield first._replace(text=f"{escape_text(change.name)} = {first.text}")
     yield from others
 
@@ -450,13 +447,13 @@ def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
             "Changed outside of this plan:", [escape_text(change.address) for change in drifted]
         )
         return
-    for change in sorted(drifted, key=rank_severity):
+    for change in sorted(drifted, key=_rank_by_action):
         if change.is_no_op:
             yield _format_heading(change, "has another address")
         else:
-            sentence = "has been deleted" if change.is_destructive else "has changed"
+            action_phrase = "has been deleted" if change.is_destructive else "has changed"
             block = _format_block(change, _SIGNS.get(change.actions, "~"))
-            yield [*_format_heading(change, sentence), *block]
+            yield [*_format_heading(change, action_phrase), *block]
 
 
 def _format_titled_list(title: str, items: list[str]) -> Iterator[Line]:
@@ -470,9 +467,9 @@ def _format_titled_list(title: str, items: list[str]) -> Iterator[Line]:
 def format_counts(verdict: PlanVerdict) -> str:
     """Return Terraform's "Plan: …" line, with additional counts if they aren't 0."""
     counts = verdict.counts
-    first = f"{counts.add} to add, {counts.update} to change, {counts.destroy} to destroy"
+    totals = f"{counts.add} to add, {counts.update} to change, {counts.destroy} to destroy"
     if counts.replace:
-        first += f" (with {pluralize(counts.replace, 'replacement')})"
+        totals += f" (with {pluralize(counts.replace, 'replacement')})"
     other_counts = {
         "to import": counts.import_,
         "to move": counts.move,
@@ -481,7 +478,7 @@ def format_counts(verdict: PlanVerdict) -> str:
         "deferred": counts.deferred,
         "unknown": counts.unknown,
     }
-    parts = [first, *(f"{number} {label}" for label, number in other_counts.items() if number)]
+    parts = [totals, *(f"{number} {label}" for label, number in other_counts.items() if number)]
     parts += [f"{pluralize(counts.outputs, 'output')} to change"] if counts.outputs else []
     parts += [f"{pluralize(counts.actions, 'action')} to invoke"] if counts.actions else []
     return f"Plan: {', '.join(parts)}."
@@ -494,15 +491,15 @@ def format_actions(change: Change, separator: str = ", ") -> str:
     """
     action = "replace" if change.is_replace else separator.join(map(escape_text, change.actions))
     actions = {action: not change.is_no_op, "import": change.is_imported, "move": change.is_moved}
-    return ", ".join(action_word for action_word, applies in actions.items() if applies) or "none"
+    return ", ".join(name for name, applies in actions.items() if applies) or "none"
 
 
 def list_tags(change: Change) -> tuple[str, ...]:
     """Return the tags of a redacted change, in a fixed order."""
-    return (*_describe_actions(change), *_describe_values(change))
+    return (*_list_action_tags(change), *_list_value_tags(change))
 
 
-def _describe_actions(change: Change) -> Iterator[str]:
+def _list_action_tags(change: Change) -> Iterator[str]:
     """Yield tags for unusual actions, such as `create before destroy`, and for their causes."""
     if not change.is_known:
         yield f"unknown action: {escape_text('+'.join(change.actions) or 'none')}"
@@ -510,10 +507,10 @@ def _describe_actions(change: Change) -> Iterator[str]:
         yield "create before destroy"
     if "forget" in change.actions:
         yield "forget"
-    yield from _describe_origin(change)
+    yield from _list_reason_tags(change)
 
 
-def _describe_origin(change: Change) -> Iterator[str]:
+def _list_reason_tags(change: Change) -> Iterator[str]:
     """Yield tags that say where the object comes from and why it changes."""
     if change.is_moved:
         yield f"moved from {escape_text(change.previous_address)}"
@@ -524,11 +521,11 @@ def _describe_origin(change: Change) -> Iterator[str]:
     if change.reason:
         yield escape_text(describe_reason(change.reason))
     if change.replace_paths:
-        forcing = dict.fromkeys(str(path[0]) for path in change.replace_paths if path)
-        yield f"forced by {escape_text(', '.join(forcing))}"
+        attribute_names = dict.fromkeys(str(path[0]) for path in change.replace_paths if path)
+        yield f"forced by {escape_text(', '.join(attribute_names))}"
 
 
-def _describe_values(change: Change) -> Iterator[str]:
+def _list_value_tags(change: Change) -> Iterator[str]:
     """Yield tags for an update with little or no effect, such as `tags only`."""
     if change.actions != ("update",):
         return
@@ -537,53 +534,56 @@ def _describe_values(change: Change) -> Iterator[str]:
         yield "no difference"
     if find_changed_tags(change):
         yield "tags only"
-    if changed and all(_has_only_note(item, SENSITIVITY) for item in changed):
+    if changed and all(_has_only_note(item, SENSITIVITY_NOTE) for item in changed):
         yield "sensitivity only"
-    if changed and all(_has_only_note(item, FORMATTING) for item in changed):
+    if changed and all(_has_only_note(item, FORMATTING_NOTE) for item in changed):
         yield "formatting only"
 
 
-def _has_only_note(item: Attribute, note: str) -> bool:
+def _has_only_note(attribute: Attribute, note: str) -> bool:
     """Return whether the note describes everything that changes."""
-    if note == SENSITIVITY:
-        return item.notes == (note,) and item.before == item.after
-    return item.notes == (note,)
+    if note == SENSITIVITY_NOTE:
+        return attribute.notes == (note,) and attribute.before == attribute.after
+    return attribute.notes == (note,)
 
 
 def format_sides(change: Change) -> tuple[str, str]:
     """Return the object before and after the change as text, "" if it doesn't exist.
 
     Notes such as "forces replacement" are part of the text after, so that every change shows in the
-    diff, even if its values are hidden.
+    diff, even if its values are masked.
     """
     if change.mode == "output":
         return _format_output_sides(change)
     if change.actions == ("forget",):
         return _format_forgotten_sides(change)
-    changed_attributes = [_note_invisible_changes(item) for item in list_attributes(change)]
+    attributes = [_annotate_invisible_changes(item) for item in list_attributes(change)]
     if change.is_no_op:
         return _format_unchanged_sides(change)
-    fold = change.is_replace or "create" in change.actions
-    new = (
-        []
-        if change.actions == ("delete",)
-        else [*_format_after(change, changed_attributes, fold=fold)]
-    )
-    is_new = change.before is None or change.actions in FORGET_AND_CREATE
-    old = [] if is_new else [*_format_before(change, changed_attributes, fold=fold)]
-    return _join_lines(old), _join_lines(new)
+    collapse_unknown = change.is_replace or "create" in change.actions
+    before = after = ""
+    if change.before is not None and change.actions not in FORGET_AND_CREATE:
+        before = _join_lines(_format_before(change, attributes, collapse_unknown=collapse_unknown))
+    if change.actions != ("delete",):
+        after = _join_lines(_format_after(change, attributes, collapse_unknown=collapse_unknown))
+    return before, after
 
 
-def _note_invisible_changes(item: Attribute) -> Attribute:
+def _annotate_invisible_changes(attribute: Attribute) -> Attribute:
     """Describe changes of the encoding and of line endings in a note instead of the diff."""
-    if isinstance(item.before, str) and isinstance(item.after, str) and item.before != item.after:
-        decoded = decode(item.before)
-        if decoded and decoded == decode(item.after):
-            return replace(item, notes=(*item.notes, "only the encoding changes"))
-    if (sides := unify_line_endings(item.before, item.after)) is None:
-        return item
+    if (
+        isinstance(attribute.before, str)
+        and isinstance(attribute.after, str)
+        and attribute.before != attribute.after
+    ):
+        decoded = decode(attribute.before)
+        if decoded and decoded == decode(attribute.after):
+            return replace(attribute, notes=(*attribute.notes, "only the encoding changes"))
+    if (sides := unify_line_endings(attribute.before, attribute.after)) is None:
+        return attribute
+    before, after = sides
     return replace(
-        item, before=sides[0], after=sides[1], notes=(*item.notes, "line endings change")
+        attribute, before=before, after=after, notes=(*attribute.notes, "line endings change")
     )
 
 
@@ -608,29 +608,37 @@ def _format_unchanged_sides(change: Change) -> tuple[str, str]:
     return old, f"# {format_title(change)}{source}\n"
 
 
-def _format_before(change: Change, items: list[Attribute], *, fold: bool) -> Iterator[str]:
-    """Yield the resource's old lines. `fold` omits attributes that become known after apply."""
+def _format_before(
+    change: Change, attributes: list[Attribute], *, collapse_unknown: bool
+) -> Iterator[str]:
+    """Yield the resource's old lines. `collapse_unknown` omits those known only after apply."""
     yield f"# {escape_text(change.previous_address) if change.is_moved else format_title(change)}"
     yield _format_block_header(change)
-    for item in items:
-        if not (fold and item.is_computed_only) and not _is_missing(item.before):
-            yield from _format_member(item, item.before, ())
+    for attribute in attributes:
+        if not (collapse_unknown and attribute.is_computed_only) and not is_unset(attribute.before):
+            yield from _format_assignment(attribute, attribute.before, ())
     yield "}"
 
 
-def _format_after(change: Change, items: list[Attribute], *, fold: bool) -> Iterator[str]:
-    """Yield the resource's new lines. `fold` puts attributes known after apply on one line."""
+def _format_after(
+    change: Change, attributes: list[Attribute], *, collapse_unknown: bool
+) -> Iterator[str]:
+    """Yield the resource's new lines. `collapse_unknown` lists unknown values on one line."""
     source = f" imported from {describe_import(change)}" if change.is_imported else ""
     yield f"# {format_title(change)}{source}"
     yield _format_block_header(change)
-    folded = [item.name for item in items if fold and item.name and item.is_computed_only]
-    for item in items:
-        if item.name not in folded and not (_is_missing(item.after) and not item.notes):
-            yield from _format_member(item, item.after, item.notes)
-    if folded:
-        yield f"{_INDENT}# {summarize_unknowns(folded)}"
-    if is_update_without_difference(change, items):
-        yield f"{_INDENT}# {NO_DIFFERENCE}"
+    collapsed = [
+        attribute.name
+        for attribute in attributes
+        if collapse_unknown and attribute.name and attribute.is_computed_only
+    ]
+    for attribute in attributes:
+        if attribute.name not in collapsed and (attribute.notes or not is_unset(attribute.after)):
+            yield from _format_assignment(attribute, attribute.after, attribute.notes)
+    if collapsed:
+        yield f"{_INDENT}# {summarize_unknowns(collapsed)}"
+    if is_update_without_difference(change, attributes):
+        yield f"{_INDENT}# {NO_DIFFERENCE_NOTE}"
     yield "}"
 
 
@@ -639,31 +647,41 @@ def _format_block_header(change: Change) -> str:
     return f'{kind} "{escape_text(change.type)}" "{escape_text(change.name)}" {{'
 
 
-def _format_member(item: Attribute, value: object, notes: tuple[str, ...]) -> Iterator[str]:
+def _format_assignment(
+    attribute: Attribute, value: object, notes: tuple[str, ...]
+) -> Iterator[str]:
     """Yield the indented lines of `name = value`, with the notes as a comment."""
     value_or_null = None if value is ABSENT else value
-    first, *others = _write_value(value_or_null, f"{format_key(item.name)} = " if item.name else "")
+    first, *others = _format_value(
+        value_or_null, f"{format_key(attribute.name)} = " if attribute.name else ""
+    )
     yield _INDENT + first + (f" # {', '.join(notes)}" if notes else "")
     yield from (_INDENT + line for line in others)
 
 
-def _write_value(value: object, prefix: str) -> list[str]:
+def _format_value(value: object, prefix: str) -> list[str]:
     return [_INDENT * line.depth + line.text for line in format_lines(value, prefix)]
 
 
 def _format_output_sides(change: Change) -> tuple[str, str]:
-    (item,) = list_attributes(change)
-    old = [] if change.actions == ("create",) else _write_value(item.before, f"{change.name} = ")
-    new = [] if change.actions == ("delete",) else _write_value(item.after, f"{change.name} = ")
-    notes = (NO_DIFFERENCE,) if is_update_without_difference(change, [item]) else item.notes
+    (attribute,) = list_attributes(change)
+    old = (
+        []
+        if change.actions == ("create",)
+        else _format_value(attribute.before, f"{change.name} = ")
+    )
+    new = (
+        [] if change.actions == ("delete",) else _format_value(attribute.after, f"{change.name} = ")
+    )
+    notes = (
+        (NO_DIFFERENCE_NOTE,)
+        if is_update_without_difference(change, [attribute])
+        else attribute.notes
+    )
     if new and notes:
         new[0] += f" # {', '.join(notes)}"
     return _join_lines(map(escape_text, old)), _join_lines(map(escape_text, new))
 
 
-def _is_missing(value: object) -> bool:
-    return value is None or value is ABSENT
-
-
-def _join_lines(text_lines: Iterator[str] | list[str]) -> str:
-    return "".join(f"{line}\n" for line in text_lines)
+def _join_lines(lines: Iterable[str]) -> str:
+    return "".join(f"{line}\n" for line in lines)

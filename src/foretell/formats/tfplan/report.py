@@ -30,9 +30,9 @@ from foretell.formats.tfplan.result import make_resource_change
 from foretell.formats.tfplan.values import Line
 from foretell.formats.tfplan.verdict import PlanVerdict
 
-LIMIT: Final = 65_000
+_MAX_MARKDOWN_LENGTH: Final = 65_000
 """Characters of the whole text. A comment on GitHub can have 65,536."""
-_TABLE_LIMIT: Final = 15_000
+_MAX_TABLE_LENGTH: Final = 15_000
 _NOTE_LENGTH: Final = 100
 """Characters reserved for the note about omitted changes."""
 _HEADING: Final = re.compile(r"(?m)^#   [^(]")
@@ -45,7 +45,7 @@ def make_summary(plan: Plan, verdict: PlanVerdict) -> dict[str, Any]:
         "hasChanges": verdict.has_changes,
         "destructive": verdict.destructive,
         "incompleteBecause": list(verdict.incomplete_because),
-        "counts": verdict.counts.as_json(),
+        "counts": verdict.counts.to_dict(),
         "changes": [_describe_change(change) for change in select_changes(plan)],
         "deferred": [
             {"address": item.change.address, "reason": item.reason} for item in plan.deferred
@@ -58,7 +58,7 @@ def make_summary(plan: Plan, verdict: PlanVerdict) -> dict[str, Any]:
         "driftCount": verdict.drift_count,
         "notes": list(verdict.notes),
         "formatVersion": plan.format_version,
-        "programVersion": plan.program_version,
+        "programVersion": plan.terraform_version,
     }
 
 
@@ -73,7 +73,7 @@ def _describe_change(change: Change) -> dict[str, Any]:
     }
 
 
-def write_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = LIMIT) -> str:
+def format_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = _MAX_MARKDOWN_LENGTH) -> str:
     """Return a heading, a table of changes and the text, cut to `limit` characters."""
     head = f"### Terraform plan: {verdict.category.value}\n\n**{format_counts(verdict)}**\n\n"
     replaced = "".join(
@@ -83,13 +83,10 @@ def write_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = LIMIT) -> s
     if 0 < len(replaced) < limit // 8:
         head += f"**Replaced**\n\n{replaced}\n"
     if rows := _list_rows(plan):
-        budget = min(_TABLE_LIMIT, limit // 2)
+        budget = min(_MAX_TABLE_LENGTH, limit // 2)
         head += format_change_table(map(_make_table_row, rows), len(rows), budget) + "\n\n"
-    return (
-        head
-        + _write_text(format_plan_text(plan, verdict, Line.format_diff), limit - len(head))
-        + "\n"
-    )
+    text = format_plan_text(plan, verdict, Line.format_diff)
+    return head + _format_diff_block(text, limit - len(head)) + "\n"
 
 
 def _list_rows(plan: Plan) -> list[list[Change]]:
@@ -97,16 +94,18 @@ def _list_rows(plan: Plan) -> list[list[Change]]:
     return [*group_resources(plan), *([output] for output in select_outputs(plan))]
 
 
-def _write_text(text: str, limit: int) -> str:
-    """Return the text in a fence, with a note about omitted changes."""
+def _format_diff_block(text: str, limit: int) -> str:
+    """Return a code block of at most `limit` characters, with a note about omitted changes."""
     available = limit - _NOTE_LENGTH
     excess = len(format_code_block(truncate_lines(text, available), "diff")) - available
-    kept = truncate_lines(text, available - max(excess, 0))
-    if kept != text and _HEADING.search(blocks := kept.rpartition("\n\n")[0]):
-        kept = f"{blocks}\n\n…"  # a partial block could show removed lines without the added ones
-    missing = len(_HEADING.findall(text)) - len(_HEADING.findall(kept))
-    note = f"\n\n{missing} more changes are not in this text." if missing else ""
-    return format_code_block(kept, "diff") + note
+    truncated = truncate_lines(text, available - max(excess, 0))
+    if truncated != text and _HEADING.search(blocks := truncated.rpartition("\n\n")[0]):
+        truncated = (
+            f"{blocks}\n\n…"  # a partial block could show removed lines without the added ones
+        )
+    omitted = len(_HEADING.findall(text)) - len(_HEADING.findall(truncated))
+    note = f"\n\n{omitted} more changes are not in this text." if omitted else ""
+    return format_code_block(truncated, "diff") + note
 
 
 def _make_table_row(changes: list[Change], anchor: str = "") -> ChangeRow:
@@ -133,7 +132,7 @@ def list_linked_rows(plan: Plan) -> Iterator[ChangeRow]:
 
 
 def list_linked_lines(plan: Plan, verdict: PlanVerdict) -> Iterator[tuple[str, Line]]:
-    """Yield each line of the text, after its anchor. Only the heading of a change has one."""
+    """Yield (HTML anchor, line) for each line. Only the heading of a change has an anchor."""
     numbers = count()
     for line in format_plan_lines(plan, verdict):
         is_heading = line.sign == "#" and not line.text.startswith("(")

@@ -72,12 +72,11 @@ def make_plan_result(
     hashable = key is not None and not plan.is_hcp_redacted and not plan.redacted
     redacted, secrets = redact_and_list_secrets(plan, rules)
     resources = tuple(_make_resource_changes(redacted, context))
-    texts = _join_sides(resources)
     return PlanResult(
         KindResult(
             kind=PLAN_KIND,
-            current=texts[0],
-            proposed=texts[1],
+            current="".join(change.before for change in resources),
+            proposed="".join(change.after for change in resources),
             has_changes=verdict.has_changes,
             content_hash=hash_plan(plan, key.secret) if key and hashable else "",
             plan_key_id=key.id if key and hashable else "",
@@ -88,12 +87,12 @@ def make_plan_result(
             policy=_make_policy_sides(redacted),
             secrets=secrets,
         ),
-        notes=(*_write_notes(verdict), *_describe_failed_checks(redacted.checks)),
+        notes=(*_list_notes(verdict), *_describe_failed_checks(redacted.checks)),
         errored=verdict.category is PlanCategory.ERRORED,
     )
 
 
-def _write_notes(verdict: PlanVerdict) -> Iterator[str]:
+def _list_notes(verdict: PlanVerdict) -> Iterator[str]:
     if verdict.incomplete_because:
         yield f"the plan is incomplete: {', '.join(verdict.incomplete_because)}"
     if verdict.category is PlanCategory.NEEDS_ATTENTION:
@@ -113,12 +112,12 @@ def _describe_failed_checks(checks: Sequence[Check]) -> Iterator[str]:
 def _make_policy_sides(redacted: Plan) -> PolicySides:
     """Return the JSON for rules, without the timestamp, so equal plans give equal results."""
     stable = {name: part for name, part in redacted.document.items() if name != "timestamp"}
-    document = _convert_to_plain(stable)
+    document = _convert_to_native_numbers(stable)
     return PolicySides(document.get("prior_state"), document)
 
 
-def _convert_to_plain(document: dict[str, Any]) -> dict[str, Any]:
-    """Return the document with plain numbers, for rules to compare."""
+def _convert_to_native_numbers(document: dict[str, Any]) -> dict[str, Any]:
+    """Return the document with `int` and `float` numbers, which policy rules can compare."""
     try:
         json.dumps(document)
     except (TypeError, ValueError):
@@ -131,11 +130,6 @@ def _parse_float(text: str) -> float | str:
     """Return a float, or the text if the number is too large for one."""
     number = float(text)
     return number if math.isfinite(number) else text
-
-
-def _join_sides(resources: tuple[ResourceChange, ...]) -> tuple[str, str]:
-    """Return the concatenated texts of all resources before the change, and after it."""
-    return "".join(r.before for r in resources), "".join(r.after for r in resources)
 
 
 def _make_resource_changes(plan: Plan, context: int) -> Iterator[ResourceChange]:

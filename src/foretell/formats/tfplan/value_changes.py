@@ -1,4 +1,4 @@
-"""Compare two values, and write what differs as signed lines."""
+"""Compare two values, and format the differences as diff lines."""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -12,7 +12,7 @@ from foretell.formats.exact_json import is_same_value, parse_embedded
 from foretell.formats.line_endings import describe_line_endings
 from foretell.formats.plural import pluralize
 from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
-from foretell.formats.tfplan.elements import Element, Siblings, find_moved_elements, format_member
+from foretell.formats.tfplan.elements import Element, Siblings, find_moved_elements, format_field
 from foretell.formats.tfplan.values import (
     ABSENT,
     UNKNOWN,
@@ -30,37 +30,37 @@ from foretell.formats.tfplan.values import (
 
 Path = tuple[Any, ...]
 
-FORCES: Final = "forces replacement"
-FORMATTING: Final = "formatting only"
+REPLACEMENT_NOTE: Final = "forces replacement"
+FORMATTING_NOTE: Final = "formatting only"
 
 _MAX_MOVES: Final = 20
-_CONTEXT: Final = 2
+_CONTEXT_LINES: Final = 2
 _LONG_TEXT_LENGTH: Final = 200
 _CONTEXT_CHARS: Final = 30
 
 
 def is_reformatted(before: Any, after: Any) -> bool:
-    """Return whether only the formatting of JSON texts differs, here or in members."""
+    """Return whether only the formatting of embedded JSON differs, at any depth."""
     if isinstance(before, str) != isinstance(after, str) or are_equal(before, after):
         return False
-    return is_same_value(_parse_json_texts(before), _parse_json_texts(after))
+    return is_same_value(_expand_json_strings(before), _expand_json_strings(after))
 
 
-def _parse_json_texts(value: Any) -> Any:
-    """Replace JSON texts by their values. The wrapper keeps them different from plain objects."""
+def _expand_json_strings(value: Any) -> Any:
+    """Parse JSON strings recursively. Wrap each result so that it never equals a plain object."""
     match value:
         case str() if value is not UNKNOWN:
             inner = parse_embedded(value)
-            return value if inner is None else {"": _parse_json_texts(inner)}
+            return value if inner is None else {"": _expand_json_strings(inner)}
         case dict():
-            return {key: _parse_json_texts(item) for key, item in value.items()}
+            return {key: _expand_json_strings(item) for key, item in value.items()}
         case list():
-            return [_parse_json_texts(item) for item in value]
+            return [_expand_json_strings(item) for item in value]
         case _:
             return value
 
 
-def is_empty(value: Any) -> bool:
+def is_unset(value: Any) -> bool:
     return value is None or value is ABSENT
 
 
@@ -96,27 +96,27 @@ def compare_values(
     `prefix` starts the first line, as in `name = `. `replace_paths` has the paths that force a
     replacement. `element` is set if the value is in a list.
     """
-    if is_empty(before):
-        return [] if is_empty(after) else [*format_lines(after, prefix, "+")]
-    if is_empty(after):
+    if is_unset(before):
+        return [] if is_unset(after) else [*format_lines(after, prefix, "+")]
+    if is_unset(after):
         return [*format_lines(before, prefix, "-")]
     match before, after:
         case dict(), dict():
             return _nest_lines(
-                prefix, "{", _compare_members(before, after, replace_paths, element), "}"
+                prefix, "{", _compare_objects(before, after, replace_paths, element), "}"
             )
         case list(), list():
-            return _nest_lines(prefix, "[", _compare_elements(before, after, replace_paths), "]")
+            return _nest_lines(prefix, "[", _compare_lists(before, after, replace_paths), "]")
         case str(), str() if before is not UNKNOWN and after is not UNKNOWN:
-            return _compare_texts(prefix, before, after)
+            return _compare_strings(prefix, before, after)
         case _:
-            return (
-                [] if is_same_value(before, after) else _format_type_change(prefix, before, after)
-            )
+            if is_same_value(before, after):
+                return []
+            return _format_replaced_value(prefix, before, after)
 
 
-def _format_type_change(prefix: str, before: Any, after: Any) -> list[Line]:
-    """Format a value that changes its type."""
+def _format_replaced_value(prefix: str, before: Any, after: Any) -> list[Line]:
+    """Format a change without a nested diff: a new scalar, or a value of another type."""
     if after is UNKNOWN or not any(isinstance(side, dict | list) for side in (before, after)):
         return [
             Line(f"{prefix}{format_scalar_or_size(before)} -> {format_scalar_or_size(after)}", "~")
@@ -124,35 +124,32 @@ def _format_type_change(prefix: str, before: Any, after: Any) -> list[Line]:
     return [*format_lines(before, prefix, "-"), *format_lines(after, prefix, "+")]
 
 
-def _compare_texts(prefix: str, before: str, after: str) -> list[Line]:
-    """Compare two texts after decoding them, and say if their encoding changes."""
+def _compare_strings(prefix: str, before: str, after: str) -> list[Line]:
+    """Compare two strings after decoding them, and say if their encoding changes."""
     old, new = decode(before), decode(after)
-    old_text, new_text = old[0] if old else before, new[0] if new else after
+    old_text, new_text = old.text if old else before, new.text if new else after
     old_encoding = _describe_encoding(before) if old else "plain text"
     new_encoding = _describe_encoding(after) if new else "plain text"
-    if old_encoding != new_encoding and not any(
-        map(MASKED_VALUE_PATTERN.fullmatch, (before, after))
-    ):
+    is_masked = any(map(MASKED_VALUE_PATTERN.fullmatch, (before, after)))
+    if old_encoding != new_encoding and not is_masked:
         note = f"encoding changes from {old_encoding} to {new_encoding}"
     elif old and new and old_text != new_text:
-        note = old[1]
+        note = old.note
     else:
-        return _compare_decoded_texts(prefix, before, after)
-    changes = _compare_decoded_texts(prefix, old_text, new_text)
+        return _compare_decoded_strings(prefix, before, after)
+    changes = _compare_decoded_strings(prefix, old_text, new_text)
     first, *others = changes or [Line(prefix + format_scalar_or_size(new_text), "~")]
     return [add_notes(first, [note]), *others]
 
 
 def _describe_encoding(encoded: str) -> str:
     """Return the name of the encoding, or the start of a data URL with its media type."""
-    return (
-        format_scalar(encoded.partition(",")[0])
-        if encoded.startswith("data:")
-        else describe_encoding(encoded)
-    )
+    if encoded.startswith("data:"):
+        return format_scalar(encoded.partition(",")[0])
+    return describe_encoding(encoded)
 
 
-def _compare_decoded_texts(prefix: str, before: str, after: str) -> list[Line]:
+def _compare_decoded_strings(prefix: str, before: str, after: str) -> list[Line]:
     """Return the diff lines of two strings: as JSON, line by line, or as `old -> new`."""
     if before == after:
         return []
@@ -164,26 +161,26 @@ def _compare_decoded_texts(prefix: str, before: str, after: str) -> list[Line]:
             return [Line(f"{prefix}jsonencode(…)", "~")]
         return [*append_to_last_line(compare_values(f"{prefix}jsonencode(", old, new, ()), ")")]
     if change := describe_line_endings(before, after):
-        changes = _compare_decoded_texts(
+        changes = _compare_decoded_strings(
             prefix, before.replace("\r\n", "\n"), after.replace("\r\n", "\n")
         )
         first, *others = changes or [Line(f"{prefix}{format_scalar_or_size(after)}", "~")]
         return [add_notes(first, [change]), *others]
     if is_multiline(before) and is_multiline(after):
         return _nest_lines(prefix, "<<-EOT", [*_compare_text_lines(before, after)], "EOT")
-    old_text, new_text = _shorten_texts(before, after)
+    old_text, new_text = _elide_common_ends(before, after)
     return [Line(f"{prefix}{format_scalar(old_text)} -> {format_scalar(new_text)}", "~")]
 
 
-def _shorten_texts(before: str, after: str) -> tuple[str, str]:
-    """Shorten two long one-line texts to the part that differs and its surroundings."""
+def _elide_common_ends(before: str, after: str) -> tuple[str, str]:
+    """Shorten two long one-line strings to the part that differs and its surroundings."""
     shorter = min(len(before), len(after))
     if shorter < _LONG_TEXT_LENGTH:
         return before, after
     changed, _ = find_changed_ranges(before, after)
     head, tail = changed.start, len(before) - changed.stop
-    first, last = max(head - _CONTEXT_CHARS, 0), max(tail - _CONTEXT_CHARS, 0)
-    return _trim_text(before, first, last), _trim_text(after, first, last)
+    leading, trailing = max(head - _CONTEXT_CHARS, 0), max(tail - _CONTEXT_CHARS, 0)
+    return _trim_text(before, leading, trailing), _trim_text(after, leading, trailing)
 
 
 def _trim_text(text: str, leading: int, trailing: int) -> str:
@@ -201,33 +198,35 @@ def _nest_lines(prefix: str, opening: str, inner: list[Line], closing: str) -> l
     return [Line(f"{prefix}{opening}", "~"), *indented, Line(closing, "")]
 
 
-def _compare_members(
+def _compare_objects(
     before: dict[str, Any],
     after: dict[str, Any],
     replace_paths: tuple[Path, ...],
     element: Element | None,
 ) -> list[Line]:
-    """Compare the members of an object. For an element of a list, show which one it is."""
-    changed: list[Line] = []
+    """Compare the fields of an object. For an element of a list, show which one it is."""
+    lines: list[Line] = []
     unchanged: list[str] = []
     is_renamed = False
     for name in sorted(before.keys() | after.keys()):
         old, new = before.get(name, ABSENT), after.get(name, ABSENT)
-        changes = _compare_member(f"{format_key(name)} = ", old, new, name, replace_paths)
-        changed += changes
-        unchanged += [] if changes or is_empty(new) else [name]
-        is_renamed |= bool(changes) and name in NAME_FIELDS
-    if not changed:
+        changes = _compare_entry(f"{format_key(name)} = ", old, new, name, replace_paths)
+        if changes:
+            lines += changes
+            is_renamed |= name in NAME_FIELDS
+        elif not is_unset(new):
+            unchanged.append(name)
+    if not lines:
         return []
-    names = element.identify(unchanged) if element and not is_renamed else {}
-    visible_lines = [Line(format_member(path, value), "") for path, value in names.items()]
-    if element and not (names or is_renamed or element.is_only):
-        visible_lines = [make_comment_line(f"element [{element.position}]")]
-    hidden = len(unchanged) - sum(len(path) == 1 for path in names)
-    return [*visible_lines, *changed, *format_hidden_count(hidden, "unchanged attribute")]
+    identity = element.identify(unchanged) if element and not is_renamed else {}
+    header = [Line(format_field(path, value), "") for path, value in identity.items()]
+    if element and not (identity or is_renamed or element.is_only_element):
+        header = [make_comment_line(f"element [{element.position}]")]
+    omitted_count = len(unchanged) - sum(len(path) == 1 for path in identity)
+    return [*header, *lines, *format_hidden_count(omitted_count, "unchanged attribute")]
 
 
-def _compare_member(
+def _compare_entry(
     prefix: str,
     before: Any,
     after: Any,
@@ -240,16 +239,19 @@ def _compare_member(
     changes = compare_values(prefix, before, after, inner_paths, element)
     if changes:
         changes = changes if prefix else [*append_to_last_line(changes, ",")]
-        notes = {FORCES: () in inner_paths, FORMATTING: _is_text_reformatted(before, after)}
+        notes = {
+            REPLACEMENT_NOTE: () in inner_paths,
+            FORMATTING_NOTE: _is_reformatted_string(before, after),
+        }
         changes[0] = add_notes(changes[0], (note for note, applies in notes.items() if applies))
     return changes
 
 
-def _is_text_reformatted(before: Any, after: Any) -> bool:
+def _is_reformatted_string(before: Any, after: Any) -> bool:
     return isinstance(before, str) and isinstance(after, str) and is_reformatted(before, after)
 
 
-def _compare_elements(
+def _compare_lists(
     before: list[Any], after: list[Any], replace_paths: tuple[Path, ...]
 ) -> list[Line]:
     """Compare the elements of a list.
@@ -267,24 +269,22 @@ def _compare_elements(
     ]
     if not (any(blocks) or moves):
         return []
-    is_added_or_removed = [False, *(None in pair for pair in pairs), False]
-    changed: list[Line] = []
-    unchanged = 0
-    for position, ((_, j), changes) in enumerate(zip(pairs, blocks, strict=True)):
-        if (
-            not changes
-            and j is not None
-            and (is_added_or_removed[position] or is_added_or_removed[position + 2])
-        ):
-            changes = [Line(f"{siblings.describe(j)},", "")]
-        changed += (
-            [*format_hidden_count(unchanged, "unchanged element"), *changes] if changes else []
-        )
-        unchanged = 0 if changes else unchanged + 1
-    changed += format_hidden_count(unchanged, "unchanged element")
+    added_or_removed = {position for position, pair in enumerate(pairs) if None in pair}
+    lines: list[Line] = []
+    unchanged_count = 0
+    for position, ((_, new_index), changes) in enumerate(zip(pairs, blocks, strict=True)):
+        is_context = position - 1 in added_or_removed or position + 1 in added_or_removed
+        if not changes and new_index is not None and is_context:
+            changes = [Line(f"{siblings.describe(new_index)},", "")]
+        if changes:
+            lines += [*format_hidden_count(unchanged_count, "unchanged element"), *changes]
+            unchanged_count = 0
+        else:
+            unchanged_count += 1
+    lines += format_hidden_count(unchanged_count, "unchanged element")
     if len(moves) > _MAX_MOVES:
-        changed.append(make_comment_line(f"{len(moves) - _MAX_MOVES} more elements move"))
-    return changed
+        lines.append(make_comment_line(f"{len(moves) - _MAX_MOVES} more elements move"))
+    return lines
 
 
 def _compare_element(
@@ -296,22 +296,24 @@ def _compare_element(
     moves: dict[int, int],
 ) -> list[Line]:
     """Compare one pair of elements, and say from which index it moves."""
-    i, j = pair
-    old = ABSENT if i is None else before[i]
-    if j is None:
-        return _compare_member("", old, ABSENT, i, replace_paths)
-    changes = _compare_member("", old, after[j], j, replace_paths, Element(siblings, j))
-    if j not in moves:
+    old_index, new_index = pair
+    old = ABSENT if old_index is None else before[old_index]
+    if new_index is None:
+        return _compare_entry("", old, ABSENT, old_index, replace_paths)
+    changes = _compare_entry(
+        "", old, after[new_index], new_index, replace_paths, Element(siblings, new_index)
+    )
+    if new_index not in moves:
         return changes
-    first, *others = changes or [Line(f"{siblings.describe(j)},", "~")]
-    return [add_notes(first, [f"moved from [{moves[j]}] to [{j}]"]), *others]
+    first, *others = changes or [Line(f"{siblings.describe(new_index)},", "~")]
+    return [add_notes(first, [f"moved from [{moves[new_index]}] to [{new_index}]"]), *others]
 
 
 def _compare_text_lines(before: str, after: str) -> Iterator[Line]:
     """Yield the diff of two multiline strings, with counts in place of distant equal lines."""
     old, new = (side.removesuffix("\n").split("\n") for side in (before, after))
     shown_until = 0
-    for group in group_blocks(compare_lines(old, new), _CONTEXT):
+    for group in group_blocks(compare_lines(old, new), _CONTEXT_LINES):
         yield from format_hidden_count(group[0].current.start - shown_until, "unchanged line")
         for block in group:
             sign = "" if block.equal else "-"

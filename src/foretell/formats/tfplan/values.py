@@ -11,7 +11,7 @@ from foretell.formats.plural import pluralize
 from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 
 ABSENT: Final = object()
-"""A missing member, as opposed to null."""
+"""A missing field, as opposed to null."""
 _DIFF_SIGNS: Final = {"~": "!"}
 """GitHub and GitLab color lines with `!` as changed."""
 
@@ -28,7 +28,7 @@ _UNPRINTABLE = re.compile(
 class Line(NamedTuple):
     """A line of the plan's text, before it is formatted.
 
-    `sign` is what happens to it, "" for nothing, None for text without indentation.
+    `sign` is the diff marker, such as `+`. It is "" for context lines, and None for headings.
     """
 
     text: str
@@ -46,8 +46,8 @@ class Line(NamedTuple):
 
     def format_diff(self) -> str:
         """Format with the sign in the first column, which GitHub colors."""
-        if not self.sign:
-            return f"    {'    ' * self.depth}{self.text}" if self.sign == "" else self.text
+        if self.sign is None:
+            return self.text
         return f"{_DIFF_SIGNS.get(self.sign, self.sign):<4}{'    ' * self.depth}{self.text}"
 
 
@@ -67,7 +67,7 @@ UNKNOWN: Final = _Unknown("(known after apply)")
 
 
 def escape_text(text: str) -> str:
-    """Escape characters that can't be seen or move other text."""
+    """Escape control, zero-width and bidirectional characters."""
     return _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
@@ -76,11 +76,8 @@ def format_scalar(value: Any) -> str:
     if value is UNKNOWN:
         return str(value)
     if isinstance(value, str):
-        return (
-            value
-            if MASKED_VALUE_PATTERN.fullmatch(value)
-            else escape_text(encode_basestring(value))
-        )
+        is_masked = MASKED_VALUE_PATTERN.fullmatch(value)
+        return value if is_masked else escape_text(encode_basestring(value))
     return escape_text(dumps(value)) if isinstance(value, dict | list) else format_number(value)
 
 
@@ -114,10 +111,17 @@ def format_lines(value: Any, prefix: str = "", sign: str = "", depth: int = 0) -
             yield Line(prefix + format_scalar(value), sign, depth)
 
 
-def decode(text: str) -> tuple[str, str] | None:
-    """Return the text that a base64 or `data:` value encodes, and a note that says so."""
+class Decoded(NamedTuple):
+    """A decoded string, with a note that names its encoding."""
+
+    text: str
+    note: str
+
+
+def decode(text: str) -> Decoded | None:
+    """Decode base64 or a `data:` URL. Return None for other strings."""
     decoded = decode_for_display(text) if len(text) >= _MIN_ENCODED_LENGTH else None
-    return None if decoded is None else (decoded, f"decoded from {describe_encoding(text)}")
+    return None if decoded is None else Decoded(decoded, f"decoded from {describe_encoding(text)}")
 
 
 def add_notes(line: Line, notes: Iterable[str]) -> Line:
@@ -132,8 +136,8 @@ def _format_text(text: str, prefix: str, sign: str, depth: int) -> Iterator[Line
     Encoded text is decoded.
     """
     if decoded := decode(text):
-        first, *others = _format_text(decoded[0], prefix, sign, depth)
-        yield add_notes(first, [decoded[1]])
+        first, *others = _format_text(decoded.text, prefix, sign, depth)
+        yield add_notes(first, [decoded.note])
         yield from others
     elif (inner := parse_embedded(text)) is not None:
         yield from append_to_last_line(

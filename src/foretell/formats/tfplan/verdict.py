@@ -13,7 +13,11 @@ from typing import Final
 from foretell.formats.tfplan.plan import FORGET_AND_CREATE, Change, Plan
 from foretell.formats.tfplan.redaction import get_object_at, list_child_objects, list_resources
 
-_BUCKET: Final = {("create",): "create", ("update",): "update", ("delete",): "delete"}
+_COUNT_FIELD_BY_ACTIONS: Final = {
+    ("create",): "create",
+    ("update",): "update",
+    ("delete",): "delete",
+}
 
 
 _FIRST_VERSION_WITH_FULL_ADDRESSES: Final = (0, 13)
@@ -38,14 +42,14 @@ class Counts:
     actions: int = 0
     unknown: int = 0
 
-    def as_json(self) -> dict[str, int]:
+    def to_dict(self) -> dict[str, int]:
         """Return the counts with their names in JSON (`import`)."""
         return {name.rstrip("_"): value for name, value in asdict(self).items()}
 
     @property
     def changes(self) -> int:
         """Everything that an apply would do. Reads and deferred changes don't count."""
-        return sum(self.as_json().values()) - self.read - self.deferred
+        return sum(self.to_dict().values()) - self.read - self.deferred
 
     @property
     def add(self) -> int:
@@ -58,11 +62,14 @@ class Counts:
         return self.delete + self.replace
 
 
-def count(plan: Plan) -> Counts:
+def count_changes(plan: Plan) -> Counts:
     """Count the changes of a plan."""
     counts: Counter[str] = Counter()
     for change in plan.changes:
-        counts.update(_list_count_fields(change))
+        counts.update(_choose_action_field(change))
+        counts["move"] += change.is_moved
+        counts["import_"] += change.is_imported
+        counts["forget"] += "forget" in change.actions
     for output in plan.outputs:
         if not output.is_no_op:
             counts["outputs"] += 1
@@ -72,16 +79,6 @@ def count(plan: Plan) -> Counts:
         deferred=len(plan.deferred) + len(plan.deferred_invocations),
         actions=len(plan.invocations),
     )
-
-
-def _list_count_fields(change: Change) -> list[str]:
-    """Return the fields of `Counts` that this change increments."""
-    extra_fields = [
-        *(["move"] if change.is_moved else []),
-        *(["import_"] if change.is_imported else []),
-        *(["forget"] if "forget" in change.actions else []),
-    ]
-    return [*_choose_action_field(change), *extra_fields]
 
 
 def _choose_action_field(change: Change) -> list[str]:
@@ -96,7 +93,11 @@ def _choose_action_field(change: Change) -> list[str]:
         return ["replace"]
     if change.actions in FORGET_AND_CREATE:
         return ["create"]
-    return [_BUCKET[change.actions]] if change.actions in _BUCKET else []
+    return (
+        [_COUNT_FIELD_BY_ACTIONS[change.actions]]
+        if change.actions in _COUNT_FIELD_BY_ACTIONS
+        else []
+    )
 
 
 def is_partial(plan: Plan) -> bool:
@@ -112,7 +113,7 @@ def is_partial(plan: Plan) -> bool:
 
 def _read_version(plan: Plan) -> tuple[int, int]:
     """Return (major, minor), or (0, 0) if the plan doesn't say."""
-    match = re.match(r"(\d+)\.(\d+)", plan.program_version)
+    match = re.match(r"(\d+)\.(\d+)", plan.terraform_version)
     return (int(match[1]), int(match[2])) if match else (0, 0)
 
 
@@ -189,14 +190,14 @@ class PlanVerdict:
     def has_changes(self) -> bool | None:
         if self.counts.changes - self.counts.unknown > 0:
             return True
-        return (
-            False if self.category in (PlanCategory.NO_CHANGES, PlanCategory.DRIFT_ONLY) else None
-        )
+        if self.category in (PlanCategory.NO_CHANGES, PlanCategory.DRIFT_ONLY):
+            return False
+        return None
 
 
 def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
     """Return the verdict of a plan. `run` adds what the JSON doesn't say."""
-    counts = count(plan)
+    counts = count_changes(plan)
     reasons = _explain_incomplete(plan, run)
     drift = sum(change.has_effect for change in plan.drift)
     category = _choose_category(plan, run, counts, reasons, drift)
@@ -206,7 +207,7 @@ def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
         destructive=any(change.is_destructive for change in plan.changes),
         incomplete_because=reasons,
         drift_count=drift,
-        notes=tuple(_write_notes(plan, category, counts)),
+        notes=tuple(_list_notes(plan, category, counts)),
     )
 
 
@@ -234,21 +235,21 @@ def _choose_category(
     return PlanCategory.DRIFT_ONLY if drift_count else PlanCategory.NO_CHANGES
 
 
-def _proves_no_changes(plan: Plan, run: RunOutcome, drift: int) -> bool:
+def _proves_no_changes(plan: Plan, run: RunOutcome, drift_count: int) -> bool:
     """Return whether the plan lists everything and nothing changes."""
     if plan.applyable is True or run.exit_code == 2:
-        return _has_state_only_changes(plan, drift)
+        return _has_state_only_changes(plan, drift_count)
     is_reported = plan.applyable is False or run.exit_code == 0
     return is_reported or (_has_resource_sections(plan) and not plan.is_hcp_redacted)
 
 
-def _has_state_only_changes(plan: Plan, drift: int) -> bool:
+def _has_state_only_changes(plan: Plan, drift_count: int) -> bool:
     """Return whether the plan lists something that isn't a change, but needs an apply.
 
     That is drift, or a data source that is read or dropped. If a plan needs an apply and has
     neither, it contains a change that Foretell doesn't recognize.
     """
-    return drift > 0 or any(change.has_effect for change in plan.changes)
+    return drift_count > 0 or any(change.has_effect for change in plan.changes)
 
 
 def _has_resource_sections(plan: Plan) -> bool:
@@ -262,7 +263,7 @@ def _explain_incomplete(plan: Plan, run: RunOutcome) -> tuple[str, ...]:
     return tuple(reason for reason, applies in reasons.items() if applies)
 
 
-def _write_notes(plan: Plan, category: PlanCategory, counts: Counts) -> Iterator[str]:
+def _list_notes(plan: Plan, category: PlanCategory, counts: Counts) -> Iterator[str]:
     if category is PlanCategory.NEEDS_ATTENTION and not counts.unknown:
         yield _explain_unproven(plan)
     if plan.checks:
