@@ -15,7 +15,7 @@ from foretell.api.services import Services
 from foretell.domain.errors import Unavailable
 from foretell.domain.plan import Plan, PlanId, PlanStatus
 from foretell.domain.summary import PlanReport
-from foretell.engine.plan_secrets import withhold_values
+from foretell.engine.plan_secrets import withhold_details
 from foretell.formats.document import DiffMode, encode, make_end_document, make_target_document
 
 END = "end"
@@ -100,7 +100,7 @@ class _Stream:
 
     def _make_new_events(self, report: PlanReport, *, has_ended: bool) -> list[bytes]:
         events = []
-        report = withhold_values(report)
+        report = withhold_details(report)
         for index, row in enumerate(report.targets):
             if row.settled and not self.sent_bitmap >> index & 1:
                 self.sent_bitmap |= 1 << index

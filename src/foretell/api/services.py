@@ -14,7 +14,7 @@ from foretell.auth.dependencies import Access
 from foretell.domain.errors import NotFound
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import Plan, PlanStatus
-from foretell.engine.plan_secrets import withhold_values
+from foretell.engine.plan_secrets import withhold_details
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.engine.submit import Submission, submit
 from foretell.formats.document import DiffMode, encode_report
@@ -145,7 +145,7 @@ async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> 
             report = await tx.get_report(plan.id)
             if report is None:
                 raise NotFound(f"plan {plan.id!r} not found, or expired")
-            body = encode_report(withhold_values(report), mode)
+            body = encode_report(withhold_details(report), mode)
     document = add_etag(body)
     if is_stored:
         services.documents.add(key, document, services.clock.now(), plan.expires_at)

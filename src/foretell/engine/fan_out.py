@@ -78,7 +78,7 @@ async def fan_out(
             builder = _TargetBuilder(plan, basis, agents, selectors.make_matcher(), ids)
             # Use a thread, because evaluating selectors on thousands of resources is slow.
             targets = await asyncio.to_thread(builder.build, selected)
-            _check_size(plan.request, sum(len(target.invocations) for target in targets))
+            _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
         except InvalidRequest as error:
             _log.warning("plan.failed", plan=plan.id, error=error.message)
             await tx.stop_plan(plan.fail(PlanReason.INTERNAL, clock.now(), error.message))
@@ -97,7 +97,7 @@ async def fan_out(
             await tx.enqueue([Job(Step.SETTLE, plan.id)])
 
 
-def _check_size(request: PlanRequest, invocations: int) -> None:
+def _check_request_size(request: PlanRequest, invocations: int) -> None:
     """Raise InvalidRequest if a copy of the request for each invocation is too much to store."""
     size = len(str((make_version(request), request.job_agent_config)))
     if size * invocations > MAX_COPIED_BYTES:
@@ -123,19 +123,21 @@ def build_targets(
 class _Revision:
     """A deployment and its inventory at one revision."""
 
-    scope: SideBuilder
+    side_builder: SideBuilder
     inventory: Inventory
 
     def select_targets(self, request: PlanRequest) -> Mapping[tuple[str, str], Target]:
         """Return the selected targets by `Target.key`, in order."""
-        scope = self.scope
-        targets = select_from_inventory(scope.deployment, self.inventory, request, scope.matches)
+        side_builder = self.side_builder
+        targets = select_from_inventory(
+            side_builder.deployment, self.inventory, request, side_builder.matches
+        )
         return {target.key: target for target in targets}
 
     def select_agents(self, target: Target) -> tuple[AgentSpec, ...]:
         """Return the job agents that plan `target`."""
         return select_agents(
-            self.scope.deployment, target, self.inventory.agents, self.scope.matches
+            self.side_builder.deployment, target, self.inventory.agents, self.side_builder.matches
         )
 
 
@@ -160,22 +162,23 @@ class _TargetBuilder:
         self._base = _find_base_revision(basis, matches)
 
     def build(self, selected: Sequence[Target]) -> tuple[PlannedTarget, ...]:
+        """Return the selected targets, followed by those that only the base revision has."""
         head = {target.key: target for target in selected}
         base = self._base.select_targets(self._plan.request) if self._base else {}
-        # Without its row, a part belongs to its parent again. So it isn't a removed target.
+        # The objects of a removed part return to its parent, so it isn't a removed target.
         base = {key: target for key, target in base.items() if key in head or not target.parent_key}
-        divided = self._build_divided_targets(selected)
+        split_targets = self._build_split_targets(selected)
         return tuple(
-            divided.get(key) or self._build_target(head.get(key), base.get(key))
+            split_targets.get(key) or self._build_target(head.get(key), base.get(key))
             for key in {**head, **base}
         )
 
-    def _build_divided_targets(
+    def _build_split_targets(
         self, selected: Sequence[Target]
     ) -> Mapping[tuple[str, str], PlannedTarget]:
-        """Return the selected parts and their parents, all with the sides of the parent.
+        """Build the clusters that are split into a target per application, and those "parts".
 
-        Raises InvalidRequest if a part would leave objects without a row.
+        A part gets the same agent input as its parent. Raises InvalidRequest for an invalid part.
         """
         parts_by_parent = defaultdict(list)
         for target in selected:
@@ -183,18 +186,18 @@ class _TargetBuilder:
                 parts_by_parent[target.parent_key].append(target)
         if not parts_by_parent:
             return {}
-        unscoped = PlanRequest(self._plan.request.tag)
-        head = self._head.select_targets(unscoped)
-        base = self._base.select_targets(unscoped) if self._base else {}
-        divided = {}
+        unfiltered_request = PlanRequest(self._plan.request.tag)
+        head = self._head.select_targets(unfiltered_request)
+        base = self._base.select_targets(unfiltered_request) if self._base else {}
+        split_targets = {}
         for key, parts in parts_by_parent.items():
             for part in parts:
                 _check_part(part, head.get(key), base.get(part.key))
             names = tuple(part.resource.name for part in parts)
             for target in (head[key], *parts):
                 parent = self._build_target(head[key], base.get(key))
-                divided[target.key] = _narrow_target(parent, target, names)
-        return divided
+                split_targets[target.key] = _restrict_to_part(parent, target, names)
+        return split_targets
 
     def _build_target(self, head: Target | None, base: Target | None) -> PlannedTarget:
         """Combine a target's proposed (`head`) and current (`base`) definition for the plan."""
@@ -228,13 +231,13 @@ class _TargetBuilder:
 
     def _pair_agents(self, head: Target | None, base: Target | None) -> tuple[AgentPair, ...]:
         """Pair the target's agents in the proposed inventory with those in the current one."""
-        before = self._base.select_agents(base) if self._base and base else ()
+        base_agents = self._base.select_agents(base) if self._base and base else ()
         if head is None:
-            return tuple(AgentPair(None, agent) for agent in before)
+            return tuple(AgentPair(None, agent) for agent in base_agents)
         agents = self._head.select_agents(head)
         if base is None:
             return tuple(AgentPair(agent, agent) for agent in agents)
-        return pair_agents(agents, before) if agents else ()
+        return pair_agents(agents, base_agents) if agents else ()
 
     def _make_agentless_invocation(
         self, status: Status, reason: str, message: str
@@ -250,7 +253,7 @@ class _TargetBuilder:
         spec = pair.proposed or pair.current
         assert spec is not None, "a pair has at least one agent"
         ref = AgentRef(spec.id, spec.name, spec.type)
-        timeout = self._find_timeout(spec)
+        timeout = self._get_timeout(spec)
         if message := self._explain_disabled(spec):
             return PlannedInvocation(id, ref, timeout, None, Status.UNSUPPORTED, "", message)
         if pair.unpaired:
@@ -270,7 +273,7 @@ class _TargetBuilder:
                 current=self._build_current_side(pair.current, head, base),
                 head=self._plan.request.github,
                 # Use the base's settings, so that a change can't hide itself.
-                compare=(self._base or self._head).scope.deployment.plan.compare,
+                compare=(self._base or self._head).side_builder.deployment.plan.compare,
             )
         except ForetellError as error:
             status, message = Status.ERRORED, error.message
@@ -290,7 +293,7 @@ class _TargetBuilder:
             )
         return ""
 
-    def _find_timeout(self, spec: AgentSpec) -> timedelta:
+    def _get_timeout(self, spec: AgentSpec) -> timedelta:
         agent = self._agents.find(spec.type)
         return self._basis.deployment.plan.timeout or (agent.timeout if agent else timedelta(0))
 
@@ -300,7 +303,7 @@ class _TargetBuilder:
             return None
         request = self._plan.request
         check_request_config(request.job_agent_config, spec, self._agents)
-        return self._head.scope.build_side(
+        return self._head.side_builder.build_side(
             head, spec, make_version(request), request_config=request.job_agent_config
         )
 
@@ -314,8 +317,10 @@ class _TargetBuilder:
             return self._build_deployed_side(spec, head)
         if self._base is None or base is None:
             return None
-        source = self._base.scope.source
-        return self._base.scope.build_side(base, spec, Version(source.revision if source else ""))
+        source = self._base.side_builder.source
+        return self._base.side_builder.build_side(
+            base, spec, Version(source.revision if source else "")
+        )
 
     def _build_deployed_side(self, spec: AgentSpec, head: Target | None) -> Side | None:
         """Return the agent's input for the version recorded as deployed, or None."""
@@ -324,12 +329,13 @@ class _TargetBuilder:
         deployed = self._basis.deployed.get((head.environment.id, head.resource.id))
         if deployed is None:
             return None
-        return self._head.scope.build_side(
+        return self._head.side_builder.build_side(
             head, spec, deployed.version, variables=deployed.variables
         )
 
 
 def _check_part(part: Target, parent: Target | None, base: Target | None) -> None:
+    """Raise InvalidRequest if the part has no valid parent, or was an ordinary target before."""
     subject = f"resource {part.resource.identifier!r}"
     if parent is None or parent.parent_key:
         raise InvalidRequest(
@@ -342,8 +348,10 @@ def _check_part(part: Target, parent: Target | None, base: Target | None) -> Non
         )
 
 
-def _narrow_target(parent: PlannedTarget, target: Target, parts: tuple[str, ...]) -> PlannedTarget:
-    """Return the row of `target`, which is `parent` or one of its `parts`."""
+def _restrict_to_part(
+    parent: PlannedTarget, target: Target, parts: tuple[str, ...]
+) -> PlannedTarget:
+    """Copy `parent` so that it reports only `target`: one of `parts`, or all other objects."""
     part = target.resource.name if target.parent_key else ""
     invocations = (
         replace(invocation, context=replace(invocation.context, part=part, parts=parts))

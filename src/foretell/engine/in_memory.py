@@ -20,17 +20,16 @@ from foretell.domain.summary import PlanReport, make_report
 from foretell.domain.verdict import Verdict, make_errored_verdicts
 from foretell.engine.fan_out import build_targets
 from foretell.engine.invoke import (
-    Answer,
-    AskAgain,
+    Requeue,
     abandon_invocation,
-    ask_agent,
     collect_secrets,
-    needs_rules,
+    needs_validation,
+    run_attempt,
 )
 from foretell.engine.submit import Submission, make_plan
-from foretell.engine.sweep import LEFTOVER_AGE, sweep_agents
+from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep_agents
 from foretell.engine.validate import evaluate_invocation, select_rules
-from foretell.formats.secrets.across_targets import PlanSecrets
+from foretell.formats.secrets.across_targets import PlanMasker
 from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
 from foretell.inventory.identity import make_workspace_id
 from foretell.ports import (
@@ -51,13 +50,13 @@ ProgressCallback = Callable[[int, int, str], None]
 """Called with the number of settled invocations, their total, and the reason for waiting."""
 
 _ABANDON_TIMEOUT = timedelta(seconds=15)
-_STALLED_AFTER = timedelta(seconds=10)
+_STALL_TIMEOUT = timedelta(seconds=10)
 _EVALUATION_ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
 class FinishedPlan:
-    """A report, the answered invocations, and the results with their full texts."""
+    """A report, the invocations that have results, and those results in full."""
 
     report: PlanReport
     invocations: Mapping[InvocationId, Invocation] = field(default_factory=dict)
@@ -79,7 +78,7 @@ class PlanRunner:
     secrets: Secrets
     concurrency: asyncio.Semaphore
     limits: PlanLimits = field(default_factory=PlanLimits)
-    plan_ttl: timedelta = LEFTOVER_AGE
+    plan_ttl: timedelta = DEFAULT_PLAN_TTL
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
 
     async def run(
@@ -104,7 +103,8 @@ class PlanRunner:
             failed = plan.fail(PlanReason.INTERNAL, self.clock.now(), error.message)
             return FinishedPlan(make_report(failed, workspace, deployment, ()))
         plan = replace(plan, fanned_out_at=self.clock.now())
-        run = _Run(self, plan, policies, on_progress, sum(len(t.invocations) for t in targets))
+        invocation_count = sum(len(target.invocations) for target in targets)
+        run = _PlanRun(self, plan, policies, on_progress, invocation_count)
         async with asyncio.TaskGroup() as group:
             for target in targets:
                 for planned in target.invocations:
@@ -128,7 +128,7 @@ class PlanRunner:
         await sweep_agents(self.agents, self.secrets, specs, frozenset(), self.plan_ttl)
 
 
-class _Run:
+class _PlanRun:
     """The state of one running plan."""
 
     def __init__(
@@ -137,24 +137,24 @@ class _Run:
         plan: Plan,
         policies: Sequence[Policy],
         on_progress: ProgressCallback | None,
-        total: int,
+        invocation_count: int,
     ) -> None:
         self._runner = runner
         self._plan = plan
         self._policies = policies
         self._on_progress = on_progress
-        self._total = total
-        self._settled = 0
-        self._settled_at = runner.clock.now()
-        self._key = os.urandom(MIN_KEY_BYTES)
+        self._invocation_count = invocation_count
+        self._finished_count = 0
+        self._last_finished_at = runner.clock.now()
+        self._hash_key = os.urandom(MIN_KEY_BYTES)
         self._fingerprints: dict[InvocationId, bytes] = {}
-        self._answers: dict[InvocationId, Done] = {}
+        self._responses: dict[InvocationId, Done] = {}
         self._outcomes: dict[InvocationId, Settled] = {}
         self.invocations: dict[InvocationId, Invocation] = {}
         self.results: dict[ResultId, KindResult] = {}
 
     async def invoke(self, target: PlannedTarget, planned: PlannedInvocation) -> None:
-        """Ask the agent, and remember its answer."""
+        """Run the agent, and keep its results, its status and the fingerprints of its secrets."""
         if planned.context is None:
             self._outcomes[planned.id] = Settled(planned.status, planned.reason, planned.message)
         else:
@@ -167,37 +167,37 @@ class _Run:
                 plan_deadline_at=self._plan.deadline_at,
                 has_policies=bool(self._policies),
             )
-            invocation, answer = await self._poll_agent(invocation)
-            if secrets := await collect_secrets(self._runner.agents, invocation, answer):
-                fingerprints = await asyncio.to_thread(make_fingerprints, secrets, self._key)
+            invocation, response = await self._poll_agent(invocation)
+            if secrets := await collect_secrets(self._runner.agents, invocation, response):
+                fingerprints = await asyncio.to_thread(make_fingerprints, secrets, self._hash_key)
                 self._fingerprints[planned.id] = fingerprints
-            if isinstance(answer, Done):
-                results = tuple(replace(result, secrets=frozenset()) for result in answer.results)
-                self._answers[planned.id] = replace(answer, results=results)
+            if isinstance(response, Done):
+                results = tuple(replace(result, secrets=frozenset()) for result in response.results)
+                self._responses[planned.id] = replace(response, results=results)
                 self.invocations[planned.id] = invocation
-                answer = Settled.of(answer)
-            self._outcomes[planned.id] = answer
-        self._settled += 1
-        self._settled_at = self._runner.clock.now()
+                response = Settled.of(response)
+            self._outcomes[planned.id] = response
+        self._finished_count += 1
+        self._last_finished_at = self._runner.clock.now()
         self._show_progress()
 
     async def mask_across_targets(self) -> None:
-        """Mask the secrets of every answer in all others."""
-        fingerprints = Fingerprints(self._fingerprints.values(), self._key)
-        secrets = PlanSecrets(fingerprints)
+        """Mask the secrets of each invocation in the results and messages of all others."""
+        fingerprints = Fingerprints(self._fingerprints.values(), self._hash_key)
+        masker = PlanMasker(fingerprints)
         for id, outcome in self._outcomes.items():
             if fingerprints.has_more_than(self._fingerprints.get(id, b"")):
-                done = self._answers.get(id)
-                results, message = secrets.mask_answer(
+                done = self._responses.get(id)
+                results, message = masker.mask_results(
                     done.results if done else (), outcome.message
                 )
                 self._outcomes[id] = replace(outcome, message=message)
                 if done:
-                    self._answers[id] = replace(done, results=results)
+                    self._responses[id] = replace(done, results=results)
                 await asyncio.sleep(0)  # lets Ctrl-C stop a large plan
 
     async def _poll_agent(self, invocation: Invocation) -> tuple[Invocation, Done | Settled]:
-        """Ask the agent until it answers; abandon the invocation if canceled."""
+        """Call the agent until it finishes; abandon the invocation if canceled."""
         runner = self._runner
         try:
             while True:
@@ -207,13 +207,13 @@ class _Run:
                         started_at=invocation.started_at or runner.clock.now(),
                         attempts=invocation.attempts + 1,
                     )
-                    answer: Answer = await ask_agent(runner.agents, runner.clock, invocation)
-                if not isinstance(answer, AskAgain):
-                    return invocation, answer
-                state = answer.pending.state if answer.pending else invocation.state
-                invocation = replace(invocation, state=state, message=answer.message)
-                self._show_progress(answer.message)
-                await runner.sleep(answer.after.total_seconds())
+                    response = await run_attempt(runner.agents, runner.clock, invocation)
+                if not isinstance(response, Requeue):
+                    return invocation, response
+                state = response.pending.state if response.pending else invocation.state
+                invocation = replace(invocation, state=state, message=response.message)
+                self._show_progress(response.message)
+                await runner.sleep(response.delay.total_seconds())
         except asyncio.CancelledError:
             if invocation.attempts:
                 with suppress(TimeoutError):
@@ -223,21 +223,27 @@ class _Run:
 
     async def settle(self, planned: PlannedInvocation) -> InvocationState:
         """Evaluate the rules, and return the final state of the invocation."""
-        state = _make_invocation_state(planned, self._outcomes[planned.id])
-        if (answer := self._answers.get(planned.id)) is None:
+        outcome = self._outcomes[planned.id]
+        state = InvocationState(
+            planned.id, planned.agent, outcome.status, outcome.reason, outcome.message
+        )
+        if (response := self._responses.get(planned.id)) is None:
             return state
-        invocation = replace(self.invocations[planned.id], results=answer.results)
+        invocation = replace(self.invocations[planned.id], results=response.results)
         verdicts: tuple[Verdict, ...] = ()
-        if needs_rules(invocation, answer):
+        if needs_validation(invocation, response):
             async with self._runner.concurrency:
                 verdicts = await self._evaluate_rules(invocation)
         self.invocations[invocation.id] = invocation
-        kinds = []
-        for index, result in enumerate(answer.results):
+        result_states = []
+        for index, result in enumerate(response.results):
+            # As in the database, the first result has the id of its invocation.
             id = ResultId(self._runner.ids.new() if index else invocation.id)
             self.results[id] = result
-            kinds.append(ResultState.from_result(id, result))
-        return replace(state, phases=answer.phases, results=tuple(kinds), verdicts=verdicts)
+            result_states.append(ResultState.from_result(id, result))
+        return replace(
+            state, phases=response.phases, results=tuple(result_states), verdicts=verdicts
+        )
 
     async def _evaluate_rules(self, invocation: Invocation) -> tuple[Verdict, ...]:
         """Return the verdicts. They're errored if the rule engine fails several times."""
@@ -257,14 +263,10 @@ class _Run:
     def _show_progress(self, message: str = "") -> None:
         """Report progress. `message` is only included if nothing has settled for a while."""
         if self._on_progress:
-            is_stalled = self._runner.clock.now() - self._settled_at >= _STALLED_AFTER
-            self._on_progress(self._settled, self._total, message if is_stalled else "")
-
-
-def _make_invocation_state(planned: PlannedInvocation, settled: Settled) -> InvocationState:
-    return InvocationState(
-        planned.id, planned.agent, settled.status, settled.reason, settled.message
-    )
+            is_stalled = self._runner.clock.now() - self._last_finished_at >= _STALL_TIMEOUT
+            self._on_progress(
+                self._finished_count, self._invocation_count, message if is_stalled else ""
+            )
 
 
 def _make_target_state(

@@ -1,4 +1,4 @@
-"""Step 3: call one job agent for one target, repeatedly until it answers or times out."""
+"""Step 3: call one job agent for one target, repeatedly until it finishes or times out."""
 
 import asyncio
 from contextlib import suppress
@@ -20,19 +20,18 @@ _LIST_SECRETS_TIMEOUT = timedelta(seconds=15)
 
 
 @dataclass(frozen=True, slots=True)
-class AskAgain:
-    """The agent has no result yet: ask again after `after`.
+class Requeue:
+    """The agent has no result yet, and is called again after `delay`.
 
-    `pending` is the agent's answer. If it's None, the agent was unavailable, and the state of the
-    invocation stays as it is.
+    `pending` is None if the agent was unavailable. The invocation then keeps its state.
     """
 
-    after: timedelta
+    delay: timedelta
     message: str
     pending: Pending | None = None
 
 
-Answer = Done | Settled | AskAgain
+AgentResponse = Done | Settled | Requeue
 
 
 async def invoke(
@@ -43,10 +42,10 @@ async def invoke(
         invocation = await tx.start_attempt(invocation_id, clock.now())
     if invocation is None:
         return
-    answer = await ask_agent(agents, clock, invocation)
-    secrets = await collect_secrets(agents, invocation, answer)
+    response = await run_attempt(agents, clock, invocation)
+    secrets = await collect_secrets(agents, invocation, response)
     async with store.begin() as tx:
-        is_saved = await _save_answer(tx, invocation, answer, clock.now())
+        is_saved = await _save_response(tx, invocation, response, clock.now())
         if is_saved and secrets:
             hash_key = await derive_fingerprint_key(tx, installation_key, invocation.plan_id)
             fingerprints = await asyncio.to_thread(make_fingerprints, secrets, hash_key)
@@ -56,45 +55,49 @@ async def invoke(
         await abandon_invocation(agents, invocation)
 
 
-async def _save_answer(tx: Tx, invocation: Invocation, answer: Answer, now: datetime) -> bool:
+async def _save_response(
+    tx: Tx, invocation: Invocation, response: AgentResponse, now: datetime
+) -> bool:
     """Save the response and enqueue the next job. Returns False if there is a final one already."""
     next_job = Job(Step.SETTLE, invocation.plan_id)
-    match answer:
-        case AskAgain(pending=Pending() as pending):
+    match response:
+        case Requeue(pending=Pending() as pending):
             is_saved = await tx.save_pending(invocation.id, pending)
-            next_job = Job(Step.INVOKE, invocation.id, answer.after)
-        case AskAgain():
-            is_saved = await tx.save_message(invocation.id, answer.message)
-            next_job = Job(Step.INVOKE, invocation.id, answer.after)
+            next_job = Job(Step.INVOKE, invocation.id, response.delay)
+        case Requeue():
+            is_saved = await tx.save_message(invocation.id, response.message)
+            next_job = Job(Step.INVOKE, invocation.id, response.delay)
         case Done():
-            is_settled = not needs_rules(invocation, answer)
-            is_saved = await tx.save_done(invocation.id, answer, now, settled=is_settled)
+            is_settled = not needs_validation(invocation, response)
+            is_saved = await tx.save_done(invocation.id, response, now, settled=is_settled)
         case Settled():
-            is_saved = await tx.save_settled(invocation.id, answer, now)
+            is_saved = await tx.save_settled(invocation.id, response, now)
     if is_saved:
         await tx.enqueue([next_job])
     return is_saved
 
 
-async def collect_secrets(agents: Agents, invocation: Invocation, answer: Answer) -> frozenset[str]:
+async def collect_secrets(
+    agents: Agents, invocation: Invocation, response: AgentResponse
+) -> frozenset[str]:
     """Return the secrets of a finished invocation, to mask them on the other targets."""
-    if isinstance(answer, Done):
-        return frozenset(secret for result in answer.results for secret in result.secrets)
+    if isinstance(response, Done):
+        return frozenset(secret for result in response.results for secret in result.secrets)
     agent = agents.find(invocation.context.agent.type)
-    if agent and isinstance(answer, Settled) and invocation.plan_status is PlanStatus.COMPUTING:
+    if agent and isinstance(response, Settled) and invocation.plan_status is PlanStatus.COMPUTING:
         with suppress(Exception):  # such as an invalid config, which the response already reports
             async with asyncio.timeout(_LIST_SECRETS_TIMEOUT.total_seconds()):
                 return Secrets(values=await agent.list_secrets(invocation.context)).list_values()
     return frozenset()
 
 
-def needs_rules(invocation: Invocation, done: Done) -> bool:
+def needs_validation(invocation: Invocation, done: Done) -> bool:
     """Return whether policy rules must be evaluated before the invocation is settled."""
     return invocation.has_policies and not done.failure
 
 
-async def ask_agent(agents: Agents, clock: Clock, invocation: Invocation) -> Answer:
-    """Call the invocation's agent once. Its exceptions are converted to answers.
+async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> AgentResponse:
+    """Call the invocation's agent once. Its exceptions become an error status or a retry.
 
     Abandons the invocation if its plan was stopped or its deadline has passed.
     """
@@ -106,15 +109,15 @@ async def ask_agent(agents: Agents, clock: Clock, invocation: Invocation) -> Ans
             f"agent's `type`, or install its plug-in. Installed: {installed}"
         )
         return Settled(Status.UNSUPPORTED, "", message)
-    if ended := _fail_if_stopped_or_overdue(invocation, clock.now()):
+    if failure := _fail_if_stopped_or_overdue(invocation, clock.now()):
         await abandon_invocation(agents, invocation)
-        return ended
+        return failure
     deadline = asyncio.timeout(_compute_time_left(invocation, clock).total_seconds())
     try:
         async with deadline:
             return await _call_agent(agent, clock, invocation)
     except AgentUnavailable as error:
-        return _schedule_retry(invocation, clock, error)
+        return _requeue_with_backoff(invocation, clock, error)
     except AgentRejected as error:
         return Settled(Status.ERRORED, error.reason, error.message)
     except Exception as error:
@@ -145,9 +148,9 @@ def _fail_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> Settle
     if invocation.plan_status is not PlanStatus.COMPUTING:
         reason = invocation.plan_reason or PlanReason.CANCELED
         verb = "canceled" if reason == PlanReason.CANCELED else reason
-        return Settled(Status.ERRORED, reason, f"the plan was {verb} before the agent answered")
+        return Settled(Status.ERRORED, reason, f"the plan was {verb} before the agent finished")
     if now >= invocation.compute_deadline(now):
-        # This attempt is counted already, but the agent isn't asked.
+        # This attempt is counted already, but the agent isn't called.
         return _make_timeout_status(replace(invocation, attempts=invocation.attempts - 1))
     return None
 
@@ -161,13 +164,13 @@ def _make_timeout_status(invocation: Invocation) -> Settled:
     )
 
 
-async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Answer:
+async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> AgentResponse:
     """Call `agent.plan`, and return its results, a final status, or when to poll again."""
     outcome: object = await agent.plan(_make_attempt_context(invocation), invocation.state)
     match outcome:
         case Pending():
-            after = min(outcome.after, _compute_time_left(invocation, clock))
-            return AskAgain(after, outcome.message, outcome)
+            delay = min(outcome.after, _compute_time_left(invocation, clock))
+            return Requeue(delay, outcome.message, outcome)
         case Unsupported():
             return Settled(Status.UNSUPPORTED, "", outcome.message)
         case Done():
@@ -178,11 +181,11 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Ans
             raise TypeError
 
 
-def _schedule_retry(invocation: Invocation, clock: Clock, error: AgentUnavailable) -> AskAgain:
-    """Back off for 1 s, 2 s, 4 s … 60 s, or for as long as the other system asks."""
-    delay = min(timedelta(seconds=2 ** min(invocation.attempts - 1, 6)), _MAX_RETRY_DELAY)
-    after = min(error.retry_after or delay, _compute_time_left(invocation, clock))
-    return AskAgain(after, error.message)
+def _requeue_with_backoff(invocation: Invocation, clock: Clock, error: AgentUnavailable) -> Requeue:
+    """Back off for 1 s, 2 s, 4 s … 60 s, unless the error has a `retry_after`."""
+    backoff = min(timedelta(seconds=2 ** min(invocation.attempts - 1, 6)), _MAX_RETRY_DELAY)
+    delay = min(error.retry_after or backoff, _compute_time_left(invocation, clock))
+    return Requeue(delay, error.message)
 
 
 def _compute_time_left(invocation: Invocation, clock: Clock) -> timedelta:

@@ -38,16 +38,16 @@ class Person:
 
 
 @dataclass(frozen=True, slots=True)
-class Overridden:
+class OverrideResult:
     """The result of an override.
 
-    `given` people have overridden the denial so far, of the `needed` number. `blocks` says whether
-    the rule still fails the check.
+    The counts are the people who have overridden the denial, and those who must. `blocks` says
+    whether the rule still fails the check.
     """
 
     record: OverrideRecord
-    given: int
-    needed: int
+    override_count: int
+    required_count: int
     blocks: bool
 
 
@@ -55,7 +55,7 @@ class Overridden:
 class _TargetVerdict:
     """A rule's verdict on one target."""
 
-    row: TargetRollup
+    rollup: TargetRollup
     verdict: Verdict
 
     @property
@@ -65,7 +65,7 @@ class _TargetVerdict:
 
 async def override(
     store: Store, clock: Clock, ids: Ids, person: Person, request: OverrideRequest
-) -> Overridden:
+) -> OverrideResult:
     """Save the override, and update the plan's report in the same transaction.
 
     Raises InvalidRequest if the plan doesn't have the rule, policy or target, Conflict if there is
@@ -76,7 +76,7 @@ async def override(
         denials = _find_denials(report, request)
         _check_permission(denials, person)
         override = Override(person.name, request.reason, clock.now())
-        target_id = denials[0].row.target.id if request.target else None
+        target_id = denials[0].rollup.target.id if request.target else None
         record = OverrideRecord(
             id=ids.new(),
             workspace_id=plan.workspace_id,
@@ -93,7 +93,7 @@ async def override(
         assert updated is not None, "the plan was locked in this transaction"
         await tx.save_overridden_plan(plan, encode_report(updated))
         await tx.enqueue([Job(Step.REPORT, plan.id)])
-    return _summarize_override(record, updated, {denial.row.target.id for denial in denials})
+    return _summarize_override(record, updated, {denial.rollup.target.id for denial in denials})
 
 
 async def _read_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanReport]:
@@ -109,17 +109,19 @@ async def _read_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanRepor
 
 def _find_denials(report: PlanReport, request: OverrideRequest) -> list[_TargetVerdict]:
     """Return the denials that the request overrides: at least one, all of the same rule."""
-    rows = _find_targets(report, request.target)
+    rollups = _find_targets(report, request.target)
     verdicts = [
-        _TargetVerdict(row, verdict)
-        for row in rows
-        for verdict in row.verdicts
+        _TargetVerdict(rollup, verdict)
+        for rollup in rollups
+        for verdict in rollup.verdicts
         if verdict.rule == request.rule and request.policy in ("", verdict.policy)
     ]
     if not verdicts:
-        rules = sorted({verdict.rule for row in rows for verdict in row.verdicts})
-        listed = ", ".join(rules[:20]) or "none"
-        raise _make_field_error("rule", f"the plan has no rule {request.rule!r}; rules: {listed}")
+        rules = sorted({verdict.rule for rollup in rollups for verdict in rollup.verdicts})
+        available = ", ".join(rules[:20]) or "none"
+        raise _make_field_error(
+            "rule", f"the plan has no rule {request.rule!r}; rules: {available}"
+        )
     policies = sorted({entry.verdict.policy for entry in verdicts})
     if len(policies) > 1:
         names = ", ".join(policies)
@@ -145,16 +147,19 @@ def _explain_no_denial(verdicts: Sequence[Verdict]) -> str:
 
 
 def _find_targets(report: PlanReport, target: str) -> list[TargetRollup]:
-    rows = [row for row in report.targets if not target or row.target.has_name(target)]
-    if target and not rows:
-        listed = ", ".join(row.target.ref for row in report.targets[:10]) or "none"
-        raise _make_field_error("target", f"this plan has no target {target!r}; targets: {listed}")
-    if target and len(rows) > 1:
-        target_ids = ", ".join(row.target.id for row in rows)
+    """Return the one target with this name or id, or all targets if `target` is empty."""
+    rollups = [rollup for rollup in report.targets if not target or rollup.target.has_name(target)]
+    if target and not rollups:
+        available = ", ".join(rollup.target.ref for rollup in report.targets[:10]) or "none"
+        raise _make_field_error(
+            "target", f"this plan has no target {target!r}; targets: {available}"
+        )
+    if target and len(rollups) > 1:
+        target_ids = ", ".join(rollup.target.id for rollup in rollups)
         raise _make_field_error(
             "target", f"several targets have the name {target!r}, use an id: {target_ids}"
         )
-    return rows
+    return rollups
 
 
 def _check_permission(denials: Sequence[_TargetVerdict], person: Person) -> None:
@@ -178,8 +183,8 @@ def _describe_denials(report: PlanReport, denials: Sequence[_TargetVerdict]) -> 
         "version": report.tag,
         "denied": [
             {
-                "environment": denial.row.target.environment_name,
-                "resource": denial.row.target.resource_identifier,
+                "environment": denial.rollup.target.environment_name,
+                "resource": denial.rollup.target.resource_identifier,
                 "messages": [reason.message for reason in denial.verdict.denials],
             }
             for denial in denials
@@ -189,23 +194,23 @@ def _describe_denials(report: PlanReport, denials: Sequence[_TargetVerdict]) -> 
 
 def _summarize_override(
     record: OverrideRecord, report: PlanReport, target_ids: set[TargetId]
-) -> Overridden:
+) -> OverrideResult:
     """Summarize the override. The counts are for the denial that still needs the most people."""
     rule = (record.plan_override.policy, record.plan_override.rule)
     verdicts = [
         verdict
-        for row in report.targets
-        for verdict in row.verdicts
-        if row.target.id in target_ids and (verdict.policy, verdict.rule) == rule
-        if _TargetVerdict(row, verdict).can_be_overridden
+        for rollup in report.targets
+        for verdict in rollup.verdicts
+        if rollup.target.id in target_ids and (verdict.policy, verdict.rule) == rule
+        if _TargetVerdict(rollup, verdict).can_be_overridden
     ]
     least_overridden = max(
         verdicts, key=lambda verdict: verdict.terms.count - len(list_overriders(verdict.overrides))
     )
-    return Overridden(
+    return OverrideResult(
         record=record,
-        given=len(list_overriders(least_overridden.overrides)),
-        needed=least_overridden.terms.count,
+        override_count=len(list_overriders(least_overridden.overrides)),
+        required_count=least_overridden.terms.count,
         blocks=any(verdict.blocks for verdict in verdicts),
     )
 

@@ -13,7 +13,7 @@ from foretell.domain.plan import Plan, PlanId, PlanStatus
 from foretell.domain.rollup import ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import Denial, Verdict
-from foretell.formats.secrets.across_targets import PlanSecrets
+from foretell.formats.secrets.across_targets import PlanMasker
 from foretell.formats.secrets.fingerprints import Fingerprints
 from foretell.formats.secrets.masking import MASK
 from foretell.formats.secrets.randomness import find_random_words
@@ -34,51 +34,55 @@ async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -
         return
     hash_key = await derive_fingerprint_key(tx, installation_key, plan_id)
     fingerprints = await asyncio.to_thread(Fingerprints, by_invocation.values(), hash_key)
-    masker = PlanSecrets(fingerprints)
+    masker = PlanMasker(fingerprints)
     for id, message in (await tx.list_messages(plan_id)).items():
         if not fingerprints.has_more_than(by_invocation.get(id, b"")):
             continue  # its agent has already masked all secrets
         results = await tx.list_results(id)
-        masked, masked_message = await asyncio.to_thread(masker.mask_answer, results, message)
+        masked, masked_message = await asyncio.to_thread(masker.mask_results, results, message)
         if (masked, masked_message) != (results, message):
             await tx.replace_texts(id, masked, masked_message)
 
 
-async def check_texts_are_masked(tx: Tx, plan: Plan) -> None:
+async def check_results_are_masked(tx: Tx, plan: Plan) -> None:
     """Raise Conflict if the plan's results may still have another target's secrets."""
     if plan.status is not PlanStatus.COMPLETED and len(await tx.list_messages(plan.id)) > 1:
         raise Conflict(
-            f"plan {plan.id!r} is {plan.status}. Texts are shown only for a completed plan, "
+            f"plan {plan.id!r} is {plan.status}. Results are shown only for a completed plan, "
             "because they may contain the secrets of an unfinished target"
         )
 
 
-def withhold_values(report: PlanReport) -> PlanReport:
+def withhold_details(report: PlanReport) -> PlanReport:
     """Return the report without diffs and messages if they may have another target's secrets.
 
     Statuses, counts and the names of objects and rules stay.
     """
     if report.is_fully_masked:
         return report
-    numbers: dict[str, int] = {}
+    number_by_diff: dict[str, int] = {}
 
     @cache
-    def write_note(diff: str) -> str:
-        # Targets are grouped by their diffs, so different diffs need different notes.
-        number = numbers.setdefault(remove_context(remove_header(diff)), len(numbers) + 1)
+    def make_placeholder(diff: str) -> str:
+        # Targets are grouped by their diffs, so different diffs need different placeholders.
+        number = number_by_diff.setdefault(
+            remove_context(remove_header(diff)), len(number_by_diff) + 1
+        )
         return f"# Change {number}. {WITHHELD}\n"
 
-    targets = [_withhold_target(row.target, write_note) for row in report.targets]
+    targets = [_withhold_target(rollup.target, make_placeholder) for rollup in report.targets]
     return replace(report, targets=aggregate_targets(targets))
 
 
-def _withhold_target(target: TargetState, write_note: Callable[[str], str]) -> TargetState:
-    """Return the target with a placeholder for each text that may contain a secret."""
+def _withhold_target(target: TargetState, make_placeholder: Callable[[str], str]) -> TargetState:
+    """Return the target with a placeholder for each message and diff."""
     invocations = (
         replace(
             invocation,
             message=invocation.message and WITHHELD,
-            results=tuple(_withhold_result(result, write_note) for result in invocation.results),
+            results=tuple(
+                _withhold_result(result, make_placeholder) for result in invocation.results
+            ),
             verdicts=tuple(map(_withhold_verdict, invocation.verdicts)),
         )
         for invocation in target.invocations
@@ -86,21 +90,21 @@ def _withhold_target(target: TargetState, write_note: Callable[[str], str]) -> T
     return replace(target, invocations=tuple(invocations))
 
 
-def _withhold_result(result: ResultState, write_note: Callable[[str], str]) -> ResultState:
-    """Return the result with notes in place of its diffs, and random-looking names masked."""
+def _withhold_result(result: ResultState, make_placeholder: Callable[[str], str]) -> ResultState:
+    """Return the result with placeholders for its diffs, and random-looking names masked."""
     changes = tuple(
         replace(
             change,
             name=_mask_random_words(change.name),
             namespace=_mask_random_words(change.namespace),
             tags=tuple(map(_mask_random_words, change.tags)),
-            diff=change.diff and write_note(change.diff),
+            diff=change.diff and make_placeholder(change.diff),
             summary="",
             file="",  # GitHub would keep its annotation and add the final one
         )
         for change in result.resources
     )
-    diff = result.diff and (f"# {WITHHELD}\n" if changes else write_note(result.diff))
+    diff = result.diff and (f"# {WITHHELD}\n" if changes else make_placeholder(result.diff))
     return replace(result, diff=diff, resources=changes)
 
 

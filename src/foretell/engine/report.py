@@ -6,7 +6,7 @@ import structlog
 
 from foretell.domain.errors import RateLimited
 from foretell.domain.plan import PlanId, PlanStatus
-from foretell.engine.plan_secrets import withhold_values
+from foretell.engine.plan_secrets import withhold_details
 from foretell.ports import Job, Reporter, Step, Store
 
 _log = structlog.get_logger()
@@ -29,7 +29,7 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
             "report.no_credentials", plan=plan_id, error="no credentials for GitHub are set"
         )
     # GitHub keeps every version of a comment, so a secret could never be taken back.
-    plan_report = withhold_values(plan_report)
+    plan_report = withhold_details(plan_report)
     errors, delays = [], []
     for reporter in reporters:
         try:

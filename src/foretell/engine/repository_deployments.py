@@ -4,6 +4,7 @@ Only that workspace may plan its pull requests, and write comments and checks th
 """
 
 from collections.abc import Container, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -18,7 +19,7 @@ from foretell.domain.plan import (
     WebhookContext,
     WorkspaceId,
 )
-from foretell.domain.target import SelectorMatcher, Target, select_agents, select_targets
+from foretell.domain.target import SelectorMatcher, Target, select_agents, select_from_inventory
 from foretell.formats.pull_request.repository import (
     OWNER_LABEL,
     REPO_LABEL,
@@ -31,7 +32,7 @@ from foretell.ports import Selectors, Templates, Tx
 
 Deployments = Sequence[tuple[WorkspaceId, Deployment]]
 """Deployments with their workspaces."""
-_ANY_TARGET = PlanRequest(tag="")
+_UNFILTERED_REQUEST = PlanRequest(tag="")
 _ANY_VERSION = Version("HEAD")
 """The repository of a deployment must not depend on the requested version."""
 _log = structlog.get_logger()
@@ -57,14 +58,14 @@ class RepositoryDeployments:
 
         All are in the workspace that the repository belongs to.
         """
-        owner = self.owners.get(f"{repository.owner}/{repository.name}")
-        owner = owner or self.owners.get(f"{repository.owner}/*")
-        if self.owners and owner is None:
+        slug = self.owners.get(f"{repository.owner}/{repository.name}")
+        slug = slug or self.owners.get(f"{repository.owner}/*")
+        if self.owners and slug is None:
             return []
-        workspace = await tx.find_workspace(owner) if owner else None
+        workspace = await tx.find_workspace(slug) if slug else None
         deployments: list[tuple[WorkspaceId, Deployment]] = []
         for id, candidate_ids in (await tx.find_items_with_word(repository.name)).items():
-            if owner is None or (workspace is not None and workspace.id == id):
+            if slug is None or (workspace is not None and workspace.id == id):
                 deployments += await self._find_in_workspace(tx, id, candidate_ids, repository)
         workspaces = {id for id, _ in deployments}
         if len(workspaces) > 1:
@@ -115,15 +116,15 @@ class RepositoryDeployments:
     ) -> Deployments:
         inventory = await tx.get_inventory(workspace)
         matches = self.selectors.make_matcher()
-        direct = {
+        direct_ids = {
             item.id
             for item in find_referring_deployments(inventory, candidate_ids, repository, matches)
         }
-        templated = _TemplatedAddresses(self.templates, inventory, candidate_ids, matches)
+        url_templates = _UrlTemplates(self.templates, inventory, candidate_ids, matches)
         return [
             (workspace, deployment)
             for deployment in inventory.deployments
-            if deployment.id in direct or await templated.refers_to(deployment, repository)
+            if deployment.id in direct_ids or await url_templates.refers_to(deployment, repository)
         ]
 
 
@@ -142,17 +143,13 @@ def find_referring_deployments(
         is_candidate = deployment.id in candidate_ids
         if deployment.plan.enabled is False or not (is_candidate or candidate_agents):
             continue
-        agents = inventory.agents if is_candidate else candidate_agents
-        if (is_candidate and _refers_directly(deployment, repository)) or _uses_any_agent(
-            deployment,
-            [
-                agent
-                for agent in agents
-                if refers_to(_merge_shared_config(agent, deployment), repository)
-            ],
-            inventory,
-            matches,
-        ):
+        referring_agents = [
+            agent
+            for agent in (inventory.agents if is_candidate else candidate_agents)
+            if refers_to(_merge_shared_config(agent, deployment), repository)
+        ]
+        is_direct = is_candidate and _refers_directly(deployment, repository)
+        if is_direct or _uses_any_agent(deployment, referring_agents, inventory, matches):
             yield deployment
 
 
@@ -165,15 +162,9 @@ def _refers_directly(deployment: Deployment, repository: Repository) -> bool:
 
 def _merge_shared_config(agent: AgentSpec, deployment: Deployment) -> dict[str, Any]:
     """Merge the deployment's values into an agent's config, for keys that the agent has."""
-    deployment_config, repository_keys = deployment.job_agent_config, ("owner", "repo")
-    return merge_config(
-        agent.config,
-        {
-            key: deployment_config[key]
-            for key in deployment_config
-            if key in agent.config or key in repository_keys
-        },
-    )
+    keys = {*agent.config, "owner", "repo"}
+    overrides = {key: value for key, value in deployment.job_agent_config.items() if key in keys}
+    return merge_config(agent.config, overrides)
 
 
 def _uses_any_agent(
@@ -201,19 +192,16 @@ def _has_plannable_target(
     inventory: Inventory,
     matches: SelectorMatcher,
 ) -> bool:
-    environments, resources = inventory.environments, inventory.resources
     try:
-        return any(
-            select_agents(deployment, target, agents, matches)
-            for target in select_targets(deployment, environments, resources, _ANY_TARGET, matches)
-        )
+        targets = select_from_inventory(deployment, inventory, _UNFILTERED_REQUEST, matches)
+        return any(select_agents(deployment, target, agents, matches) for target in targets)
     except InvalidRequest:
         # Plan it: the plan reports the invalid selector.
         return True
 
 
 @dataclass(frozen=True, slots=True)
-class _TemplatedAddresses:
+class _UrlTemplates:
     """Renders the repository URLs of an inventory that are templates.
 
     `candidate_ids` identifies the items that contain the repository's name. A template can only
@@ -249,28 +237,23 @@ class _TemplatedAddresses:
     async def _template_refers_to(
         self, templates: Templates, side: Side, repository: Repository
     ) -> bool:
-        for address in find_url_templates(side.agent_config):
-            try:
-                if refers_to(
-                    await templates.render(address, side.build_template_variables()), repository
-                ):
+        for url_template in find_url_templates(side.agent_config):
+            with suppress(AgentRejected):
+                url = await templates.render(url_template, side.build_template_variables())
+                if refers_to(url, repository):
                     return True
-            except AgentRejected:
-                continue
         return False
 
     def _build_sides(self, deployment: Deployment, agents: Sequence[AgentSpec]) -> Iterator[Side]:
         """Yield the agent's input for each target and agent that may refer to the repository."""
         if not agents:
             return
-        scope = SideBuilder(deployment, self.matches)
-        environments, resources = self.inventory.environments, self.inventory.resources
-        for target in select_targets(
-            deployment, environments, resources, _ANY_TARGET, self.matches
-        ):
-            for agent in select_agents(deployment, target, agents, self.matches):
+        side_builder = SideBuilder(deployment, self.matches)
+        inventory, matches = self.inventory, self.matches
+        for target in select_from_inventory(deployment, inventory, _UNFILTERED_REQUEST, matches):
+            for agent in select_agents(deployment, target, agents, matches):
                 if self._mentions_repository(deployment, target) or agent.id in self.candidate_ids:
-                    yield scope.build_side(target, agent, _ANY_VERSION)
+                    yield side_builder.build_side(target, agent, _ANY_VERSION)
 
     def _mentions_repository(self, deployment: Deployment, target: Target) -> bool:
         """Return whether the deployment, environment or resource contains the repository's name."""

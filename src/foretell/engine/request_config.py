@@ -20,7 +20,9 @@ def check_request_config(config: JsonObject, spec: AgentSpec, agents: Agents) ->
     supported = agent.request_keys | agent.optional_request_keys
     allowed = agent.request_keys if spec.request_keys is None else supported & {*spec.request_keys}
     problems = [
-        Problem("body", f"jobAgentConfig.{key}", _explain_refusal(key, key in supported, spec))
+        Problem(
+            "body", f"jobAgentConfig.{key}", _explain_forbidden_key(key, key in supported, spec)
+        )
         for key in config
         if key not in allowed
     ]
@@ -29,7 +31,7 @@ def check_request_config(config: JsonObject, spec: AgentSpec, agents: Agents) ->
         raise InvalidRequest(details, problems)
 
 
-def _explain_refusal(key: str, is_supported: bool, spec: AgentSpec) -> str:
+def _explain_forbidden_key(key: str, is_supported: bool, spec: AgentSpec) -> str:
     if is_supported:
         return (
             f"a request can't set this for job agent {spec.name!r}. To allow it, add {key!r} to "

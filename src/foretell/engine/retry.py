@@ -16,9 +16,10 @@ from foretell.ports import PlannedTarget, Settled, Tx
 
 
 async def make_retry_key(tx: Tx, plan: Plan, target_id: TargetId | None) -> str:
-    """Return the idempotency key of a retry. The webhook manages the retries of its own plans."""
-    is_managed = (await tx.get_idempotency_key(plan.id)).startswith(WEBHOOK_KEY_PREFIX)
-    return f"{WEBHOOK_KEY_PREFIX if is_managed else ''}retry:{plan.id}:{target_id or ''}"
+    """Return the idempotency key of a retry. It keeps the prefix that marks the webhook's plans."""
+    previous_key = await tx.get_idempotency_key(plan.id)
+    prefix = WEBHOOK_KEY_PREFIX if previous_key.startswith(WEBHOOK_KEY_PREFIX) else ""
+    return f"{prefix}retry:{plan.id}:{target_id or ''}"
 
 
 async def reuse_results(
@@ -53,13 +54,18 @@ async def reuse_results(
 def _find_reusable(
     targets: Sequence[TargetState], retry_target: TargetId | None
 ) -> Iterator[tuple[TargetState, InvocationState]]:
-    """Yield all invocations but those with the error of `retry_target`, or any error if None."""
-    rows = aggregate_targets(targets)
-    retried_errors = {row.message for row in rows if retry_target in (None, row.target.id)}
-    for row in rows:
-        for invocation in row.target.invocations:
-            if invocation.status is not Status.ERRORED or row.message not in retried_errors:
-                yield row.target, invocation
+    """Yield the invocations that a retry doesn't repeat.
+
+    It repeats those with the same error as `retry_target`. If that is None, it repeats all errors.
+    """
+    rollups = aggregate_targets(targets)
+    retried_errors = {
+        rollup.message for rollup in rollups if retry_target in (None, rollup.target.id)
+    }
+    for rollup in rollups:
+        for invocation in rollup.target.invocations:
+            if invocation.status is not Status.ERRORED or rollup.message not in retried_errors:
+                yield rollup.target, invocation
 
 
 async def _copy_outcome(

@@ -67,7 +67,7 @@ async def _save_completed_plan(tx: Tx, plan: Plan) -> None:
     """Save the completed plan with its report as JSON, and enqueue the job that publishes it."""
     report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
-    can_be_retried = any(row.status is Status.ERRORED for row in report.targets)
+    can_be_retried = any(rollup.status is Status.ERRORED for rollup in report.targets)
     if not can_be_retried:
         await tx.delete_fingerprints(plan.id)
     push = await _compare_with_previous_commit(tx, plan, report)
@@ -80,10 +80,10 @@ async def _compare_with_previous_commit(
     tx: Tx, plan: Plan, report: PlanReport
 ) -> PushChanges | None:
     """Compare with the previous plan of the pull request, if that planned another commit."""
-    key = make_supersede_key(plan.deployment_id, plan.request)
-    if key is None or plan.request.github is None:
+    supersede_key = make_supersede_key(plan.deployment_id, plan.request)
+    if supersede_key is None or plan.request.github is None:
         return None
     commit = compute_target_digests(plan.request.github.sha, report.targets)
-    commits = update_commit_history(await tx.list_planned_commits(key), commit)
-    await tx.save_planned_commits(key, plan.deployment_id, commits)
+    commits = update_commit_history(await tx.list_planned_commits(supersede_key), commit)
+    await tx.save_planned_commits(supersede_key, plan.deployment_id, commits)
     return compare_commits(commits)

@@ -27,9 +27,9 @@ from foretell.domain.secret_reference import reject_secret_references
 from foretell.engine.progress import make_first_report_job
 from foretell.ports import Clock, Ids, Job, PlanLimits, Selectors, Step, Store, Tx
 
-_WINDOW = timedelta(minutes=1)
+_RATE_LIMIT_WINDOW = timedelta(minutes=1)
 _RETRY_AFTER = timedelta(seconds=10)
-_ATTEMPTS = 3
+_SAVE_ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,53 +61,55 @@ async def submit(
     await _check_selectors(selectors, request)
     reject_secret_references({"jobAgentConfig": request.job_agent_config, "config": request.config})
     plan = make_plan(submission, PlanId(ids.new()), clock.now(), limits)
-    unknown: OutcomeUnknown | None = None
-    for attempt in range(_ATTEMPTS):
+    commit_error: OutcomeUnknown | None = None
+    for attempt in range(_SAVE_ATTEMPTS):
         try:
             return await _save_plan(store, limits, submission, plan)
         except Conflict:
             # Saved by a simultaneous request with the same key, or by the last attempt.
-            if attempt == _ATTEMPTS - 1:
+            if attempt == _SAVE_ATTEMPTS - 1:
                 raise
         except OutcomeUnknown as error:
-            unknown = error
+            commit_error = error
         except Unavailable as error:
-            raise unknown or error from None
-    assert unknown is not None, "all other attempts return or raise"
-    raise unknown
+            raise commit_error or error from None
+    assert commit_error is not None, "all other attempts return or raise"
+    raise commit_error
 
 
 async def _save_plan(store: Store, limits: PlanLimits, submission: Submission, plan: Plan) -> Plan:
     """Save and return the plan, or return the existing one of the same id or idempotency key."""
-    body = _digest_body(plan.request)
+    body_digest = _digest_body(plan.request)
     async with store.begin() as tx:
-        if existing := await _find_by_idempotency_key(tx, submission, body) or await tx.get_plan(
-            plan.id
-        ):
+        existing = await _find_by_idempotency_key(tx, submission, body_digest)
+        existing = existing or await tx.get_plan(plan.id)
+        if existing:
             return existing
         await _check_plan_limits(tx, plan, limits)
         await _supersede_older_plans(tx, plan, limits.retention)
-        await tx.insert_plan(plan, idempotency_key=submission.idempotency_key, body_digest=body)
+        await tx.insert_plan(
+            plan, idempotency_key=submission.idempotency_key, body_digest=body_digest
+        )
         await tx.enqueue([Job(Step.FAN_OUT, plan.id), *make_first_report_job(plan)])
     return plan
 
 
 async def _check_selectors(selectors: Selectors, request: PlanRequest) -> None:
-    for name, text in (
+    for name, selector in (
         ("environmentSelector", request.environment_selector),
         ("resourceSelector", request.resource_selector),
     ):
         try:
-            await selectors.check(text)
+            await selectors.check(selector)
         except InvalidRequest as error:
             problem = Problem("body", name, error.message)
             raise InvalidRequest(f"{name}: {error.message}", [problem]) from error
 
 
 def make_plan(submission: Submission, id: PlanId, now: datetime, limits: PlanLimits) -> Plan:
-    """Return the computing plan of a submission with its deadline and expiry."""
+    """Return a new plan for the submission, with its deadline and expiry."""
     request = submission.request
-    kept_for = limits.retention if request.github is None else limits.github_retention
+    retention = limits.retention if request.github is None else limits.github_retention
     return Plan(
         id=id,
         workspace_id=submission.workspace_id,
@@ -115,7 +117,7 @@ def make_plan(submission: Submission, id: PlanId, now: datetime, limits: PlanLim
         request=request,
         created_at=now,
         deadline_at=now + limits.deadline,
-        expires_at=now + kept_for,
+        expires_at=now + retention,
     )
 
 
@@ -142,7 +144,7 @@ async def _find_by_idempotency_key(tx: Tx, submission: Submission, body_digest: 
 
 async def _check_plan_limits(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
     """Raise RateLimited if the deployment or workspace has too many recent or running plans."""
-    since = plan.created_at - _WINDOW
+    since = plan.created_at - _RATE_LIMIT_WINDOW
     usage = await tx.count_plans(plan.workspace_id, plan.deployment_id, since)
     deployment, workspace = "in this deployment", "in this workspace"
     for used, limit, unit in (

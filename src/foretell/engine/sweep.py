@@ -9,7 +9,7 @@ from foretell.domain.plan import InvocationId, PlanReason
 from foretell.domain.result import Leftovers
 from foretell.ports import Agents, Clock, Secrets, Store, Tx
 
-LEFTOVER_AGE = timedelta(minutes=10)
+DEFAULT_PLAN_TTL = timedelta(minutes=10)
 """The default age at which leftovers of a plan on other systems are deleted."""
 
 
@@ -18,7 +18,7 @@ async def sweep(
     agents: Agents,
     secrets: Secrets,
     clock: Clock,
-    plan_ttl: timedelta = LEFTOVER_AGE,
+    plan_ttl: timedelta = DEFAULT_PLAN_TTL,
 ) -> Leftovers:
     """Clean up once. Whatever fails is retried in the next sweep."""
     now = clock.now()
@@ -27,9 +27,9 @@ async def sweep(
         await tx.enqueue_missing_jobs()
         await tx.delete_expired(now)
     async with store.begin() as tx:
-        live = await tx.list_live_invocations()
+        running_ids = await tx.list_live_invocations()
         specs = await tx.list_agent_specs()
-    return await sweep_agents(agents, secrets, specs, live, plan_ttl)
+    return await sweep_agents(agents, secrets, specs, running_ids, plan_ttl)
 
 
 async def _stop_overdue_plans(tx: Tx, now: datetime) -> None:
@@ -45,7 +45,7 @@ async def sweep_agents(
     agents: Agents,
     secrets: Secrets,
     specs: Sequence[AgentSpec],
-    live: frozenset[InvocationId],
+    running_ids: frozenset[InvocationId],
     plan_ttl: timedelta,
 ) -> Leftovers:
     """Let every agent delete leftovers of finished invocations on other systems.
@@ -58,7 +58,7 @@ async def sweep_agents(
         if agent is None:
             continue
         try:
-            leftovers = await agent.sweep(secrets.reveal(spec.config).value, plan_ttl, live)
+            leftovers = await agent.sweep(secrets.reveal(spec.config).value, plan_ttl, running_ids)
         except ForetellError as error:
             stuck.append(f"{spec.name}: {error.message}")
         except Exception as error:  # a bug in a plug-in

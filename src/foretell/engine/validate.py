@@ -44,7 +44,7 @@ async def validate(
         if invocation.plan_deadline_at is None or clock.now() < invocation.plan_deadline_at:
             raise
         verdicts = make_errored_verdicts(
-            rules, f"no answer before the deadline: {type(error).__name__}"
+            rules, f"the rule engine failed until the deadline: {type(error).__name__}"
         )
     async with store.begin() as tx:
         if await tx.save_verdicts(invocation.id, verdicts, clock.now()):
@@ -77,35 +77,34 @@ async def evaluate_invocation(
         return ()
     try:
         run = isolation.run if isolation else asyncio.to_thread
-        document = await run(make_policy_input, invocation.context, invocation.results)
+        policy_input = await run(make_policy_input, invocation.context, invocation.results)
     except ForetellError as error:
         failing_rules = [replace(rule, error=rule.error or error.message) for rule in rules]
         return await evaluate_rules(validator, failing_rules, {})
-    return await evaluate_rules(validator, rules, document)
+    return await evaluate_rules(validator, rules, policy_input)
 
 
 async def evaluate_rules(
-    validator: Validator, rules: Sequence[Rule], document: JsonObject
+    validator: Validator, rules: Sequence[Rule], policy_input: JsonObject
 ) -> tuple[Verdict, ...]:
     """Return a verdict for each rule, in order. Rules with an `error` aren't evaluated.
 
     Errors of the rule engine propagate.
     """
     valid_rules = [rule for rule in rules if not rule.error]
-    verdicts = iter(
-        await _call_rule_engine(validator, valid_rules, document) if valid_rules else ()
-    )
+    verdicts = await _call_rule_engine(validator, valid_rules, policy_input) if valid_rules else ()
+    remaining = iter(verdicts)
     return tuple(
-        make_errored_verdicts([rule], rule.error)[0] if rule.error else next(verdicts)
+        make_errored_verdicts([rule], rule.error)[0] if rule.error else next(remaining)
         for rule in rules
     )
 
 
 async def _call_rule_engine(
-    validator: Validator, rules: Sequence[Rule], document: JsonObject
+    validator: Validator, rules: Sequence[Rule], policy_input: JsonObject
 ) -> tuple[Verdict, ...]:
     """Return the engine's verdicts, or errored ones if they don't match `rules` one to one."""
-    verdicts = tuple(await validator.evaluate(rules, document))
+    verdicts = tuple(await validator.evaluate(rules, policy_input))
     evaluated = [(verdict.policy, verdict.rule) for verdict in verdicts]
     if evaluated != [(rule.policy, rule.name) for rule in rules]:
         return make_errored_verdicts(

@@ -19,7 +19,7 @@ from foretell.engine.report import report
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.engine.settle import settle
 from foretell.engine.submit import Submission, submit
-from foretell.engine.sweep import LEFTOVER_AGE, sweep
+from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep
 from foretell.engine.validate import validate
 from foretell.kit.sandbox import InThread
 from foretell.ports import (
@@ -58,7 +58,7 @@ class Tasks:
     forge: Forge | None = None
     limits: PlanLimits = field(default_factory=PlanLimits)
     pull_requests: PullRequestFilters = field(default_factory=PullRequestFilters)
-    plan_ttl: timedelta = LEFTOVER_AGE
+    plan_ttl: timedelta = DEFAULT_PLAN_TTL
     templates: Templates | None = None
     isolation: Isolation = field(default_factory=InThread)
     repository_owners: Mapping[str, str] = field(default_factory=dict)

@@ -6,7 +6,7 @@ from foretell.domain.errors import AgentUnavailable
 from foretell.domain.inventory import AgentSpec
 from foretell.domain.plan import AgentId, PlanId, PlanReason, PlanStatus
 from foretell.domain.result import Leftovers, Pending, Status
-from foretell.engine.sweep import LEFTOVER_AGE, sweep
+from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep
 from foretell.inventory.secrets import References
 from foretell.ports import Step
 from foretell.testing.scripted import CHANGED, ScriptedAgent
@@ -155,7 +155,7 @@ async def test_agents_sweep_with_the_live_invocations(world: World) -> None:
     assert leftovers == Leftovers(2, ("agent: app-1",))
     ((config, older_than, live),) = agent.swept
     assert config == {"token": "s3cret"}
-    assert older_than == LEFTOVER_AGE
+    assert older_than == DEFAULT_PLAN_TTL
     assert live == await world.live()
     assert len(live) == 1
     assert invocation_id not in live

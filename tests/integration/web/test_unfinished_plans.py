@@ -3,7 +3,7 @@
 from foretell.api.events import stream_plan_events
 from foretell.domain.edits import group_edits
 from foretell.domain.result import Done
-from foretell.engine.plan_secrets import WITHHELD, withhold_values
+from foretell.engine.plan_secrets import WITHHELD, withhold_details
 from foretell.formats.document import DiffMode
 from tests.fleet import Fleet, locate
 from tests.integration.web.test_pages import read
@@ -44,7 +44,7 @@ async def test_withheld_diffs_are_grouped_like_the_real_ones(fleet: Fleet) -> No
     assert report
     real, withheld = (
         sorted([row.target.id for row in edit.targets] for edit in group_edits(version.targets))
-        for version in (report, withhold_values(report))
+        for version in (report, withhold_details(report))
     )
     assert withheld == real
 

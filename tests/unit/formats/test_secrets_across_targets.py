@@ -17,7 +17,7 @@ from foretell.domain.digest import Key
 from foretell.domain.inventory import CompareSettings
 from foretell.domain.result import KindResult, PolicySides
 from foretell.formats.policy_input import parse_manifests
-from foretell.formats.secrets.across_targets import PlanSecrets
+from foretell.formats.secrets.across_targets import PlanMasker
 from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
@@ -42,7 +42,7 @@ def make_terraform_result(*changes: Any) -> KindResult:
 
 def mask(result: KindResult, *secrets: str) -> KindResult:
     fingerprints = Fingerprints([make_fingerprints(secrets, KEY)], KEY)
-    return PlanSecrets(fingerprints).mask_answer((result,), "")[0][0]
+    return PlanMasker(fingerprints).mask_results((result,), "")[0][0]
 
 
 def mask_copy(copy: str, secret: str) -> Any:

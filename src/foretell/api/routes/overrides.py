@@ -25,7 +25,7 @@ from foretell.api.services import find_plan, get_services, require_uuid
 from foretell.auth.dependencies import Admin, Viewer
 from foretell.auth.tokens import Caller, includes_role
 from foretell.domain.errors import Forbidden
-from foretell.engine.override import Overridden, OverrideRequest, Person, override
+from foretell.engine.override import OverrideRequest, OverrideResult, Person, override
 from foretell.formats.document import encode
 from foretell.ports import OverrideRecord, Role
 
@@ -73,12 +73,12 @@ def require_person(caller: Caller) -> Person:
     return Person(caller.name, caller.token_id, has_role)
 
 
-def _make_override_response(overridden: Overridden) -> OverriddenDocument:
+def _make_override_response(overridden: OverrideResult) -> OverriddenDocument:
     return OverriddenDocument(
         id=overridden.record.id,
         **_serialize_override(overridden.record),
-        given=overridden.given,
-        needed=overridden.needed,
+        given=overridden.override_count,
+        needed=overridden.required_count,
         blocks=overridden.blocks,
     )
 

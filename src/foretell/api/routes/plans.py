@@ -53,7 +53,7 @@ from foretell.domain.inventory import Deployment
 from foretell.domain.plan import Plan, PlanId, PlanRequest, PlanStatus, ResultId, make_page_path
 from foretell.domain.secret_reference import reject_secret_references
 from foretell.domain.summary import make_report
-from foretell.engine.plan_secrets import check_texts_are_masked
+from foretell.engine.plan_secrets import check_results_are_masked
 from foretell.engine.request_config import check_request_config, find_agents
 from foretell.engine.submit import Submission, cancel
 from foretell.formats.document import (
@@ -342,7 +342,7 @@ async def get_policy_input(
     plan = find_plan(services, access)
     async with services.store.begin() as tx:
         invocation_id = require_uuid(invocation_ref, "invocation")
-        await check_texts_are_masked(tx, plan)
+        await check_results_are_masked(tx, plan)
         invocation = await tx.get_answered_invocation(plan.id, invocation_id)
     if invocation is None:
         raise NotFound(
@@ -376,7 +376,7 @@ async def get_result(
     services = get_services(request)
     plan = find_plan(services, access)
     async with services.store.begin() as tx:
-        await check_texts_are_masked(tx, plan)
+        await check_results_are_masked(tx, plan)
         result = await tx.get_result(plan.id, ResultId(require_uuid(result_ref, "result")))
     if result is None:
         raise NotFound(f"result {result_ref!r} of plan {plan.id!r} not found")

@@ -1,7 +1,7 @@
 """Mask the secrets of all targets of a plan in the results of each (ADR 16).
 
-Results are finished texts at this point, so this masks line by line. It keeps field names and
-quotes, because rules parse the texts.
+Results are already formatted at this point, so this masks line by line. It keeps field names and
+quotes, because rules parse the manifests.
 """
 
 import re
@@ -32,14 +32,14 @@ _OBJECT_NAME: Final = re.compile(
 _NUMBERED_MASK: Final = re.compile(r"\(sensitive value \d++\)")
 _QUOTES: Final = "\"'"
 _MAX_CACHED_CHARACTERS: Final = 4_000_000
-_MAX_ENCODINGS: Final = 2
+_MAX_ENCODING_DEPTH: Final = 2
 """How often a secret may be encoded, such as base64 in base64."""
 
 Mask = Callable[[str], str]
 
 
-class PlanSecrets:
-    """The secrets of a plan, known only by the fingerprints that each invocation left."""
+class PlanMasker:
+    """Masks the secrets of a plan, which it knows only by their fingerprints."""
 
     def __init__(self, fingerprints: Fingerprints) -> None:
         self._fingerprints = fingerprints
@@ -47,7 +47,7 @@ class PlanSecrets:
         self._clean_lines: set[str] = set()
         self._cached_characters = 0
 
-    def mask_answer(
+    def mask_results(
         self, results: tuple[KindResult, ...], message: str
     ) -> tuple[tuple[KindResult, ...], str]:
         """Return the results and the message of one invocation without the plan's secrets.
@@ -55,17 +55,20 @@ class PlanSecrets:
         Each secret becomes `(sensitive value N)` with its own number, so a change stays visible.
         Hashes, counts, actions and `has_changes` stay as they are.
         """
-        texts = {message, *(text for result in results for text in _list_texts(result))}
-        lines = {line for text in texts for line in text.split("\n")}
-        spans = {line: hits for line in lines - self._clean_lines if (hits := self._search(line))}
+        strings = {message, *(text for result in results for text in _collect_strings(result))}
+        lines = {line for text in strings for line in text.split("\n")}
+        spans = {
+            line: hits for line in lines - self._clean_lines if (hits := self._search_line(line))
+        }
         if not spans:
             return results, message
-        existing_masks = {mask for text in texts for mask in _NUMBERED_MASK.findall(text)}
+        existing_masks = {mask for text in strings for mask in _NUMBERED_MASK.findall(text)}
         mask = _NumberedMasks(spans, _join_object_names(results), existing_masks).mask_text
         return tuple(_mask_result(result, mask) for result in results), mask(message)
 
-    def _search(self, line: str) -> list[Span]:
-        spans = [*_keep_syntax(line, self._find_spans(line, _MAX_ENCODINGS))]
+    def _search_line(self, line: str) -> list[Span]:
+        """Return where the line has secrets. Caches the lines that have none."""
+        spans = [*_trim_to_values(line, self._find_spans(line, _MAX_ENCODING_DEPTH))]
         if not spans:
             if self._cached_characters > _MAX_CACHED_CHARACTERS:
                 self._clean_lines, self._cached_characters = set(), 0
@@ -73,14 +76,15 @@ class PlanSecrets:
             self._cached_characters += len(line)
         return spans
 
-    def _find_spans(self, text: str, encodings: int) -> Iterator[Span]:
+    def _find_spans(self, text: str, max_depth: int) -> Iterator[Span]:
+        """Yield where secrets are, even inside `max_depth` layers of encodings such as base64."""
         yield from self._fingerprints.find_spans(text)
-        for span, decoded in find_encoded_texts(text) if encodings else ():
-            if any(self._find_spans(decoded, encodings - 1)):
+        for span, decoded in find_encoded_texts(text) if max_depth else ():
+            if any(self._find_spans(decoded, max_depth - 1)):
                 yield span
 
 
-def _keep_syntax(line: str, spans: Iterable[Span]) -> Iterator[Span]:
+def _trim_to_values(line: str, spans: Iterable[Span]) -> Iterator[Span]:
     """Yield the spans without field names, types and outer quotes.
 
     Otherwise, a secret `privileged: true` on one target would hide that field from all rules.
@@ -112,46 +116,60 @@ class _NumberedMasks:
     def __init__(
         self, spans: dict[str, list[Span]], object_names: str, existing_masks: set[str]
     ) -> None:
-        self._spans = spans
+        self._spans_by_line = spans
         # A result that a retry reuses has masks already. Repeating one could hide a change.
         all_masks = (f"(sensitive value {number})" for number in count(1))
         unused_masks = (mask for mask in all_masks if mask not in existing_masks)
         self._mask_by_secret: dict[str, str] = defaultdict(lambda: next(unused_masks))
         matches = {line[start:end] for line, hits in spans.items() for start, end in hits}
-        self._names = {text for text in matches if is_name_fragment(text) and text in object_names}
-        self._pieces = {piece for text in matches - self._names for piece in _list_pieces(text)}
+        self._readable_names = {
+            text for text in matches if is_name_fragment(text) and text in object_names
+        }
+        self._secret_ngrams = {
+            ngram for text in matches - self._readable_names for ngram in _iter_ngrams(text)
+        }
 
     def mask_text(self, text: str) -> str:
         return "\n".join(map(self._mask_line, text.split("\n")))
 
     def _mask_line(self, line: str) -> str:
-        spans = [s for s in self._spans.get(line, ()) if line[slice(*s)] not in self._names]
+        spans = [
+            (start, end)
+            for start, end in self._spans_by_line.get(line, ())
+            if line[start:end] not in self._readable_names
+        ]
         if "…" in line:
-            spans += self._find_shortened_secrets(line)
-        parts, done = [], 0
+            spans += self._find_truncated_secrets(line)
+        parts, position = [], 0
         for start, end in merge_spans(spans):
-            parts += [line[done:start], self._mask_by_secret[line[start:end]]]
-            done = end
-        return "".join(parts) + line[done:]
+            parts += [line[position:start], self._mask_by_secret[line[start:end]]]
+            position = end
+        return "".join(parts) + line[position:]
 
-    def _find_shortened_secrets(self, line: str) -> Iterator[Span]:
-        """Yield parts of secrets next to `…`: summaries and plan texts shorten long values."""
-        starts = (index for index, piece in enumerate(_list_pieces(line)) if piece in self._pieces)
+    def _find_truncated_secrets(self, line: str) -> Iterator[Span]:
+        """Yield parts of secrets next to `…`: summaries and Terraform plans truncate values."""
+        starts = (i for i, ngram in enumerate(_iter_ngrams(line)) if ngram in self._secret_ngrams)
         for start, end in merge_spans((index, index + MIN_SECRET_LENGTH) for index in starts):
             if "…" in line[max(start - 1, 0) : end + 1]:
                 yield start, end
 
 
-def _list_pieces(text: str) -> Iterator[str]:
+def _iter_ngrams(text: str) -> Iterator[str]:
+    """Yield every substring that is as long as the shortest secret."""
     starts = range(len(text) - MIN_SECRET_LENGTH + 1)
     return (text[start : start + MIN_SECRET_LENGTH] for start in starts)
 
 
-def _list_texts(result: KindResult) -> Iterable[str]:
-    """Return every text that `_mask_result` masks."""
-    texts: dict[str, str] = {}
-    _mask_result(result, lambda text: texts.setdefault(text, text))
-    return texts
+def _collect_strings(result: KindResult) -> Iterable[str]:
+    """Return every string that `_mask_result` masks."""
+    strings: set[str] = set()
+
+    def record(text: str) -> str:
+        strings.add(text)
+        return text
+
+    _mask_result(result, record)
+    return strings
 
 
 def _mask_result(result: KindResult, mask: Mask) -> KindResult:

@@ -17,7 +17,7 @@ from foretell.domain.override import normalize_token_name
 from foretell.domain.plan import Plan, PlanId, PlanStatus, make_page_path
 from foretell.domain.target import explain_no_targets
 from foretell.engine.override import OverrideRequest, override
-from foretell.engine.plan_secrets import withhold_values
+from foretell.engine.plan_secrets import withhold_details
 from foretell.engine.retry import make_retry_key
 from foretell.engine.submit import Submission
 from foretell.ports import Role, Store, Tx
@@ -47,7 +47,7 @@ class PlanViews:
             report = await tx.get_report(plan.id)
         if report is None:
             raise NotFound(f"plan {plan.id!r} not found, or expired")
-        view = await asyncio.to_thread(lambda: PlanView(withhold_values(report)))
+        view = await asyncio.to_thread(lambda: PlanView(withhold_details(report)))
         if plan.status is PlanStatus.COMPLETED:
             self._views[key] = view
             asyncio.get_running_loop().call_later(_CACHE_SECONDS, self._views.pop, key, None)
