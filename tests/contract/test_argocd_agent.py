@@ -57,17 +57,17 @@ async def _world(sources: int) -> tuple[FakeArgoCD, dict[str, Any]]:
 
 
 @pytest.mark.parametrize(
-    "wait_for", [timedelta(seconds=20), timedelta(milliseconds=20)], ids=["once", "polled"]
+    "poll_timeout", [timedelta(seconds=20), timedelta(milliseconds=20)], ids=["once", "polled"]
 )
 @pytest.mark.parametrize("sources", [1, 2])
 class TestArgoCdAgent(AgentContract):
     @pytest.fixture
-    async def case(self, sources: int, wait_for: timedelta) -> AsyncIterator[AgentCase]:
+    async def case(self, sources: int, poll_timeout: timedelta) -> AsyncIterator[AgentCase]:
         argocd, template = await _world(sources)
         async with argocd.serving() as address, agent_tools(environ={"TOKEN": TOKEN}) as tools:
             config = {"serverUrl": address, "apiKey": {"env": "TOKEN"}, "template": template}
             refused = make_side({**config, "template": {**template, "kind": "AppProject"}})
-            agent = ArgoCdAgent(tools, wait_for=wait_for)
+            agent = ArgoCdAgent(tools, poll_timeout=poll_timeout)
             yield AgentCase(
                 agent,
                 make_context("argo-cd", current=None, proposed=make_side(config, tag="head")),

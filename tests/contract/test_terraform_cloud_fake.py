@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from foretell.agents.terraform_cloud.run import ENDED, OPEN
+from foretell.agents.terraform_cloud.run import ACTIVE_STATUSES, TERMINAL_STATUSES
 from foretell.domain.errors import AgentError
 from foretell.domain.plan import InvocationId
 from foretell.domain.result import Pending
@@ -128,6 +128,6 @@ async def test_all_statuses_of_the_agent_are_published(answers: Answers) -> None
     runs = answers.document["components"]["schemas"]["runs"]
     known = set(runs["properties"]["attributes"]["properties"]["status"]["enum"])
     not_published = {"force_canceled", "post_plan_awaiting_decision"}  # go-tfe has them
-    assert {*ENDED, *OPEN} - known == not_published
+    assert {*TERMINAL_STATUSES, *ACTIVE_STATUSES} - known == not_published
     only_health = {"assessing", "assessed"}
-    assert known - {*ENDED, *OPEN} == only_health
+    assert known - {*TERMINAL_STATUSES, *ACTIVE_STATUSES} == only_health

@@ -86,14 +86,16 @@ class World:
 async def a_world(
     *,
     accounts: Mapping[str, Any] | None = None,
-    wait_for: timedelta = timedelta(seconds=30),
+    poll_timeout: timedelta = timedelta(seconds=30),
     environ: Mapping[str, str] | None = None,
 ) -> AsyncIterator[World]:
     clock = ManualClock()
     argocd = FakeArgoCD(accounts or {TOKEN: ADMIN}, clock=clock)
     async with agent_tools(environ={"TOKEN": TOKEN, **(environ or {})}) as tools:
         tools = replace(tools, clock=clock)
-        agent = ArgoCdAgent(tools, transport=httpx.ASGITransport(app=argocd.app), wait_for=wait_for)
+        agent = ArgoCdAgent(
+            tools, transport=httpx.ASGITransport(app=argocd.app), poll_timeout=poll_timeout
+        )
         config = {"serverUrl": ADDRESS, "apiKey": {"env": "TOKEN"}}
         yield World(argocd, tools, agent, clock, config)
         await agent.close()

@@ -258,7 +258,7 @@ async def test_the_temporary_application_is_deleted_when_the_invocation_is_aband
     template = await deployed(world, chart())
     going_on = asyncio.Event()
     world.argocd.faults.hanging["plan"] = going_on
-    agent = world.another_agent(wait_for=timedelta(milliseconds=10))
+    agent = world.another_agent(poll_timeout=timedelta(milliseconds=10))
     context = world.context(template)
     state = None
     while not world.temporary:
@@ -278,7 +278,7 @@ async def test_abandoning_one_target_does_not_fail_others_with_the_same_render(
     template = await deployed(world, chart())
     going_on = asyncio.Event()
     world.argocd.faults.hanging["plan"] = going_on
-    agent = world.another_agent(wait_for=timedelta(milliseconds=10))
+    agent = world.another_agent(poll_timeout=timedelta(milliseconds=10))
     first, second = (world.context(template, invocation=name) for name in ("i-1", "i-2"))
     while not world.temporary:
         await agent.plan(first, None)
@@ -302,7 +302,7 @@ async def test_a_temporary_application_deleted_meanwhile_is_created_again(world:
 async def test_a_retry_after_a_crash_reuses_the_temporary_application(world: World) -> None:
     template = await deployed(world, chart())
     world.argocd.faults.hanging["plan"] = asyncio.Event()
-    crashed = world.another_agent(wait_for=timedelta(milliseconds=10))
+    crashed = world.another_agent(poll_timeout=timedelta(milliseconds=10))
     while not world.temporary:
         pending = await crashed.plan(world.context(template), None)
     (application,) = world.temporary

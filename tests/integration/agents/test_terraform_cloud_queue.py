@@ -10,10 +10,10 @@ import pytest
 
 from foretell.agents.terraform_cloud.agent import TerraformCloudAgent
 from foretell.agents.terraform_cloud.invocation import (
+    CAPACITY_TTL,
     GUARANTEED_QUEUE_SLOTS,
     MAX_PENDING,
     MAX_STARTING,
-    READ_EVERY,
 )
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import Outcome, Pending
@@ -47,7 +47,7 @@ async def fill(world: World) -> None:
         pending = await ask(world, f"i-{number}", None, 1)
         assert isinstance(pending, Pending)
         await ask(world, f"i-{number}", pending.state, 2)
-        world.clock.advance(READ_EVERY)
+        world.clock.advance(CAPACITY_TTL)
 
 
 async def test_a_plan_of_many_targets_does_not_fill_the_queue(world: World) -> None:

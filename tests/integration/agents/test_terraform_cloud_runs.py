@@ -100,7 +100,7 @@ async def test_the_run_is_speculative_and_names_its_invocation(world: World) -> 
     (call,) = world.fake.seen("POST", "/runs")
     attributes = json.loads(call.body)["data"]["attributes"]
     assert attributes["plan-only"] is True
-    prefix = make_message_prefix(world.agent._installation, "i-77")
+    prefix = make_message_prefix(world.agent._installation_id, "i-77")
     assert attributes["message"] == f"{prefix} web v2 at {world.sha[:12]}"
     assert attributes["variables"] == [{"key": "image_tag", "value": '"v2"'}]
 
@@ -656,7 +656,7 @@ async def test_a_run_of_another_person_with_the_same_message_is_not_adopted(worl
     state = world.fake.state
     (used,) = state.configuration_versions.values()
     theirs = replace(used, id="cv-theirs", status="uploaded")
-    mark = make_message_prefix(world.agent._installation, "i-1")
+    mark = make_message_prefix(world.agent._installation_id, "i-1")
     message = {"message": f"{mark} a look-alike", "plan-only": True}
     state.create_run(theirs, message, TOKEN)
     answer, _ = await follow(world, context, unpacking.state, attempt=5)

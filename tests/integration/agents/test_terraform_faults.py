@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from foretell.agents.terraform import program as terraform_program
+from foretell.agents.terraform import commands as terraform_commands
 from foretell.agents.terraform.agent import TerraformAgent
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable
@@ -188,7 +188,7 @@ async def test_targets_have_separate_folders(faulty: Faulty) -> None:
 async def test_each_fault_has_its_error_and_leaves_no_files(
     faulty: Faulty, monkeypatch: pytest.MonkeyPatch, fault: str, kind: type[AgentError], says: str
 ) -> None:
-    monkeypatch.setattr(terraform_program, "OUTPUT_BYTES", 1024**2)
+    monkeypatch.setattr(terraform_commands, "MAX_OUTPUT_BYTES", 1024**2)
     error = await faulty.refused(fault, env=["VALUE"])
     assert isinstance(error, kind)
     assert says in error.message
@@ -234,7 +234,7 @@ async def test_a_timeout_kills_the_program_and_its_children(
 async def test_a_program_that_ignores_the_interrupt_is_killed(
     faulty: Faulty, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(terraform_program, "GRACE", timedelta(seconds=0.2))
+    monkeypatch.setattr(terraform_commands, "GRACE_PERIOD", timedelta(seconds=0.2))
     await faulty.refused("stubborn", timeout="2s")
     assert has_ended(int((faulty.beside / "started").read_text()))
     assert has_ended(int((faulty.beside / "child").read_text()))

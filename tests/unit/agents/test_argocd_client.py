@@ -155,7 +155,7 @@ async def _through(
     async def call() -> None:
         nonlocal running
         while True:
-            async with limit.take_slot() as slot:
+            async with limit.acquire() as slot:
                 running += 1
                 peaks.append(running)
                 slot.overloaded = not accepts(running)
@@ -176,7 +176,7 @@ async def test_the_limit_adapts_to_the_server() -> None:
 
 async def test_the_limit_grows_again_after_an_overload() -> None:
     limit = ConcurrencyLimit(8)
-    async with limit.take_slot() as slot:
+    async with limit.acquire() as slot:
         slot.overloaded = True
     assert limit.limit == 4
     await _through(limit, 100, lambda _: True)
@@ -185,13 +185,13 @@ async def test_the_limit_grows_again_after_an_overload() -> None:
 
 async def test_a_canceled_wait_frees_its_slot() -> None:
     limit = ConcurrencyLimit(1)
-    async with limit.take_slot():
-        waiting = asyncio.ensure_future(limit.take_slot().__aenter__())
+    async with limit.acquire():
+        waiting = asyncio.ensure_future(limit.acquire().__aenter__())
         await asyncio.sleep(0)
         waiting.cancel()
         with pytest.raises(asyncio.CancelledError):
             await waiting
-    async with asyncio.timeout(1), limit.take_slot():
+    async with asyncio.timeout(1), limit.acquire():
         pass
 
 

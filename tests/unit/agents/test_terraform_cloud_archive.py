@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from foretell.agents.terraform_cloud import archive as archive_module
-from foretell.agents.terraform_cloud.archive import Ignore, choose_archive_root, pack
+from foretell.agents.terraform_cloud.archive import IgnoreRules, choose_archive_root, pack
 from foretell.domain.errors import AgentRejected
 
 
@@ -193,24 +193,24 @@ def test_contradictory_working_directories_are_an_error(
     ],
 )
 def test_ignored_files_are_left_out(rule: str, path: str, out: bool) -> None:
-    assert Ignore([rule]).is_excluded(path) is out
+    assert IgnoreRules([rule]).is_excluded(path) is out
 
 
 def test_the_last_matching_rule_counts() -> None:
-    ignore = Ignore(["*", "!*.tf", "secret.tf"])
+    ignore = IgnoreRules(["*", "!*.tf", "secret.tf"])
     assert [name for name in ("a.tf", "a.md", "secret.tf") if ignore.is_excluded(name)] == [
         *("a.md", "secret.tf"),
     ]
-    assert not Ignore(["modules/", "!modules/keep/"]).is_excluded("modules/keep/main.tf")
+    assert not IgnoreRules(["modules/", "!modules/keep/"]).is_excluded("modules/keep/main.tf")
 
 
 def test_rules_are_matched_in_linear_time() -> None:
-    ignore = Ignore(["**/**/**/**/**/*a*a*a*a*a*a*b", "*" * 200 + "x", "**/a" * 60 + "b"])
+    ignore = IgnoreRules(["**/**/**/**/**/*a*a*a*a*a*a*b", "*" * 200 + "x", "**/a" * 60 + "b"])
     assert not ignore.is_excluded("a/" * 200 + "a" * 200)
 
 
 def test_the_number_and_length_of_rules_are_limited() -> None:
     with pytest.raises(AgentRejected, match="at most"):
-        Ignore(["x"] * 1001)
+        IgnoreRules(["x"] * 1001)
     with pytest.raises(AgentRejected, match="at most"):
-        Ignore(["x" * 513])
+        IgnoreRules(["x" * 513])

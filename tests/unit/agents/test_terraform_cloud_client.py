@@ -23,10 +23,10 @@ from foretell.agents.terraform_cloud.json_api import (
 )
 from foretell.agents.terraform_cloud.policy_evaluation import Evaluation, read_evaluations
 from foretell.agents.terraform_cloud.run import (
-    FINAL,
+    TERMINAL_STAGES,
     Stage,
-    find_invocation,
     make_message_prefix,
+    parse_invocation_id,
     parse_run,
 )
 from foretell.domain.errors import AgentRejected, AgentUnavailable
@@ -61,7 +61,7 @@ def run_of(status: str, **attributes: Any) -> Any:
 )
 def test_each_status_has_a_stage(status: str, stage: Stage) -> None:
     assert run_of(status).stage is stage
-    assert run_of(status).ended is (stage in FINAL or status == "applied")
+    assert run_of(status).ended is (stage in TERMINAL_STAGES or status == "applied")
 
 
 @pytest.mark.parametrize("content", [None, [], {}, {"attributes": 1, "relationships": []}])
@@ -71,7 +71,7 @@ def test_invalid_documents_are_empty(content: Any) -> None:
 
 
 def test_the_invocation_is_found_in_the_message_of_a_run() -> None:
-    assert find_invocation(f"{make_message_prefix('me', 'i-1')} web v2 at abc", "me") == "i-1"
+    assert parse_invocation_id(f"{make_message_prefix('me', 'i-1')} web v2 at abc", "me") == "i-1"
     for foreign in (
         "",
         "foretell",
@@ -82,7 +82,7 @@ def test_the_invocation_is_found_in_the_message_of_a_run() -> None:
         "foretell me/i-1",
         "foretell you/i-1: x",
     ):
-        assert find_invocation(foreign, "me") is None
+        assert parse_invocation_id(foreign, "me") is None
 
 
 def answer(status: int, body: Any, **headers: str) -> Response:
@@ -171,9 +171,9 @@ async def test_a_429_pauses_for_the_requested_time(headers: dict[str, str], seco
 
 async def test_lists_of_runs_have_their_own_rate() -> None:
     budget = UnlimitedBudget()
-    await RateLimit(budget, "h", "t").take("GET", "/api/v2/workspaces/ws-1/runs")
+    await RateLimit(budget, "h", "t").acquire("GET", "/api/v2/workspaces/ws-1/runs")
     assert len(budget.taken) == 2
-    await RateLimit(budget, "h", "t").take("POST", "/api/v2/runs")
+    await RateLimit(budget, "h", "t").acquire("POST", "/api/v2/runs")
     assert sorted(budget.taken.values()) == [1, 2]
 
 
@@ -205,7 +205,7 @@ def test_states_of_other_versions_can_be_read() -> None:
     assert read_progress({"run": "run-1", "unheard": 1}).run == "run-1"
     assert read_progress(None) == Progress()
     progress = Progress(attempt=2, run="run-1", queued_at="2026-01-01T00:00:00+00:00")
-    assert read_progress(progress.make_state()) == progress
+    assert read_progress(progress.to_dict()) == progress
     now = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
     assert compute_time_since(progress.queued_at, now) == timedelta(minutes=1)
     assert compute_time_since("", now) == timedelta(0)
@@ -219,7 +219,7 @@ class Told:
         self._outcomes = answer(200 if outcomes else 404, outcomes or {})
         self.asked: list[str] = []
 
-    async def call(self, method: str, path: str, **_: Any) -> Response:
+    async def request(self, method: str, path: str, **_: Any) -> Response:
         self.asked.append(path)
         return self._outcomes if path.endswith("/policy-set-outcomes") else self._answer
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from foretell.agents.terraform_cloud.config import ACCESS, CONFIG
+from foretell.agents.terraform_cloud.config import CONFIG, ORGANIZATION_CONFIG
 from foretell.domain.errors import AgentRejected
 
 GOOD: dict[str, Any] = {
@@ -102,7 +102,7 @@ def test_a_layer_can_be_incomplete() -> None:
 
 
 def test_a_sweep_needs_only_address_and_token() -> None:
-    access = ACCESS.read({**GOOD, "template": {"workspace": "{{ x }}"}})
+    access = ORGANIZATION_CONFIG.read({**GOOD, "template": {"workspace": "{{ x }}"}})
     assert (access.organization, access.address) == ("acme", "https://app.terraform.io")
     with pytest.raises(AgentRejected, match="organization"):
-        ACCESS.read({**GOOD, "organization": "{{ x }}"})
+        ORGANIZATION_CONFIG.read({**GOOD, "organization": "{{ x }}"})

@@ -2,7 +2,11 @@
 
 import asyncio
 
-from foretell.agents.terraform.running_plans import PLAN_BYTES, PlanSlots, measure_available_memory
+from foretell.agents.terraform.running_plans import (
+    MEMORY_PER_PLAN_BYTES,
+    PlanSlots,
+    measure_available_memory,
+)
 
 
 class _Plan:
@@ -13,7 +17,7 @@ class _Plan:
         self._task = asyncio.create_task(self._run(room))
 
     async def _run(self, room: PlanSlots) -> None:
-        async with room.take():
+        async with room.acquire():
             self.inside.set()
             await self._end.wait()
 
@@ -42,7 +46,7 @@ async def test_the_number_of_simultaneous_plans_is_limited() -> None:
 
 
 async def test_with_little_memory_plans_run_one_after_another() -> None:
-    room = PlanSlots(8, lambda: PLAN_BYTES // 2)
+    room = PlanSlots(8, lambda: MEMORY_PER_PLAN_BYTES // 2)
     plans = [_Plan(room) for _ in range(2)]
     await _settle()
     assert [plan.inside.is_set() for plan in plans] == [True, False]
@@ -52,7 +56,7 @@ async def test_with_little_memory_plans_run_one_after_another() -> None:
 
 
 async def test_memory_of_running_plans_is_reserved() -> None:
-    room = PlanSlots(8, lambda: 3 * PLAN_BYTES)
+    room = PlanSlots(8, lambda: 3 * MEMORY_PER_PLAN_BYTES)
     plans = [_Plan(room) for _ in range(5)]
     await _settle()
     assert sum(plan.inside.is_set() for plan in plans) == 3

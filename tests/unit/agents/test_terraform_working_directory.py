@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.agents.terraform.providers import Providers
+from foretell.agents.terraform.providers import ProviderCache
 from foretell.agents.terraform.running_plans import (
     LOCK_FILE,
     WorkingDirectory,
@@ -77,7 +77,7 @@ def test_each_plan_has_its_own_folder(tmp_path: Path, tree: Path) -> None:
 
 
 async def _init(
-    providers: Providers,
+    providers: ProviderCache,
     folder: WorkingDirectory,
     log: list[str],
     *,
@@ -103,7 +103,7 @@ async def _init(
 async def test_providers_are_downloaded_once_and_shared_read_only(
     tmp_path: Path, tree: Path
 ) -> None:
-    providers, log, work = Providers(tmp_path / "providers"), list[str](), tmp_path / "work"
+    providers, log, work = ProviderCache(tmp_path / "providers"), list[str](), tmp_path / "work"
     with (
         create_working_directory(work, "1", tree, "infra") as first,
         create_working_directory(work, "2", tree, "infra") as second,
@@ -124,7 +124,7 @@ async def test_providers_are_downloaded_once_and_shared_read_only(
 async def test_providers_without_a_lock_file_are_not_shared(
     tmp_path: Path, tree: Path, why: str
 ) -> None:
-    providers, log, work = Providers(tmp_path / "providers"), list[str](), tmp_path / "work"
+    providers, log, work = ProviderCache(tmp_path / "providers"), list[str](), tmp_path / "work"
     if why == "no lock file":
         (tree / "infra" / LOCK_FILE).unlink()
     with (
@@ -137,7 +137,7 @@ async def test_providers_without_a_lock_file_are_not_shared(
 
 
 async def test_a_failed_init_leaves_no_providers(tmp_path: Path, tree: Path) -> None:
-    providers = Providers(tmp_path / "providers")
+    providers = ProviderCache(tmp_path / "providers")
     with create_working_directory(tmp_path / "work", "1", tree, "infra") as folder:
         with pytest.raises(AgentRejected, match="init failed"):
             await _init(providers, folder, [], fails=True)
@@ -148,7 +148,7 @@ async def test_a_failed_init_leaves_no_providers(tmp_path: Path, tree: Path) -> 
 
 
 async def test_unused_providers_are_deleted(tmp_path: Path, tree: Path) -> None:
-    providers = Providers(tmp_path / "providers")
+    providers = ProviderCache(tmp_path / "providers")
     with create_working_directory(tmp_path / "work", "1", tree, "infra") as folder:
         await _init(providers, folder, [])
     assert providers.prune(60) == 0

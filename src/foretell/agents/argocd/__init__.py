@@ -1,6 +1,6 @@
 """The `argo-cd` agent: see docs/agents/argo-cd.md.
 
 `agent` keeps one background task for each target, and `plan` has its steps. `query` finds the
-existing Application and decides which Application to render for each side, `render` gets the
+live Application and decides which Application to render for each side, `render` gets the
 manifests, and `application_diff` compares the Application itself.
 """

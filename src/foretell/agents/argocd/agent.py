@@ -5,14 +5,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 from typing import Any
 
-from foretell.agents.argocd.client import Servers
+from foretell.agents.argocd.client import ServerPool
 from foretell.agents.argocd.config import CONFIG, DEFAULT_TIMEOUT, configure_side
-from foretell.agents.argocd.connection import raise_agent_errors
+from foretell.agents.argocd.connection import translate_errors
 from foretell.agents.argocd.plan import Planner
 from foretell.agents.argocd.render import Renderer
 from foretell.agents.argocd.temporary_application import (
     PURPOSES,
-    delete,
+    delete_temporary,
     make_temporary_name,
     sweep_server,
 )
@@ -26,10 +26,10 @@ from foretell.kit.agent_errors import reject_unreachable_hosts
 from foretell.kit.clock import Phases
 from foretell.ports import Agent, AgentTools
 
-_WAIT_FOR = timedelta(seconds=2)
+_POLL_TIMEOUT = timedelta(seconds=2)
 """How long one call of `plan` waits. Slower renders continue without blocking a worker."""
-_POLL_AFTER = timedelta(seconds=1)
-_KEEP_RESULT_FOR = timedelta(minutes=2)
+_POLL_INTERVAL = timedelta(seconds=1)
+_RESULT_TTL = timedelta(minutes=2)
 _SWEEP_GRACE = timedelta(minutes=1)
 _MAX_PARALLEL_CONFIGS = 8
 """This limit lets the first targets start rendering before all configs have been read."""
@@ -47,15 +47,15 @@ class ArgoCdAgent(Agent):
     """Includes the time that a target waits for a slot. `timeout` in the config excludes it."""
 
     def __init__(
-        self, tools: AgentTools, *, transport: Any = None, wait_for: timedelta = _WAIT_FOR
+        self, tools: AgentTools, *, transport: Any = None, poll_timeout: timedelta = _POLL_TIMEOUT
     ) -> None:
         self._tools = tools
-        self._wait_for = wait_for
-        self._servers = Servers(tools, transport)
+        self._poll_timeout = poll_timeout
+        self._servers = ServerPool(tools, transport)
         self._renderer = Renderer(tools.renders)
         self._planner = Planner(tools, self._renderer)
         self._plans = BackgroundPlans()
-        self._configs = asyncio.Semaphore(_MAX_PARALLEL_CONFIGS)
+        self._config_semaphore = asyncio.Semaphore(_MAX_PARALLEL_CONFIGS)
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
         """Return the errors in `config`; see `docs/agents/argo-cd.md`."""
@@ -65,45 +65,39 @@ class ArgoCdAgent(Agent):
         """Start the plan if it isn't running, and wait briefly for its result."""
         with reject_unreachable_hosts(self._tools.settings.trusted):
             outcome = await self._plans.wait_for_result(
-                context.invocation_id, lambda: self._plan(context), wait_for=self._wait_for
+                context.invocation_id, lambda: self._plan(context), timeout=self._poll_timeout
             )
-        return outcome or Pending({}, _POLL_AFTER, "Argo CD is still rendering")
+        return outcome or Pending({}, _POLL_INTERVAL, "Argo CD is still rendering")
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Stop the plan and delete the Applications that it may have created."""
-        self._renderer.drop(context.invocation_id)
+        self._renderer.cancel(context.invocation_id)
         await self._plans.cancel(context.invocation_id)
         side = await configure_side(context.side, self._tools, context.workspace_id)
-        with raise_agent_errors(side.secrets):
-            server, application = self._servers.find(side.config), side.application
-            project = side.config.choose_project(application.project)
+        with translate_errors(side.secrets):
+            server, application = self._servers.get_or_create(side.config), side.application
+            project = side.config.get_temporary_project(application.project)
             for purpose in PURPOSES:
                 name = make_temporary_name(application.name, context.invocation_id, purpose)
-                await delete(server.client, name, project, application.namespace)
+                await delete_temporary(server.client, name, project, application.namespace)
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Sweep the server of `config`, or all used servers if its address is a template."""
+        """Sweep the server of `config`, or all used servers if its URL is a template."""
         server_fields = {key: config[key] for key in _SERVER_KEYS if key in config}
-        if (
-            any(is_unresolved(value) for value in server_fields.values())
-            or "serverUrl" not in server_fields
-        ):
+        if "serverUrl" not in server_fields or any(map(is_unresolved, server_fields.values())):
             servers, timeout, secrets = self._servers.list_all(), DEFAULT_TIMEOUT, []
         else:
             server_config = CONFIG.read({**server_fields, "template": "unused"})
-            servers, timeout, secrets = (
-                [self._servers.find(server_config)],
-                server_config.timeout,
-                [server_config.api_key],
-            )
+            servers = [self._servers.get_or_create(server_config)]
+            timeout, secrets = server_config.timeout, [server_config.api_key]
         min_age = max(older_than, timeout + _SWEEP_GRACE)
-        with raise_agent_errors(secrets):
-            sweeps = [
+        with translate_errors(secrets):
+            results = [
                 await sweep_server(
                     server.client,
-                    server.address,
+                    server.url,
                     older_than=min_age,
                     live=live,
                     now=self._tools.clock.now(),
@@ -111,8 +105,8 @@ class ArgoCdAgent(Agent):
                 for server in servers
             ]
         return Leftovers(
-            sum(swept.removed for swept in sweeps),
-            tuple(name for swept in sweeps for name in swept.stuck),
+            sum(result.removed for result in results),
+            tuple(name for result in results for name in result.stuck),
         )
 
     async def close(self) -> None:
@@ -122,23 +116,23 @@ class ArgoCdAgent(Agent):
         await self._servers.close()
 
     async def _plan(self, context: DispatchContext) -> Outcome:
-        async with self._configs:
+        async with self._config_semaphore:
             side = await configure_side(
                 context.side, self._tools, context.workspace_id, context.head
             )
-        with raise_agent_errors(side.secrets):
-            server = self._servers.find(side.config)
+        with translate_errors(side.secrets):
+            server = self._servers.get_or_create(side.config)
         seconds, phases = side.config.timeout.total_seconds(), Phases(self._tools.clock)
         try:
             # The timeout starts only after the target gets a slot: hundreds may be ahead of it.
-            async with server.targets, asyncio.timeout(seconds):
+            async with server.target_semaphore, asyncio.timeout(seconds):
                 return await self._planner.plan(context, side, server, phases)
         except TimeoutError:
-            times = ", ".join(
+            timings = ", ".join(
                 f"{phase.name} {phase.seconds:.1f} s" for phase in phases.list_phases()
             )
             raise AgentRejected(
-                f"Argo CD did not render {side.application.name} in {seconds:.0f} s ({times})",
+                f"Argo CD did not render {side.application.name} in {seconds:.0f} s ({timings})",
                 reason="timeout",
             ) from None
 
@@ -146,34 +140,38 @@ class ArgoCdAgent(Agent):
 class BackgroundPlans:
     """Runs one task for each invocation, and gives its result to the first caller that asks.
 
-    A result that nobody fetches within `keep_for` is dropped: the next call may have gone to
+    A result that nobody fetches within `result_ttl` is dropped: the next call may have gone to
     another worker, which makes its own plan.
     """
 
-    def __init__(self, keep_for: timedelta = _KEEP_RESULT_FOR) -> None:
-        self._keep_for = keep_for
+    def __init__(self, result_ttl: timedelta = _RESULT_TTL) -> None:
+        self._result_ttl = result_ttl
         self._tasks: dict[InvocationId, asyncio.Task[Outcome]] = {}
 
     def __len__(self) -> int:
         return len(self._tasks)
 
     async def wait_for_result(
-        self, id: InvocationId, start: Callable[[], Awaitable[Outcome]], *, wait_for: timedelta
+        self,
+        invocation_id: InvocationId,
+        start: Callable[[], Awaitable[Outcome]],
+        *,
+        timeout: timedelta,
     ) -> Outcome | None:
         """Return the result, or None if the plan is still running. The first call starts it."""
-        task = self._tasks.get(id) or self._start(id, start)
-        await asyncio.wait({task}, timeout=wait_for.total_seconds())
+        task = self._tasks.get(invocation_id) or self._start(invocation_id, start)
+        await asyncio.wait({task}, timeout=timeout.total_seconds())
         if not task.done():
             return None
-        self._remove_finished_task(id, task)
+        self._remove_finished_task(invocation_id, task)
         if task.cancelled():
             # A CancelledError would look as if the caller itself was canceled.
             raise AgentUnavailable("the plan was canceled while it ran")
         return task.result()
 
-    async def cancel(self, id: InvocationId) -> None:
+    async def cancel(self, invocation_id: InvocationId) -> None:
         """Cancel a plan, if it's running."""
-        task = self._tasks.pop(id, None)
+        task = self._tasks.pop(invocation_id, None)
         if task is not None:
             await _cancel_tasks([task])
 
@@ -184,25 +182,23 @@ class BackgroundPlans:
         await _cancel_tasks(tasks)
 
     def _start(
-        self, id: InvocationId, start: Callable[[], Awaitable[Outcome]]
+        self, invocation_id: InvocationId, start: Callable[[], Awaitable[Outcome]]
     ) -> asyncio.Task[Outcome]:
-        """Start a plan in the background. An uncollected result expires after `keep_for`."""
-        task = self._tasks[id] = asyncio.ensure_future(_call(start))
-        loop, seconds = asyncio.get_running_loop(), self._keep_for.total_seconds()
+        """Start a plan in the background. An uncollected result expires after `result_ttl`."""
+        task = self._tasks[invocation_id] = asyncio.ensure_future(start())
+        loop, seconds = asyncio.get_running_loop(), self._result_ttl.total_seconds()
         task.add_done_callback(
-            lambda _: loop.call_later(seconds, self._remove_finished_task, id, task)
+            lambda _: loop.call_later(seconds, self._remove_finished_task, invocation_id, task)
         )
         return task
 
-    def _remove_finished_task(self, id: InvocationId, task: asyncio.Task[Outcome]) -> None:
-        if self._tasks.get(id) is task:
-            del self._tasks[id]
+    def _remove_finished_task(
+        self, invocation_id: InvocationId, task: asyncio.Task[Outcome]
+    ) -> None:
+        if self._tasks.get(invocation_id) is task:
+            del self._tasks[invocation_id]
         if not task.cancelled():
             task.exception()  # otherwise asyncio logs an unretrieved exception
-
-
-async def _call(start: Callable[[], Awaitable[Outcome]]) -> Outcome:
-    return await start()
 
 
 async def _cancel_tasks(tasks: "list[asyncio.Task[Outcome]]") -> None:

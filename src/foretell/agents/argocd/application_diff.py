@@ -26,16 +26,16 @@ _SERVER_ANNOTATIONS = (
 
 async def diff_applications(
     tools: AgentTools,
-    original: Application | None,
+    live_app: Application | None,
     desired: JsonMap | None,
     diff_config: DiffConfig,
 ) -> ManifestDiff:
-    """Compare the existing Application with the desired one; None means there is none."""
-    current = None if original is None else _normalize(_make_document(original))
+    """Compare the live Application with the desired one; None means there is none."""
+    current = None if live_app is None else _normalize(_make_document(live_app))
     proposed = None if desired is None else _normalize(desired)
-    namespace = str(((desired or {}).get("metadata") or {}).get("namespace") or "")
-    if original is not None:
-        namespace = namespace or original.metadata.namespace
+    namespace = str(proposed["metadata"].get("namespace", "")) if proposed else ""
+    if live_app is not None:
+        namespace = namespace or live_app.metadata.namespace
     before, after = (
         None if side is None else Manifests(json.dumps(side), namespace=namespace)
         for side in (current, proposed)
@@ -71,6 +71,6 @@ def _normalize(document: JsonMap) -> JsonMap:
     }
 
 
-def has_readable_secrets(document: JsonMap) -> bool:
+def has_plaintext_secrets(document: JsonMap) -> bool:
     """Return whether the Application has a secret, such as a password, as plain text."""
     return Secrets().mask_value(document) is not document

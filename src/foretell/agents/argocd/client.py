@@ -18,10 +18,10 @@ from pydantic.alias_generators import to_camel
 from foretell.agents.argocd.config import ArgoCdConfig, JsonMap
 from foretell.agents.argocd.connection import (
     RETRY_POLICY,
-    Call,
     ConcurrencyLimit,
     Connection,
     RateLimiter,
+    Request,
     make_error,
 )
 from foretell.agents.argocd.settings import ArgoCdSettings
@@ -174,13 +174,14 @@ class ArgoCD:
     async def get_version(self) -> tuple[int, ...]:
         """Return the server's version, such as (3, 1, 9), or () if it doesn't report one."""
         document = await self._request_json("GET", "api/version")
-        return tuple(map(int, _NUMBERS.findall(str(document.get("Version")).partition("+")[0])))
+        version, _, _build = str(document.get("Version")).partition("+")
+        return tuple(map(int, _NUMBERS.findall(version)))
 
     async def list_applications(
         self, *, selector: str = "", projects: Sequence[str] = (), name: str = ""
     ) -> list[Application]:
         """List the Applications that this token may read, by label selector, project and name."""
-        query = _remove_empty(("selector", selector), ("name", name))
+        query = _make_query_params(("selector", selector), ("name", name))
         query += [("projects", project) for project in projects]
         document = await self._request_json("GET", "api/v1/applications", query=query)
         items = document.get("items") if isinstance(document, dict) else None
@@ -190,9 +191,9 @@ class ArgoCD:
         self, name: str, *, project: str = "", namespace: str = ""
     ) -> Application:
         """Return one Application."""
-        query = _remove_empty(("project", project), ("appNamespace", namespace))
+        query = _make_query_params(("project", project), ("appNamespace", namespace))
         return self._parse(
-            Application, await self._request_json("GET", _make_path(name), query=query)
+            Application, await self._request_json("GET", _make_application_path(name), query=query)
         )
 
     async def create(self, application: JsonObject) -> Application:
@@ -209,10 +210,10 @@ class ArgoCD:
 
     async def delete(self, name: str, *, project: str = "", namespace: str = "") -> bool:
         """Delete an Application, but not its objects. Return False if there is none."""
-        scope = _remove_empty(("project", project), ("appNamespace", namespace))
+        scope = _make_query_params(("project", project), ("appNamespace", namespace))
         try:
             await self._request_json(
-                "DELETE", _make_path(name), query=[("cascade", "false"), *scope]
+                "DELETE", _make_application_path(name), query=[("cascade", "false"), *scope]
             )
         except NotFound:
             return False
@@ -231,14 +232,14 @@ class ArgoCD:
 
         `revision` works for Applications with one source. Servers before 3.2 ignore `no_cache`.
         """
-        query = _remove_empty(
+        query = _make_query_params(
             ("project", project),
             ("appNamespace", namespace),
             ("revision", revision),
             ("noCache", "true" if no_cache else ""),
         )
         document = await self._request_json(
-            "GET", f"{_make_path(name)}/manifests", query=query, renders=True
+            "GET", f"{_make_application_path(name)}/manifests", query=query, is_render=True
         )
         return self._parse(ManifestResponse, document)
 
@@ -250,10 +251,10 @@ class ArgoCD:
         `name` must be an Application that doesn't exist and that this token may create. For an
         existing one, the server accepts only sources that the Application has already used.
         """
-        address = quote(str(source.get("repoURL", "")), safe="")
+        url = quote(str(source.get("repoURL", "")), safe="")
         body = {"source": source, "appName": name, "appProject": project, "sourceIndex": index}
-        path = f"api/v1/repositories/{address}/appdetails"
-        document = await self._request_json("POST", path, body=body, renders=True)
+        path = f"api/v1/repositories/{url}/appdetails"
+        document = await self._request_json("POST", path, body=body, is_render=True)
         return self._parse(SourceDetails, document).type
 
     async def has_permission(self, action: str, resource: str) -> bool:
@@ -270,7 +271,7 @@ class ArgoCD:
     async def generate(self, application_set: JsonObject) -> list[JsonObject]:
         """Return the Applications that the ApplicationSet would generate, without creating them."""
         path, body = "api/v1/applicationsets/generate", {"applicationSet": application_set}
-        document = await self._request_json("POST", path, body=body, renders=True)
+        document = await self._request_json("POST", path, body=body, is_render=True)
         return list(document.get("applications") or ())
 
     async def _request_json(
@@ -280,11 +281,11 @@ class ArgoCD:
         *,
         query: Query = (),
         body: Any = None,
-        renders: bool = False,
+        is_render: bool = False,
     ) -> Any:
-        """Send a request and return its JSON. With `renders`, the limits on renders apply."""
+        """Send a request and return its JSON. With `is_render`, the limits on renders apply."""
         target = f"{path}?{urlencode(query)}" if query else path
-        response = await self._connection.request(Call(method, target, body, renders))
+        response = await self._connection.request(Request(method, target, body, is_render))
         if response.status >= 300:
             raise make_error(f"{method} /{path}", response, self._connection.mask)
         return response.json()
@@ -300,7 +301,7 @@ class ArgoCD:
 
 
 def connect(  # noqa: PLR0913 - the options are keyword-only
-    address: str,
+    url: str,
     token: str,
     *,
     ca_file: str = "",
@@ -309,7 +310,7 @@ def connect(  # noqa: PLR0913 - the options are keyword-only
     transport: Any = None,
     rate_limiter: RateLimiter | None = None,
 ) -> ArgoCD:
-    """Return a client. Raises InvalidRequest for an invalid address or CA file."""
+    """Return a client. Raises InvalidRequest for an invalid URL or CA file."""
     options = Options(
         # Argo CD refuses a DELETE without this header, to prevent cross-site request forgery.
         headers={"Authorization": f"Bearer {token}", "Content-Type": "application/json"},
@@ -320,15 +321,15 @@ def connect(  # noqa: PLR0913 - the options are keyword-only
         transport=transport,
     )
     return ArgoCD(
-        Connection(Http(address, options), limit or ConcurrencyLimit(40), rate_limiter=rate_limiter)
+        Connection(Http(url, options), limit or ConcurrencyLimit(40), rate_limiter=rate_limiter)
     )
 
 
-def _make_path(application: str) -> str:
+def _make_application_path(application: str) -> str:
     return f"api/v1/applications/{quote(application, safe='')}"
 
 
-def _remove_empty(*pairs: tuple[str, str]) -> list[tuple[str, str]]:
+def _make_query_params(*pairs: tuple[str, str]) -> list[tuple[str, str]]:
     return [(name, value) for name, value in pairs if value]
 
 
@@ -336,16 +337,16 @@ def _remove_empty(*pairs: tuple[str, str]) -> list[tuple[str, str]]:
 class Server:
     """A server with the client for one token.
 
-    `targets` limits how many targets are planned at once. It's slightly above the limit for
-    renders, so that the next ones are ready when a render ends.
+    `target_semaphore` limits how many targets are planned at once. It's slightly above the limit
+    for renders, so that the next ones are ready when a render ends.
     """
 
-    address: str
+    url: str
     client: ArgoCD
-    targets: asyncio.Semaphore = field(repr=False)
+    target_semaphore: asyncio.Semaphore = field(repr=False)
 
 
-class Servers:
+class ServerPool:
     """Keeps one client for each token, and one limit for each server."""
 
     def __init__(self, tools: AgentTools, transport: Any = None) -> None:
@@ -354,23 +355,23 @@ class Servers:
         self._limits: dict[str, tuple[ConcurrencyLimit, asyncio.Semaphore]] = {}
         self._servers: dict[tuple[str, str, str], Server] = {}
 
-    def find(self, config: ArgoCdConfig) -> Server:
+    def get_or_create(self, config: ArgoCdConfig) -> Server:
         """Return the server of a config. Raises InvalidRequest for an invalid CA file."""
-        address, ca_file = config.server_url, config.ca_file or ""
-        key = (address, config.api_key, ca_file)
+        url, ca_file = config.server_url, config.ca_file or ""
+        key = (url, config.api_key, ca_file)
         server = self._servers.get(key)
         if server is None:
-            limit, targets = self._find_limits(address, config.concurrency)
+            limit, target_semaphore = self._get_or_create_limits(url, config.concurrency)
             client = connect(
-                address,
+                url,
                 config.api_key,
                 ca_file=ca_file,
                 limit=limit,
                 network=Network.of(self._tools.settings),
                 transport=self._transport,
-                rate_limiter=self._make_rate_limiter(address, config.concurrency),
+                rate_limiter=self._make_rate_limiter(url, config.concurrency),
             )
-            server = self._servers[key] = Server(address, client, targets)
+            server = self._servers[key] = Server(url, client, target_semaphore)
         return server
 
     def list_all(self) -> Iterable[Server]:
@@ -383,19 +384,19 @@ class Servers:
             await server.client.close()
         self._servers.clear()
 
-    def _find_limits(
-        self, address: str, concurrency: int
+    def _get_or_create_limits(
+        self, url: str, concurrency: int
     ) -> tuple[ConcurrencyLimit, asyncio.Semaphore]:
         """Return a server's limits on parallel renders and targets. The first call creates them."""
-        if address not in self._limits:
-            targets = asyncio.Semaphore(concurrency + max(1, concurrency // 4))
-            self._limits[address] = (ConcurrencyLimit(concurrency), targets)
-        return self._limits[address]
+        if url not in self._limits:
+            target_semaphore = asyncio.Semaphore(concurrency + max(1, concurrency // 4))
+            self._limits[url] = (ConcurrencyLimit(concurrency), target_semaphore)
+        return self._limits[url]
 
-    def _make_rate_limiter(self, address: str, burst: int) -> RateLimiter:
+    def _make_rate_limiter(self, url: str, burst: int) -> RateLimiter:
         per_second = self._tools.settings.of(ArgoCdSettings).argocd_renders_per_second
-        name = f"argocd {parse_url(address).server}"
-        return _SharedRateLimiter(self._tools.budget, name, per_second, burst)
+        key = f"argocd {parse_url(url).server}"
+        return _SharedRateLimiter(self._tools.budget, key, per_second, burst)
 
 
 @dataclass(frozen=True, slots=True)
@@ -403,12 +404,12 @@ class _SharedRateLimiter(RateLimiter):
     """A rate limit that all workers share through the store."""
 
     budget: Budget
-    name: str
+    key: str
     per_second: float
     burst: int
 
-    async def take(self) -> None:
-        await self.budget.take(self.name, per_second=self.per_second, burst=self.burst)
+    async def acquire(self) -> None:
+        await self.budget.take(self.key, per_second=self.per_second, burst=self.burst)
 
-    async def hold(self, wait_for: timedelta) -> None:
-        await self.budget.hold(self.name, wait_for)
+    async def pause(self, duration: timedelta) -> None:
+        await self.budget.hold(self.key, duration)

@@ -29,7 +29,7 @@ DEFAULT_TIMEOUT = timedelta(minutes=5)
 _NAME = r"(?=.{1,253}\Z)[a-z0-9]([-a-z0-9.]*[a-z0-9])?"
 """An RFC 1123 subdomain, the format of Kubernetes object names."""
 
-_ADDRESSES: Final = (
+_PROTECTED_FIELDS: Final = (
     "template.metadata.name",
     "template.metadata.namespace",
     "template.spec.project",
@@ -47,14 +47,14 @@ _ADDRESSES: Final = (
 JsonMap = dict[str, Any]
 
 
-def _check_server(value: str) -> str:
+def _check_server_url(value: str) -> str:
     try:
         return str(parse_base_url(value))
     except InvalidRequest as error:
         raise PydanticCustomError("address", "{problem}", {"problem": error.message}) from None
 
 
-Address = Annotated[str, AfterValidator(_check_server)]
+ServerUrl = Annotated[str, AfterValidator(_check_server_url)]
 ProjectName = Annotated[str, make_pattern_validator(_NAME, "the name of an AppProject")]
 
 
@@ -96,7 +96,7 @@ class ArgoCdConfig(BaseModel):
 
     model_config = STRICT
 
-    server_url: Address
+    server_url: ServerUrl
     api_key: Annotated[str, Field(min_length=1, repr=False)]
     template: Annotated[Any, AfterValidator(_check_template)]
     revision: ProposedCommit | None = None
@@ -108,7 +108,7 @@ class ArgoCdConfig(BaseModel):
     ) = None
     concurrency: Annotated[int, Field(ge=1, le=200)] = 40
 
-    def choose_project(self, project: str) -> str:
+    def get_temporary_project(self, project: str) -> str:
         """Return the project of temporary Applications for those of `project`."""
         return self.plan_project or project
 
@@ -145,7 +145,7 @@ class DesiredApplication:
     @property
     def sources(self) -> list[JsonMap]:
         """Return its sources, each at the commit that is proposed for its branch."""
-        return [self._move_to_commit(source) for source in list_sources(self.spec)]
+        return [self._pin_to_proposed_commit(source) for source in list_sources(self.spec)]
 
     @property
     def needs_hydration(self) -> bool:
@@ -159,7 +159,7 @@ class DesiredApplication:
         commits = [commit for commit in self.commits if any(map(commit.affects, sources))]
         return not commits or any(not commit.branch for commit in commits)
 
-    def _move_to_commit(self, source: JsonMap) -> JsonMap:
+    def _pin_to_proposed_commit(self, source: JsonMap) -> JsonMap:
         """Return the source pinned to the first proposed commit that affects it, if any."""
         commits = (proposed.commit for proposed in self.commits if proposed.affects(source))
         commit = next(commits, None)
@@ -170,14 +170,14 @@ class DesiredApplication:
 class ConfiguredSide:
     """One side's validated config with its Application.
 
-    `hidden` has the secret for each placeholder in the Application. `secrets` are the placeholders
-    and the secrets of the connection.
+    `placeholders` maps each placeholder in the Application to its secret. `secrets` are the
+    placeholders and the secrets of the connection.
     """
 
     config: ArgoCdConfig
     application: DesiredApplication
     secrets: frozenset[str] = field(repr=False)
-    hidden: Mapping[str, HiddenSecret] = field(repr=False)
+    placeholders: Mapping[str, HiddenSecret] = field(repr=False)
 
 
 async def configure_side(
@@ -186,12 +186,12 @@ async def configure_side(
     workspace_id: WorkspaceId,
     head: CommitRef | None = None,
     *,
-    is_former: bool = False,
+    lookup_only: bool = False,
 ) -> ConfiguredSide:
     """Read the config of a side. `head` is the commit that the request names.
 
-    `is_former` skips the address checks, so a planner can influence the result. Use that result
-    only to look up the previous Application, and never render it. Raises AgentRejected for an
+    `lookup_only` skips the check of protected fields, so the request can influence the result. Use
+    it only to look up the previous Application, and never render it. Raises AgentRejected for an
     invalid template, reference or key.
     """
     with mask_errors():
@@ -201,10 +201,10 @@ async def configure_side(
         config = CONFIG.read(revealed.value)
         template = config.template
         if isinstance(template, str) and not tools.settings.trusted:
-            template = await _read_untrusted_text(template, side, tools, workspace_id)
+            template = await _parse_untrusted_template(template, side, tools, workspace_id)
         application = read_template(template)
-        if not tools.settings.trusted and not is_former:
-            await _check_application(application.document, side, tools, workspace_id)
+        if not tools.settings.trusted and not lookup_only:
+            await _check_protected_fields(application.document, side, tools, workspace_id)
         commits = (config.revision, _make_proposed_commit(side, head) if head else None)
         proposed_commits = tuple(commit for commit in commits if commit is not None)
         return ConfiguredSide(
@@ -212,10 +212,10 @@ async def configure_side(
         )
 
 
-async def _check_application(
+async def _check_protected_fields(
     document: JsonMap, side: Side, tools: AgentTools, workspace_id: WorkspaceId
 ) -> None:
-    """Raise AgentRejected if an address in the Application comes from the untrusted request."""
+    """Raise AgentRejected if the untrusted request sets a field such as `repoURL`."""
 
     async def render(other_side: Side) -> JsonObject:
         template = (await CONFIG.reveal(other_side, tools, workspace_id)).value["template"]
@@ -223,22 +223,22 @@ async def _check_application(
             template = await tools.isolation.run(_read_document, template)
         return {"template": template}
 
-    await check_addresses(side, {"template": document}, _ADDRESSES, render)
+    await check_addresses(side, {"template": document}, _PROTECTED_FIELDS, render)
 
 
-async def _read_untrusted_text(
+async def _parse_untrusted_template(
     text: str, side: Side, tools: AgentTools, workspace_id: WorkspaceId
 ) -> JsonMap:
     """Parse a rendered template. Raises AgentRejected if the request added YAML to it."""
     document = await tools.isolation.run(_read_document, text)
-    plain_side = remove_yaml_syntax(side)
-    if plain_side == side:
+    sanitized_side = remove_yaml_syntax(side)
+    if sanitized_side == side:
         return document
-    plain_text = (await CONFIG.reveal(plain_side, tools, workspace_id)).value["template"]
-    if plain_text != text and not has_same_structure(
-        document, await tools.isolation.run(_read_document, plain_text)
+    sanitized_text = (await CONFIG.reveal(sanitized_side, tools, workspace_id)).value["template"]
+    if sanitized_text != text and not has_same_structure(
+        document, await tools.isolation.run(_read_document, sanitized_text)
     ):
-        raise _make_error(
+        raise _make_template_error(
             "",
             "a value of the version changes the YAML around it. Insert it with `| tojson`, or "
             "write the template as a map",
@@ -258,17 +258,17 @@ def read_template(template: Any) -> DesiredApplication:
     document = _read_document(template)
     kind, version = document.get("kind"), str(document.get("apiVersion"))
     if kind != "Application" or not version.startswith("argoproj.io/"):
-        raise _make_error(
+        raise _make_template_error(
             "", f"expected kind Application of {API_VERSION}, found {kind} of {version}"
         )
     metadata, spec = document.get("metadata"), document.get("spec")
     if not isinstance(metadata, Mapping):
-        raise _make_error("metadata", "expected a map")
+        raise _make_template_error("metadata", "expected a map")
     name = metadata.get("name")
     if not isinstance(name, str) or not re.fullmatch(_NAME, name):
-        raise _make_error("metadata.name", "expected at most 253 of a-z, 0-9, '-' and '.'")
+        raise _make_template_error("metadata.name", "expected at most 253 of a-z, 0-9, '-' and '.'")
     if not isinstance(spec, Mapping):
-        raise _make_error("spec", "expected a map")
+        raise _make_template_error("spec", "expected a map")
     namespace = str(metadata.get("namespace") or "")
     return DesiredApplication(name, namespace, _check_spec(dict(spec)), document)
 
@@ -279,26 +279,25 @@ def _read_document(template: Any) -> JsonMap:
     try:
         documents = load_documents(str(template), source="template")
     except InvalidRequest as error:
-        raise _make_error("", str(error)) from error
+        raise _make_template_error("", str(error)) from error
     if len(documents) != 1 or not isinstance(documents[0].value, dict):
-        raise _make_error("", "expected one Application")
+        raise _make_template_error("", "expected one Application")
     value: JsonMap = documents[0].value
     return value
 
 
 def _check_spec(spec: JsonMap) -> JsonMap:
     if not isinstance(spec.get("destination"), Mapping):
-        raise _make_error("spec.destination", "expected a map")
+        raise _make_template_error("spec.destination", "expected a map")
     sources = list_sources(spec)
     if not sources:
-        raise _make_error("spec", "expected source, or a list of sources")
+        raise _make_template_error("spec", "expected source, or a list of sources")
     for number, source in enumerate(sources, 1):
         if not isinstance(source, Mapping) or not isinstance(source.get("repoURL"), str):
-            raise _make_error("spec", f"source #{number} has no repoURL")
+            raise _make_template_error("spec", f"source #{number} has no repoURL")
     return spec
 
 
-def _make_error(field: str, problem: str) -> AgentRejected:
-    return AgentRejected(
-        f"the template is not a valid Application: {f'{field}: ' if field else ''}{problem}"
-    )
+def _make_template_error(field: str, problem: str) -> AgentRejected:
+    prefix = f"{field}: " if field else ""
+    return AgentRejected(f"the template is not a valid Application: {prefix}{problem}")

@@ -23,14 +23,14 @@ from foretell.kit.agent_errors import mask_errors
 from foretell.kit.http import Http, Response, RetryPolicy
 from foretell.kit.output import tail
 
-ATTEMPTS = 8
+MAX_ATTEMPTS = 8
 """The maximum number of attempts if the server is down or overloaded."""
 RETRY_POLICY = RetryPolicy(read_for=timedelta(seconds=90), attempts=1)
 """Argo CD gives its renderer 60 s. `Connection` retries, because each attempt needs a slot."""
-CACHED = "(cached)"
+CACHED_ERROR_MARKER = "(cached)"
 """Part of an error that the repo-server returned from its cache."""
 
-_OVERLOAD = frozenset({429, 502, 503, 504})
+_OVERLOAD_STATUSES = frozenset({429, 502, 503, 504})
 _NESTED_OVERLOAD = re.compile(r"code = (?:Unavailable|ResourceExhausted|DeadlineExceeded)\b")
 _TOO_LARGE = "larger than max"
 """Part of the error for a message between Argo CD's components that is over their limit."""
@@ -39,7 +39,7 @@ _NO_SUCH_COMMIT = re.compile(
     "|unable to read tree"
 )
 """Errors of git and Argo CD for a revision that the remote doesn't have."""
-_ERRORS: dict[int, type[ForetellError]] = {
+_ERROR_BY_STATUS: dict[int, type[ForetellError]] = {
     401: Forbidden,
     403: Forbidden,
     404: NotFound,
@@ -50,38 +50,38 @@ _ERRORS: dict[int, type[ForetellError]] = {
 class RateLimiter(Protocol):
     """The rate limit of renders on one server, shared by all workers."""
 
-    async def take(self) -> None:
+    async def acquire(self) -> None:
         """Wait until the rate limit allows the next request."""
 
-    async def hold(self, wait_for: timedelta) -> None:
-        """Pause all renders for `wait_for`, as the server requested."""
+    async def pause(self, duration: timedelta) -> None:
+        """Pause all renders for `duration`, as the server requested."""
 
 
 class NoRateLimit(RateLimiter):
     """A rate limiter that never waits."""
 
-    async def take(self) -> None:
+    async def acquire(self) -> None:
         """Return at once."""
 
-    async def hold(self, wait_for: timedelta) -> None:
+    async def pause(self, duration: timedelta) -> None:
         """Do nothing: the caller itself waits."""
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
-    """A request. `target` is a path with its query. If `renders`, the render limits apply."""
+class Request:
+    """A request. `target` is a path with its query. If `is_render`, the render limits apply."""
 
     method: str
     target: str
     body: Any = field(repr=False)
-    renders: bool
+    is_render: bool
 
 
 @dataclass(slots=True)
 class Slot:
     """Permission for one render. Set `overloaded` if the server refused it."""
 
-    round: int
+    generation: int
     overloaded: bool = False
 
 
@@ -97,8 +97,8 @@ class ConcurrencyLimit:
         self._limit = maximum
         self._running = 0
         self._successes = 0
-        self._round = 0
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._generation = 0
+        self._waiters: deque[asyncio.Future[None]] = deque()
 
     @property
     def limit(self) -> int:
@@ -106,10 +106,10 @@ class ConcurrencyLimit:
         return self._limit
 
     @asynccontextmanager
-    async def take_slot(self) -> AsyncIterator[Slot]:
+    async def acquire(self) -> AsyncIterator[Slot]:
         """Wait for a slot, first come, first served."""
         await self._wait_for_slot()
-        slot = Slot(self._round)
+        slot = Slot(self._generation)
         try:
             yield slot
         finally:
@@ -118,11 +118,11 @@ class ConcurrencyLimit:
             self._grant_free_slots()
 
     async def _wait_for_slot(self) -> None:
-        if self._running < self._limit and not self._waiting:
+        if self._running < self._limit and not self._waiters:
             self._running += 1
             return
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append(waiter)
+        self._waiters.append(waiter)
         try:
             await waiter  # `_grant_free_slots` counts this render as running
         except asyncio.CancelledError:
@@ -132,8 +132,8 @@ class ConcurrencyLimit:
             raise
 
     def _grant_free_slots(self) -> None:
-        while self._waiting and self._running < self._limit:
-            waiter = self._waiting.popleft()
+        while self._waiters and self._running < self._limit:
+            waiter = self._waiters.popleft()
             if not waiter.done():
                 self._running += 1
                 waiter.set_result(None)
@@ -144,8 +144,8 @@ class ConcurrencyLimit:
         Overloads of renders that started before the last reduction are ignored.
         """
         if slot.overloaded:
-            if slot.round == self._round:
-                self._round += 1
+            if slot.generation == self._generation:
+                self._generation += 1
                 self._successes = 0
                 self._maximum = max(1, self._limit - 1)
                 self._limit = max(1, self._limit // 2)
@@ -184,36 +184,38 @@ class Connection:
         """Return `text` without the token and without anything that looks like a secret."""
         return self._http.mask(text)
 
-    async def request(self, call: Call) -> Response:
+    async def request(self, request: Request) -> Response:
         """Return the server's response. Raises Unavailable if the last attempt got none."""
-        for attempt in range(ATTEMPTS - 1):
+        for attempt in range(MAX_ATTEMPTS - 1):
             response: Response | None = None
             with suppress(Unavailable):
-                response = await self._send_within_limits(call)
+                response = await self._send_within_limits(request)
             if response is not None and not is_overload(response):
                 return response
             await self._wait_before_retry(attempt, response)
-        return await self._send_within_limits(call)
+        return await self._send_within_limits(request)
 
-    async def _send_within_limits(self, call: Call) -> Response:
-        if not call.renders:
-            return await self._send(call)
-        await self._rate_limiter.take()
-        async with self._limit.take_slot() as slot:
-            response = await self._send(call)
+    async def _send_within_limits(self, request: Request) -> Response:
+        if not request.is_render:
+            return await self._send(request)
+        await self._rate_limiter.acquire()
+        async with self._limit.acquire() as slot:
+            response = await self._send(request)
             slot.overloaded = is_overload(response)
             return response
 
-    async def _send(self, call: Call) -> Response:
-        return await self._http.request(call.method, call.target, body=call.body, idempotent=True)
+    async def _send(self, request: Request) -> Response:
+        return await self._http.request(
+            request.method, request.target, body=request.body, idempotent=True
+        )
 
     async def _wait_before_retry(self, attempt: int, response: Response | None) -> None:
         """Back off. If the server sent `Retry-After`, pause all other renders too."""
         retry_after = response.headers.get("retry-after") if response else None
-        pause = RETRY_POLICY.compute_delay(attempt, retry_after)
+        delay = RETRY_POLICY.compute_delay(attempt, retry_after)
         if retry_after is not None:
-            await self._rate_limiter.hold(timedelta(seconds=pause))
-        await self._sleep(pause)
+            await self._rate_limiter.pause(timedelta(seconds=delay))
+        await self._sleep(delay)
 
 
 def is_overload(response: Response) -> bool:
@@ -223,7 +225,7 @@ def is_overload(response: Response) -> bool:
     """
     if _is_too_large(response):
         return False
-    if response.status in _OVERLOAD:
+    if response.status in _OVERLOAD_STATUSES:
         return True
     return response.status == 500 and _NESTED_OVERLOAD.search(_read_message(response)) is not None
 
@@ -232,9 +234,10 @@ def _is_too_large(response: Response) -> bool:
     return response.status >= 400 and _TOO_LARGE in _read_message(response)
 
 
-def make_error(call: str, response: Response, mask: Callable[[str], str]) -> ForetellError:
+def make_error(request_line: str, response: Response, mask: Callable[[str], str]) -> ForetellError:
     """Return the error for a failed call. `mask` removes secrets from the server's message."""
-    details = f"{call.partition('?')[0]}: {response.status}: {mask(tail(_read_message(response)))}"
+    message = _read_message(response)
+    details = f"{request_line}: {response.status}: {mask(tail(message))}"
     if location := response.headers.get("location"):
         return InvalidRequest(
             f"Argo CD redirects to {mask(location)}: set serverUrl to the address of the API "
@@ -249,13 +252,13 @@ def make_error(call: str, response: Response, mask: Callable[[str], str]) -> For
         return Unavailable(f"Argo CD is down or overloaded: {details}")
     if response.status == 401:
         return Forbidden(f"Argo CD does not accept the apiKey: {details}")
-    if _NO_SUCH_COMMIT.search(_read_message(response)):
+    if _NO_SUCH_COMMIT.search(message):
         details += "; Argo CD fetches the revision from the remote: push it there first"
-    return _ERRORS.get(response.status, InvalidRequest)(f"Argo CD refused {details}")
+    return _ERROR_BY_STATUS.get(response.status, InvalidRequest)(f"Argo CD refused {details}")
 
 
 def _read_message(response: Response) -> str:
-    """Return the message of the API, or the body if a proxy answered."""
+    """Return the message of the API, or the body if a proxy responded."""
     try:
         body: Any = response.json()
     except InvalidRequest:
@@ -266,7 +269,7 @@ def _read_message(response: Response) -> str:
 
 
 @contextmanager
-def raise_agent_errors(secrets: Iterable[str], prefix: str = "") -> Iterator[None]:
+def translate_errors(secrets: Iterable[str], prefix: str = "") -> Iterator[None]:
     """Convert errors in the block to AgentErrors, with secrets masked and `prefix` prepended."""
     with mask_errors(secrets, prefix):
         try:

@@ -56,46 +56,46 @@ class Discovery:
 
 
 def convert_applications(
-    originals: Sequence[ServerApplication], repository: str
+    live_apps: Sequence[ServerApplication], repository: str
 ) -> dict[NamespacedName, Application]:
     """Convert the server's Applications to the inventory's model, skipping temporary ones."""
     applications = {}
-    for original in originals:
-        metadata, status = original.metadata.model_dump(by_alias=True, mode="json"), original.status
+    for live_app in live_apps:
+        metadata, status = live_app.metadata.model_dump(by_alias=True, mode="json"), live_app.status
         types = status.source_types or ((status.source_type,) if status.source_type else ())
-        application = read_application(metadata, original.spec, repository, types)
+        application = read_application(metadata, live_app.spec, repository, types)
         if not application.is_temporary:
             applications[application.key] = application
     return applications
 
 
 async def discover_applications(
-    client: ArgoCD, originals: Sequence[ServerApplication], commit: ProposedCommit, change: Change
+    client: ArgoCD, live_apps: Sequence[ServerApplication], commit: ProposedCommit, change: Change
 ) -> Discovery:
     """Render the affected parents, and then their children, until nothing new is found.
 
-    `originals` are all Applications of the server. Raises Forbidden if the token can't read
+    `live_apps` are all Applications of the server. Raises Forbidden if the token can't read
     ApplicationSets, and there is no generated Application to report that on.
     """
-    return await _Search(client, originals, commit).run(change)
+    return await _ApplicationFinder(client, live_apps, commit).run(change)
 
 
-class _Search:
+class _ApplicationFinder:
     """The parents that were rendered so far, and their children."""
 
     def __init__(
-        self, client: ArgoCD, originals: Sequence[ServerApplication], commit: ProposedCommit
+        self, client: ArgoCD, live_apps: Sequence[ServerApplication], commit: ProposedCommit
     ) -> None:
         self._client = client
         self._commit = commit
-        self._originals = {(item.metadata.namespace, item.name): item for item in originals}
-        self._existing = convert_applications(originals, commit.repository)
-        self._slots = asyncio.Semaphore(_MAX_PARALLEL_RENDERS)
+        self._live_apps = {(item.metadata.namespace, item.name): item for item in live_apps}
+        self._existing = convert_applications(live_apps, commit.repository)
+        self._render_semaphore = asyncio.Semaphore(_MAX_PARALLEL_RENDERS)
         self._rendered: dict[NamespacedName, Application] = {}
         self._generated: dict[NamespacedName, tuple[JsonObject | None, JsonObject | None]] = {}
         # By the kind and key of the parent:
         self._definitions: dict[str, dict[tuple[str, NamespacedName], Definitions]] = {
-            k: {} for k in _KINDS
+            kind: {} for kind in _KINDS
         }
         self._errors: dict[tuple[str, NamespacedName], str] = {}
 
@@ -143,12 +143,12 @@ class _Search:
         key = application.key
         if key not in self._existing or self._existing[key].path != application.path:
             return True
-        has_status = bool(self._originals[key].status.resources)
+        has_status = bool(self._live_apps[key].status.resources)
         return not has_status or any(self._list_children(key, kind) for kind in _KINDS)
 
     def _list_children(self, parent: NamespacedName, kind: str) -> Documents:
         """Return the children in the status of an app of apps, each with an empty document."""
-        resources = self._originals[parent].status.resources if parent in self._originals else ()
+        resources = self._live_apps[parent].status.resources if parent in self._live_apps else ()
         return {
             (resource.namespace, resource.name): {}
             for resource in resources
@@ -176,9 +176,9 @@ class _Search:
         self, parent: Application, *commits: ProposedCommit
     ) -> dict[str, Documents]:
         """Return the Applications and ApplicationSets of `parent` after merging `commits`."""
-        original = self._originals.get(parent.key)
-        async with self._slots:
-            manifests = await render_parent(self._client, parent, original, commits)
+        live_app = self._live_apps.get(parent.key)
+        async with self._render_semaphore:
+            manifests = await render_parent(self._client, parent, live_app, commits)
         namespace = parent.spec["destination"].get("namespace", "")
         return {
             kind: index_documents(parse_argo_objects(manifests, kind), namespace) for kind in _KINDS
@@ -187,21 +187,21 @@ class _Search:
     async def _read_application_sets(self) -> Documents:
         """Return the ApplicationSets. Argo CD silently omits those that the token may not read."""
         readable = index_documents(await self._client.list_application_sets())
-        hidden = {owner for owner, _ in self._list_generated()} - readable.keys()
-        if (hidden or not readable) and not await self._client.has_permission(
+        unreadable = {owner for owner, _ in self._list_generated()} - readable.keys()
+        if (unreadable or not readable) and not await self._client.has_permission(
             "get", "applicationsets"
         ):
-            if not hidden:
+            if not unreadable:
                 raise Forbidden(_MISSING_PERMISSION)
-            self._errors |= {(APPLICATION_SET, key): _MISSING_PERMISSION for key in hidden}
+            self._errors |= {(APPLICATION_SET, key): _MISSING_PERMISSION for key in unreadable}
         return readable
 
     def _list_generated(self) -> Iterator[tuple[NamespacedName, NamespacedName]]:
         """Yield (ApplicationSet, Application) for each generated Application on the server."""
-        for key, original in self._originals.items():
-            for owner in original.metadata.owner_references:
+        for key, live_app in self._live_apps.items():
+            for owner in live_app.metadata.owner_references:
                 if owner.kind == APPLICATION_SET:
-                    yield (original.metadata.namespace, owner.name), key
+                    yield (live_app.metadata.namespace, owner.name), key
 
     async def _generate_all(self, existing: Documents) -> None:
         """Generate the Applications of each ApplicationSet that changed since the last call."""
@@ -217,7 +217,9 @@ class _Search:
                     proposed = pin_git_generators(
                         proposed, commit.repository, commit.commit, commit.branch
                     )
-                if (current, proposed) != self._generated.get(key, (current, current)):
+                # An ApplicationSet that the commit doesn't change is never generated.
+                last_generated = self._generated.get(key, (current, current))
+                if (current, proposed) != last_generated:
                     group.create_task(self._generate(key, current, proposed))
 
     async def _generate(

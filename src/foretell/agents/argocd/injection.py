@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from foretell.domain.context import Side, Version
 
-_LETTER: Final = "\u01c2"
+_PLACEHOLDER: Final = "\u01c2"
 """A rare letter that the filters `upper` and `lower` don't change."""
-_SYNTAX: Final = re.compile(r"[^\w./@+=:-]|:(?![\w/])")
+_YAML_SYNTAX: Final = re.compile(r"[^\w./@+=:-]|:(?![\w/])")
 
 
 def remove_yaml_syntax(side: Side) -> Side:
@@ -32,7 +32,7 @@ def _replace_syntax(value: Any) -> Any:
         return {_replace_syntax(key): _replace_syntax(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
         return [_replace_syntax(item) for item in value]
-    return _SYNTAX.sub(_LETTER, value) if isinstance(value, str) else value
+    return _YAML_SYNTAX.sub(_PLACEHOLDER, value) if isinstance(value, str) else value
 
 
 def has_same_structure(actual: Any, expected: Any) -> bool:
@@ -41,4 +41,4 @@ def has_same_structure(actual: Any, expected: Any) -> bool:
         actual, expected = list(actual.items()), list(expected.items())
     if isinstance(actual, list | tuple) and isinstance(expected, list | tuple):
         return len(actual) == len(expected) and all(map(has_same_structure, actual, expected))
-    return actual == expected or (isinstance(expected, str) and _LETTER in expected)
+    return actual == expected or (isinstance(expected, str) and _PLACEHOLDER in expected)

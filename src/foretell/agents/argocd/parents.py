@@ -14,7 +14,7 @@ from foretell.agents.argocd.query import can_render_revision, use_original_name
 from foretell.agents.argocd.sources import find_known_type, join_target_revisions
 from foretell.agents.argocd.temporary_application import (
     PROPOSED,
-    delete,
+    delete_temporary,
     make_temporary_application,
     make_temporary_name,
     restore_tracking,
@@ -29,7 +29,7 @@ from foretell.kit.clock import SystemClock
 PREVIEW_NAME = "FORETELL_PREVIEW"
 """Argo CD previews an ApplicationSet only for accounts that may create it. Kubernetes rejects this
 name, so a permission for it allows previews but can't create anything."""
-_PROJECT = "ctrlplane.dev/plan-project"
+_PROJECT_ANNOTATION = "ctrlplane.dev/plan-project"
 
 
 async def generate_applications(client: ArgoCD, application_set: JsonObject) -> Documents:
@@ -43,7 +43,7 @@ async def generate_applications(client: ArgoCD, application_set: JsonObject) -> 
             {**application_set, "metadata": {**metadata, "name": name}, "spec": spec}
         )
     for application in applications:
-        project = (application["metadata"].get("annotations") or {}).pop(_PROJECT, None)
+        project = (application["metadata"].get("annotations") or {}).pop(_PROJECT_ANNOTATION, None)
         if project and application["spec"]["project"] == "default":
             application["spec"]["project"] = project
     return index_documents(applications, metadata["namespace"])
@@ -59,7 +59,10 @@ def _move_project_to_annotation(template: Any) -> None:
     """Let the server render a templated `project` as an annotation: its API rejects the field."""
     match template:
         case {"metadata": dict(metadata), "spec": {"project": str(project)}} if "{{" in project:
-            metadata["annotations"] = {**(metadata.get("annotations") or {}), _PROJECT: project}
+            metadata["annotations"] = {
+                **(metadata.get("annotations") or {}),
+                _PROJECT_ANNOTATION: project,
+            }
             template["spec"]["project"] = "default"
         case _:
             pass
@@ -68,20 +71,20 @@ def _move_project_to_annotation(template: Any) -> None:
 async def render_parent(
     client: ArgoCD,
     parent: Application,
-    original: ServerApplication | None,
+    live_app: ServerApplication | None,
     commits: tuple[ProposedCommit, ...],
 ) -> Sequence[str]:
     """Return the manifests of `parent` after a merge of `commits`, each as JSON text.
 
-    Uses a temporary Application if `original` can't render them.
+    Uses a temporary Application if `live_app` can't render them.
     """
     desired = replace(read_template(build_manifest(parent)), commits=commits)
     if desired.needs_hydration:
         raise InvalidRequest("it has a sourceHydrator")
-    is_unchanged = original is not None and original.spec == parent.spec
+    is_unchanged = live_app is not None and live_app.spec == parent.spec
     if not is_unchanged or (commits and not can_render_revision(desired.spec)):
         with explain_forbidden(f"create and delete applications {parent.project}/*-plan-????????"):
-            return await _render_temporary(client, desired, original)
+            return await _render_temporary(client, desired, live_app)
     revision = join_target_revisions(desired.sources) if commits else ""
     response = await client.render_application(
         parent.name, project=parent.project, namespace=parent.namespace, revision=revision
@@ -90,20 +93,20 @@ async def render_parent(
 
 
 async def _render_temporary(
-    client: ArgoCD, desired: DesiredApplication, original: ServerApplication | None
+    client: ArgoCD, desired: DesiredApplication, live_app: ServerApplication | None
 ) -> Sequence[str]:
     """Create a temporary copy of the Application, return its manifests, and delete it."""
     owner, project, namespace = InvocationId(str(uuid4())), desired.project, desired.namespace
     name = make_temporary_name(desired.name, owner, PROPOSED)
     types = [
-        find_known_type(source, index, original)
+        find_known_type(source, index, live_app)
         or await client.detect_source_type(source, name=name, project=project, index=index)
         for index, source in enumerate(desired.sources)
     ]
     temporary = make_temporary_application(
         name,
         desired,
-        sources=use_original_name(original, desired, desired.sources, types),
+        sources=use_original_name(live_app, desired, desired.sources, types),
         project=project,
         invocation_id=owner,
         created_at=SystemClock().now(),
@@ -112,6 +115,6 @@ async def _render_temporary(
         await client.create(temporary.document)
         response = await client.render_application(name, project=project, namespace=namespace)
     finally:
-        await delete(client, name, project, namespace)
+        await delete_temporary(client, name, project, namespace)
     manifests, _ = restore_tracking(response.manifests, name, desired.name, namespace)
     return manifests

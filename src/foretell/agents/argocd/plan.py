@@ -8,9 +8,9 @@ from dataclasses import replace
 from foretell.agents.argocd.application_diff import diff_applications
 from foretell.agents.argocd.client import Server
 from foretell.agents.argocd.config import ConfiguredSide, JsonMap
-from foretell.agents.argocd.connection import raise_agent_errors
+from foretell.agents.argocd.connection import translate_errors
 from foretell.agents.argocd.query import (
-    ExistingApplication,
+    LiveApplicationRef,
     ManifestQuery,
     Target,
     describe_current,
@@ -47,10 +47,10 @@ NOT_HYDRATED = (
     "an Application with a sourceHydrator can only be planned for commits to its hydrated branch: "
     "Argo CD can't preview the hydration of other commits"
 )
-_TOOLS = ("helm", "kustomize", "plugin", "directory")
+_RENDERER_FIELDS = ("helm", "kustomize", "plugin", "directory")
 _NO_CACHE_SINCE = (3, 2)
 """The first version of Argo CD that can render without its cache."""
-_MAY_BE_RANDOM = (
+_RANDOM_VALUES_WARNING = (
     "values that look random (a checksum, a password) may differ in each render: Argo CD before "
     "3.2 can only tell with a temporary Application"
 )
@@ -60,7 +60,7 @@ _MAY_BE_RANDOM = (
 _ADDED_VALUE = re.compile(
     r"^\+(?!\+)(?:.*[^\w+/=\"'-])?[\"']?([\w+/=-]{8,}+)[\"']?$", re.ASCII | re.MULTILINE
 )
-_CERTIFICATE = "-----BEGIN "
+_PEM_HEADER = "-----BEGIN "
 _MAX_WORD_LENGTH = 19
 _SHORT_COMMIT_LENGTH = 7
 
@@ -81,7 +81,7 @@ class Planner:
         raised.
         """
         phases.begin("lookup")
-        with raise_agent_errors(side.secrets):
+        with translate_errors(side.secrets):
             target = await find_target(context, side, server, self._tools)
             if target.desired.needs_hydration and not target.is_removed:
                 return Unsupported(NOT_HYDRATED)
@@ -93,8 +93,8 @@ class Planner:
         before, after = await await_both_sides(
             self._render_current(target, current), self._render_proposed(target, proposed)
         )
-        if before is not None and before.error and target.original is not None:
-            before = replace(before, text=list_deleted_objects(target.original, after))
+        if before is not None and before.error and target.live_app is not None:
+            before = replace(before, text=list_deleted_objects(target.live_app, after))
         phases.begin("compare")
         results, notes = await self._compare(target, before, after, proposed)
         revision = after.revision if after else ""
@@ -104,15 +104,15 @@ class Planner:
     async def _render_current(
         self, target: Target, query: ManifestQuery | None
     ) -> RenderedApplication | None:
-        """Render the existing Application, or return None if there is none."""
-        if target.original is None or query is None:
+        """Render the live Application, or return None if there is none."""
+        if target.live_app is None or query is None:
             return None
-        with raise_agent_errors(target.side.secrets, "the current side: "):
+        with translate_errors(target.side.secrets, "the current side: "):
             try:
-                return await self._render(target, query, list_sources(target.original.spec))
+                return await self._render(target, query, list_sources(target.live_app.spec))
             except InvalidRequest as error:
                 # A change that removes or repairs a broken Application must not fail.
-                conditions = target.original.status.conditions
+                conditions = target.live_app.status.conditions
                 if not target.is_removed and not any(item.is_error for item in conditions):
                     raise
                 message = Secrets(values=target.side.secrets).mask_text(error.message)
@@ -123,7 +123,7 @@ class Planner:
     ) -> RenderedApplication | None:
         if query is None:
             return None
-        with raise_agent_errors(target.side.secrets):
+        with translate_errors(target.side.secrets):
             return await self._render(target, query, target.desired.sources)
 
     async def _render(
@@ -151,7 +151,7 @@ class Planner:
     ) -> tuple[tuple[KindResult, ...], list[str]]:
         """Return the diffs of the manifests and of the Application itself, and notes on them."""
         diff_config = DiffConfig(
-            target.context.compare, frozenset(target.side.hidden), "the Application"
+            target.context.compare, frozenset(target.side.placeholders), "the Application"
         )
         # Parameters end up in the objects, so both kinds must mask the same secrets.
         parameters = tuple(map(json.dumps, _list_parameters(target)))
@@ -162,24 +162,24 @@ class Planner:
             diff_config = replace(
                 diff_config, related=tuple(side.text for side in (before, after) if side)
             )
-        with raise_agent_errors(target.side.secrets):
+        with translate_errors(target.side.secrets):
             document = None if target.is_removed else target.desired.document
             application = await diff_applications(
-                self._tools, target.original, document, diff_config
+                self._tools, target.live_app, document, diff_config
             )
         notes = [
             *manifest.warnings,
             *_warn_about_temporary_name(before, after),
             *application.warnings,
         ]
-        result, original = manifest.result, target.original
-        notes.extend(_describe_consequences(target, before))
+        result, live_app = manifest.result, target.live_app
+        notes.extend(_describe_side_effects(target, before))
         if before is not None and before.error:
             result = replace(result, has_changes=result.has_changes or None)
         if (
             target.is_removed
-            and original
-            and not has_cascade_finalizer(original.metadata.finalizers)
+            and live_app
+            and not has_cascade_finalizer(live_app.metadata.finalizers)
         ):
             notes.append("deleting this Application leaves its objects in the cluster")
             result = _mark_kept(result)
@@ -201,7 +201,7 @@ class Planner:
             return diff
         second_render = await self._render_again(target, query)
         if second_render is None:
-            return replace(diff, warnings=(*diff.warnings, _MAY_BE_RANDOM))
+            return replace(diff, warnings=(*diff.warnings, _RANDOM_VALUES_WARNING))
         return await compare_manifests(
             self._tools, before, replace(after, second_render=second_render.text), diff_config
         )
@@ -210,30 +210,30 @@ class Planner:
         self, target: Target, query: ManifestQuery
     ) -> RenderedApplication | None:
         """Return a second render, or None if the server would only repeat the first."""
-        if isinstance(query.application, ExistingApplication):
-            with raise_agent_errors(target.side.secrets):
+        if isinstance(query.application, LiveApplicationRef):
+            with translate_errors(target.side.secrets):
                 if await target.server.client.get_version() < _NO_CACHE_SINCE:
                     return None
-        return await self._render_proposed(target, query.repeat())
+        return await self._render_proposed(target, query.bypass_cache())
 
 
 def _list_parameters(target: Target) -> list[JsonMap]:
     """Return the parameters that the Application passes to its renderers, on both sides."""
-    current = list_sources(target.original.spec) if target.original else ()
+    current = list_sources(target.live_app.spec) if target.live_app else ()
     sources = (*current, *target.desired.sources)
-    return [source[tool] for source in sources for tool in _TOOLS if source.get(tool)]
+    return [source[tool] for source in sources for tool in _RENDERER_FIELDS if source.get(tool)]
 
 
 def _can_share_render(
     target: Target, current: ManifestQuery | None, proposed: ManifestQuery | None
 ) -> bool:
-    """Return whether one render of the existing Application is enough for both sides.
+    """Return whether one render of the live Application is enough for both sides.
 
     It isn't after a rename, because `.argocd-source-<name>.yaml` applies to one name only.
     """
     if current is None or proposed is None or target.is_renamed:
         return False
-    return current.inputs == proposed.inputs
+    return current.input_digest == proposed.input_digest
 
 
 def _warn_about_temporary_name(
@@ -256,10 +256,10 @@ def _changes_cluster(before: JsonMap, after: JsonMap) -> bool:
     return any(old.get(key) and new.get(key) and old[key] != new[key] for key in ("server", "name"))
 
 
-def _describe_consequences(target: Target, before: RenderedApplication | None) -> Iterator[str]:
+def _describe_side_effects(target: Target, before: RenderedApplication | None) -> Iterator[str]:
     """Yield notes about effects that the compared manifests don't show."""
-    original = target.original
-    if original is None:
+    live_app = target.live_app
+    if live_app is None:
         return
     if before is not None and before.error:
         additions = "" if target.is_removed else ", and all other objects show as added"
@@ -267,14 +267,14 @@ def _describe_consequences(target: Target, before: RenderedApplication | None) -
             "Argo CD can't render the current Application, so deleted objects come from its "
             f"status{additions}: {before.error}"
         )
-    if _changes_cluster(original.spec, target.desired.spec):
+    if _changes_cluster(live_app.spec, target.desired.spec):
         yield (
             "the destination is another cluster: all objects are created there, and those in "
             "the old one stay"
         )
-    if target.is_renamed and has_cascade_finalizer(original.metadata.finalizers):
+    if target.is_renamed and has_cascade_finalizer(live_app.metadata.finalizers):
         yield (
-            f"deleting {original.name} also deletes its objects, including volumes, unless the new "
+            f"deleting {live_app.name} also deletes its objects, including volumes, unless the new "
             "Application has synced them first: remove its finalizer before you rename it"
         )
 
@@ -290,7 +290,7 @@ def _mark_kept(result: KindResult) -> KindResult:
 
 def _has_random_change(result: KindResult, revisions: Sequence[str]) -> bool:
     """Return whether a changed name or value looks random and isn't one of `revisions`."""
-    commits = [r[:_SHORT_COMMIT_LENGTH] for r in revisions if len(r) >= _SHORT_COMMIT_LENGTH]
+    commits = [sha[:_SHORT_COMMIT_LENGTH] for sha in revisions if len(sha) >= _SHORT_COMMIT_LENGTH]
     return _may_have_random_name(result) or any(
         _looks_random(change, commits)
         for change in result.resources
@@ -315,7 +315,7 @@ def _may_have_random_name(result: KindResult) -> bool:
 
 def _looks_random(change: ResourceChange, commits: Sequence[str]) -> bool:
     """Return whether the diff has a certificate, or adds a random value that isn't a commit."""
-    if _CERTIFICATE in change.diff:
+    if _PEM_HEADER in change.diff:
         return True
     return any(
         _is_random(value) and not any(commit in value for commit in commits)

@@ -41,15 +41,15 @@ from foretell.formats.argo_inventory.repository import is_pinned, tracks_branch
 from foretell.inventory.placeholders import hide_deployed_secrets
 from foretell.ports import AgentTools
 
-_WRITE_BACK = "argocd-image-updater.argoproj.io/write-back-method"
+_WRITE_BACK_ANNOTATION = "argocd-image-updater.argoproj.io/write-back-method"
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
     """The Application that one invocation plans, and its server.
 
-    `side` is the proposed one, or the current one if the target is being removed. `original` is the
-    existing Application, None if there is none yet. If it contains secrets from the inventory,
+    `side` is the proposed one, or the current one if the target is being removed. `live_app` is the
+    live Application, None if there is none yet. If it contains secrets from the inventory,
     they're replaced with placeholders and `has_placeholders` is set. In that case, a temporary
     Application renders it.
     """
@@ -58,7 +58,7 @@ class Target:
     started_at: datetime
     side: ConfiguredSide
     server: Server
-    original: Application | None
+    live_app: Application | None
     has_placeholders: bool = False
 
     @property
@@ -73,64 +73,66 @@ class Target:
 
     @property
     def is_renamed(self) -> bool:
-        """Return whether the existing Application has a different name."""
-        return self.original is not None and self.original.name != self.desired.name
+        """Return whether the live Application has a different name."""
+        return self.live_app is not None and self.live_app.name != self.desired.name
 
 
 async def find_target(
     context: DispatchContext, side: ConfiguredSide, server: Server, tools: AgentTools
 ) -> Target:
-    """Find the existing Application by its name, or by the name it was deployed under."""
+    """Find the live Application by its name, or by the name it was deployed under."""
     started_at = tools.clock.now()
-    original = await _find_original(server.client, side.application)
-    if original is None and context.current is not None and context.proposed is not None:
-        former = await configure_side(context.current, tools, context.workspace_id, is_former=True)
-        if former.application.name != side.application.name:
-            original = await _find_original(server.client, former.application)
-        if original is not None and not tools.settings.trusted:
-            _check_renaming(original, side.application)
-    if original is not None and not list_sources(original.spec):
-        raise AgentRejected(f"the Application {original.name} has no source")
-    if original is None:
+    live_app = await _find_live_app(server.client, side.application)
+    if live_app is None and context.current is not None and context.proposed is not None:
+        previous = await configure_side(
+            context.current, tools, context.workspace_id, lookup_only=True
+        )
+        if previous.application.name != side.application.name:
+            live_app = await _find_live_app(server.client, previous.application)
+        if live_app is not None and not tools.settings.trusted:
+            _check_renaming(live_app, side.application)
+    if live_app is not None and not list_sources(live_app.spec):
+        raise AgentRejected(f"the Application {live_app.name} has no source")
+    if live_app is None:
         return Target(context, started_at, side, server, None)
-    hidden = _hide_secrets(original, side)
-    return Target(context, started_at, side, server, hidden, has_placeholders=hidden != original)
+    masked = _replace_secrets_with_placeholders(live_app, side)
+    return Target(context, started_at, side, server, masked, has_placeholders=masked != live_app)
 
 
-def _check_renaming(original: Application, desired: DesiredApplication) -> None:
+def _check_renaming(live_app: Application, desired: DesiredApplication) -> None:
     """Raise AgentRejected if the previous Application is in another project.
 
     Its name comes from variables that any planner token can record, so it isn't trusted.
     """
-    if (original.spec.get("project") or "default") != desired.project:
+    if live_app.project != desired.project:
         raise AgentRejected(
-            f"the deployed Application {original.name} is not in the project {desired.project}: "
+            f"the deployed Application {live_app.name} is not in the project {desired.project}: "
             "on a server, rename an Application and change its project in separate steps"
         )
 
 
-def _hide_secrets(original: Application, side: ConfiguredSide) -> Application:
-    """Return the existing Application with the same placeholders as the desired one."""
+def _replace_secrets_with_placeholders(live_app: Application, side: ConfiguredSide) -> Application:
+    """Return the live Application with the same placeholders as the desired one."""
     document, spec = side.application.document, side.application.spec
-    metadata, sync = original.metadata, original.status.sync
-    hide = partial(hide_deployed_secrets, hidden=side.hidden)
-    annotations = hide(metadata.annotations, document["metadata"].get("annotations"))
-    status = original.status.model_copy(
-        update={"sync": sync.model_copy(update={"compared_to": hide(sync.compared_to, spec)})}
+    metadata, sync = live_app.metadata, live_app.status.sync
+    mask = partial(hide_deployed_secrets, hidden=side.placeholders)
+    annotations = mask(metadata.annotations, document["metadata"].get("annotations"))
+    status = live_app.status.model_copy(
+        update={"sync": sync.model_copy(update={"compared_to": mask(sync.compared_to, spec)})}
     )
-    return original.model_copy(
+    return live_app.model_copy(
         update={
             "metadata": metadata.model_copy(update={"annotations": annotations}),
-            "spec": hide(original.spec, spec),
+            "spec": mask(live_app.spec, spec),
             "status": status,
         }
     )
 
 
-async def _find_original(client: ArgoCD, desired: DesiredApplication) -> Application | None:
-    """Return the existing Application, or None. Raise AgentRejected if its existence is unknown.
+async def _find_live_app(client: ArgoCD, desired: DesiredApplication) -> Application | None:
+    """Return the live Application, or None. Raise AgentRejected if its existence is unknown.
 
-    The server answers "not found" only to tokens that may see the project. To all others it says
+    The server returns "not found" only to tokens that may see the project. To all others it says
     "forbidden", whether the Application exists or not (argo-cd#13000).
     """
     try:
@@ -167,8 +169,8 @@ async def _find_in_other_projects(
 
 
 @dataclass(frozen=True, slots=True)
-class ExistingApplication:
-    """An existing Application to render, at `revision` or else at its own target revision.
+class LiveApplicationRef:
+    """A live Application to render, at `revision` or else at its own target revision.
 
     `no_cache` bypasses the server's cache. It needs Argo CD 3.2 or newer.
     """
@@ -181,7 +183,7 @@ class ExistingApplication:
 
 
 def can_render_revision(spec: JsonMap) -> bool:
-    """Return whether the server can render an existing Application at another revision.
+    """Return whether the server can render a live Application at another revision.
 
     Argo CD has two bugs here, at least up to 3.6. For several sources, servers write the requested
     revisions into their copy of the Application and show them to everybody. And they substitute the
@@ -190,19 +192,19 @@ def can_render_revision(spec: JsonMap) -> bool:
     return not has_multiple_sources(spec) and TARGET_REVISION not in str(list_sources(spec))
 
 
-def _find_existing_application(target: Target, revision: str = "") -> ExistingApplication | None:
+def _make_live_ref(target: Target, revision: str = "") -> LiveApplicationRef | None:
     """Return the Application on the server, or None if it can't be rendered at `revision`.
 
     An Application that contains secrets is never rendered directly, because a chart could print
     them.
     """
-    original = target.original
-    if original is None or target.has_placeholders:
+    live_app = target.live_app
+    if live_app is None or target.has_placeholders:
         return None
-    if revision and not can_render_revision(original.spec):
+    if revision and not can_render_revision(live_app.spec):
         return None
-    return ExistingApplication(
-        original.name, original.project, original.metadata.namespace, revision
+    return LiveApplicationRef(
+        live_app.name, live_app.project, live_app.metadata.namespace, revision
     )
 
 
@@ -210,29 +212,32 @@ def _find_existing_application(target: Target, revision: str = "") -> ExistingAp
 class ManifestQuery:
     """An Application to render.
 
-    Queries with equal `inputs` have equal manifests. If the render may depend on the Application's
-    name, as with a plug-in, that holds only for the same name (`depends_on_name`). `commit` is the
-    commit that the server should render, or "" if unknown. `namespace` is the default namespace of
-    the objects.
+    Queries with the same `input_digest` have equal manifests. With `depends_on_name`, as for a
+    plug-in, the Application's name must match too. `commit` is the commit that the server should
+    render, or "" if unknown. `namespace` is the default namespace of the objects.
     """
 
-    inputs: str
-    application: ExistingApplication | TemporaryApplication
+    input_digest: str
+    application: LiveApplicationRef | TemporaryApplication
     commit: str = ""
     depends_on_name: bool = False
     namespace: str = ""
 
     @property
     def key(self) -> str:
-        """Return the key under which the render is shared."""
-        return f"{self.inputs} {self.application.name}" if self.depends_on_name else self.inputs
+        """Return the cache key of the render."""
+        suffix = f" {self.application.name}" if self.depends_on_name else ""
+        return self.input_digest + suffix
 
-    def repeat(self) -> "ManifestQuery":
+    def bypass_cache(self) -> "ManifestQuery":
         """Return a query that renders the same input again, bypassing the server's cache."""
-        inputs, application = digest("argocd-again", self.inputs), self.application
-        if isinstance(application, ExistingApplication):
-            return replace(self, inputs=inputs, application=replace(application, no_cache=True))
-        return replace(self, inputs=inputs, application=application.rename_for_repeat())
+        application = self.application
+        if isinstance(application, LiveApplicationRef):
+            application = replace(application, no_cache=True)
+        else:
+            application = application.rename_to_bypass_cache()
+        input_digest = digest("argocd-again", self.input_digest)
+        return replace(self, input_digest=input_digest, application=application)
 
 
 def _make_query(
@@ -241,27 +246,27 @@ def _make_query(
     sources: Sequence[JsonMap],
     types: Sequence[str],
     *,
-    existing: ExistingApplication | None,
+    live_ref: LiveApplicationRef | None,
     purpose: str,
 ) -> ManifestQuery:
     """Return the query for `application` with `sources`, which may be at other revisions.
 
-    `types` are those of the sources, "" if unknown. Without `existing`, a temporary Application is
+    `types` are those of the sources, "" if unknown. Without `live_ref`, a temporary Application is
     created for `purpose`. Queries of different plans never share a render, because a branch may
     move between them.
     """
-    sources = use_original_name(target.original, application, sources, types)
-    temporary_project = target.side.config.choose_project(application.project)
-    project = application.project if existing else temporary_project
+    sources = use_original_name(target.live_app, application, sources, types)
+    temporary_project = target.side.config.get_temporary_project(application.project)
+    project = application.project if live_ref else temporary_project
     destination = application.spec.get("destination")
-    inputs = (target.server.address, target.context.plan_id, project, destination, sources)
+    inputs = (target.server.url, target.context.plan_id, project, destination, sources)
     return ManifestQuery(
         digest("argocd-render", *inputs),
-        existing or _make_temporary_application(target, application, sources, purpose),
+        live_ref or _make_temporary_application(target, application, sources, purpose),
         # For several sources, the server reports no commit or only one.
         commit=str(sources[0].get("targetRevision") or "") if len(sources) == 1 else "",
         # A repository may have overrides for one name in `.argocd-source-<name>.yaml`.
-        depends_on_name=existing is not None or any(type in (PLUGIN, "") for type in types),
+        depends_on_name=live_ref is not None or any(type in (PLUGIN, "") for type in types),
         namespace=get_destination_namespace(application.spec),
     )
 
@@ -272,7 +277,7 @@ def get_destination_namespace(spec: JsonMap) -> str:
 
 
 def use_original_name(
-    original: Application | None,
+    live_app: Application | None,
     application: DesiredApplication,
     sources: Sequence[JsonMap],
     types: Sequence[str],
@@ -282,7 +287,7 @@ def use_original_name(
     Outside its own namespace, Argo CD uses `<namespace>_<name>` as the Application's name.
     """
     name, namespace = application.name, application.namespace
-    is_qualified = namespace not in ("", get_server_namespace(original))
+    is_qualified = namespace not in ("", get_server_namespace(live_app))
     app_name = f"{namespace}_{name}" if is_qualified else name
     environment = BuildEnvironment(app_name, application.project, list_sources(application.spec))
     return keep_original_name(sources, types, name, environment)
@@ -291,24 +296,24 @@ def use_original_name(
 def _make_temporary_application(
     target: Target, application: DesiredApplication, sources: Sequence[JsonMap], purpose: str
 ) -> TemporaryApplication:
-    id = target.context.invocation_id
+    invocation_id = target.context.invocation_id
     return make_temporary_application(
-        make_temporary_name(target.desired.name, id, purpose),
+        make_temporary_name(target.desired.name, invocation_id, purpose),
         application,
         sources=sources,
-        project=target.side.config.choose_project(application.project),
-        invocation_id=id,
+        project=target.side.config.get_temporary_project(application.project),
+        invocation_id=invocation_id,
         created_at=target.started_at,
     )
 
 
 def make_current_query(target: Target) -> ManifestQuery | None:
-    """Return the query for the existing Application as it is synced, or None without one."""
-    original = target.original
-    if original is None:
+    """Return the query for the live Application as it is synced, or None without one."""
+    live_app = target.live_app
+    if live_app is None:
         return None
-    metadata, revisions = original.metadata, _list_synced_revisions(original)
-    application = DesiredApplication(metadata.name, metadata.namespace, original.spec, {})
+    metadata, revisions = live_app.metadata, _list_synced_revisions(live_app)
+    application = DesiredApplication(metadata.name, metadata.namespace, live_app.spec, {})
     spec_sources = application.sources
     sources = spec_sources if revisions is None else _pin_revisions(spec_sources, revisions)
     revision = "" if sources == spec_sources else str(sources[0]["targetRevision"])
@@ -316,30 +321,30 @@ def make_current_query(target: Target) -> ManifestQuery | None:
         target,
         application,
         sources,
-        [find_known_type(source, index, original) for index, source in enumerate(sources)],
-        existing=_find_existing_application(target, revision),
+        [find_known_type(source, index, live_app) for index, source in enumerate(sources)],
+        live_ref=_make_live_ref(target, revision),
         purpose=CURRENT,
     )
 
 
 def describe_current(target: Target) -> str:
-    """Describe which state of the existing Application is compared.
+    """Describe which state of the live Application is compared.
 
     The text omits the Application's name, so that reports can merge the messages of many targets.
     """
-    original, name = target.original, target.desired.name
-    if original is None:
+    live_app, name = target.live_app, target.desired.name
+    if live_app is None:
         return f"there is no Application {name} yet: all objects are new"
-    sources, revisions = list_sources(original.spec), _list_synced_revisions(original)
+    sources, revisions = list_sources(live_app.spec), _list_synced_revisions(live_app)
     plural = "s" if len(sources) > 1 else ""
     if revisions is not None:
         state = f"current side: at the synced revision{plural} {', '.join(revisions)}"
     else:
         target_revision = join_target_revisions(sources)
-        state = f"current side: at the target revision{plural} {target_revision}, since it is not"
-        state += " synced"
+        state = f"current side: at the target revision{plural} {target_revision}, "
+        state += "since it is not synced"
     if target.is_renamed:
-        state += f"; the Application is renamed from {original.name} to {name}"
+        state += f"; the Application is renamed from {live_app.name} to {name}"
     return state
 
 
@@ -374,48 +379,48 @@ DetectType = Callable[[Target, int], Awaitable[str]]
 async def make_proposed_query(target: Target, detect_type: DetectType) -> ManifestQuery | None:
     """Return the query for the desired Application, or None if it is going to be deleted.
 
-    Uses the existing Application if possible. Asks the server only for source types that are
+    Uses the live Application if possible. Asks the server only for source types that are
     unknown.
     """
     if target.is_removed:
         return None
     sources = target.desired.sources
     types = [
-        find_known_type(source, index, target.original) for index, source in enumerate(sources)
+        find_known_type(source, index, target.live_app) for index, source in enumerate(sources)
     ]
-    if query := _make_original_query(target, types):
+    if query := _make_live_query(target, types):
         return query
     for index, type in enumerate(types):
         types[index] = type or await detect_type(target, index)
-    return _make_original_query(target, types) or _make_desired_query(target, types, None)
+    return _make_live_query(target, types) or _make_desired_query(target, types, None)
 
 
 def _make_desired_query(
-    target: Target, types: Sequence[str], existing: ExistingApplication | None
+    target: Target, types: Sequence[str], live_ref: LiveApplicationRef | None
 ) -> ManifestQuery:
-    """Return the query for the proposed side. Without `existing`, it uses a temporary copy."""
+    """Return the query for the proposed side. Without `live_ref`, it uses a temporary copy."""
     application = target.desired
     return _make_query(
-        target, application, application.sources, types, existing=existing, purpose=PROPOSED
+        target, application, application.sources, types, live_ref=live_ref, purpose=PROPOSED
     )
 
 
-def _make_original_query(target: Target, types: Sequence[str]) -> ManifestQuery | None:
-    """Return a query that renders the existing Application at the proposed revision.
+def _make_live_query(target: Target, types: Sequence[str]) -> ManifestQuery | None:
+    """Return a query that renders the live Application at the proposed revision.
 
     Return None if more than the revision changes, or if a temporary Application is allowed and
     renders the same.
     """
     without_temporary = target.side.config.without_temporary
-    if not (without_temporary or PLUGIN in types or _has_image_updater_file(target.original)):
+    if not (without_temporary or PLUGIN in types or _has_image_updater_file(target.live_app)):
         return None
-    desired, original = target.desired, target.original
-    if original is None or target.is_renamed:
+    desired, live_app = target.desired, target.live_app
+    if live_app is None or target.is_renamed:
         return None
-    if _remove_revisions(desired.spec) != _remove_revisions(original.spec):
+    if _remove_revisions(desired.spec) != _remove_revisions(live_app.spec):
         return None
-    existing = _find_existing_application(target, join_target_revisions(desired.sources))
-    return _make_desired_query(target, types, existing) if existing else None
+    live_ref = _make_live_ref(target, join_target_revisions(desired.sources))
+    return _make_desired_query(target, types, live_ref) if live_ref else None
 
 
 def _remove_revisions(spec: JsonMap) -> Any:
@@ -428,13 +433,13 @@ def _remove_revisions(spec: JsonMap) -> Any:
     return normalize_spec({**remaining, "project": spec.get("project") or "default"})
 
 
-def _has_image_updater_file(original: Application | None) -> bool:
+def _has_image_updater_file(live_app: Application | None) -> bool:
     """Return whether Argo CD Image Updater writes `.argocd-source-<name>.yaml`.
 
     Argo CD reads that file only for the Application of this name.
     """
-    annotations = original.metadata.annotations if original else {}
-    return annotations.get(_WRITE_BACK, "").startswith("git")
+    annotations = live_app.metadata.annotations if live_app else {}
+    return annotations.get(_WRITE_BACK_ANNOTATION, "").startswith("git")
 
 
 def describe_proposed(target: Target, query: ManifestQuery | None, revision: str) -> list[str]:
@@ -446,10 +451,10 @@ def describe_proposed(target: Target, query: ManifestQuery | None, revision: str
         return []
     suffix = " as it is now, since the plan names no commit" if _follows_branch(target) else ""
     notes = [f"proposed side: {revision or join_target_revisions(target.desired.sources)}{suffix}"]
-    original, is_temporary = target.original, isinstance(query.application, TemporaryApplication)
-    if original is not None and is_temporary and _has_image_updater_file(original):
+    live_app, is_temporary = target.live_app, isinstance(query.application, TemporaryApplication)
+    if live_app is not None and is_temporary and _has_image_updater_file(live_app):
         notes.append(
-            f".argocd-source-{original.name}.yaml is not read for the proposed side: images that "
+            f".argocd-source-{live_app.name}.yaml is not read for the proposed side: images that "
             "it sets may show as changes"
         )
     return notes
@@ -457,11 +462,11 @@ def describe_proposed(target: Target, query: ManifestQuery | None, revision: str
 
 def _follows_branch(target: Target) -> bool:
     """Return whether the sources follow a branch, and no proposed commit is known for it."""
-    if target.original is None:
+    if target.live_app is None:
         return False
     sources = target.desired.sources
     revisions = [source.get("targetRevision") for source in sources]
-    current = [source.get("targetRevision") for source in list_sources(target.original.spec)]
+    current = [source.get("targetRevision") for source in list_sources(target.live_app.spec)]
     return revisions == current and any(
         "chart" not in source and tracks_branch(str(source.get("targetRevision") or "HEAD"), "")
         for source in sources

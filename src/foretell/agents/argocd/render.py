@@ -12,13 +12,13 @@ from typing import Any
 from prometheus_client import Counter as Metric
 
 from foretell.agents.argocd.client import Application, ArgoCD, ManifestResponse, Server
-from foretell.agents.argocd.connection import CACHED, explain_forbidden
-from foretell.agents.argocd.query import ExistingApplication, ManifestQuery, Target
+from foretell.agents.argocd.connection import CACHED_ERROR_MARKER, explain_forbidden
+from foretell.agents.argocd.query import LiveApplicationRef, ManifestQuery, Target
 from foretell.agents.argocd.sources import prefix_with_source
 from foretell.agents.argocd.temporary_application import (
     PROPOSED,
     TemporaryApplication,
-    delete,
+    delete_temporary,
     make_temporary_name,
     restore_tracking,
 )
@@ -50,25 +50,25 @@ class RenderedApplication(Manifests):
 class Renderer:
     """Renders each query once, and deletes every temporary Application that it creates."""
 
-    def __init__(self, renders: Renders) -> None:
-        self._renders = renders
+    def __init__(self, cache: Renders) -> None:
+        self._cache = cache
         self._running: set[asyncio.Task[Any]] = set()
-        self._renders_by_owner: Counter[InvocationId] = Counter()
-        self._dropped: set[InvocationId] = set()
+        self._active_renders: Counter[InvocationId] = Counter()
+        self._canceled: set[InvocationId] = set()
 
     async def render(self, server: Server, query: ManifestQuery) -> RenderedApplication:
         """Return the manifests.
 
         The render continues if the caller is canceled, because other targets may share it.
         """
-        return await self._renders.once(query.key, lambda: self._render(server.client, query))
+        return await self._cache.once(query.key, lambda: self._render(server.client, query))
 
     async def detect_type(self, target: Target, index: int) -> str:
         """Return the type that the server detects for a source of the desired Application."""
         application, context = target.desired, target.context
-        project = target.side.config.choose_project(application.project)
+        project = target.side.config.get_temporary_project(application.project)
         sources = application.sources
-        key = digest("argocd-type", target.server.address, context.plan_id, project, sources[index])
+        key = digest("argocd-type", target.server.url, context.plan_id, project, sources[index])
 
         async def detect() -> str:
             name = make_temporary_name(application.name, context.invocation_id, PROPOSED)
@@ -79,14 +79,14 @@ class Renderer:
                 )
 
         try:
-            return await self._renders.once(key, detect)
+            return await self._cache.once(key, detect)
         except InvalidRequest as error:
             raise InvalidRequest(prefix_with_source(error.message, sources)) from error
 
-    def drop(self, invocation_id: InvocationId) -> None:
+    def cancel(self, invocation_id: InvocationId) -> None:
         """Stop the renders that this invocation started. Other invocations may start them again."""
-        if self._renders_by_owner[invocation_id]:
-            self._dropped.add(invocation_id)
+        if self._active_renders[invocation_id]:
+            self._canceled.add(invocation_id)
 
     async def close(self) -> None:
         """Cancel all renders, and wait until their Applications are deleted."""
@@ -113,46 +113,46 @@ class Renderer:
         try:
             with explain_forbidden(permission):
                 await client.create(application.document)
-            if application.invocation_id in self._dropped:
-                raise AgentUnavailable(f"the render of {application.original} was canceled")
+            if application.invocation_id in self._canceled:
+                raise AgentUnavailable(f"the render of {application.original_name} was canceled")
             RENDERS.labels(of="temporary").inc()
             response = await _get_checked_manifests(client, application, query.commit)
         except NotFound as error:
             # `abandon` or a sweep deleted it first.
             raise AgentUnavailable(f"the temporary Application {name} was deleted") from error
         finally:
-            await delete(client, name, project, namespace)
+            await delete_temporary(client, name, project, namespace)
         manifests, objects_with_temporary_name = restore_tracking(
-            response.manifests, name, application.original, namespace
+            response.manifests, name, application.original_name, namespace
         )
         return _make_rendered_application(
             manifests, query, response.revision, objects_with_temporary_name
         )
 
     @contextmanager
-    def _track_task(self, owner: InvocationId | None = None) -> Iterator[None]:
+    def _track_task(self, invocation_id: InvocationId | None = None) -> Iterator[None]:
         """Let `close` cancel the current task and wait for it."""
         task = asyncio.current_task()
         assert task is not None, "called in a task"
         self._running.add(task)
-        if owner is not None:
-            self._renders_by_owner[owner] += 1
+        if invocation_id is not None:
+            self._active_renders[invocation_id] += 1
         try:
             yield
         finally:
             self._running.discard(task)
-            if owner is not None:
-                self._record_render_end(owner)
+            if invocation_id is not None:
+                self._record_render_end(invocation_id)
 
     def _record_render_end(self, invocation_id: InvocationId) -> None:
         """Count one render as finished. After the last one, forget the invocation."""
-        self._renders_by_owner[invocation_id] -= 1
-        if not self._renders_by_owner[invocation_id]:
-            del self._renders_by_owner[invocation_id]
-            self._dropped.discard(invocation_id)
+        self._active_renders[invocation_id] -= 1
+        if not self._active_renders[invocation_id]:
+            del self._active_renders[invocation_id]
+            self._canceled.discard(invocation_id)
 
 
-def list_deleted_objects(original: Application, proposed: RenderedApplication | None) -> str:
+def list_deleted_objects(live_app: Application, proposed: RenderedApplication | None) -> str:
     """Return empty manifests for the objects in an Application's status that `proposed` lacks."""
     remaining = set()
     if proposed is not None:
@@ -167,7 +167,7 @@ def list_deleted_objects(original: Application, proposed: RenderedApplication | 
             "kind": resource.kind,
             "metadata": resource.model_dump(include={"name", "namespace"}, exclude_defaults=True),
         }
-        for resource in original.status.resources
+        for resource in live_app.status.resources
         if (resource.kind, resource.namespace, resource.name) not in remaining
     )
     return _SEPARATOR.join(map(json.dumps, manifests))
@@ -188,7 +188,7 @@ def _make_rendered_application(
 
 
 async def _get_checked_manifests(
-    client: ArgoCD, application: ExistingApplication | TemporaryApplication, commit: str
+    client: ArgoCD, application: LiveApplicationRef | TemporaryApplication, commit: str
 ) -> ManifestResponse:
     """Return the manifests of `commit`, or of whatever the server renders if that is "".
 
@@ -198,7 +198,7 @@ async def _get_checked_manifests(
     try:
         response = await _get_manifests(client, application)
     except InvalidRequest as error:
-        if CACHED not in error.message:
+        if CACHED_ERROR_MARKER not in error.message:
             raise
         response = await _get_manifests(client, application, no_cache=True)
     if _is_wrong_commit(response.revision, commit):
@@ -216,12 +216,12 @@ async def _get_checked_manifests(
 
 async def _get_manifests(
     client: ArgoCD,
-    application: ExistingApplication | TemporaryApplication,
+    application: LiveApplicationRef | TemporaryApplication,
     *,
     no_cache: bool = False,
 ) -> ManifestResponse:
     revision = ""
-    if isinstance(application, ExistingApplication):
+    if isinstance(application, LiveApplicationRef):
         revision, no_cache = application.revision, no_cache or application.no_cache
     return await client.render_application(
         application.name,
@@ -240,7 +240,7 @@ def _is_wrong_commit(rendered: str, expected: str) -> bool:
 
 
 async def _check_conditions(
-    client: ArgoCD, application: ExistingApplication | TemporaryApplication
+    client: ArgoCD, application: LiveApplicationRef | TemporaryApplication
 ) -> None:
     """Raise AgentRejected if the Application's status has an error condition."""
     live = await client.get_application(

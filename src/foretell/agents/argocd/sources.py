@@ -26,7 +26,7 @@ _IDENTIFYING_FIELDS = ("targetRevision", "path", "chart", "repoURL")
 
 TARGET_REVISION = "ARGOCD_APP_SOURCE_TARGET_REVISION"
 # Argo CD replaces variables only here (reposerver/repository, util/kustomize).
-_SUBSTITUTED = (
+_SUBSTITUTED_PATHS = (
     "helm.parameters.*.value",
     "helm.fileParameters.*.path",
     "helm.valueFiles.*",
@@ -36,7 +36,7 @@ _SUBSTITUTED = (
     "directory.jsonnet.extVars.*.value",
     "plugin.env.*.value",
 )
-_ANNOTATIONS = ("kustomize.commonAnnotations.*",)
+_ANNOTATION_PATHS = ("kustomize.commonAnnotations.*",)
 _VARIABLE = re.compile(r"\$\$|\$([A-Za-z_][A-Za-z0-9_]*)|\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
 """The syntax of Go's `os.Expand`. `$$` is an escaped dollar sign."""
 
@@ -46,19 +46,20 @@ def join_target_revisions(sources: Sequence[JsonMap]) -> str:
     return ", ".join(str(source.get("targetRevision") or "HEAD") for source in sources)
 
 
-def find_known_type(source: Mapping[str, Any], index: int, original: Application | None) -> str:
+def find_known_type(source: Mapping[str, Any], index: int, live_app: Application | None) -> str:
     """Return the type of a source, or "" if only the server can tell.
 
-    A source that doesn't declare a type inherits it from the original's source in the same folder.
+    A source that doesn't declare a type inherits it from the live source in the same folder.
     """
     if declared := _find_declared_type(source):
         return declared
-    types = _list_detected_types(original) if original else []
-    if original is None or not types:
+    types = _list_detected_types(live_app) if live_app else []
+    if live_app is None or not types:
         return ""
-    pairs = list(zip(list_sources(original.spec), types, strict=True))
-    for original_source, type in pairs[index : index + 1] + pairs:
-        if _get_repository_and_path(original_source) == _get_repository_and_path(source):
+    pairs = list(zip(list_sources(live_app.spec), types, strict=True))
+    # Prefer the source at the same index.
+    for live_source, type in pairs[index : index + 1] + pairs:
+        if _get_repository_and_path(live_source) == _get_repository_and_path(source):
             return type
     return ""
 
@@ -98,12 +99,12 @@ def prefix_with_source(message: str, sources: Sequence[Mapping[str, Any]]) -> st
     best = max(scores)
     if best and scores.count(best) == 1:
         index = scores.index(best)
-        return f"{_make_title(index, sources[index])}: {message}"
-    titles = ", ".join(_make_title(index, source) for index, source in enumerate(sources))
+        return f"{_describe_source(index, sources[index])}: {message}"
+    titles = ", ".join(_describe_source(index, source) for index, source in enumerate(sources))
     return f"one of {titles}: {message}"
 
 
-def _make_title(index: int, source: Mapping[str, Any]) -> str:
+def _describe_source(index: int, source: Mapping[str, Any]) -> str:
     path = source.get("chart") or source.get("path") or source.get("ref") or "."
     revision = source.get("targetRevision") or "HEAD"
     return f"source #{index + 1} ({source.get('repoURL')} {path} at {revision})"
@@ -132,10 +133,10 @@ class BuildEnvironment:
             return _VARIABLE.sub(lambda match: values.get(match[1] or match[2], match[0]), text)
 
         envsubst = (source.get("kustomize") or {}).get("commonAnnotationsEnvsubst")
-        changed: Any = source
-        for path in (*_SUBSTITUTED, *(_ANNOTATIONS if envsubst else ())):
-            changed = _transform_at(changed, path.split("."), expand)
-        result: JsonMap = changed
+        substituted: Any = source
+        for path in (*_SUBSTITUTED_PATHS, *(_ANNOTATION_PATHS if envsubst else ())):
+            substituted = _transform_at(substituted, path.split("."), expand)
+        result: JsonMap = substituted
         return result
 
 
@@ -169,6 +170,6 @@ def _transform_at(value: Any, path: Sequence[str], transform: Callable[[str], st
     if isinstance(value, list) and head == "*":
         return [_transform_at(item, remaining, transform) for item in value]
     if isinstance(value, dict):
-        keys = value if head == "*" else [head] if head in value else []
+        keys = [key for key in value if head in ("*", key)]
         return {**value, **{key: _transform_at(value[key], remaining, transform) for key in keys}}
     return value

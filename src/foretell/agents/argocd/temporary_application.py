@@ -24,9 +24,9 @@ from foretell.domain.plan import InvocationId
 from foretell.domain.result import Leftovers
 from foretell.formats.argo_inventory.application import PLAN_LABEL, replace_sources
 
-CREATED_AT = "ctrlplane.dev/plan-created-at"
-ORIGINAL = "ctrlplane.dev/plan-original"
-INVOCATION = "ctrlplane.dev/plan-invocation"
+CREATED_AT_ANNOTATION = "ctrlplane.dev/plan-created-at"
+ORIGINAL_ANNOTATION = "ctrlplane.dev/plan-original"
+INVOCATION_ANNOTATION = "ctrlplane.dev/plan-invocation"
 SKIP_RECONCILE = "argocd.argoproj.io/skip-reconcile"
 """Since Argo CD 2.7: the controller doesn't compare the Application with live objects, so it warns
 nobody about resources that two Applications share. The server still renders it."""
@@ -54,32 +54,32 @@ _log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class TemporaryApplication:
-    """An Application that exists only while it is rendered, in place of `original`."""
+    """An Application that exists only while it is rendered, in place of `original_name`."""
 
     name: str
-    original: str
+    original_name: str
     project: str
     namespace: str
     invocation_id: InvocationId
     document: JsonMap = field(repr=False)
 
-    def rename_for_repeat(self) -> Self:
+    def rename_to_bypass_cache(self) -> Self:
         """Return the same Application under another name, which the server hasn't cached."""
-        name = make_temporary_name(self.original, self.invocation_id, REPEATED)
+        name = make_temporary_name(self.original_name, self.invocation_id, REPEATED)
         metadata = {**self.document["metadata"], "name": name}
         return replace(self, name=name, document={**self.document, "metadata": metadata})
 
 
-def make_temporary_name(original: str, invocation_id: InvocationId, purpose: str) -> str:
+def make_temporary_name(original_name: str, invocation_id: InvocationId, purpose: str) -> str:
     """Return `<original>-plan-<8 hex digits>`, shortened to the limit. Retries reuse it."""
-    parts = f"{invocation_id}\0{original}\0{purpose}".encode()
+    parts = f"{invocation_id}\0{original_name}\0{purpose}".encode()
     suffix = f"-plan-{hashlib.sha256(parts).hexdigest()[:_HASH_DIGITS]}"
-    return original[: MAX_NAME_LENGTH - len(suffix)].rstrip("-.") + suffix
+    return original_name[: MAX_NAME_LENGTH - len(suffix)].rstrip("-.") + suffix
 
 
 def make_temporary_application(
     name: str,
-    original: DesiredApplication,
+    application: DesiredApplication,
     *,
     sources: Sequence[JsonMap],
     project: str,
@@ -91,32 +91,32 @@ def make_temporary_application(
         "name": name,
         "labels": {PLAN_LABEL: "true"},
         "annotations": {
-            CREATED_AT: created_at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
-            ORIGINAL: original.name,
-            INVOCATION: invocation_id,
+            CREATED_AT_ANNOTATION: created_at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+            ORIGINAL_ANNOTATION: application.name,
+            INVOCATION_ANNOTATION: invocation_id,
             SKIP_RECONCILE: "true",
         },
     }
-    if original.namespace:
-        metadata["namespace"] = original.namespace
+    if application.namespace:
+        metadata["namespace"] = application.namespace
     document = {
         "apiVersion": API_VERSION,
         "kind": "Application",
         "metadata": metadata,
-        "spec": {**select_rendered_spec(original.spec, sources), "project": project},
+        "spec": {**select_rendered_spec(application.spec, sources), "project": project},
     }
     return TemporaryApplication(
-        name, original.name, project, original.namespace, invocation_id, document
+        name, application.name, project, application.namespace, invocation_id, document
     )
 
 
 def select_rendered_spec(spec: JsonMap, sources: Sequence[JsonMap]) -> JsonMap:
     """Return the fields of `spec` that affect rendering, with `sources` as its sources."""
-    changed = replace_sources(spec, sources)
-    return {key: changed[key] for key in _RENDERED_FIELDS if key in changed}
+    updated = replace_sources(spec, sources)
+    return {key: updated[key] for key in _RENDERED_FIELDS if key in updated}
 
 
-async def delete(client: ArgoCD, name: str, project: str, namespace: str) -> None:
+async def delete_temporary(client: ArgoCD, name: str, project: str, namespace: str) -> None:
     """Delete a temporary Application. If that fails, log it: the sweep tries again."""
     try:
         async with asyncio.timeout(_DELETE_TIMEOUT.total_seconds()):
@@ -127,7 +127,7 @@ async def delete(client: ArgoCD, name: str, project: str, namespace: str) -> Non
 
 async def sweep_server(
     client: ArgoCD,
-    address: str,
+    url: str,
     *,
     older_than: timedelta,
     live: frozenset[InvocationId],
@@ -137,22 +137,22 @@ async def sweep_server(
 
     If a finalizer blocks a deletion, the next sweep tries again.
     """
-    dead = [
+    orphans = [
         application
         for application in await client.list_applications(selector=_SELECTOR)
         if _is_orphaned(application, older_than, live, now)
     ]
-    for application in dead:
+    for application in orphans:
         namespace = application.metadata.namespace
-        await delete(client, application.name, application.project, namespace)
-    remaining = await client.list_applications(selector=_SELECTOR) if dead else []
-    stuck = _get_names(remaining) & _get_names(dead)
-    LEFTOVERS.labels(server=address).set(len(stuck))
-    if dead:
-        _log.info("argocd.swept", server=address, removed=len(dead) - len(stuck))
+        await delete_temporary(client, application.name, application.project, namespace)
+    remaining = await client.list_applications(selector=_SELECTOR) if orphans else []
+    stuck = _get_names(remaining) & _get_names(orphans)
+    LEFTOVERS.labels(server=url).set(len(stuck))
+    if orphans:
+        _log.info("argocd.swept", server=url, removed=len(orphans) - len(stuck))
     for name in sorted(stuck):
-        _log.warning("argocd.leftover", server=address, application=name)
-    return Leftovers(len(dead) - len(stuck), tuple(sorted(stuck)))
+        _log.warning("argocd.leftover", server=url, application=name)
+    return Leftovers(len(orphans) - len(stuck), tuple(sorted(stuck)))
 
 
 def _is_orphaned(
@@ -166,7 +166,7 @@ def _is_orphaned(
     age = _compute_age(application, now)
     return (
         metadata.labels.get(PLAN_LABEL) == "true"
-        and metadata.annotations.get(INVOCATION, "") not in live
+        and metadata.annotations.get(INVOCATION_ANNOTATION, "") not in live
         and age is not None
         and age > older_than
     )
@@ -176,7 +176,7 @@ def _compute_age(application: Application, now: datetime) -> timedelta | None:
     """Return the age from our annotation or the server's timestamp, or None if both are missing."""
     metadata = application.metadata
     try:
-        created_at = datetime.fromisoformat(metadata.annotations.get(CREATED_AT, ""))
+        created_at = datetime.fromisoformat(metadata.annotations.get(CREATED_AT_ANNOTATION, ""))
     except ValueError:
         timestamp = metadata.creation_timestamp
         return None if timestamp is None else now - timestamp
@@ -195,9 +195,12 @@ class _Renames:
     labels: Mapping[str, str]
 
     @classmethod
-    def make(cls, temporary: str, original: str, namespace: str) -> Self:
+    def make(cls, temporary_name: str, original_name: str, namespace: str) -> Self:
         """Map the temporary name to the original, with and without the `<namespace>_` prefix."""
-        names = {temporary: original, f"{namespace}_{temporary}": f"{namespace}_{original}"}
+        names = {
+            temporary_name: original_name,
+            f"{namespace}_{temporary_name}": f"{namespace}_{original_name}",
+        }
         return cls(
             names, {_make_label_value(old): _make_label_value(new) for old, new in names.items()}
         )
@@ -208,25 +211,25 @@ def _make_label_value(name: str) -> str:
 
 
 def restore_tracking(
-    manifests: Sequence[str], temporary: str, original: str, namespace: str
+    manifests: Sequence[str], temporary_name: str, original_name: str, namespace: str
 ) -> tuple[list[str], list[str]]:
     """Put the original's name into Argo CD's tracking labels and annotations.
 
     Return the manifests, and the titles of objects that contain the temporary name elsewhere. Those
     occurrences don't come from Argo CD, so they can't be replaced safely.
     """
-    texts, objects_with_temporary_name = [], []
-    renames = _Renames.make(temporary, original, namespace)
-    recognizable = temporary[:-_TRUNCATED_DIGITS]
+    restored, objects_with_temporary_name = [], []
+    renames = _Renames.make(temporary_name, original_name, namespace)
+    name_prefix = temporary_name[:-_TRUNCATED_DIGITS]
     for manifest in manifests:
-        if not any(name in manifest for name in (recognizable, *renames.labels)):
-            texts.append(manifest)
+        if not any(name in manifest for name in (name_prefix, *renames.labels)):
+            restored.append(manifest)
             continue
         value = _rename_tracking(_parse_manifest(manifest), renames)
-        texts.append(json.dumps(value))
-        if recognizable in texts[-1]:
-            objects_with_temporary_name.append(_make_title(value))
-    return texts, objects_with_temporary_name
+        restored.append(json.dumps(value))
+        if name_prefix in restored[-1]:
+            objects_with_temporary_name.append(_format_kind_and_name(value))
+    return restored, objects_with_temporary_name
 
 
 def _parse_manifest(manifest: str) -> JsonMap:
@@ -239,24 +242,24 @@ def _parse_manifest(manifest: str) -> JsonMap:
     return value
 
 
-def _rename_tracking(value: JsonMap, renames: _Renames) -> JsonMap:
+def _rename_tracking(manifest: JsonMap, renames: _Renames) -> JsonMap:
     """Update the tracking labels and annotations of an object and its pod template."""
-    changed = {**value, "metadata": _rename_in_metadata(value.get("metadata"), renames)}
-    match value:
+    updated = {**manifest, "metadata": _rename_in_metadata(manifest.get("metadata"), renames)}
+    match manifest:
         case {"spec": {"template": {"metadata": dict(metadata)} as template} as spec}:
             pod = {**template, "metadata": _rename_in_metadata(metadata, renames)}
-            changed["spec"] = {**spec, "template": pod}
+            updated["spec"] = {**spec, "template": pod}
         case _:
             pass
-    return changed
+    return updated
 
 
 def _rename_in_metadata(metadata: Any, renames: _Renames) -> Any:
     if not isinstance(metadata, dict):
         return metadata
-    changed = dict(metadata)
+    updated = dict(metadata)
     if isinstance(labels := metadata.get("labels"), dict):
-        changed["labels"] = {
+        updated["labels"] = {
             key: renames.labels.get(value, value) if isinstance(value, str) else value
             for key, value in labels.items()
         }
@@ -264,13 +267,13 @@ def _rename_in_metadata(metadata: Any, renames: _Renames) -> Any:
         case {"annotations": {"argocd.argoproj.io/tracking-id": str(tracking_id)} as annotations}:
             owner, colon, object_id = tracking_id.partition(":")
             renamed = renames.annotations.get(owner, owner) + colon + object_id
-            changed["annotations"] = {**annotations, TRACKING_ID: renamed}
+            updated["annotations"] = {**annotations, TRACKING_ID: renamed}
         case _:
             pass
-    return changed
+    return updated
 
 
-def _make_title(value: JsonMap) -> str:
-    metadata = value.get("metadata")
+def _format_kind_and_name(manifest: JsonMap) -> str:
+    metadata = manifest.get("metadata")
     name = metadata.get("name", "") if isinstance(metadata, dict) else ""
-    return f"{value.get('kind', 'object')}/{name}"
+    return f"{manifest.get('kind', 'object')}/{name}"

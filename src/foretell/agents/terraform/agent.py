@@ -7,9 +7,9 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
+from foretell.agents.terraform.commands import Commands, PlanOutput
 from foretell.agents.terraform.config import CONFIG, TerraformConfig
-from foretell.agents.terraform.program import Commands, PlanOutput
-from foretell.agents.terraform.providers import Providers
+from foretell.agents.terraform.providers import ProviderCache
 from foretell.agents.terraform.running_plans import PlanSlots, RunningPlans, WorkingDirectory
 from foretell.agents.terraform.settings import TerraformSettings
 from foretell.domain.context import DispatchContext, Side
@@ -53,13 +53,13 @@ class SelectedVariables:
     secrets: frozenset[str] = field(repr=False)
 
 
-def select_variables(
+def select_env_variables(
     names: Sequence[str],
     secrets: Secrets,
     allowed: Sequence[str] | None,
     secret_names: Names = DEFAULT_NAMES,
 ) -> SelectedVariables:
-    """Return the environment variables for the program. If `allowed` is None, all are allowed.
+    """Return the environment variables for Terraform. If `allowed` is None, all are allowed.
 
     Raises AgentRejected with the names of those that are unset or not allowed.
     """
@@ -70,10 +70,10 @@ def select_variables(
             "FORETELL_TERRAFORM_ENV"
         )
     variables = {name: secrets.reveal({"env": name}).value for name in names}
-    hidden = frozenset(
+    secret_values = frozenset(
         value for name, value in variables.items() if _is_secret(name, value, secret_names)
     )
-    return SelectedVariables(variables, hidden)
+    return SelectedVariables(variables, secret_values)
 
 
 def _is_secret(name: str, value: str, secret_names: Names) -> bool:
@@ -85,14 +85,14 @@ def _is_secret(name: str, value: str, secret_names: Names) -> bool:
 class _PreparedSide:
     """The config of one side, with its plan key, environment variables and secrets.
 
-    `references` are the secrets that the config refers to. `secrets` also has those of the
+    `config_secrets` are the secrets that the config refers to. `secrets` also has those of the
     environment.
     """
 
     config: TerraformConfig
     key: Key
     variables: dict[str, str] = field(repr=False)
-    references: frozenset[str] = field(repr=False)
+    config_secrets: frozenset[str] = field(repr=False)
     secrets: frozenset[str] = field(repr=False)
 
     def mask(self, text: str) -> str:
@@ -112,7 +112,7 @@ class TerraformAgent(Agent):
         cache = tools.settings.cache_dir
         self._repositories = Repositories.of(tools)
         self._plans = RunningPlans(cache / "terraform" / "plans")
-        self._providers = Providers(cache / "terraform" / "providers")
+        self._providers = ProviderCache(cache / "terraform" / "providers")
         self._slots = PlanSlots()
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
@@ -134,18 +134,18 @@ class TerraformAgent(Agent):
         phases.begin("checkout")
         with mask_errors():
             prepared = await self._prepare(context, side)
-        with mask_errors(prepared.references):
-            program = await self._find_program(prepared.config.binary)
+        with mask_errors(prepared.config_secrets):
+            cli = await self._find_cli(prepared.config.binary)
             repository = prepared.config.repository
             location = RepositoryLocation(repository.url, repository.token or "")
             head = context.head if context.proposed else None
             commit = await self._repositories.find(location, context.plan_id, side, head)
             tree = await self._repositories.check_out(commit)
             phases.begin("queue")
-            async with self._slots.take():
+            async with self._slots.acquire():
                 phases.begin("plan")
-                planned = await self._plan_in_folder(context, prepared, program, tree)
-        return Done((planned.result,), join_notes(planned.notes), phases.list_phases())
+                plan_result = await self._plan_in_folder(context, prepared, cli, tree)
+        return Done((plan_result.result,), join_notes(plan_result.notes), phases.list_phases())
 
     async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
         """Return the secrets of the config and the environment. Other states may have copies."""
@@ -169,28 +169,28 @@ class TerraformAgent(Agent):
         with mask_errors(revealed.secrets):
             config = CONFIG.read(revealed.value)
         allowed = None if self._trusted else self._settings.terraform_env
-        env = select_variables(
+        env = select_env_variables(
             config.env, self._tools.secrets, allowed, choose_names(context.compare)
         )
         key = choose_plan_key(config.plan_key, self._tools.key, context)
         secrets = revealed.secrets | env.secrets
         return _PreparedSide(config, key, env.variables, revealed.secrets, secrets)
 
-    async def _find_program(self, binary: str | None) -> Program:
-        """Return the program. A server runs only the configured one, or one on PATH."""
+    async def _find_cli(self, binary: str | None) -> Program:
+        """Find the executable. A server runs only the configured one, or one on PATH."""
         configured = str(self._settings.terraform or "")
-        program = binary or configured
-        if not self._trusted and program not in ("", configured, *PROGRAMS):
+        executable = binary or configured
+        if not self._trusted and executable not in ("", configured, *PROGRAMS):
             raise AgentRejected(
-                f"binary {program} is not allowed: a server runs only the program in "
+                f"binary {executable} is not allowed: a server runs only the program in "
                 f"FORETELL_TERRAFORM, or {' or '.join(PROGRAMS)} on its PATH"
             )
         return await self._tools.renders.once(
-            f"terraform-program:{program}", lambda: find_program(program)
+            f"terraform-program:{executable}", lambda: find_program(executable)
         )
 
     async def _plan_in_folder(
-        self, context: DispatchContext, prepared: _PreparedSide, program: Program, tree: Path
+        self, context: DispatchContext, prepared: _PreparedSide, cli: Program, tree: Path
     ) -> PlanResult:
         """Plan in a private copy of the checkout `tree`, and return the masked result."""
         config = prepared.config
@@ -199,14 +199,14 @@ class TerraformAgent(Agent):
             var_files = [_check_var_file(folder, name) for name in config.var_files]
             rules = MaskingRules(choose_names(context.compare), prepared.secrets)
             terraform = Commands(
-                program, folder, config.timeout, prepared.variables, prepared.mask, rules.names
+                cli, folder, config.timeout, prepared.variables, prepared.mask, rules.names
             )
             output = await self._init_and_plan(
                 terraform, config, var_files, destroy=not context.proposed
             )
             result = await self._tools.isolation.run(_read_plan, output, prepared.key, rules)
-            is_new = terraform.has_no_state()
-        notes = [_NO_STATE_NOTE, *result.notes] if is_new else [*result.notes]
+            has_no_state = terraform.has_no_state()
+        notes = [_NO_STATE_NOTE, *result.notes] if has_no_state else [*result.notes]
         # Without `planKey`, nobody else has the key, so the hash can't approve anything.
         if config.plan_key is not None and result.result.has_changes:
             notes.append(f"plan hash: {result.result.content_hash}")
@@ -223,10 +223,10 @@ class TerraformAgent(Agent):
         *,
         destroy: bool,
     ) -> PlanOutput:
-        async with self._providers.open_folder(terraform.program, terraform.folder) as providers:
+        async with self._providers.open_folder(terraform.cli, terraform.folder) as providers:
             await terraform.init(config.backend_config, providers)
         if config.workspace is not None:
-            await terraform.select(config.workspace)
+            await terraform.select_workspace(config.workspace)
         return await terraform.plan(var_files, destroy=destroy)
 
 

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 from pydantic import AfterValidator, BaseModel, Field
 from pydantic_core import PydanticCustomError
 
-from foretell.agents.terraform.program import is_reserved_variable
+from foretell.agents.terraform.commands import is_reserved_variable
 from foretell.inventory.agent_config import (
     ConfigReader,
     OneLine,

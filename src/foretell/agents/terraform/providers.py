@@ -20,7 +20,7 @@ from foretell.kit.scratch import make_draft
 from foretell.kit.terraform.program import Program
 
 
-class Providers:
+class ProviderCache:
     """Downloaded providers below `cache`, in a folder for each lock file."""
 
     def __init__(self, cache: Path) -> None:
@@ -30,7 +30,7 @@ class Providers:
 
     @asynccontextmanager
     async def open_folder(
-        self, program: Program, folder: WorkingDirectory
+        self, cli: Program, folder: WorkingDirectory
     ) -> AsyncIterator[Path | None]:
         """Yield the shared providers' folder, or None if `init` has to download them.
 
@@ -41,30 +41,29 @@ class Providers:
         if not lock_text:  # without a lock file, the versions may change every day
             yield None
             return
-        key = digest("terraform-providers", program.name, program.version, lock_text)
-        shared_folder = self._cache / key.replace(":", "-")
+        key = digest("terraform-providers", cli.name, cli.version, lock_text)
+        cache_entry = self._cache / key.replace(":", "-")
         async with self._download_locks.setdefault(key, asyncio.Lock()):
-            shared = (
-                shared_folder if await asyncio.to_thread(_touch_if_exists, shared_folder) else None
-            )
-            if shared is None and key not in self._uncacheable_lock_digests:
+            is_cached = await asyncio.to_thread(_touch_if_exists, cache_entry)
+            if not is_cached and key not in self._uncacheable_lock_digests:
                 yield None
-                unchanged = await asyncio.to_thread(_read_text, lock_file) == lock_text
-                if not (
-                    unchanged
-                    and await asyncio.to_thread(_share_providers, folder.data, shared_folder)
-                ):
+                # If `init` rewrote the lock file, the providers don't match the cache key.
+                if await asyncio.to_thread(_read_text, lock_file) == lock_text:
+                    is_cached = await asyncio.to_thread(_cache_providers, folder.data, cache_entry)
+                if not is_cached:
                     self._uncacheable_lock_digests.add(key)
                 return
-        yield shared
+        yield cache_entry if is_cached else None
 
     def prune(self, older_than_s: float) -> int:
         """Remove providers that weren't used for `older_than_s` seconds. Return how many."""
         now = time.time()
-        old = [path for path in self._cache.glob("*") if now - path.stat().st_mtime > older_than_s]
-        for path in old:
+        expired = [
+            path for path in self._cache.glob("*") if now - path.stat().st_mtime > older_than_s
+        ]
+        for path in expired:
             tree.remove(path)
-        return len(old)
+        return len(expired)
 
 
 def _read_text(path: Path) -> str:
@@ -74,21 +73,21 @@ def _read_text(path: Path) -> str:
         return ""
 
 
-def _touch_if_exists(shared_folder: Path) -> bool:
+def _touch_if_exists(cache_entry: Path) -> bool:
     try:
-        os.utime(shared_folder)
+        os.utime(cache_entry)
     except FileNotFoundError:
         return False
     return True
 
 
-def _share_providers(data: Path, shared_folder: Path) -> bool:
-    """Link the plan's providers into `shared_folder`. Return False if it has none."""
+def _cache_providers(data: Path, cache_entry: Path) -> bool:
+    """Link the plan's providers into `cache_entry`. Return False if it has none."""
     providers = data / "providers"
     if not providers.is_dir():
         return False
-    with make_draft(shared_folder.parent) as draft:
-        content = draft / "providers"
+    with make_draft(cache_entry.parent) as staging_dir:
+        content = staging_dir / "providers"
         shutil.copytree(providers, content, copy_function=tree.link)
-        tree.publish_read_only(content, shared_folder)
+        tree.publish_read_only(content, cache_entry)
     return True

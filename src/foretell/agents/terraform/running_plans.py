@@ -20,19 +20,19 @@ from foretell.kit.scratch import LOCK, make_draft
 from foretell.kit.terraform.repositories import CONFIGURATION_SUFFIXES
 from foretell.kit.tree import link, resolve_inside
 
-PLAN_BYTES: Final = 1024**3
-"""Memory that a plan may need: its program and one large provider."""
+MEMORY_PER_PLAN_BYTES: Final = 1024**3
+"""Memory that a plan may need: Terraform and one large provider."""
 _PLANS_PER_CORE: Final = 2  # plans wait for APIs half of the time
 _MEMINFO: Final = Path("/proc/meminfo")
 _CGROUP: Final = Path("/sys/fs/cgroup")
 
 
 LOCK_FILE: Final = ".terraform.lock.hcl"
-DATA_DIR: Final = "TF_DATA_DIR"
-_DATA: Final = "data"
-_STOP: Final = "stop"
+DATA_DIR_VARIABLE: Final = "TF_DATA_DIR"
+_DATA_DIR: Final = "data"
+_STOP_FILE: Final = "stop"
 T = TypeVar("T")
-CHECK_STOP_EVERY: Final = timedelta(seconds=1)
+STOP_POLL_INTERVAL: Final = timedelta(seconds=1)
 """How often a plan checks whether another process asked it to stop."""
 
 
@@ -48,7 +48,7 @@ class PlanSlots:
         self._slot_released = asyncio.Condition()
 
     @asynccontextmanager
-    async def take(self) -> AsyncIterator[None]:
+    async def acquire(self) -> AsyncIterator[None]:
         """Wait for a slot, first come, first served."""
         async with self._slot_released:
             await self._slot_released.wait_for(self._has_free_slot)
@@ -70,7 +70,7 @@ class PlanSlots:
             return False
         available = self._available_bytes()
         # Running plans may not have used their share yet.
-        return available is None or available >= PLAN_BYTES * (self._running + 1)
+        return available is None or available >= MEMORY_PER_PLAN_BYTES * (self._running + 1)
 
 
 def measure_available_memory() -> int | None:
@@ -111,11 +111,11 @@ class WorkingDirectory:
     @property
     def data(self) -> Path:
         """Providers, modules and the backend's configuration, with its secrets."""
-        return self.root / _DATA
+        return self.root / _DATA_DIR
 
     @property
     def home(self) -> Path:
-        """An empty home folder, so that the program can't find the local user's credentials."""
+        """An empty home folder, so that Terraform can't find the local user's credentials."""
         return self.root / "home"
 
     @property
@@ -134,16 +134,16 @@ class WorkingDirectory:
             if path.name.endswith(CONFIGURATION_SUFFIXES) and path.is_file():
                 yield path.read_text(encoding="utf-8", errors="replace")
 
-    def must_stop(self) -> bool:
-        """Return whether `discard` asked this plan to stop."""
-        return (self.root / _STOP).exists()
+    def is_stop_requested(self) -> bool:
+        """Return whether another process asked this plan to stop."""
+        return (self.root / _STOP_FILE).exists()
 
 
 @contextmanager
 def create_working_directory(
-    parent: Path, name: str, tree: Path, module_path: str
+    base_dir: Path, name: str, tree: Path, module_path: str
 ) -> Iterator[WorkingDirectory]:
-    """Create the folder of one plan below `parent`, and delete it at the end.
+    """Create the folder of one plan below `base_dir`, and delete it at the end.
 
     The root module (`module_path` below `tree`) is copied, and the rest of the repository is
     linked. That way, Terraform finds sibling modules, and no plan can change the files of another.
@@ -154,7 +154,7 @@ def create_working_directory(
         raise AgentRejected(
             f"folder {module_path} not found in the repository: check repository.path"
         )
-    with make_draft(parent, prefix=f"{name}-") as root:
+    with make_draft(base_dir, prefix=f"{name}-") as root:
         yield _prepare_directory(root, tree.resolve(), source)
 
 
@@ -193,28 +193,28 @@ def _link_tree(folder: str, destination: str, *, module: str) -> None:
                 link(entry.path, target)
 
 
-def discard(root: Path, *, stop: bool = True) -> bool:
-    """Remove the folder if its process is dead, and kill programs that still run in it.
+def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:
+    """Remove the folder if its process is dead, and kill child processes that still run in it.
 
     With `stop`, ask a running process to stop. Return whether the folder is gone.
     """
     try:
-        with open(root / LOCK, "w") as owner:
-            fcntl.flock(owner, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        with open(root / LOCK, "w") as lock_file:
+            fcntl.flock(lock_file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         if stop:
-            (root / _STOP).touch()
+            (root / _STOP_FILE).touch()
         return False
     except FileNotFoundError:
         return False
-    session.kill_by_variable(DATA_DIR, str(root / _DATA))
+    session.kill_by_variable(DATA_DIR_VARIABLE, str(root / _DATA_DIR))
     session.remove_folder(root)
     return not root.exists()
 
 
-def find_leftovers(parent: Path, older_than_s: float, now_s: float) -> Iterator[tuple[str, Path]]:
+def find_leftovers(base_dir: Path, older_than_s: float, now_s: float) -> Iterator[tuple[str, Path]]:
     """Yield (name, path) of the folders that are older than `older_than_s` seconds."""
-    for root in parent.glob("*-*") if parent.is_dir() else ():
+    for root in base_dir.glob("*-*") if base_dir.is_dir() else ():
         try:
             is_old = now_s - root.stat().st_mtime >= older_than_s
         except FileNotFoundError:
@@ -224,16 +224,16 @@ def find_leftovers(parent: Path, older_than_s: float, now_s: float) -> Iterator[
 
 
 class RunningPlans:
-    """The running plans of this process, and the folders of all processes below `parent`."""
+    """The running plans of this process, and the folders of all processes below `base_dir`."""
 
-    def __init__(self, parent: Path) -> None:
-        self._parent = parent
+    def __init__(self, base_dir: Path) -> None:
+        self._base_dir = base_dir
         self._tasks: dict[InvocationId, set[asyncio.Task[Any]]] = {}
 
-    async def run(self, invocation: InvocationId, work: Coroutine[Any, Any, T]) -> T:
-        """Run `work` and return its result. Raises AgentRejected if the plan is stopped."""
-        task = asyncio.ensure_future(work)
-        tasks = self._tasks.setdefault(invocation, set())
+    async def run(self, invocation_id: InvocationId, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Run `coroutine` and return its result. Raises AgentRejected if the plan is stopped."""
+        task = asyncio.ensure_future(coroutine)
+        tasks = self._tasks.setdefault(invocation_id, set())
         tasks.add(task)
         try:
             return await task
@@ -245,68 +245,70 @@ class RunningPlans:
         finally:
             tasks.discard(task)
             if not tasks:
-                self._tasks.pop(invocation, None)
+                self._tasks.pop(invocation_id, None)
 
-    async def stop(self, invocation: InvocationId) -> None:
+    async def stop(self, invocation_id: InvocationId) -> None:
         """Stop the invocation's plans on this machine, and remove the folders of dead processes.
 
         Plans of this process have ended when this returns. Other processes check once a second.
         """
-        await self._cancel_tasks(invocation)
-        for folder in self._parent.glob(f"{_quote_id(invocation)}-*"):
-            await asyncio.to_thread(discard, folder)
+        await self._cancel_tasks(invocation_id)
+        for folder in self._base_dir.glob(f"{_quote_id(invocation_id)}-*"):
+            await asyncio.to_thread(remove_if_orphaned, folder)
 
-    async def _cancel_tasks(self, invocation: InvocationId) -> None:
-        if tasks := set(self._tasks.get(invocation, ())):
+    async def _cancel_tasks(self, invocation_id: InvocationId) -> None:
+        if tasks := set(self._tasks.get(invocation_id, ())):
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
 
     def sweep(self, older_than: timedelta, live: frozenset[InvocationId]) -> int:
         """Stop plans that aren't `live`. Remove and count the folders of dead processes."""
-        names = {_quote_id(invocation) for invocation in live}
+        live_names = {_quote_id(invocation_id) for invocation_id in live}
         min_age, now = older_than.total_seconds(), time.time()
-        old = {name for name, _ in find_leftovers(self._parent, min_age, now)}
+        expired_names = {name for name, _ in find_leftovers(self._base_dir, min_age, now)}
         removed = 0
-        for name, path in find_leftovers(self._parent, 0, now):
-            stop = name in old and name not in names
+        for name, path in find_leftovers(self._base_dir, 0, now):
+            stop = name in expired_names and name not in live_names
             # A folder without this file is just being created.
             if stop or (path / LOCK).exists():
-                removed += discard(path, stop=stop)
+                removed += remove_if_orphaned(path, stop=stop)
         return removed
 
     @asynccontextmanager
     async def create_folder(
-        self, invocation: InvocationId, tree: Path, module_path: str
+        self, invocation_id: InvocationId, tree: Path, module_path: str
     ) -> AsyncIterator[WorkingDirectory]:
         """Create a working directory, and stop its plan if another process asks for it."""
-        directory = create_working_directory(self._parent, _quote_id(invocation), tree, module_path)
-        entering = asyncio.ensure_future(asyncio.to_thread(directory.__enter__))
+        directory = create_working_directory(
+            self._base_dir, _quote_id(invocation_id), tree, module_path
+        )
+        creation = asyncio.ensure_future(asyncio.to_thread(directory.__enter__))
         watcher: asyncio.Task[None] | None = None
         try:
-            folder = await asyncio.shield(entering)
-            watcher = asyncio.create_task(self._watch_for_stop(folder, invocation))
+            folder = await asyncio.shield(creation)
+            watcher = asyncio.create_task(self._watch_for_stop(folder, invocation_id))
             yield folder
         finally:
             if watcher is not None:
                 watcher.cancel()
-            await asyncio.shield(_delete_folder(directory, entering))
+            await asyncio.shield(_delete_folder(directory, creation))
 
-    async def _watch_for_stop(self, folder: WorkingDirectory, invocation: InvocationId) -> None:
-        while not folder.must_stop():
-            await asyncio.sleep(CHECK_STOP_EVERY.total_seconds())
-        await self._cancel_tasks(invocation)
+    async def _watch_for_stop(self, folder: WorkingDirectory, invocation_id: InvocationId) -> None:
+        while not folder.is_stop_requested():
+            await asyncio.sleep(STOP_POLL_INTERVAL.total_seconds())
+        await self._cancel_tasks(invocation_id)
 
 
 async def _delete_folder(
     directory: AbstractContextManager[WorkingDirectory],
-    entering: "asyncio.Future[WorkingDirectory]",
+    creation: "asyncio.Future[WorkingDirectory]",
 ) -> None:
     """Delete the folder, even if the task was canceled while creating it."""
-    await asyncio.wait([entering])
-    if entering.exception() is None:
+    await asyncio.wait([creation])
+    if creation.exception() is None:
         await asyncio.to_thread(directory.__exit__, None, None, None)
 
 
-def _quote_id(invocation: InvocationId) -> str:
-    return quote(str(invocation), safe="")
+def _quote_id(invocation_id: InvocationId) -> str:
+    return quote(str(invocation_id), safe="")

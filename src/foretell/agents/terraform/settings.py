@@ -6,9 +6,9 @@ from pydantic import BaseModel
 
 
 class TerraformSettings(BaseModel):
-    """The program that the agent runs, and the variables that a server may pass to it."""
+    """The executable that the agent runs, and the variables that a server may pass to it."""
 
     terraform: Path | None = None
-    """The program. Without it, the agent uses the first `terraform`, then `tofu`, on PATH."""
+    """The executable. Without it, the agent uses the first `terraform`, then `tofu`, on PATH."""
     terraform_env: tuple[str, ...] = ()
-    """Environment variables that a server may pass to the program."""
+    """Environment variables that a server may pass to the executable."""

@@ -7,9 +7,14 @@ from typing import Any, Final
 
 import structlog
 
-from foretell.agents.terraform_cloud.archive import Archives
-from foretell.agents.terraform_cloud.client import Client, RateLimit, SignedUrls, open_http
-from foretell.agents.terraform_cloud.config import ACCESS, CONFIG, Access
+from foretell.agents.terraform_cloud.archive import ArchiveCache
+from foretell.agents.terraform_cloud.client import (
+    Client,
+    RateLimit,
+    SignedUrlClient,
+    make_http_client,
+)
+from foretell.agents.terraform_cloud.config import CONFIG, ORGANIZATION_CONFIG, OrganizationConfig
 from foretell.agents.terraform_cloud.create_run import create_run, find_lost_run
 from foretell.agents.terraform_cloud.follow_run import cancel_run, follow_run
 from foretell.agents.terraform_cloud.invocation import (
@@ -19,7 +24,7 @@ from foretell.agents.terraform_cloud.invocation import (
     RunQueue,
     read_progress,
 )
-from foretell.agents.terraform_cloud.run import MARK, Run, find_invocation
+from foretell.agents.terraform_cloud.run import MESSAGE_MARKER, Run, parse_invocation_id
 from foretell.agents.terraform_cloud.settings import TerraformCloudSettings
 from foretell.domain.context import DispatchContext, Side
 from foretell.domain.digest import digest, digest_with_key
@@ -37,31 +42,33 @@ from foretell.ports import Agent, AgentTools, Revealed
 _log = structlog.get_logger()
 
 
-SWEEP_EVERY: Final = timedelta(minutes=1)
+SWEEP_INTERVAL: Final = timedelta(minutes=1)
 _MAX_CLIENTS: Final = 64
-REMOVED: Final = (
+_REMOVAL_UNSUPPORTED: Final = (
     "the target is being removed, and Foretell can't plan what happens to its Terraform state"
 )
 
 
 async def sweep_organization(
     client: Client,
-    access: Access,
-    installation: str,
+    org_config: OrganizationConfig,
+    installation_id: str,
     *,
     created_before: datetime,
     live: frozenset[InvocationId],
 ) -> Leftovers:
-    """Cancel the open runs of this installation whose invocation isn't `live`."""
-    dead = [
+    """Cancel the active runs of this installation whose invocation isn't `live`."""
+    orphans = [
         run
         async for run in client.list_runs(
-            f"organizations/{access.organization}", MARK, only_open=True
+            f"organizations/{org_config.organization}", MESSAGE_MARKER, only_active=True
         )
-        if _is_orphaned(run, installation, live) and _is_older(run, created_before)
+        if _is_orphaned(run, installation_id, live) and _was_created_before(run, created_before)
     ]
     stuck = [
-        run.id for run in dead if not await cancel_run(client, run.id, force=access.force_cancel)
+        run.id
+        for run in orphans
+        if not await cancel_run(client, run.id, force=org_config.force_cancel)
     ]
     for run_id in stuck:
         _log.warning(
@@ -69,20 +76,20 @@ async def sweep_organization(
             run=run_id,
             hint="force-cancel it, or set forceCancel in the agent's config",
         )
-    return Leftovers(len(dead) - len(stuck), tuple(stuck))
+    return Leftovers(len(orphans) - len(stuck), tuple(stuck))
 
 
-def _is_orphaned(run: Run, installation: str, live: frozenset[InvocationId]) -> bool:
+def _is_orphaned(run: Run, installation_id: str, live: frozenset[InvocationId]) -> bool:
     """Return whether the run belongs to a dead invocation and can be canceled now."""
-    invocation = find_invocation(run.message, installation)
-    if invocation is None or InvocationId(invocation) in live or run.ended:
+    invocation_id = parse_invocation_id(run.message, installation_id)
+    if invocation_id is None or InvocationId(invocation_id) in live or run.ended:
         return False
     return run.force_cancelable or not run.is_canceling
 
 
-def _is_older(run: Run, moment: datetime) -> bool:
+def _was_created_before(run: Run, cutoff: datetime) -> bool:
     try:
-        return datetime.fromisoformat(run.created_at) <= moment
+        return datetime.fromisoformat(run.created_at) <= cutoff
     except (ValueError, TypeError):  # the timestamp is missing or has no time zone
         return False
 
@@ -97,20 +104,20 @@ class TerraformCloudAgent(Agent):
     def __init__(self, tools: AgentTools, transport: Any = None) -> None:
         self._tools = tools
         self._transport = transport
-        self._hosts = [
+        self._allowed_hosts = [
             host.lower() for host in tools.settings.of(TerraformCloudSettings).terraform_cloud_hosts
         ]
-        names = (parse_url(f"https://{host}").host for host in self._hosts)
+        names = (parse_url(f"https://{host}").host for host in self._allowed_hosts)
         self._network = Network.of(tools.settings, *names)
-        self._signed_urls = SignedUrls(self._network, transport)
+        self._signed_urls = SignedUrlClient(self._network, transport)
         self._created_runs = CreatedRuns()
         self._run_queue = RunQueue(tools.clock)
-        self._installation = _shorten_digest(digest_with_key("installation", tools.key))[:8]
+        self._installation_id = _shorten_digest(digest_with_key("installation", tools.key))[:8]
         self._swept_at: dict[str, datetime] = {}
         # Cached, because a client keeps its connections and its rate limit.
         self._get_client = lru_cache(_MAX_CLIENTS)(self._make_client)
         self._repositories = Repositories.of(tools)
-        self._archives = Archives(self._repositories, tools.isolation)
+        self._archives = ArchiveCache(self._repositories, tools.isolation)
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
         """Return the errors in `config`; see `docs/agents/terraform-cloud.md`."""
@@ -120,13 +127,13 @@ class TerraformCloudAgent(Agent):
         """Do one step: create the run, poll it, or read its plan."""
         side = context.proposed
         if side is None:
-            return Unsupported(REMOVED)
+            return Unsupported(_REMOVAL_UNSUPPORTED)
         revealed = await self._resolve_config(context, side)
         with mask_errors(revealed.secrets):
             invocation = self._make_invocation(context, side, revealed)
             progress = read_progress(state)
             step = follow_run if progress.run else create_run
-            # Once a run exists, the address is right, and the run is worth waiting for.
+            # Once a run exists, the host was reachable, so connection errors are retried.
             with reject_unreachable_hosts(self._tools.settings.trusted and not progress.run):
                 return await step(invocation, progress)
 
@@ -138,7 +145,7 @@ class TerraformCloudAgent(Agent):
         """Cancel the run, even if its creation wasn't stored."""
         progress = read_progress(state)
         side = context.proposed
-        if side is None or not (state or self._created_runs.has_begun(context.invocation_id)):
+        if side is None or not (state or self._created_runs.was_attempted(context.invocation_id)):
             return
         revealed = await self._resolve_config(context, side)
         with mask_errors(revealed.secrets):
@@ -150,31 +157,31 @@ class TerraformCloudAgent(Agent):
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Cancel the open runs of the organization whose invocation isn't `live`."""
+        """Cancel the active runs of the organization whose invocation isn't `live`."""
         revealed = self._tools.secrets.reveal(dict(config)).value
         try:
-            access = ACCESS.read(revealed)
+            org_config = ORGANIZATION_CONFIG.read(revealed)
         except AgentRejected:
             return Leftovers()  # The organization is set per target, so it isn't known here.
-        if not self._may_sweep(access):
+        if not self._try_start_sweep(org_config):
             return Leftovers()
-        with mask_errors([access.token]):
+        with mask_errors([org_config.token]):
             return await sweep_organization(
-                self._get_client(access.address, access.token),
-                access,
-                self._installation,
+                self._get_client(org_config.address, org_config.token),
+                org_config,
+                self._installation_id,
                 created_before=self._tools.clock.now() - older_than,
                 live=live,
             )
 
-    def _may_sweep(self, access: Access) -> bool:
-        """Return whether the last sweep was long enough ago. Lists of runs are rate-limited."""
+    def _try_start_sweep(self, org_config: OrganizationConfig) -> bool:
+        """Record a sweep, or return False if it is too soon. Listing runs is rate-limited."""
         now = self._tools.clock.now()
-        name = digest("tfc-sweep", access.address, access.organization, access.token)
-        last = self._swept_at.get(name)
-        if last is not None and now - last < SWEEP_EVERY:
+        key = digest("tfc-sweep", org_config.address, org_config.organization, org_config.token)
+        last_swept_at = self._swept_at.get(key)
+        if last_swept_at is not None and now - last_swept_at < SWEEP_INTERVAL:
             return False
-        self._swept_at[name] = now
+        self._swept_at[key] = now
         return True
 
     async def _resolve_config(self, context: DispatchContext, side: Side) -> Revealed:
@@ -187,7 +194,7 @@ class TerraformCloudAgent(Agent):
     ) -> Invocation:
         config = CONFIG.read(revealed.value)
         return Invocation(
-            installation=self._installation,
+            installation_id=self._installation_id,
             client=self._get_client(config.address, config.token),
             config=config,
             context=context,
@@ -208,12 +215,12 @@ class TerraformCloudAgent(Agent):
         self._check_host(host)
         token_id = _shorten_digest(digest_with_key("token", self._tools.key, token))
         rate_limit = RateLimit(self._tools.budget, host, token_id)
-        http = open_http(address, token, rate_limit, self._network, self._transport)
+        http = make_http_client(address, token, rate_limit, self._network, self._transport)
         return Client(http, rate_limit, self._signed_urls, address)
 
     def _check_host(self, host: str) -> None:
-        if not self._tools.settings.trusted and host not in self._hosts:
-            allowed = ", ".join(self._hosts) or "none"
+        if not self._tools.settings.trusted and host not in self._allowed_hosts:
+            allowed = ", ".join(self._allowed_hosts) or "none"
             raise AgentRejected(
                 f"{host} is not allowed: a server sends the token only to the hosts in "
                 f"FORETELL_TERRAFORM_CLOUD_HOSTS ({allowed})"

@@ -26,8 +26,8 @@ DEFAULT_RULES: Final = (".git/", ".terraform/", "!.terraform/modules/")
 ALWAYS_EXCLUDED: Final = ("*.tfstate", "*.tfstate.*", ".terraformrc", "terraform.rc")
 """State files and credentials. A `!` rule can't include them."""
 _MAX_RULES: Final = 1000
-_MAX_CHARS: Final = 512
-_ANY_FOLDERS: Final = "**"
+_MAX_RULE_LENGTH: Final = 512
+_GLOBSTAR: Final = "**"
 _ESCAPED: Final = re.compile(r"\\(.)")
 
 
@@ -39,50 +39,50 @@ _MAX_IGNORE_BYTES: Final = 256 * 1024
 
 @dataclass(frozen=True, slots=True)
 class _Rule:
-    """One line of the file. `names` has a pattern for each part of a path, None for `**`."""
+    """One line of the file. `segments` has a pattern for each part of a path, None for `**`."""
 
-    names: tuple[re.Pattern[str] | None, ...]
-    folder: bool
+    segments: tuple[re.Pattern[str] | None, ...]
+    directory_only: bool
     is_negated: bool
 
     def matches(self, parts: Sequence[str]) -> bool:
         """Return whether the rule matches the path, or a folder above it."""
-        if len(self.names) == 2 and self.names[0] is None and self.names[1] is not None:
+        if len(self.segments) == 2 and self.segments[0] is None and self.segments[1] is not None:
             # Fast path for the most common rule: one name in any folder.
-            match, count = self.names[1].match, len(parts) - self.folder
-            return any(match(part) for part in parts[:count])
+            candidates = parts[:-1] if self.directory_only else parts
+            return any(map(self.segments[1].match, candidates))
         return self._match_parts(parts)
 
     def _match_parts(self, parts: Sequence[str]) -> bool:
         """Match the path in one pass, without backtracking."""
-        last = len(self.names)
+        last = len(self.segments)
         positions = self._skip_wildcards({0})
-        for number, part in enumerate(parts, 1):
+        for depth, part in enumerate(parts, 1):
             positions = self._skip_wildcards(
                 {next_ for position in positions for next_ in self._advance(position, part)}
             )
-            if last in positions and (number < len(parts) or not self.folder):
+            if last in positions and (depth < len(parts) or not self.directory_only):
                 return True
         return False
 
     def _advance(self, position: int, part: str) -> tuple[int, ...]:
         """Return the pattern's position after matching one path segment, or () on a mismatch."""
-        if position == len(self.names):
+        if position == len(self.segments):
             return ()
-        name = self.names[position]
-        if name is None:
+        segment = self.segments[position]
+        if segment is None:
             return (position,)
-        return (position + 1,) if name.match(part) else ()
+        return (position + 1,) if segment.match(part) else ()
 
     def _skip_wildcards(self, positions: set[int]) -> set[int]:
         """Add the positions after each `**` that matches no folder."""
-        for position in range(len(self.names)):
-            if position in positions and self.names[position] is None:
+        for position in range(len(self.segments)):
+            if position in positions and self.segments[position] is None:
                 positions.add(position + 1)
         return positions
 
 
-class Ignore:
+class IgnoreRules:
     """The rules of a `.terraformignore`. The last one that matches a path wins.
 
     Unlike in `.gitignore`, a pattern without a leading "/" matches in every folder, and "!" can
@@ -92,9 +92,10 @@ class Ignore:
     def __init__(self, lines: Iterable[str]) -> None:
         stripped = [line.strip() for line in lines]
         patterns = [line for line in stripped if line.strip("!/") and not line.startswith("#")]
-        if len(patterns) > _MAX_RULES or any(len(line) > _MAX_CHARS for line in patterns):
+        if len(patterns) > _MAX_RULES or any(len(line) > _MAX_RULE_LENGTH for line in patterns):
             raise AgentRejected(
-                f".terraformignore: at most {_MAX_RULES} rules of {_MAX_CHARS} characters are read"
+                f".terraformignore: at most {_MAX_RULES} rules of {_MAX_RULE_LENGTH} "
+                "characters are read"
             )
         self._rules = [_parse_rule(line) for line in (*DEFAULT_RULES, *patterns)]
         self._always_excluded = [_parse_rule(line) for line in ALWAYS_EXCLUDED]
@@ -110,19 +111,21 @@ class Ignore:
 
 def _parse_rule(line: str) -> _Rule:
     pattern = line.removeprefix("!")
-    folder = pattern.endswith(("/", f"/{_ANY_FOLDERS}"))
-    pattern = pattern.removesuffix(f"/{_ANY_FOLDERS}")
-    names = [name for name in pattern.split("/") if name]
+    directory_only = pattern.endswith(("/", f"/{_GLOBSTAR}"))
+    pattern = pattern.removesuffix(f"/{_GLOBSTAR}")
+    segments = [segment for segment in pattern.split("/") if segment]
     if not pattern.startswith("/"):
-        names.insert(0, _ANY_FOLDERS)
+        segments.insert(0, _GLOBSTAR)
     return _Rule(
-        tuple(_compile_name(name) for name in names), folder, is_negated=line.startswith("!")
+        tuple(_compile_glob(segment) for segment in segments),
+        directory_only,
+        is_negated=line.startswith("!"),
     )
 
 
-def _compile_name(name: str) -> re.Pattern[str] | None:
+def _compile_glob(name: str) -> re.Pattern[str] | None:
     """Compile `*`, `?` and `[…]` for one part of a path."""
-    if name == _ANY_FOLDERS:
+    if name == _GLOBSTAR:
         return None
     glob = _ESCAPED.sub(lambda match: f"[{match[1]}]", name).replace("[^", "[!")
     try:
@@ -151,20 +154,20 @@ class Archive:
             )
 
 
-class Archives:
+class ArchiveCache:
     """Pack each folder of a commit once for all targets of a plan."""
 
     def __init__(self, repositories: Repositories, isolation: Isolation) -> None:
         self._isolation = isolation
         self._repositories = repositories
-        self._packed = SharedRenders(max_results=4)
+        self._cache = SharedRenders(max_results=4)
 
     async def pack(self, commit: Commit, path: str, working_directory: str) -> Archive:
         """Return the archive for a workspace with this working directory."""
         tree = await self._repositories.check_out(commit)
         root = choose_archive_root(tree, path, working_directory)
         key = digest("archive", str(commit.repository), commit.sha, root, str(tree))
-        archive = await self._packed.once(key, lambda: self._isolation.run(pack, tree, root))
+        archive = await self._cache.once(key, lambda: self._isolation.run(pack, tree, root))
         archive.check_module(working_directory)
         return archive
 
@@ -179,23 +182,17 @@ def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
     path, workdir = path.strip("/"), working_directory.strip("/")
     if not workdir:
         return path
-    if not path or _is_same_path(path, workdir):
-        return "" if resolve_inside(tree, workdir).is_dir() else _refuse_missing_folder(workdir)
+    if not path or os.path.normpath(path) == os.path.normpath(workdir):
+        if resolve_inside(tree, workdir).is_dir():
+            return ""
+        raise AgentRejected(
+            f"the workspace's working directory {workdir!r} is not in the repository at this commit"
+        )
     if resolve_inside(tree, f"{path}/{workdir}").is_dir():
         return path
     raise AgentRejected(
         f"the workspace's working directory {workdir!r} and repository.path {path!r} differ: use "
         "the same folder, or omit repository.path"
-    )
-
-
-def _is_same_path(path: str, other_path: str) -> bool:
-    return os.path.normpath(path) == os.path.normpath(other_path)
-
-
-def _refuse_missing_folder(workdir: str) -> str:
-    raise AgentRejected(
-        f"the workspace's working directory {workdir!r} is not in the repository at this commit"
     )
 
 
@@ -208,8 +205,8 @@ def pack(tree: Path, root: str) -> Archive:
     folder = resolve_inside(tree, root)
     if not folder.is_dir():
         raise AgentRejected(f"there is no folder {root!r} in the repository at this commit")
-    ignore = Ignore(_read_ignore_lines(folder))
-    names = sorted(_list_names(folder, ignore), key=os.fsencode)
+    ignore = IgnoreRules(_read_ignore_lines(folder))
+    names = sorted(_list_files(folder, ignore), key=os.fsencode)
     buffer = io.BytesIO()
     with (
         gzip.GzipFile(filename="", fileobj=buffer, mode="wb", compresslevel=6, mtime=0) as packed,
@@ -242,7 +239,7 @@ def _read_ignore_lines(folder: Path) -> list[str]:
     return content.decode("utf-8", "replace").splitlines()
 
 
-def _list_names(folder: Path, ignore: Ignore) -> Iterator[str]:
+def _list_files(folder: Path, ignore: IgnoreRules) -> Iterator[str]:
     """Yield the paths of files and links. Folders need no entry."""
     for parent, folders, files in os.walk(folder):
         links = [name for name in folders if Path(parent, name).is_symlink()]

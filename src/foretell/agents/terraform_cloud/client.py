@@ -12,17 +12,17 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from foretell.agents.terraform_cloud.json_api import (
-    MAY_NOT_PLAN,
+    CANNOT_QUEUE_HINT,
     NOT_FOUND_HINT,
     Document,
-    Members,
+    Fields,
     Resource,
     make_api_error,
     make_upload_error,
     parse_document,
     read_error,
 )
-from foretell.agents.terraform_cloud.run import OPEN, Run, RunPlan, parse_plan, parse_run
+from foretell.agents.terraform_cloud.run import ACTIVE_STATUSES, Run, RunPlan, parse_plan, parse_run
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.formats.address import parse_url
 from foretell.kit.http import Http, Options, Response, RetryPolicy
@@ -57,21 +57,21 @@ _PAGE_SIZE: Final = "100"
 class RateLimit:
     """The rate limit of one host and token, shared by all workers.
 
-    HCP Terraform counts requests per user. `token_id` identifies the token in the stored name of
-    the budget without revealing it.
+    HCP Terraform counts requests per user. `token_id` identifies the token in the stored
+    rate-limit key without revealing it.
     """
 
     def __init__(self, budget: Budget, host: str, token_id: str) -> None:
         name = f"{host}:{token_id}"
         self._budget = budget
         self.name = f"tfc:{name}"
-        self._lists = f"tfc-lists:{name}"
+        self._list_runs_key = f"tfc-lists:{name}"
         self.per_second = DEFAULT_RATE * _RATE_LIMIT_SHARE
 
-    async def take(self, method: str, path: str) -> None:
+    async def acquire(self, method: str, path: str) -> None:
         """Wait until the call may be made."""
         if method == "GET" and path.endswith("/runs"):
-            await self._budget.take(self._lists, per_second=_LISTS_PER_SECOND, burst=5)
+            await self._budget.take(self._list_runs_key, per_second=_LISTS_PER_SECOND, burst=5)
         await self._budget.take(self.name, per_second=self.per_second)
 
     async def apply_headers(self, response: Response) -> timedelta:
@@ -80,30 +80,29 @@ class RateLimit:
         `X-RateLimit-Limit: 0` means no limit. `X-RateLimit-Reset` is in seconds, with a fraction.
         `Retry-After` may be missing.
         """
-        limit = _read_number(response, "x-ratelimit-limit")
+        limit = _read_numeric_header(response, "x-ratelimit-limit")
         if limit is not None:
             self.per_second = max(limit, 1.0) * _RATE_LIMIT_SHARE if limit > 0 else _MAX_RATE
-        wait_for = _compute_delay(response)
-        if wait_for:
-            await self._budget.hold(self.name, min(wait_for, _MAX_BLOCKING_WAIT))
-        return wait_for
+        delay = _compute_delay(response)
+        if delay:
+            await self._budget.hold(self.name, min(delay, _MAX_BLOCKING_WAIT))
+        return delay
 
 
 def _compute_delay(response: Response) -> timedelta:
     """Return how long the response's rate limit headers ask to wait before the next call."""
-    reset = _read_number(response, "x-ratelimit-reset")
+    reset = _read_numeric_header(response, "x-ratelimit-reset")
     if response.status == TOO_MANY_REQUESTS:
-        retry_after = _read_number(response, "retry-after")
+        retry_after = _read_numeric_header(response, "retry-after")
         seconds = max((value for value in (retry_after, reset) if value is not None), default=1.0)
         return min(max(timedelta(seconds=seconds), _MIN_WAIT), _MAX_WAIT)
-    if _read_number(response, "x-ratelimit-remaining") == 0 and _read_number(
-        response, "x-ratelimit-limit"
-    ):
+    limit = _read_numeric_header(response, "x-ratelimit-limit")
+    if limit and _read_numeric_header(response, "x-ratelimit-remaining") == 0:
         return min(timedelta(seconds=reset or 0.0), _MAX_WAIT)
     return timedelta(0)
 
 
-def _read_number(response: Response, header: str) -> float | None:
+def _read_numeric_header(response: Response, header: str) -> float | None:
     try:
         value = float(response.headers[header])
     except (KeyError, ValueError):
@@ -111,7 +110,7 @@ def _read_number(response: Response, header: str) -> float | None:
     return value if 0 <= value < 1e6 else None
 
 
-class SignedUrls:
+class SignedUrlClient:
     """Downloads from and uploads to signed URLs, without the API token.
 
     The server returns such URLs for uploads, logs and plans. Anyone who has one can use it, so they
@@ -125,49 +124,58 @@ class SignedUrls:
         self._get_client = lru_cache(_MAX_HOSTS)(lambda origin: Http(origin, options))
 
     async def get(
-        self, address: str, operation: str, *, secure: bool, params: Mapping[str, str] | None = None
+        self,
+        url: str,
+        operation: str,
+        *,
+        require_https: bool,
+        params: Mapping[str, str] | None = None,
     ) -> Response:
-        """Download `address`, following redirects. With `secure`, only to https."""
+        """Download `url`, following redirects. With `require_https`, only to https."""
         for _ in range(_MAX_REDIRECTS):
-            response = await self._send("GET", address, operation, secure=secure, params=params)
+            response = await self._send(
+                "GET", url, operation, require_https=require_https, params=params
+            )
             if response.status not in REDIRECTS:
                 return response
-            address = response.headers.get("location", "")
+            url = response.headers.get("location", "")
         raise AgentRejected(f"{operation}: more than {_MAX_REDIRECTS} redirects")
 
-    async def put(self, address: str, content: bytes, operation: str, *, secure: bool) -> Response:
+    async def put(
+        self, url: str, content: bytes, operation: str, *, require_https: bool
+    ) -> Response:
         """Upload `content`."""
-        return await self._send("PUT", address, operation, secure=secure, content=content)
+        return await self._send("PUT", url, operation, require_https=require_https, content=content)
 
     async def _send(
         self,
         method: str,
-        address: str,
+        url: str,
         operation: str,
         *,
-        secure: bool,
+        require_https: bool,
         params: Mapping[str, str] | None = None,
         content: bytes | None = None,
     ) -> Response:
-        origin, path = _split_address(address, operation, secure)
+        origin, path = _split_url(url, operation, require_https)
         headers = {"Content-Type": "application/octet-stream"} if content is not None else None
         try:
             return await self._get_client(origin).request(
                 method, _append_params(path, params), body=content, headers=headers
             )
         except Unavailable as error:
-            # The error names the address, without its query; the path may be the secret.
+            # The error names the URL, without its query; the path may be the secret.
             raise AgentUnavailable(f"{operation}: {origin} did not respond") from error
 
 
-def _split_address(address: str, operation: str, secure: bool) -> tuple[str, str]:
-    """Return a URL's origin and path. With `secure`, only https is accepted."""
+def _split_url(url: str, operation: str, require_https: bool) -> tuple[str, str]:
+    """Return a URL's origin and path. With `require_https`, only https is accepted."""
     with suppress(InvalidRequest):
-        url = parse_url(address)
-        if not url.user and (url.scheme == "https" or not secure):
-            return str(replace(url, path="")), url.path.lstrip("/")
+        parsed = parse_url(url)
+        if not parsed.user and (parsed.scheme == "https" or not require_https):
+            return str(replace(parsed, path="")), parsed.path.lstrip("/")
     raise AgentRejected(
-        f"{operation}: the server redirected to an address that is malformed, has a user name or "
+        f"{operation}: the server redirected to a URL that is malformed, has a user name or "
         "doesn't use https. Check the server's object storage and proxy settings"
     )
 
@@ -182,13 +190,13 @@ def _append_params(path: str, params: Mapping[str, str] | None) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Workspace:
-    """A workspace. `may_plan` is None if the server doesn't say."""
+    """A workspace. `can_queue_run` is None if the server doesn't say."""
 
     id: str
     name: str
     execution_mode: str
     working_directory: str
-    may_plan: bool | None
+    can_queue_run: bool | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,19 +213,19 @@ class TooManyRequests(AgentUnavailable):
     """The server rejected the call because of its rate limit. The call had no effect."""
 
 
-def open_http(
-    address: str, token: str, rate_limit: RateLimit, network: Network, transport: Any = None
+def make_http_client(
+    url: str, token: str, rate_limit: RateLimit, network: Network, transport: Any = None
 ) -> Http:
     """Return an HTTP client that respects the rate limit and masks the token in errors."""
     options = Options(
         headers={"Authorization": f"Bearer {token}"},
         secrets=frozenset({token}),
         retry_policy=RetryPolicy(attempts=3, read_for=timedelta(seconds=60)),
-        throttle=rate_limit.take,
+        throttle=rate_limit.acquire,
         network=network,
         transport=transport,
     )
-    return Http(address, options)
+    return Http(url, options)
 
 
 class Client:
@@ -227,15 +235,15 @@ class Client:
     """
 
     def __init__(
-        self, http: Http, rate_limit: RateLimit, signed_urls: SignedUrls, address: str
+        self, http: Http, rate_limit: RateLimit, signed_urls: SignedUrlClient, url: str
     ) -> None:
         self._http = http
         self._rate_limit = rate_limit
         self.name = rate_limit.name
         self.signed_urls = signed_urls
-        self.secure = parse_url(address).scheme == "https"
+        self.require_https = parse_url(url).scheme == "https"
 
-    async def call(
+    async def request(
         self,
         method: str,
         path: str,
@@ -248,7 +256,7 @@ class Client:
         Short waits for the rate limit happen here. Raises AgentUnavailable if no response came, and
         TooManyRequests if the wait is too long.
         """
-        wait_for = timedelta(0)
+        delay = timedelta(0)
         for _ in range(_MAX_ATTEMPTS):
             try:
                 response = await self._http.request(
@@ -260,48 +268,50 @@ class Client:
                 )
             except Unavailable as error:
                 raise AgentUnavailable(error.message) from error
-            wait_for = await self._rate_limit.apply_headers(response)
+            delay = await self._rate_limit.apply_headers(response)
             if response.status != TOO_MANY_REQUESTS:
                 return response
-            if wait_for > _MAX_INLINE_WAIT:
+            if delay > _MAX_INLINE_WAIT:
                 break
-        raise TooManyRequests("the API's rate limit is exhausted", retry_after=wait_for)
+        raise TooManyRequests("the API's rate limit is exhausted", retry_after=delay)
 
     async def get_workspace(self, organization: str, name: str) -> Workspace:
         """Return the workspace. Raises AgentRejected if the token can't see it."""
         operation = f"workspace {organization}/{name}"
         path = f"organizations/{quote(organization, safe='')}/workspaces/{quote(name, safe='')}"
-        response = _require_status(await self.call("GET", path), operation, 200)
+        response = _require_status(await self.request("GET", path), operation, 200)
         workspace = _require_id(_read_document(response, operation), operation)
         return Workspace(
             id=workspace.id,
             name=name,
-            execution_mode=workspace.attributes.get_text("execution-mode"),
-            working_directory=workspace.attributes.get_text("working-directory"),
-            may_plan=workspace.attributes.get_members("permissions").get_flag("can-queue-run"),
+            execution_mode=workspace.attributes.get_string("execution-mode"),
+            working_directory=workspace.attributes.get_string("working-directory"),
+            can_queue_run=workspace.attributes.get_object("permissions").get_bool("can-queue-run"),
         )
 
     async def read_capacity(self, organization: str) -> tuple[int, int] | None:
         """Return how many runs of the organization are pending and running, or None if unknown."""
-        response = await self.call("GET", f"organizations/{quote(organization, safe='')}/capacity")
+        response = await self.request(
+            "GET", f"organizations/{quote(organization, safe='')}/capacity"
+        )
         if response.status != 200:
             return None
         attributes = _read_document(response, "the capacity").first.attributes
-        pending, running = attributes.get_number("pending"), attributes.get_number("running")
+        pending, running = attributes.get_int("pending"), attributes.get_int("running")
         return None if pending is None or running is None else (pending, running)
 
-    async def list_variables(self, workspace_id: str) -> Mapping[str, Members] | None:
+    async def list_variables(self, workspace_id: str) -> Mapping[str, Fields] | None:
         """Return the Terraform variables by name, including variable sets; None if unreadable."""
-        response = await self.call("GET", f"workspaces/{workspace_id}/all-vars")
+        response = await self.request("GET", f"workspaces/{workspace_id}/all-vars")
         if response.status != 200:
             return None
         variables = [
             variable.attributes for variable in _read_document(response, "the variables").data
         ]
         return {
-            variable.get_text("key"): variable
+            variable.get_string("key"): variable
             for variable in variables
-            if variable.get_text("category") == "terraform"
+            if variable.get_string("category") == "terraform"
         }
 
     async def create_configuration_version(self, workspace_id: str) -> ConfigurationVersion:
@@ -309,10 +319,10 @@ class Client:
         attributes = {"auto-queue-runs": False, "speculative": True}
         body = {"data": {"type": "configuration-versions", "attributes": attributes}}
         path = f"workspaces/{workspace_id}/configuration-versions"
-        response = await self.call("POST", path, body=body)
+        response = await self.request("POST", path, body=body)
         operation = "creating a configuration version"
         created = _read_configuration_version(
-            _require_status(response, operation, 201, hint=MAY_NOT_PLAN), operation
+            _require_status(response, operation, 201, hint=CANNOT_QUEUE_HINT), operation
         )
         if not created.upload_url:
             raise AgentRejected(f"{operation}: the response has no upload-url")
@@ -321,30 +331,34 @@ class Client:
     async def upload(self, url: str, content: bytes) -> None:
         """Upload the packed configuration."""
         operation = "uploading the configuration"
-        response = await self.signed_urls.put(url, content, operation, secure=self.secure)
+        response = await self.signed_urls.put(
+            url, content, operation, require_https=self.require_https
+        )
         if response.status not in (200, 201, 204):
             raise make_upload_error(response, operation)
 
     async def get_configuration_version(self, id: str) -> ConfigurationVersion:
         """Return the current state of a configuration version."""
         operation = f"configuration version {id}"
-        response = await self.call("GET", f"configuration-versions/{id}")
+        response = await self.request("GET", f"configuration-versions/{id}")
         return _read_configuration_version(_require_status(response, operation, 200), operation)
 
     async def archive_configuration_version(self, id: str) -> None:
         """Tell the server that it may delete the upload. Errors are ignored."""
         with suppress(AgentUnavailable, AgentRejected):
-            await self.call("POST", f"configuration-versions/{id}/actions/archive")
+            await self.request("POST", f"configuration-versions/{id}/actions/archive")
 
     async def create_run(self, body: Mapping[str, Any]) -> Run:
         """Create a run. After a lost response the run may exist, so don't simply retry."""
         operation = "creating a run"
-        response = await self.call("POST", "runs", body=body)
-        return _read_run(_require_status(response, operation, 201, hint=MAY_NOT_PLAN), operation)
+        response = await self.request("POST", "runs", body=body)
+        return _read_run(
+            _require_status(response, operation, 201, hint=CANNOT_QUEUE_HINT), operation
+        )
 
     async def get_run(self, run_id: str) -> Run | None:
         """Return the run with its plan, or None if it was deleted or the token can't see it."""
-        response = await self.call("GET", f"runs/{run_id}", params={"include": "plan"})
+        response = await self.request("GET", f"runs/{run_id}", params={"include": "plan"})
         if response.status == 404:
             return None
         operation = f"run {run_id}"
@@ -352,18 +366,17 @@ class Client:
 
     async def get_plan(self, plan_id: str) -> RunPlan:
         """Return a run's plan, for servers that don't include it in the run."""
-        response = await self.call("GET", f"plans/{plan_id}")
+        response = await self.request("GET", f"plans/{plan_id}")
         operation = f"plan {plan_id}"
-        return parse_plan(
-            plan_id, _read_document(_require_status(response, operation, 200), operation).first
-        )
+        document = _read_document(_require_status(response, operation, 200), operation)
+        return parse_plan(plan_id, document.first)
 
-    async def change_run(self, run_id: str, action: str, comment: str) -> bool:
+    async def post_run_action(self, run_id: str, action: str, comment: str) -> bool:
         """Cancel, discard or force-cancel a run. Return False if that isn't possible now.
 
         The server responds with 409 if the run has already ended.
         """
-        response = await self.call(
+        response = await self.request(
             "POST", f"runs/{run_id}/actions/{action}", body={"comment": comment}
         )
         if response.status in (409, 404):
@@ -371,24 +384,27 @@ class Client:
         _require_status(response, f"{action} of run {run_id}", 202, 200)
         return True
 
-    async def list_runs(self, path: str, text: str, *, only_open: bool) -> AsyncIterator[Run]:
+    async def list_runs(self, path: str, search: str, *, only_active: bool) -> AsyncIterator[Run]:
         """Yield the plan-only runs of a workspace or an organization (`path`), newest first.
 
-        `text` filters the runs by message, on servers that support it.
+        `search` filters the runs by message, on servers that support it.
         """
-        params = {"filter[operation]": "plan_only", "search[basic]": text, "page[size]": _PAGE_SIZE}
-        if only_open:
-            params["filter[status]"] = ",".join(OPEN)
-        for number in range(1, _MAX_PAGES + 1):
-            response = await self.call(
-                "GET", f"{path}/runs", params={**params, "page[number]": str(number)}
+        params = {
+            "filter[operation]": "plan_only",
+            "search[basic]": search,
+            "page[size]": _PAGE_SIZE,
+        }
+        if only_active:
+            params["filter[status]"] = ",".join(ACTIVE_STATUSES)
+        for page in range(1, _MAX_PAGES + 1):
+            response = await self.request(
+                "GET", f"{path}/runs", params={**params, "page[number]": str(page)}
             )
-            document = _read_document(
-                _require_status(response, "the list of runs", 200), "the list of runs"
-            )
+            operation = "the list of runs"
+            document = _read_document(_require_status(response, operation, 200), operation)
             for run in document.data:
                 yield parse_run(run, document.included)
-            if not document.meta.get_members("pagination").get("next-page"):
+            if not document.meta.get_object("pagination").get("next-page"):
                 return
 
 
@@ -420,10 +436,13 @@ def _read_run(response: Response, operation: str) -> Run:
 
 def _read_configuration_version(response: Response, operation: str) -> ConfigurationVersion:
     resource = _require_id(_read_document(response, operation), operation)
-    reasons = (resource.attributes.get_text("error"), resource.attributes.get_text("error-message"))
+    reasons = (
+        resource.attributes.get_string("error"),
+        resource.attributes.get_string("error-message"),
+    )
     return ConfigurationVersion(
         id=resource.id,
-        status=resource.attributes.get_text("status"),
-        upload_url=resource.attributes.get_text("upload-url"),
+        status=resource.attributes.get_string("status"),
+        upload_url=resource.attributes.get_string("upload-url"),
         error=": ".join(reason for reason in reasons if reason),
     )

@@ -61,7 +61,7 @@ class Repository(BaseModel):
     token: Token | None = Field(default=None, repr=False)
 
 
-class Access(BaseModel):
+class OrganizationConfig(BaseModel):
     """The part of the config that a sweep needs. It has no target, so it renders no templates."""
 
     model_config = {**STRICT, "extra": "ignore"}
@@ -72,7 +72,7 @@ class Access(BaseModel):
     force_cancel: bool = False
 
 
-class TerraformCloudConfig(Access):
+class TerraformCloudConfig(OrganizationConfig):
     """The whole config; see `docs/agents/terraform-cloud.md`."""
 
     model_config = STRICT
@@ -92,4 +92,4 @@ CONFIG: Final = ConfigReader(
     addresses=("address", "organization", "repository", "template.workspace"),
     connection_keys=("address", "organization", "repository", "template"),
 )
-ACCESS: Final = ConfigReader("terraform-cloud", Access)
+ORGANIZATION_CONFIG: Final = ConfigReader("terraform-cloud", OrganizationConfig)

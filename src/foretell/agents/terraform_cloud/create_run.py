@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Final
 
@@ -13,7 +14,7 @@ from foretell.agents.terraform_cloud.invocation import (
     choose_poll_delay,
     compute_time_since,
 )
-from foretell.agents.terraform_cloud.json_api import MAY_NOT_PLAN
+from foretell.agents.terraform_cloud.json_api import CANNOT_QUEUE_HINT
 from foretell.agents.terraform_cloud.run import Run, Stage, make_message_prefix
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.result import Pending
@@ -57,8 +58,8 @@ async def find_workspace(invocation: Invocation) -> Workspace:
             f"workspace {workspace.name} runs Terraform locally (execution mode local): "
             "use an agent of type terraform"
         )
-    if workspace.may_plan is False:
-        raise AgentRejected(f"workspace {workspace.name}: {MAY_NOT_PLAN}")
+    if workspace.can_queue_run is False:
+        raise AgentRejected(f"workspace {workspace.name}: {CANNOT_QUEUE_HINT}")
     return workspace
 
 
@@ -74,8 +75,8 @@ async def upload_configuration(
     archive = await invocation.archives.pack(commit, repository.path, workspace.working_directory)
     created = await invocation.client.create_configuration_version(workspace.id)
     await invocation.client.upload(created.upload_url, archive.content)
-    return progress.update(
-        configuration_version=created.id, workspace=workspace.id, commit=commit.name
+    return replace(
+        progress, configuration_version=created.id, workspace=workspace.id, commit=commit.name
     )
 
 
@@ -97,10 +98,10 @@ async def create_run(invocation: Invocation, progress: Progress) -> Pending:
     """
     if progress.configuration_version:
         return await _create_run_from_upload(invocation, progress)
-    progress = progress.update(queued_at=progress.queued_at or invocation.clock.now().isoformat())
+    progress = replace(progress, queued_at=progress.queued_at or invocation.clock.now().isoformat())
     queue, organization = invocation.run_queue, invocation.config.organization
-    if ahead := await queue.reserve_slot(invocation.client, organization, invocation.id):
-        reason = f"waiting: {ahead} runs are queued in the organization {organization}"
+    if runs_ahead := await queue.reserve_slot(invocation.client, organization, invocation.id):
+        reason = f"waiting: {runs_ahead} runs are queued in the organization {organization}"
         return _schedule_poll(invocation, progress, reason)
     workspace = await find_workspace(invocation)
     if invocation.context.attempt == 0:
@@ -120,9 +121,8 @@ async def find_lost_run(invocation: Invocation, progress: Progress) -> str:
     created = invocation.created_runs
     if not progress.configuration_version or created.get_run_id(invocation.id):
         return created.get_run_id(invocation.id)
-    if progress.is_next_attempt(invocation.context.attempt) and not created.has_begun(
-        invocation.id
-    ):
+    is_state_current = progress.is_next_attempt(invocation.context.attempt)
+    if is_state_current and not created.was_attempted(invocation.id):
         return ""
     run = await _find_run(invocation, progress.workspace, progress.configuration_version)
     return run.id if run is not None else ""
@@ -130,18 +130,18 @@ async def find_lost_run(invocation: Invocation, progress: Progress) -> str:
 
 async def _create_run_from_upload(invocation: Invocation, progress: Progress) -> Pending:
     """Create the run once its configuration is ready, unless an earlier attempt created it."""
-    upload = progress.configuration_version
+    version_id = progress.configuration_version
     if not progress.is_next_attempt(invocation.context.attempt):
-        lost_run = await _find_run(invocation, progress.workspace, upload)
+        lost_run = await _find_run(invocation, progress.workspace, version_id)
         if lost_run is not None:
             return _record_run(invocation, progress, lost_run)
     try:
-        if not await is_uploaded(invocation, upload):
+        if not await is_uploaded(invocation, version_id):
             return _schedule_poll(invocation, progress, "the server is unpacking the configuration")
     except AgentUnavailable as error:
         return _retry_later(invocation, progress, error)
     body = _make_run_body(invocation, progress)
-    invocation.created_runs.begin(invocation.id)
+    invocation.created_runs.record_attempt(invocation.id)
     try:
         run = await invocation.client.create_run(body)
     except TooManyRequests as error:
@@ -149,7 +149,7 @@ async def _create_run_from_upload(invocation: Invocation, progress: Progress) ->
     except AgentUnavailable as error:
         # The run may exist. The next call looks for it first.
         message = f"no response to creating the run ({error.message})"
-        return invocation.make_pending(progress.update(is_run_lost=True), _LOOKUP_DELAY, message)
+        return invocation.make_pending(replace(progress, is_run_lost=True), _LOOKUP_DELAY, message)
     if not run.plan_only:
         await cancel_run(invocation.client, run.id)
         raise AgentRejected(
@@ -160,14 +160,14 @@ async def _create_run_from_upload(invocation: Invocation, progress: Progress) ->
 
 def _schedule_poll(invocation: Invocation, progress: Progress, reason: str) -> Pending:
     """Return Pending until a run can be created. Raises AgentRejected after `queueTimeout`."""
-    limit = invocation.config.queue_timeout
-    remaining = limit - compute_time_since(progress.queued_at, invocation.clock.now())
+    timeout = invocation.config.queue_timeout
+    remaining = timeout - compute_time_since(progress.queued_at, invocation.clock.now())
     if remaining <= timedelta(0):
-        waited = f"{format_duration(limit)} (queueTimeout)"
+        waited = f"{format_duration(timeout)} (queueTimeout)"
         message = f"no run could be created within {waited}: {reason}"
         raise AgentRejected(message, reason="timeout")
     delay = min(choose_poll_delay(progress.polls, queued=True), remaining)
-    return invocation.make_pending(progress.update(polls=progress.polls + 1), delay, reason)
+    return invocation.make_pending(replace(progress, polls=progress.polls + 1), delay, reason)
 
 
 def _retry_later(invocation: Invocation, progress: Progress, error: AgentUnavailable) -> Pending:
@@ -183,10 +183,10 @@ async def _find_run(
     Prefers the configuration version to the run's message, which anybody can copy and some servers
     don't store.
     """
-    prefix = make_message_prefix(invocation.installation, invocation.id)
-    text = "" if configuration_version else prefix.removesuffix(":")
+    prefix = make_message_prefix(invocation.installation_id, invocation.id)
+    search = "" if configuration_version else prefix.removesuffix(":")
     async for run in invocation.client.list_runs(
-        f"workspaces/{workspace_id}", text, only_open=False
+        f"workspaces/{workspace_id}", search, only_active=False
     ):
         if configuration_version:
             is_ours = run.configuration_version == configuration_version
@@ -200,7 +200,7 @@ async def _find_run(
 def _make_run_body(invocation: Invocation, progress: Progress) -> dict[str, Any]:
     attributes = {
         "plan-only": True,
-        "message": _write_run_message(invocation, progress.commit),
+        "message": _format_run_message(invocation, progress.commit),
         "variables": make_run_variables(invocation.config.template.variables),
     }
     upload = {"type": "configuration-versions", "id": progress.configuration_version}
@@ -211,11 +211,11 @@ def _make_run_body(invocation: Invocation, progress: Progress) -> dict[str, Any]
     return {"data": {"type": "runs", "attributes": attributes, "relationships": relationships}}
 
 
-def _write_run_message(invocation: Invocation, commit: str) -> str:
+def _format_run_message(invocation: Invocation, commit: str) -> str:
     side = invocation.side
     text = f"{side.deployment.get('slug', '')} {side.version.tag}".replace("\n", " ")
     title = invocation.secrets.mask(text)[:_MAX_MESSAGE_LENGTH]
-    prefix = make_message_prefix(invocation.installation, invocation.id)
+    prefix = make_message_prefix(invocation.installation_id, invocation.id)
     return f"{prefix} {title} at {commit}"
 
 
@@ -223,7 +223,8 @@ def _record_run(invocation: Invocation, progress: Progress, run: Run) -> Pending
     """Save the run in the invocation's state, and return Pending so that it's polled next."""
     invocation.created_runs.add(invocation.id, run.id)
     invocation.run_queue.mark_created(invocation.id)
-    progress = progress.update(
+    progress = replace(
+        progress,
         run=run.id,
         polls=0,
         workspace=run.workspace or progress.workspace,

@@ -18,8 +18,8 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.result import Done, Outcome, Pending
 from foretell.inventory.validation import format_duration
 
-COMMENT: Final = "Foretell no longer needs this plan"
-_MAX_POLLS: Final = 3
+_CANCEL_COMMENT: Final = "Foretell no longer needs this plan"
+_MAX_CANCEL_ATTEMPTS: Final = 3
 
 
 DECISION_TIMEOUT: Final = timedelta(minutes=2)
@@ -32,12 +32,12 @@ async def cancel_run(client: Client, run_id: str, *, force: bool = False) -> boo
     A deleted run counts as ended. With `force`, a run that ignored the cancellation is
     force-canceled after the server's cool-off.
     """
-    for _ in range(_MAX_POLLS):
+    for _ in range(_MAX_CANCEL_ATTEMPTS):
         run = await client.get_run(run_id)
         if run is None or run.ended or (run.is_canceling and not run.force_cancelable):
             return True
         for action in _choose_actions(run, force=force):
-            if await client.change_run(run_id, action, COMMENT):
+            if await client.post_run_action(run_id, action, _CANCEL_COMMENT):
                 return True
     return False
 
@@ -58,11 +58,11 @@ async def follow_run(invocation: Invocation, progress: Progress) -> Outcome:
         case Stage.QUEUED | Stage.PLANNING:
             return await _schedule_poll(invocation, progress, run)
         case Stage.AWAITING_DECISION:
-            return await _wait_for_decision(invocation, progress, await _add_plan(invocation, run))
+            return await _wait_for_decision(invocation, progress, await _load_plan(invocation, run))
         case Stage.FINISHED | Stage.SOFT_FAILED:
             return await read_plan(invocation, progress, run)
         case Stage.ERRORED:
-            return await read_errored_run(invocation, progress, await _add_plan(invocation, run))
+            return await read_errored_run(invocation, progress, await _load_plan(invocation, run))
         case Stage.CANCELED:
             message = f"run {run.id} was canceled in HCP Terraform ({run.status})"
             raise AgentRejected(message, reason="cancelled")
@@ -82,11 +82,11 @@ async def _read_run(invocation: Invocation, run_id: str) -> Run:
             f"run {run_id} was deleted, or the token lost its permission to read it"
         )
     if run.stage is not Stage.QUEUED:
-        invocation.run_queue.leave(invocation.id)
+        invocation.run_queue.release_slot(invocation.id)
     return run
 
 
-async def _add_plan(invocation: Invocation, run: Run) -> Run:
+async def _load_plan(invocation: Invocation, run: Run) -> Run:
     """Return the run with its plan, which some servers don't include."""
     if run.plan is None or run.plan.status:
         return run
@@ -97,18 +97,17 @@ async def _schedule_poll(invocation: Invocation, progress: Progress, run: Run) -
     """Return Pending until the next poll. On timeout, cancel the run and raise AgentRejected."""
     now = invocation.clock.now()
     if run.stage is Stage.PLANNING and not progress.left_queue_at:
-        progress = progress.update(left_queue_at=now.isoformat(), polls=0)
+        progress = replace(progress, left_queue_at=now.isoformat(), polls=0)
     queued = not progress.left_queue_at
-    limit = invocation.config.queue_timeout if queued else invocation.config.run_timeout
-    remaining = limit - compute_time_since(
-        progress.queued_at if queued else progress.left_queue_at, now
-    )
+    timeout = invocation.config.queue_timeout if queued else invocation.config.run_timeout
+    stage_started_at = progress.left_queue_at or progress.queued_at
+    remaining = timeout - compute_time_since(stage_started_at, now)
     if remaining <= timedelta(0):
         canceled = await cancel_run(invocation.client, run.id)
-        message = _write_timeout_message(run, limit, queued=queued, canceled=canceled)
+        message = _format_timeout_message(run, timeout, queued=queued, canceled=canceled)
         raise AgentRejected(message, reason="timeout")
     delay = min(choose_poll_delay(progress.polls, queued=queued), remaining)
-    progress = progress.update(polls=progress.polls + 1, status=run.status)
+    progress = replace(progress, polls=progress.polls + 1, status=run.status)
     position = f", number {run.queue_position} in the queue" if run.queue_position else ""
     return invocation.make_pending(progress, delay, f"run {run.id} is {run.status}{position}")
 
@@ -116,7 +115,7 @@ async def _schedule_poll(invocation: Invocation, progress: Progress, run: Run) -
 async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Run) -> Outcome:
     """Wait for a person to decide on the run. On timeout, read any finished plan and cancel."""
     now = invocation.clock.now()
-    progress = progress.update(undecided_at=progress.undecided_at or now.isoformat())
+    progress = replace(progress, undecided_at=progress.undecided_at or now.isoformat())
     if compute_time_since(progress.undecided_at, now) < DECISION_TIMEOUT:
         delay = choose_poll_delay(POLLS_AT_MAX_DELAY, queued=True)
         return invocation.make_pending(progress, delay, f"run {run.id} is {run.status}")
@@ -131,12 +130,14 @@ async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Ru
     return outcome
 
 
-def _write_timeout_message(run: Run, limit: timedelta, *, queued: bool, canceled: bool) -> str:
-    waited = format_duration(limit)
-    end = "It was canceled" if canceled else "It could not be canceled"
+def _format_timeout_message(run: Run, timeout: timedelta, *, queued: bool, canceled: bool) -> str:
+    waited = format_duration(timeout)
+    outcome = "It was canceled" if canceled else "It could not be canceled"
     if queued:
         return (
             f"run {run.id} was queued for longer than queueTimeout ({waited}) and is still "
-            f"{run.status}. {end}"
+            f"{run.status}. {outcome}"
         )
-    return f"run {run.id} took longer than runTimeout ({waited}) and is still {run.status}. {end}"
+    return (
+        f"run {run.id} took longer than runTimeout ({waited}) and is still {run.status}. {outcome}"
+    )

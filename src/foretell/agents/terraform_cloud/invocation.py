@@ -4,11 +4,11 @@ import random
 from collections import OrderedDict
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
-from foretell.agents.terraform_cloud.archive import Archives
+from foretell.agents.terraform_cloud.archive import ArchiveCache
 from foretell.agents.terraform_cloud.client import Client
 from foretell.agents.terraform_cloud.config import TerraformCloudConfig
 from foretell.domain.context import DispatchContext, Side
@@ -21,8 +21,8 @@ from foretell.kit.renders import SharedRenders
 from foretell.kit.terraform.repositories import Repositories
 from foretell.ports import Clock, Isolation
 
-READ_EVERY: Final = timedelta(seconds=5)
-_READ_FULL_EVERY: Final = timedelta(seconds=1)
+CAPACITY_TTL: Final = timedelta(seconds=5)
+_FULL_QUEUE_CAPACITY_TTL: Final = timedelta(seconds=1)
 MAX_PENDING: Final = 10
 """The queue is full at this many pending runs, or at twice the active runs if that's more."""
 MAX_STARTING: Final = 20
@@ -53,7 +53,7 @@ class _Slot:
     """An invocation that may create a run, or whose run is queued."""
 
     queue: str
-    taken_at: datetime
+    reserved_at: datetime
     has_run: bool = False
 
 
@@ -66,7 +66,9 @@ class RunQueue:
         self._last_capacity: dict[str, _Capacity] = {}
         self._slots: dict[InvocationId, _Slot] = {}
 
-    async def reserve_slot(self, client: Client, organization: str, id: InvocationId) -> int:
+    async def reserve_slot(
+        self, client: Client, organization: str, invocation_id: InvocationId
+    ) -> int:
         """Return 0 if a run may be created now, otherwise the number of runs ahead."""
         queue = f"{client.name}:{organization}"
         capacity = await self._read_capacity(client, organization, queue)
@@ -75,21 +77,21 @@ class RunQueue:
         is_full = capacity.is_full() or (capacity.pending is not None and starting >= MAX_STARTING)
         if is_full and len(slots) >= GUARANTEED_QUEUE_SLOTS:
             return starting + (capacity.pending or 0)
-        self._slots[id] = _Slot(queue, self._clock.now())
+        self._slots[invocation_id] = _Slot(queue, self._clock.now())
         return 0
 
-    def mark_created(self, id: InvocationId) -> None:
+    def mark_created(self, invocation_id: InvocationId) -> None:
         """Record that the run exists, so the server counts it."""
-        if slot := self._slots.get(id):
+        if slot := self._slots.get(invocation_id):
             slot.has_run = True
 
-    def leave(self, id: InvocationId) -> None:
+    def release_slot(self, invocation_id: InvocationId) -> None:
         """Record that the run is no longer queued."""
-        self._slots.pop(id, None)
+        self._slots.pop(invocation_id, None)
 
     async def _read_capacity(self, client: Client, organization: str, queue: str) -> _Capacity:
         last = self._last_capacity.get(queue, _Capacity())
-        period = (_READ_FULL_EVERY if last.is_full() else READ_EVERY).total_seconds()
+        period = (_FULL_QUEUE_CAPACITY_TTL if last.is_full() else CAPACITY_TTL).total_seconds()
         key = f"{queue}:{period}:{self._clock.now().timestamp() // period}"
         self._last_capacity[queue] = await self._capacity_reads.once(
             key, lambda: _read_capacity(client, organization)
@@ -99,8 +101,7 @@ class RunQueue:
     def _list_slots(self, queue: str) -> list[_Slot]:
         """Remove expired reservations, and return those of one organization's queue."""
         cutoff = self._clock.now() - _SLOT_TTL
-        for id in [id for id, slot in self._slots.items() if slot.taken_at < cutoff]:
-            self.leave(id)
+        self._slots = {key: slot for key, slot in self._slots.items() if slot.reserved_at >= cutoff}
         return [slot for slot in self._slots.values() if slot.queue == queue]
 
 
@@ -134,23 +135,23 @@ class CreatedRuns:
     def __init__(self) -> None:
         self._runs: OrderedDict[InvocationId, str] = OrderedDict()
 
-    def begin(self, id: InvocationId) -> None:
+    def record_attempt(self, invocation_id: InvocationId) -> None:
         """Record the invocation before the call, because the response may never come."""
-        self.add(id, "")
+        self.add(invocation_id, "")
 
-    def add(self, id: InvocationId, run_id: str) -> None:
-        self._runs[id] = run_id
-        self._runs.move_to_end(id)
+    def add(self, invocation_id: InvocationId, run_id: str) -> None:
+        self._runs[invocation_id] = run_id
+        self._runs.move_to_end(invocation_id)
         if len(self._runs) > _MAX_CREATED_RUNS:
             self._runs.popitem(last=False)
 
-    def has_begun(self, id: InvocationId) -> bool:
+    def was_attempted(self, invocation_id: InvocationId) -> bool:
         """Return whether this process has tried to create a run for the invocation."""
-        return id in self._runs
+        return invocation_id in self._runs
 
-    def get_run_id(self, id: InvocationId) -> str:
+    def get_run_id(self, invocation_id: InvocationId) -> str:
         """Return the id of the created run, or ""."""
-        return self._runs.get(id, "")
+        return self._runs.get(invocation_id, "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,17 +176,13 @@ class Progress:
     ended_at: str = ""
 
     def is_next_attempt(self, attempt: int) -> bool:
-        """Return whether no other call can have continued from this state.
+        """Return whether `attempt` directly follows the saved one, so no run can be unrecorded.
 
         The engine increments the attempt number before each call. 0 means that it's unknown.
         """
         return not self.is_run_lost and attempt == self.attempt + 1
 
-    def update(self, **changes: Any) -> "Progress":
-        """Return a copy with these changes."""
-        return replace(self, **changes)
-
-    def make_state(self) -> JsonObject:
+    def to_dict(self) -> JsonObject:
         return {name: value for name, value in asdict(self).items() if value}
 
 
@@ -194,9 +191,9 @@ def read_progress(state: JsonObject | None) -> Progress:
     return msgspec.convert(state or {}, Progress)
 
 
-def compute_time_since(moment: str, now: datetime) -> timedelta:
-    """Return how long ago `moment` was, or 0 for ""."""
-    return now - datetime.fromisoformat(moment) if moment else timedelta(0)
+def compute_time_since(timestamp: str, now: datetime) -> timedelta:
+    """Return how long ago `timestamp` was, or 0 for ""."""
+    return now - datetime.fromisoformat(timestamp) if timestamp else timedelta(0)
 
 
 def choose_poll_delay(polls: int, *, queued: bool) -> timedelta:
@@ -205,25 +202,25 @@ def choose_poll_delay(polls: int, *, queued: bool) -> timedelta:
     1 to 3 s while planning, up to 10 s in the queue. Jitter keeps the targets of a plan from
     polling at the same time.
     """
-    longest = 10.0 if queued else 3.0
-    return timedelta(seconds=min(1.5 ** min(polls, 20), longest) * random.uniform(0.8, 1.2))
+    max_seconds = 10.0 if queued else 3.0
+    return timedelta(seconds=min(1.5 ** min(polls, 20), max_seconds) * random.uniform(0.8, 1.2))
 
 
 @dataclass(frozen=True, slots=True)
 class Invocation:
     """The context of one invocation, with its config and the services that its steps use.
 
-    `installation` distinguishes our runs from those of other installations in the organization.
+    `installation_id` distinguishes our runs from those of other installations in the organization.
     """
 
-    installation: str
+    installation_id: str
     client: Client
     config: TerraformCloudConfig
     context: DispatchContext
     side: Side
     secrets: InvocationSecrets = field(repr=False)
     repositories: Repositories
-    archives: Archives
+    archives: ArchiveCache
     clock: Clock
     created_runs: CreatedRuns
     run_queue: RunQueue
@@ -233,6 +230,6 @@ class Invocation:
     def id(self) -> InvocationId:
         return self.context.invocation_id
 
-    def make_pending(self, progress: Progress, after: timedelta, message: str) -> Pending:
+    def make_pending(self, progress: Progress, delay: timedelta, message: str) -> Pending:
         """Return Pending with the state for the next call."""
-        return Pending(progress.update(attempt=self.context.attempt).make_state(), after, message)
+        return Pending(replace(progress, attempt=self.context.attempt).to_dict(), delay, message)

@@ -1,6 +1,6 @@
 """Read the JSON:API documents and the errors of HCP Terraform's API.
 
-Servers differ in vendor and version, so a member that is missing or has an unexpected type reads as
+Servers differ in vendor and version, so a field that is missing or has an unexpected type reads as
 empty. Source: jsonapi.org 1.1, section 7.
 """
 
@@ -21,7 +21,7 @@ Identifier = tuple[str, str]
 
 _MAX_CHARS: Final = 300
 _TRANSIENT_STATUSES: Final = (408, 425, 429)
-_TAG: Final = re.compile(r"<[^>]{0,500}>")
+_HTML_TAG: Final = re.compile(r"<[^>]{0,500}>")
 BAD_TOKEN: Final = (
     "HCP Terraform rejected the token (401): it is wrong, expired or revoked. Create a new team or "
     "user token, and update the secret that `token` refers to"
@@ -30,55 +30,55 @@ NOT_FOUND_HINT: Final = (
     "not found, or not allowed: HCP Terraform responds with 404 to both. Check the names, and that "
     "the token may read the workspace and queue plans"
 )
-MAY_NOT_PLAN: Final = (
+CANNOT_QUEUE_HINT: Final = (
     "the token can't create runs in this workspace. Use a team or user token with permission to "
     "queue plans. Organization tokens can't start runs"
 )
 
 
-class Members:
-    """The members of a JSON object, each read as the type that it should have."""
+class Fields:
+    """Typed access to the fields of a JSON object."""
 
     def __init__(self, value: Any = None) -> None:
-        self._members: Mapping[str, Any] = value if isinstance(value, Mapping) else {}
+        self._fields: Mapping[str, Any] = value if isinstance(value, Mapping) else {}
 
     def get(self, name: str) -> Any:
-        """Return the member as it is, or None."""
-        return self._members.get(name)
+        """Return the raw value, or None."""
+        return self._fields.get(name)
 
-    def get_text(self, name: str) -> str:
+    def get_string(self, name: str) -> str:
         """Return a string or a number as a string, and "" for anything else."""
         value = self.get(name)
         return str(value) if isinstance(value, str | int | float) else ""
 
-    def get_flag(self, name: str) -> bool | None:
+    def get_bool(self, name: str) -> bool | None:
         """Return a boolean, or None if there is none."""
         value = self.get(name)
         return value if isinstance(value, bool) else None
 
-    def get_number(self, name: str) -> int | None:
+    def get_int(self, name: str) -> int | None:
         """Return an integer, or None. Missing counts are unknown, not 0."""
         value = self.get(name)
         return value if isinstance(value, int) and not isinstance(value, bool) else None
 
-    def get_members(self, name: str) -> "Members":
-        """Return the members of a nested object."""
-        return Members(self.get(name))
+    def get_object(self, name: str) -> "Fields":
+        """Return a nested object."""
+        return Fields(self.get(name))
 
-    def list_members(self, name: str) -> Iterator["Members"]:
-        """Return the members of each object in a nested list."""
+    def list_objects(self, name: str) -> Iterator["Fields"]:
+        """Return the objects in a nested list."""
         value = self.get(name)
-        return (Members(item) for item in (value if isinstance(value, list) else ()))
+        return (Fields(item) for item in (value if isinstance(value, list) else ()))
 
 
 class Resource:
     """A resource object. Without a value, its id is "" and it has no attributes."""
 
     def __init__(self, value: Any = None) -> None:
-        members = Members(value)
-        self.identifier: Identifier = (members.get_text("type"), members.get_text("id"))
-        self.attributes = members.get_members("attributes")
-        self._relationships = members.get_members("relationships")
+        fields = Fields(value)
+        self.identifier: Identifier = (fields.get_string("type"), fields.get_string("id"))
+        self.attributes = fields.get_object("attributes")
+        self._relationships = fields.get_object("relationships")
 
     @property
     def id(self) -> str:
@@ -88,7 +88,7 @@ class Resource:
         """Return the identifiers that a relationship names."""
         return tuple(
             resource.identifier
-            for resource in _read_resources(self._relationships.get_members(name).get("data"))
+            for resource in _read_resources(self._relationships.get_object(name).get("data"))
         )
 
     def get_related_id(self, name: str) -> str:
@@ -102,7 +102,7 @@ class Document:
 
     data: tuple[Resource, ...]
     included: Mapping[Identifier, Resource]
-    meta: Members
+    meta: Fields
 
     @property
     def first(self) -> Resource:
@@ -119,7 +119,7 @@ def parse_document(value: Any) -> Document:
         included={
             resource.identifier: resource for resource in _read_resources(value.get("included"))
         },
-        meta=Members(value.get("meta")),
+        meta=Fields(value.get("meta")),
     )
 
 
@@ -133,7 +133,7 @@ def read_error(response: Response) -> str:
     try:
         document = orjson.loads(response.body)
     except orjson.JSONDecodeError:
-        return _describe_page(response)
+        return _describe_html_response(response)
     errors = document.get("errors") if isinstance(document, dict) else None
     reasons = (
         "; ".join(_format_error(error) for error in errors) if isinstance(errors, list) else ""
@@ -144,19 +144,15 @@ def read_error(response: Response) -> str:
 def _format_error(error: Any) -> str:
     if not isinstance(error, dict):
         return str(error)
-    return " ".join(_list_error_parts(error))
-
-
-def _list_error_parts(error: dict[str, Any]) -> Iterator[str]:
-    title, detail = error.get("title"), error.get("detail")
-    yield ": ".join(str(part) for part in (title, detail) if part) or "no reason given"
-    source = error.get("source")
+    title, detail, source = error.get("title"), error.get("detail"), error.get("source")
+    message = ": ".join(str(part) for part in (title, detail) if part) or "no reason given"
     if isinstance(source, dict) and source.get("pointer"):
-        yield f"({source['pointer']})"
+        return f"{message} ({source['pointer']})"
+    return message
 
 
-def _describe_page(response: Response) -> str:
-    text = " ".join(_TAG.sub(" ", response.text()).split())
+def _describe_html_response(response: Response) -> str:
+    text = " ".join(_HTML_TAG.sub(" ", response.text()).split())
     if not text:
         return f"status {response.status}"
     return f"got a web page instead of an API response, perhaps from a proxy: {text[:_MAX_CHARS]}"
@@ -167,7 +163,7 @@ def make_upload_error(response: Response, operation: str) -> AgentError:
     if response.status >= 500 or response.status in _TRANSIENT_STATUSES:
         return AgentUnavailable(f"{operation}: {read_error(response)} ({response.status})")
     return AgentRejected(
-        f"{operation}: the upload address responded with {response.status}. Check that this "
+        f"{operation}: the upload URL responded with {response.status}. Check that this "
         f"machine can reach it. {read_error(response)}"
     )
 

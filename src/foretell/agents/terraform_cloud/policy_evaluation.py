@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from foretell.agents.terraform_cloud.client import Client
-from foretell.agents.terraform_cloud.json_api import Document, Members, Resource, parse_document
+from foretell.agents.terraform_cloud.json_api import Document, Fields, Resource, parse_document
 from foretell.agents.terraform_cloud.run import Run
 from foretell.domain.errors import AgentError, InvalidRequest
 
@@ -16,7 +16,7 @@ _MAX_NAMES: Final = 10
 _MAX_MESSAGE_LENGTH: Final = 200
 _UNREADABLE: Final = "unreadable"
 _PASSED_STATUSES: Final = frozenset({"passed", "overridden"})
-_NOT_REACHED: Final = frozenset({"pending", "queued", "running", "unreachable", "canceled"})
+_UNFINISHED_STATUSES: Final = frozenset({"pending", "queued", "running", "unreachable", "canceled"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,39 +31,41 @@ class Evaluation:
 
     @property
     def failed(self) -> bool:
-        return self.status not in _PASSED_STATUSES and self.status not in _NOT_REACHED
+        return self.status not in _PASSED_STATUSES and self.status not in _UNFINISHED_STATUSES
 
     def __str__(self) -> str:
         return f"{self.name} {self.status}{f' ({self.detail})' if self.detail else ''}"
 
 
-_Read = Callable[[Resource, Document], Iterator[Evaluation]]
+_Parser = Callable[[Resource, Document], Iterator[Evaluation]]
 
 
 async def read_evaluations(client: Client, run: Run) -> tuple[Evaluation, ...]:
-    """Return all evaluations that were reached, in the API's order.
+    """Return all finished evaluations, in the API's order.
 
     Unreadable ones have the status "unreadable".
     """
     evaluations: list[Evaluation] = []
-    if run.policy_checks:
+    if run.has_policy_checks:
         evaluations += await _fetch_evaluations(
             client, f"runs/{run.id}/policy-checks", _read_policy_checks, "policy check"
         )
-    if run.task_stages:
+    if run.has_task_stages:
         path = f"runs/{run.id}/task-stages?include=task_results,policy_evaluations"
         evaluations += await _fetch_evaluations(client, path, _read_task_stage, "task stage")
-    if run.policy_evaluations:
+    if run.has_policy_evaluations:
         path = f"runs/{run.id}/tf-policy-evaluations"
         evaluations += await _fetch_evaluations(
             client, path, _read_policy_evaluation, "policy evaluation"
         )
-    if run.cost_estimate:
+    if run.cost_estimate_id:
         evaluations += await _fetch_evaluations(
-            client, f"cost-estimates/{run.cost_estimate}", _read_cost, "cost estimate"
+            client, f"cost-estimates/{run.cost_estimate_id}", _read_cost, "cost estimate"
         )
-    reached = [evaluation for evaluation in evaluations if evaluation.status not in _NOT_REACHED]
-    return tuple([await _add_policy_names(client, evaluation) for evaluation in reached])
+    finished = [
+        evaluation for evaluation in evaluations if evaluation.status not in _UNFINISHED_STATUSES
+    ]
+    return tuple([await _add_policy_names(client, evaluation) for evaluation in finished])
 
 
 async def _add_policy_names(client: Client, evaluation: Evaluation) -> Evaluation:
@@ -79,31 +81,33 @@ async def _add_policy_names(client: Client, evaluation: Evaluation) -> Evaluatio
     return replace(evaluation, detail=_join_parts(evaluation.detail, ", ".join(names[:_MAX_NAMES])))
 
 
-async def _fetch_evaluations(client: Client, path: str, read: _Read, name: str) -> list[Evaluation]:
-    """Fetch `path` and parse its resources with `read`. On error, report `name` as unreadable."""
+async def _fetch_evaluations(
+    client: Client, path: str, parse: _Parser, name: str
+) -> list[Evaluation]:
+    """Fetch `path` and parse its resources with `parse`. On error, report `name` as unreadable."""
     try:
-        response = await client.call("GET", path)
+        response = await client.request("GET", path)
         if response.status != 200:
             return [Evaluation(name, _UNREADABLE, f"status {response.status}")]
         document = parse_document(response.json())
     except (AgentError, InvalidRequest):
         return [Evaluation(name, _UNREADABLE)]
-    return [evaluation for resource in document.data for evaluation in read(resource, document)]
+    return [evaluation for resource in document.data for evaluation in parse(resource, document)]
 
 
 def _read_outcomes(policy_set: Resource, _: Document) -> Iterator[Evaluation]:
     """Yield the policies of a policy set that didn't pass."""
-    for outcome in policy_set.attributes.list_members("outcomes"):
+    for outcome in policy_set.attributes.list_objects("outcomes"):
         if _get_status(outcome) not in _PASSED_STATUSES:
-            yield Evaluation(outcome.get_text("policy_name"), _get_status(outcome))
+            yield Evaluation(outcome.get_string("policy_name"), _get_status(outcome))
 
 
 def _read_policy_checks(check: Resource, _: Document) -> Iterator[Evaluation]:
     """Read a Sentinel check: counts and the names of failed policies."""
-    result = check.attributes.get_members("result")
+    result = check.attributes.get_object("result")
     counts = _format_counts(result, ("hard-failed", "soft-failed", "advisory-failed"))
     names = ", ".join(list(_find_failed_policies(result.get("sentinel")))[:_MAX_NAMES])
-    scope = check.attributes.get_text("scope") or "policy"
+    scope = check.attributes.get_string("scope") or "policy"
     yield Evaluation(f"{scope} policies", _get_status(check.attributes), _join_parts(counts, names))
 
 
@@ -124,7 +128,7 @@ def _find_failed_policies(sentinel: Any) -> Iterator[str]:
 
 def _read_cost(estimate: Resource, _: Document) -> Iterator[Evaluation]:
     """Read a cost estimate: the monthly difference."""
-    change = estimate.attributes.get_text("delta-monthly-cost")
+    change = estimate.attributes.get_string("delta-monthly-cost")
     sign = "" if change.startswith("-") else "+"
     difference = f"{sign}{change} USD a month" if change else ""
     yield Evaluation("cost estimate", _get_status(estimate.attributes), difference)
@@ -132,9 +136,9 @@ def _read_cost(estimate: Resource, _: Document) -> Iterator[Evaluation]:
 
 def _read_task_stage(stage: Resource, document: Document) -> Iterator[Evaluation]:
     """Read the run tasks and OPA policies of a stage, or the stage itself if it has none."""
-    name = (stage.attributes.get_text("stage") or "task stage").replace("_", " ")
-    listed = (*stage.list_related("task-results"), *stage.list_related("policy-evaluations"))
-    results = [document.included[result] for result in listed if result in document.included]
+    name = (stage.attributes.get_string("stage") or "task stage").replace("_", " ")
+    identifiers = (*stage.list_related("task-results"), *stage.list_related("policy-evaluations"))
+    results = [document.included[result] for result in identifiers if result in document.included]
     for result in results:
         if result.identifier[0] == "policy-evaluations":
             yield from _read_policy_evaluation(result, document)
@@ -144,29 +148,29 @@ def _read_task_stage(stage: Resource, document: Document) -> Iterator[Evaluation
         yield Evaluation(f"{name} stage", _get_status(stage.attributes))
 
 
-def _read_task(result: Members, stage: str) -> Evaluation:
-    enforcement_level = result.get_text("workspace-task-enforcement-level")
-    message = result.get_text("message")[:_MAX_MESSAGE_LENGTH]
-    name = f"{stage} task {result.get_text('task-name')}".strip()
+def _read_task(result: Fields, stage: str) -> Evaluation:
+    enforcement_level = result.get_string("workspace-task-enforcement-level")
+    message = result.get_string("message")[:_MAX_MESSAGE_LENGTH]
+    name = f"{stage} task {result.get_string('task-name')}".strip()
     return Evaluation(name, _get_status(result), _join_parts(enforcement_level, message))
 
 
 def _read_policy_evaluation(evaluation: Resource, _: Document) -> Iterator[Evaluation]:
     attributes = evaluation.attributes
-    counts = attributes.get_members("result-count")
+    counts = attributes.get_object("result-count")
     failures = _format_counts(counts, ("mandatory-failed", "advisory-failed", "errored"))
-    kind = attributes.get_text("policy-kind") or attributes.get_text("stage-type")
+    kind = attributes.get_string("policy-kind") or attributes.get_string("stage-type")
     evaluation_id = evaluation.id if evaluation.identifier[0] == "policy-evaluations" else ""
     yield Evaluation(f"{kind} policies".strip(), _get_status(attributes), failures, evaluation_id)
 
 
-def _get_status(attributes: Members) -> str:
-    return attributes.get_text("status") or _UNREADABLE
+def _get_status(attributes: Fields) -> str:
+    return attributes.get_string("status") or _UNREADABLE
 
 
-def _format_counts(counts: Members, names: tuple[str, ...]) -> str:
+def _format_counts(counts: Fields, names: tuple[str, ...]) -> str:
     return ", ".join(
-        f"{counts.get_text(name)} {name.replace('-', ' ')}" for name in names if counts.get(name)
+        f"{counts.get_string(name)} {name.replace('-', ' ')}" for name in names if counts.get(name)
     )
 
 

@@ -11,14 +11,19 @@ from typing import Any, Final
 
 import orjson
 
-from foretell.agents.terraform_cloud.client import REDIRECTS, Client, SignedUrls, TooManyRequests
+from foretell.agents.terraform_cloud.client import (
+    REDIRECTS,
+    Client,
+    SignedUrlClient,
+    TooManyRequests,
+)
 from foretell.agents.terraform_cloud.invocation import (
     Invocation,
     InvocationSecrets,
     Progress,
     compute_time_since,
 )
-from foretell.agents.terraform_cloud.json_api import Members, make_api_error
+from foretell.agents.terraform_cloud.json_api import Fields, make_api_error
 from foretell.agents.terraform_cloud.policy_evaluation import read_evaluations
 from foretell.agents.terraform_cloud.run import Run, RunPlan, Stage
 from foretell.domain.digest import Key
@@ -36,7 +41,7 @@ from foretell.kit.terraform.diagnostics import read_diagnostics
 from foretell.kit.terraform.hcl import write_literal
 
 _CHUNK_BYTES: Final = 65536
-_MAX_BYTES: Final = 4 * 1024**2
+_MAX_LOG_BYTES: Final = 4 * 1024**2
 _STX: Final = b"\x02"
 _ETX: Final = b"\x03"
 _MAX_MESSAGE_LENGTH: Final = 2000
@@ -61,14 +66,14 @@ _ACTION_PHRASES: Final = {
 LOG_NOTE: Final = "only addresses and counts are shown, from the log of the run"
 
 
-FULL = "json-output"
-REDACTED = "json-output-redacted"
+_FULL_ENDPOINT = "json-output"
+_REDACTED_ENDPOINT = "json-output-redacted"
 _MAX_DOWNLOAD_ATTEMPTS = 3
 OUTPUT_TIMEOUT: Final = timedelta(seconds=60)
 """How long to wait for the JSON of a finished run."""
 _SHORT_DELAY: Final = timedelta(seconds=1)
 _ERRORED: Final = "the plan failed and is incomplete"
-_ADVICE: Final = {
+_HINT_BY_ERROR: Final = {
     "Unreadable module directory": (
         "set a working directory in the workspace, so that Foretell uploads the whole repository"
     ),
@@ -100,15 +105,17 @@ class PlanLog:
         return read_diagnostics("; ".join(self.errors[:_MAX_DIAGNOSTICS]) or self.end, names=names)
 
 
-async def read_plan_log(urls: SignedUrls, url: str, *, secure: bool) -> PlanLog:
+async def read_plan_log(client: SignedUrlClient, url: str, *, require_https: bool) -> PlanLog:
     """Load and parse the log. If it can't be read, return an empty log."""
     if not url:
         return PlanLog()
     content = b""
     try:
-        while len(content) < _MAX_BYTES and not content.endswith(_ETX):
+        while len(content) < _MAX_LOG_BYTES and not content.endswith(_ETX):
             params = {"limit": str(_CHUNK_BYTES), "offset": str(len(content))}
-            response = await urls.get(url, "the plan's log", secure=secure, params=params)
+            response = await client.get(
+                url, "the plan's log", require_https=require_https, params=params
+            )
             if response.status != 200 or not response.body:
                 break
             content += response.body
@@ -122,7 +129,7 @@ def parse_plan_log(content: bytes) -> PlanLog:
     text = content.replace(_STX, b"").replace(_ETX, b"")
     events = list(_read_events(text))
     if not events:
-        return PlanLog(end=_cut_to_error(text.decode("utf-8", "replace")))
+        return PlanLog(end=_extract_error(text.decode("utf-8", "replace")))
     return PlanLog(
         changes=tuple(_read_changes(events)),
         outputs=sum(map(_count_changed_outputs, events)),
@@ -130,7 +137,7 @@ def parse_plan_log(content: bytes) -> PlanLog:
     )
 
 
-def _cut_to_error(text: str) -> str:
+def _extract_error(text: str) -> str:
     """Return the text from the first error on, or the last lines."""
     _, error, reason = text[-_MAX_CHARS:].partition("Error: ")
     return error + reason if error else tail(text, _MAX_MESSAGE_LENGTH)
@@ -193,13 +200,13 @@ def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> 
         additions=len(resources),
         resources=resources,
     )
-    counts = ", ".join(f"{number} to {word}" for word, number in plan.counts)
+    counts = ", ".join(f"{count} to {action}" for action, count in plan.counts)
     return PlanResult(result, tuple(filter(None, (LOG_NOTE, counts))))
 
 
 def _has_changes(log: PlanLog, plan: RunPlan) -> bool | None:
     """Return True if anything shows a change, False only if the server says so, else None."""
-    if log.changes or log.outputs or any(number for _, number in plan.counts):
+    if log.changes or log.outputs or any(count for _, count in plan.counts):
         return True
     return plan.has_changes
 
@@ -220,28 +227,32 @@ def _make_resource_changes(log: PlanLog, secrets: InvocationSecrets) -> Iterator
         )
 
 
-class Missing(Enum):
+class DownloadFailure(Enum):
     """Why a form of the plan can't be read."""
 
-    NOT_YET = auto()
+    NOT_READY = auto()
     FORBIDDEN = auto()
-    TOO_OLD = auto()
+    UNSUPPORTED = auto()
     EMPTY = auto()
     REFUSED = auto()
 
 
-_REASONS = {
-    Missing.FORBIDDEN: (
+_FAILURE_MESSAGES = {
+    DownloadFailure.FORBIDDEN: (
         "the token can't read the full plan, which needs admin access to the workspace"
     ),
-    Missing.TOO_OLD: "this version of Terraform writes no JSON plan",
-    Missing.EMPTY: "the full plan is empty",
-    Missing.REFUSED: "the server refused to return the full plan",
-    Missing.NOT_YET: "the full plan was not available in time",
+    DownloadFailure.UNSUPPORTED: "this version of Terraform writes no JSON plan",
+    DownloadFailure.EMPTY: "the full plan is empty",
+    DownloadFailure.REFUSED: "the server refused to return the full plan",
+    DownloadFailure.NOT_READY: "the full plan was not available in time",
 }
 
 
-_BY_STATUS = {403: Missing.FORBIDDEN, 404: Missing.FORBIDDEN, 422: Missing.TOO_OLD}
+_FAILURE_BY_STATUS = {
+    403: DownloadFailure.FORBIDDEN,
+    404: DownloadFailure.FORBIDDEN,
+    422: DownloadFailure.UNSUPPORTED,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,59 +274,60 @@ async def read_plan_output(
 
     Returns None if the server is still writing it and `wait` is set.
     """
-    full = await _download_plan_json(invocation, plan_id, FULL)
+    full = await _download_plan_json(invocation, plan_id, _FULL_ENDPOINT)
     if isinstance(full, PlanOutput):
         return full
-    if full is Missing.NOT_YET and wait:
+    if full is DownloadFailure.NOT_READY and wait:
         return None
-    redacted = await _download_plan_json(invocation, plan_id, REDACTED)
+    redacted = await _download_plan_json(invocation, plan_id, _REDACTED_ENDPOINT)
     if isinstance(redacted, PlanOutput):
-        note = f"{_REASONS[full]}: showing the redacted form, without a plan hash"
+        note = f"{_FAILURE_MESSAGES[full]}: showing the redacted form, without a plan hash"
         return replace(redacted, note=note)
-    if redacted is Missing.NOT_YET and wait:
+    if redacted is DownloadFailure.NOT_READY and wait:
         return None
-    return PlanOutput(note=f"{_REASONS[full]}, and there is no redacted form")
+    return PlanOutput(note=f"{_FAILURE_MESSAGES[full]}, and there is no redacted form")
 
 
 async def _download_plan_json(
-    invocation: Invocation, plan_id: str, form: str
-) -> PlanOutput | Missing:
-    """Return the plan's full or redacted JSON, as `form` selects, or why it's unavailable."""
-    operation = f"{form} of {plan_id}"
+    invocation: Invocation, plan_id: str, endpoint: str
+) -> PlanOutput | DownloadFailure:
+    """Return the plan's JSON from `endpoint`, or the reason why it's unavailable."""
+    operation = f"{endpoint} of {plan_id}"
     try:
-        response = await _request_plan(invocation.client, plan_id, form)
+        response = await _request_plan(invocation.client, plan_id, endpoint)
     except TooManyRequests:
         raise
     except AgentUnavailable:
-        return Missing.NOT_YET
+        return DownloadFailure.NOT_READY
     if response.status == 401:
         raise make_api_error(response, operation)
     if response.status != 200:
         is_unavailable = response.status < 300 or response.status >= 500
-        return _BY_STATUS.get(
-            response.status, Missing.NOT_YET if is_unavailable else Missing.REFUSED
+        return _FAILURE_BY_STATUS.get(
+            response.status,
+            DownloadFailure.NOT_READY if is_unavailable else DownloadFailure.REFUSED,
         )
     if response.body.lstrip()[:1] == b"<":  # a proxy's page in place of the plan
-        return Missing.NOT_YET
+        return DownloadFailure.NOT_READY
     if response.body.strip() in (b"", b"{}", b"null"):
-        return Missing.EMPTY
+        return DownloadFailure.EMPTY
     is_full = await invocation.isolation.run(_is_unredacted, response.body, operation)
     return PlanOutput(response.body, is_full)
 
 
-async def _request_plan(client: Client, plan_id: str, form: str) -> Response:
+async def _request_plan(client: Client, plan_id: str, endpoint: str) -> Response:
     """Request the plan and follow the redirect. Retries get a new URL: each lasts a minute."""
     for _ in range(_MAX_DOWNLOAD_ATTEMPTS):
-        response = await client.call("GET", f"plans/{plan_id}/{form}")
+        response = await client.request("GET", f"plans/{plan_id}/{endpoint}")
         if response.status not in REDIRECTS:
             return response
         location = response.headers.get("location", "")
         redirected = await client.signed_urls.get(
-            location, f"{form} of {plan_id}", secure=client.secure
+            location, f"{endpoint} of {plan_id}", require_https=client.require_https
         )
         if redirected.status == 200:
             return redirected
-    raise AgentUnavailable(f"{form} of {plan_id}: the server returned only broken addresses")
+    raise AgentUnavailable(f"{endpoint} of {plan_id}: the server returned only broken URLs")
 
 
 def _is_unredacted(document: bytes, operation: str) -> bool:
@@ -331,7 +343,7 @@ async def read_errored_run(invocation: Invocation, progress: Progress, run: Run)
         failure = "a mandatory policy or run task rejected the plan"
         return await read_plan(invocation, progress, run, failure=failure)
     reason = await _read_failure_reason(invocation, run.plan) or "the log gives no reason"
-    advice = next((f"\n{hint}" for part, hint in _ADVICE.items() if part in reason), "")
+    advice = next((f"\n{hint}" for part, hint in _HINT_BY_ERROR.items() if part in reason), "")
     raise AgentRejected(f"the plan of run {run.id} failed: {reason}{advice}")
 
 
@@ -342,7 +354,7 @@ async def read_plan(
     if run.plan is None:
         raise AgentRejected(f"run {run.id} is {run.status} and has no plan")
     now = invocation.clock.now()
-    progress = progress.update(ended_at=progress.ended_at or now.isoformat())
+    progress = replace(progress, ended_at=progress.ended_at or now.isoformat())
     may_wait = compute_time_since(progress.ended_at, now) < OUTPUT_TIMEOUT
     output = await read_plan_output(invocation, run.plan.id, wait=may_wait)
     if output is None:
@@ -404,17 +416,19 @@ def _make_result(document: bytes, key: Key, rules: MaskingRules, run: RunOutcome
 
 async def _read_log(invocation: Invocation, plan: RunPlan | None) -> PlanLog:
     url = plan.log_url if plan else ""
-    return await read_plan_log(invocation.client.signed_urls, url, secure=invocation.client.secure)
+    return await read_plan_log(
+        invocation.client.signed_urls, url, require_https=invocation.client.require_https
+    )
 
 
 def _describe_run(invocation: Invocation, progress: Progress, run: Run) -> str:
-    """Return the run's commit, configuration version and web address, for the report."""
+    """Return the run's commit, configuration version and URL, for the report."""
     config = invocation.config
-    address = (
+    url = (
         f"{config.address}/app/{config.organization}/workspaces/"
         f"{config.template.workspace}/runs/{run.id}"
     )
-    return f"commit {progress.commit}, {progress.configuration_version}, {address}"
+    return f"commit {progress.commit}, {progress.configuration_version}, {url}"
 
 
 def _make_phases(invocation: Invocation, progress: Progress) -> tuple[Phase, ...]:
@@ -438,28 +452,26 @@ async def describe_differing_variables(
         workspace_variables = await client.list_variables(workspace_id)
     except AgentError:
         return ""
-    names = (
-        ", ".join(_find_differing_variables(values, workspace_variables))
-        if workspace_variables is not None
-        else ""
-    )
+    if workspace_variables is None:
+        return ""
+    names = ", ".join(_find_differing_variables(values, workspace_variables))
     return f"the workspace has different values for: {names}" if names else ""
 
 
 def _find_differing_variables(
-    values: Mapping[str, Any], workspace_variables: Mapping[str, Members]
+    values: Mapping[str, Any], workspace_variables: Mapping[str, Fields]
 ) -> Iterator[str]:
     """Yield the variables that the workspace lacks, or sets to another readable value."""
     for key, value in sorted(values.items()):
         variable = workspace_variables.get(key)
-        if variable is None or (not variable.get_flag("sensitive") and _differs(value, variable)):
+        if variable is None or (not variable.get_bool("sensitive") and _differs(value, variable)):
             yield key
 
 
-def _differs(value: Any, variable: Members) -> bool:
+def _differs(value: Any, variable: Fields) -> bool:
     """Return whether scalars differ. Ignore objects and lists, whose formatting can vary."""
     if isinstance(value, Mapping | list | tuple):
         return False
     literal = write_literal(value, "")
     text = value if isinstance(value, str) else literal
-    return variable.get_text("value").strip() not in (text.strip(), literal)
+    return variable.get_string("value").strip() not in (text.strip(), literal)

@@ -7,11 +7,11 @@ from typing import Final
 
 from foretell.agents.terraform_cloud.json_api import Identifier, Resource
 
-MARK: Final = "foretell"
+MESSAGE_MARKER: Final = "foretell"
 """The first word of each message of our runs. The installation and the invocation follow."""
 
 
-_COUNTS: Final = {
+_COUNT_ATTRIBUTES: Final = {
     "create": "resource-additions",
     "update": "resource-changes",
     "delete": "resource-destructions",
@@ -55,13 +55,17 @@ _STAGES: Final[Mapping[Stage, tuple[str, ...]]] = {
         *("post_apply_completed", "applied"),
     ),
 }
-_BY_STATUS: Final = {status: stage for stage, statuses in _STAGES.items() for status in statuses}
-FINAL: Final = frozenset({Stage.FINISHED, Stage.SOFT_FAILED, Stage.ERRORED, Stage.CANCELED})
-ENDED: Final = frozenset(
-    {status for status, stage in _BY_STATUS.items() if stage in FINAL} | {"applied"}
+_STAGE_BY_STATUS: Final = {
+    status: stage for stage, statuses in _STAGES.items() for status in statuses
+}
+TERMINAL_STAGES: Final = frozenset(
+    {Stage.FINISHED, Stage.SOFT_FAILED, Stage.ERRORED, Stage.CANCELED}
+)
+TERMINAL_STATUSES: Final = frozenset(
+    {status for status, stage in _STAGE_BY_STATUS.items() if stage in TERMINAL_STAGES} | {"applied"}
 )
 """Statuses of runs that don't need to be canceled."""
-OPEN: Final = tuple(sorted(set(_BY_STATUS) - ENDED))
+ACTIVE_STATUSES: Final = tuple(sorted(set(_STAGE_BY_STATUS) - TERMINAL_STATUSES))
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,70 +100,71 @@ class Run:
     workspace: str
     configuration_version: str
     created_at: str
-    policy_checks: bool
-    task_stages: bool
-    policy_evaluations: bool
-    cost_estimate: str
+    has_policy_checks: bool
+    has_task_stages: bool
+    has_policy_evaluations: bool
+    cost_estimate_id: str
 
     @property
     def stage(self) -> Stage:
-        """The meaning of the status. An unknown status counts as planning."""
-        return _BY_STATUS.get(self.status, Stage.PLANNING)
+        """The stage that the status belongs to. An unknown status counts as planning."""
+        return _STAGE_BY_STATUS.get(self.status, Stage.PLANNING)
 
     @property
     def ended(self) -> bool:
         """Return whether the run has ended, so that nothing needs to be canceled."""
-        return self.status in ENDED
+        return self.status in TERMINAL_STATUSES
 
 
-def make_message_prefix(installation: str, invocation_id: str) -> str:
+def make_message_prefix(installation_id: str, invocation_id: str) -> str:
     """Return the beginning of the message of each run of an invocation.
 
     It identifies this Foretell installation, because several installations may plan in the same
     organization.
     """
-    return f"{MARK} {installation}/{invocation_id}:"
+    return f"{MESSAGE_MARKER} {installation_id}/{invocation_id}:"
 
 
-def find_invocation(message: str, installation: str) -> str | None:
-    """Return the invocation that a run's message names, or None if the run isn't ours."""
-    name, colon, _ = message.removeprefix(f"{MARK} {installation}/").partition(":")
-    return name if colon and message.startswith(make_message_prefix(installation, name)) else None
+def parse_invocation_id(message: str, installation_id: str) -> str | None:
+    """Return the invocation id in a run's message, or None if the run isn't ours."""
+    prefix = f"{MESSAGE_MARKER} {installation_id}/"
+    invocation_id, colon, _ = message.removeprefix(prefix).partition(":")
+    return invocation_id if colon and message.startswith(prefix) else None
 
 
 def parse_run(run: Resource, included: Mapping[Identifier, Resource]) -> Run:
     """Read a run, and its plan if `included` has it."""
     attributes = run.attributes
-    actions = attributes.get_members("actions")
+    actions = attributes.get_object("actions")
     plan_id = run.get_related_id("plan")
     return Run(
         id=run.id,
-        status=attributes.get_text("status"),
-        message=attributes.get_text("message"),
-        plan_only=attributes.get_flag("plan-only") is not False,
-        cancelable=actions.get_flag("is-cancelable") is True,
-        discardable=actions.get_flag("is-discardable") is True,
-        force_cancelable=actions.get_flag("is-force-cancelable") is True,
-        is_canceling=bool(attributes.get_text("force-cancel-available-at")),
-        queue_position=attributes.get_number("position-in-queue") or 0,
+        status=attributes.get_string("status"),
+        message=attributes.get_string("message"),
+        plan_only=attributes.get_bool("plan-only") is not False,
+        cancelable=actions.get_bool("is-cancelable") is True,
+        discardable=actions.get_bool("is-discardable") is True,
+        force_cancelable=actions.get_bool("is-force-cancelable") is True,
+        is_canceling=bool(attributes.get_string("force-cancel-available-at")),
+        queue_position=attributes.get_int("position-in-queue") or 0,
         plan=parse_plan(plan_id, included.get(("plans", plan_id), Resource())) if plan_id else None,
         workspace=run.get_related_id("workspace"),
         configuration_version=run.get_related_id("configuration-version"),
-        created_at=attributes.get_text("created-at"),
-        policy_checks=bool(run.list_related("policy-checks")),
-        task_stages=bool(run.list_related("task-stages")),
-        policy_evaluations=bool(run.list_related("tf-policy-evaluations")),
-        cost_estimate=run.get_related_id("cost-estimate"),
+        created_at=attributes.get_string("created-at"),
+        has_policy_checks=bool(run.list_related("policy-checks")),
+        has_task_stages=bool(run.list_related("task-stages")),
+        has_policy_evaluations=bool(run.list_related("tf-policy-evaluations")),
+        cost_estimate_id=run.get_related_id("cost-estimate"),
     )
 
 
 def parse_plan(plan_id: str, plan: Resource) -> RunPlan:
     """Read the plan of a run. An empty resource gives only the id."""
-    numbers = ((word, plan.attributes.get_number(name)) for word, name in _COUNTS.items())
+    counts = ((action, plan.attributes.get_int(name)) for action, name in _COUNT_ATTRIBUTES.items())
     return RunPlan(
         id=plan_id,
-        status=plan.attributes.get_text("status"),
-        log_url=plan.attributes.get_text("log-read-url"),
-        has_changes=plan.attributes.get_flag("has-changes"),
-        counts=tuple((word, number) for word, number in numbers if number is not None),
+        status=plan.attributes.get_string("status"),
+        log_url=plan.attributes.get_string("log-read-url"),
+        has_changes=plan.attributes.get_bool("has-changes"),
+        counts=tuple((action, count) for action, count in counts if count is not None),
     )

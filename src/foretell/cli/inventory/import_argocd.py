@@ -70,9 +70,9 @@ def import_argo_cd(
 
 def _warn_about_secrets(applications: Sequence[Application]) -> None:
     """Warn about plain-text passwords: more people can read the file than the Applications."""
-    from foretell.agents.argocd.application_diff import has_readable_secrets  # loads slowly
+    from foretell.agents.argocd.application_diff import has_plaintext_secrets  # loads slowly
 
-    names = [item.name for item in applications if has_readable_secrets(build_manifest(item))]
+    names = [item.name for item in applications if has_plaintext_secrets(build_manifest(item))]
     if names:
         typer.echo(
             f"warning: the inventory contains plain-text passwords from {', '.join(names)}. Move "

@@ -125,7 +125,7 @@ def _list_notes(change: Change, name: str, before: Any, after: Any) -> Iterator[
 
 
 def changes_sensitivity(before: Any, after: Any, old: Mark, new: Mark) -> bool:
-    """Return whether a value on both sides is sensitive on only one of them."""
+    """Return whether a value becomes sensitive, or stops being sensitive, at any depth."""
     old, new = normalize_mark(old), normalize_mark(new)
     if old == new or is_unset(before) or is_unset(after):
         return False

@@ -159,12 +159,14 @@ def _list_actions_and_deferred_changes(plan: Plan) -> Iterator[_Entry]:
 
 
 def _compare_completeness(first: Plan, second: Plan) -> Iterator[Difference]:
-    for status, old, new in (
+    for status, in_first, in_second in (
         ("errored", first.errored is True, second.errored is True),
         ("incomplete", first.complete is False, second.complete is False),
     ):
-        if old != new:
-            yield Difference("(the whole plan)", f"{status} {ONLY_FIRST if old else ONLY_SECOND}")
+        if in_first != in_second:
+            yield Difference(
+                "(the whole plan)", f"{status} {ONLY_FIRST if in_first else ONLY_SECOND}"
+            )
 
 
 def format_path(path: Path) -> str:

@@ -556,7 +556,7 @@ def format_sides(change: Change) -> tuple[str, str]:
     if change.mode == "output":
         return _format_output_sides(change)
     if change.actions == ("forget",):
-        return _format_forgotten_sides(change)
+        return _format_forget_sides(change)
     attributes = [_annotate_invisible_changes(item) for item in list_attributes(change)]
     if change.is_no_op:
         return _format_unchanged_sides(change)
@@ -593,8 +593,8 @@ def format_title(change: Change) -> str:
     return escape_text(change.address) + deposed
 
 
-def _format_forgotten_sides(change: Change) -> tuple[str, str]:
-    """Return the texts before and after for a resource that is only removed from the state."""
+def _format_forget_sides(change: Change) -> tuple[str, str]:
+    """Return both sides of the diff for a resource that is only removed from the state."""
     return (
         f"# {format_title(change)}\n",
         f"# {format_title(change)} removed from state, object is kept\n",
@@ -602,7 +602,7 @@ def _format_forgotten_sides(change: Change) -> tuple[str, str]:
 
 
 def _format_unchanged_sides(change: Change) -> tuple[str, str]:
-    """Return the texts before and after for a resource that is only moved or imported."""
+    """Return both sides of the diff for a resource that is only moved or imported."""
     old = f"# {escape_text(change.previous_address)}\n" if change.is_moved else ""
     source = f" imported from {describe_import(change)}" if change.is_imported else ""
     return old, f"# {format_title(change)}{source}\n"

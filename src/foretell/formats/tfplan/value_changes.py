@@ -185,9 +185,8 @@ def _elide_common_ends(before: str, after: str) -> tuple[str, str]:
 
 def _trim_text(text: str, leading: int, trailing: int) -> str:
     """Replace the given numbers of leading and trailing characters with an ellipsis."""
-    return (
-        ("…" if leading else "") + text[leading : len(text) - trailing] + ("…" if trailing else "")
-    )
+    prefix, suffix = "…" if leading else "", "…" if trailing else ""
+    return prefix + text[leading : len(text) - trailing] + suffix
 
 
 def _nest_lines(prefix: str, opening: str, inner: list[Line], closing: str) -> list[Line]:

@@ -10,7 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 
-from foretell.agents.terraform.running_plans import DATA_DIR, WorkingDirectory
+from foretell.agents.terraform.running_plans import DATA_DIR_VARIABLE, WorkingDirectory
 from foretell.domain.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.formats.secrets.names import DEFAULT_NAMES, Names
 from foretell.formats.tfplan.parse import parse
@@ -28,10 +28,10 @@ from foretell.kit.terraform.diagnostics import make_error
 from foretell.kit.terraform.hcl import write_backend_file
 from foretell.kit.terraform.program import CHANGES, QUIET, SHOW_BYTES, Program
 
-OUTPUT_BYTES: Final = 64 * 1024**2
-MEMORY_BYTES: Final = 4 * 1024**3
-GRACE: Final = timedelta(seconds=10)
-"""How long a program may take to stop its providers after SIGINT."""
+MAX_OUTPUT_BYTES: Final = 64 * 1024**2
+MAX_MEMORY_BYTES: Final = 4 * 1024**3
+GRACE_PERIOD: Final = timedelta(seconds=10)
+"""How long Terraform may take to stop its providers after SIGINT."""
 _NO_WORKSPACE: Final = b"doesn't exist"
 _REMOTE_BACKENDS: Final = frozenset({"remote", "cloud"})
 _REMOTE_BLOCK: Final = re.compile(r'(?m)^[ \t]*(?:cloud\s*\{|backend\s*"(?:remote|cloud)"\s*\{)')
@@ -39,7 +39,7 @@ _REMOTE_PLAN_ERROR: Final = (
     "the configuration plans remotely, with a cloud block or the backend remote: use an agent of "
     "type terraform-cloud"
 )
-_RESERVED_VARIABLES: Final = (
+_RESERVED_PREFIXES: Final = (
     "TF_CLI_ARGS",
     "TF_DATA_DIR",
     "TF_WORKSPACE",
@@ -50,11 +50,8 @@ _RESERVED_VARIABLES: Final = (
 
 def is_reserved_variable(variable: str) -> bool:
     """Return whether Foretell sets this environment variable itself."""
-    return variable.startswith(_RESERVED_VARIABLES) or variable in (
-        "PATH",
-        "LD_PRELOAD",
-        "LD_LIBRARY_PATH",
-    )
+    is_search_path = variable in ("PATH", "LD_PRELOAD", "LD_LIBRARY_PATH")
+    return is_search_path or variable.startswith(_RESERVED_PREFIXES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,16 +66,16 @@ class PlanOutput:
 class Commands:
     """Run the commands of one plan in its folder.
 
-    `environment` has the only server variables that the programs receive. `timeout` limits all
+    `environment` has the only server variables that Terraform receives. `timeout` limits all
     commands together. `mask` masks secrets in messages.
     """
 
-    program: Program
+    cli: Program
     folder: WorkingDirectory
     timeout: timedelta
     environment: Mapping[str, str] = field(repr=False)
     mask: Callable[[str], str] = str
-    names: Names = DEFAULT_NAMES
+    secret_names: Names = DEFAULT_NAMES
     started: float = field(default_factory=lambda: asyncio.get_running_loop().time())
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
@@ -102,21 +99,21 @@ class Commands:
             raise
         self._check_backend(expected=bool(backend))
 
-    async def select(self, workspace: str) -> None:
+    async def select_workspace(self, workspace: str) -> None:
         """Select a workspace. Raises AgentRejected if it's missing: creating it writes state."""
         completed = await self._run("workspace", "select", "-no-color", workspace)
         if _NO_WORKSPACE in completed.stderr:
             raise AgentRejected(
-                f"{self.program.name} workspace failed: workspace {workspace} does not exist. "
+                f"{self.cli.name} workspace failed: workspace {workspace} does not exist. "
                 "Create it first"
             )
         if completed.returncode != 0:
-            raise self._explain_failure("workspace", completed)
+            raise self._make_exit_error("workspace", completed)
 
     async def plan(self, var_files: Sequence[str], *, destroy: bool = False) -> PlanOutput:
         """Run `plan` and `show` without locking or writing the state.
 
-        Raises AgentRejected or AgentUnavailable with the program's reason. A plan file that a
+        Raises AgentRejected or AgentUnavailable with Terraform's error. A plan file that a
         failed plan left is ignored.
         """
         options = ["-input=false", "-no-color", "-lock=false", "-detailed-exitcode"]
@@ -125,25 +122,26 @@ class Commands:
         self.folder.plan_file.unlink(missing_ok=True)
         completed = await self._run("plan", *options, f"-out={self.folder.plan_file}")
         if completed.returncode not in (0, CHANGES):
-            raise await self._explain_failed_plan(completed)
+            raise await self._make_plan_error(completed)
         document = await self._run_or_raise(
             "show", "-no-color", "-json", str(self.folder.plan_file)
         )
         return PlanOutput(completed.returncode, document.stdout)
 
-    async def _explain_failed_plan(self, completed: Completed) -> AgentError:
+    async def _make_plan_error(self, completed: Completed) -> AgentError:
         """Return the error, with the sensitive values of the incomplete plan masked."""
-        error = self._explain_failure("plan", completed)
+        error = self._make_exit_error("plan", completed)
         if not self.folder.plan_file.exists():
             return error
         document = await self._run("show", "-no-color", "-json", str(self.folder.plan_file))
         try:
-            mask = collect_secrets(parse(document.stdout), rules=MaskingRules(self.names)).mask_text
+            mask = collect_secrets(
+                parse(document.stdout), rules=MaskingRules(self.secret_names)
+            ).mask_text
         except InvalidRequest:
             return error
-        return replace(self, mask=lambda text: mask(self.mask(text)))._explain_failure(
-            "plan", completed
-        )
+        with_plan_secrets = replace(self, mask=lambda text: mask(self.mask(text)))
+        return with_plan_secrets._make_exit_error("plan", completed)
 
     def has_no_state(self) -> bool:
         """Return whether there is neither a backend nor a state file in the folder."""
@@ -173,14 +171,12 @@ class Commands:
     ) -> Completed:
         completed = await self._run(*arguments, env=env)
         if completed.returncode != 0:
-            raise self._explain_failure(arguments[0], completed)
+            raise self._make_exit_error(arguments[0], completed)
         return completed
 
-    def _explain_failure(self, step: str, completed: Completed) -> AgentError:
+    def _make_exit_error(self, subcommand: str, completed: Completed) -> AgentError:
         """Return the error of a failed subcommand, without secrets and temporary paths."""
-        output = completed.stderr.decode("utf-8", "replace") or completed.stdout.decode(
-            "utf-8", "replace"
-        )
+        output = (completed.stderr or completed.stdout).decode("utf-8", "replace")
         if completed.returncode < 0:
             output = f"killed by {signal.Signals(-completed.returncode).name}\n{output}"
         path_prefixes = {
@@ -189,21 +185,21 @@ class Commands:
             self.folder.root: "",
         }
         return make_error(
-            f"{self.program.name} {step}", output, path_prefixes, self.mask, self.names
+            f"{self.cli.name} {subcommand}", output, path_prefixes, self.mask, self.secret_names
         )
 
     async def _run(self, *arguments: str, env: Mapping[str, str] | None = None) -> Completed:
-        argv = [str(self.program.path), *arguments]
+        argv = [str(self.cli.path), *arguments]
         environment = {**self.environment, **self._make_environment(), **(env or {})}
         cwd = self.folder.module
         try:
             return await run(argv, limits=self._make_limits(arguments[0]), cwd=cwd, env=environment)
         except ProgramStopped as error:
-            raise self._explain_stop(arguments[0], error) from error
+            raise self._translate_process_error(arguments[0], error) from error
 
-    def _explain_stop(self, step: str, error: ProgramStopped) -> AgentRejected:
+    def _translate_process_error(self, subcommand: str, error: ProgramStopped) -> AgentRejected:
         """Return the error of a subcommand that couldn't start or exceeded a limit."""
-        command = f"{self.program.name} {step}"
+        command = f"{self.cli.name} {subcommand}"
         match error:
             case TimedOut():
                 timeout = f"{self.timeout.total_seconds():g} s"
@@ -214,19 +210,24 @@ class Commands:
             case _:
                 return AgentRejected(f"{command}: {error.message}")
 
-    def _make_limits(self, step: str) -> Limits:
+    def _make_limits(self, subcommand: str) -> Limits:
         """Return a subcommand's limits. Its timeout is the time that the plan has left."""
         elapsed = asyncio.get_running_loop().time() - self.started
         remaining = max(self.timeout - timedelta(seconds=elapsed), timedelta(seconds=0.001))
         limits = Limits(
-            remaining, MEMORY_BYTES, OUTPUT_BYTES, True, stop=signal.SIGINT, grace=GRACE
+            remaining,
+            MAX_MEMORY_BYTES,
+            MAX_OUTPUT_BYTES,
+            network=True,
+            stop=signal.SIGINT,
+            grace=GRACE_PERIOD,
         )
-        return replace(limits, output_bytes=SHOW_BYTES) if step == "show" else limits
+        return replace(limits, output_bytes=SHOW_BYTES) if subcommand == "show" else limits
 
     def _make_environment(self) -> dict[str, str]:
         """Return the variables that separate this run from others. A HOME from `env` is kept."""
         root = self.folder.root
         git = {"GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
         home = {"HOME": str(self.folder.home)} if "HOME" not in self.environment else {}
-        private_folders = {DATA_DIR: str(self.folder.data), "TMPDIR": str(root / "tmp")}
+        private_folders = {DATA_DIR_VARIABLE: str(self.folder.data), "TMPDIR": str(root / "tmp")}
         return {**QUIET, **git, **home, **private_folders}
