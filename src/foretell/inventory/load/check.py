@@ -11,7 +11,7 @@ from typing import Any
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory
 from foretell.domain.plan import PlanRequest
-from foretell.domain.target import SelectorMatcher, Target, select_agents, select_targets
+from foretell.domain.target import PART_OF, SelectorMatcher, Target, select_agents, select_targets
 from foretell.inventory.load.build import Parts, Path, SourceFile, get_slug
 from foretell.inventory.load.schema import OpaPart
 from foretell.inventory.selectors import KEYS, CelSelectors, check_selector
@@ -85,7 +85,18 @@ def find_warnings(parts: Parts, inventory: Inventory, targets: Targets) -> list[
         *_find_unreached_items(parts, targets),
         *_find_unused_policies(parts, inventory, targets),
         *_find_undefined_keys(parts),
+        *_find_invalid_parents(parts),
     ]
+
+
+def _find_invalid_parents(parts: Parts) -> Iterator[Problem]:
+    """Yield a problem for each `part-of` label that doesn't name a top-level resource."""
+    top_level = {item.identifier for *_, item in parts.resources if not item.metadata.get(PART_OF)}
+    for source, item_path, resource in parts.resources:
+        parent = resource.metadata.get(PART_OF)
+        if parent and str(parent) not in top_level:
+            message = f"resource {parent!r} doesn't exist or is itself a part, so plans will fail"
+            yield source.make_problem((*item_path, "metadata", PART_OF), message)
 
 
 def _find_duplicate_names(parts: Parts) -> Iterator[Problem]:
