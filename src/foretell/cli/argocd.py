@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ArgoServer:
-    """The address of an Argo CD server, and its API token."""
+    """The URL of an Argo CD server, and its API token."""
 
     url: str
     token: str = field(repr=False)

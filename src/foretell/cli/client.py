@@ -45,8 +45,8 @@ class Event:
 
 
 @dataclass(frozen=True, slots=True)
-class DeploymentAddress:
-    """The address of a deployment on a server, by slugs or ids."""
+class DeploymentRef:
+    """A reference to a deployment on a server, by slugs or ids."""
 
     workspace: str
     deployment: str
@@ -70,7 +70,7 @@ class Client:
 
     async def submit(
         self,
-        deployment: DeploymentAddress,
+        deployment: DeploymentRef,
         body: Mapping[str, Any],
         *,
         key: str,
@@ -90,7 +90,7 @@ class Client:
         return _read_plan(response)
 
     async def get(
-        self, deployment: DeploymentAddress, plan_id: PlanId, mode: DiffMode = DiffMode.FULL
+        self, deployment: DeploymentRef, plan_id: PlanId, mode: DiffMode = DiffMode.FULL
     ) -> PlanReport:
         """Return the plan, finished or not."""
         path = deployment.make_plan_path(plan_id)
@@ -98,21 +98,21 @@ class Client:
         return _read_plan(response)
 
     async def read_changes(
-        self, deployment: DeploymentAddress, plan_id: PlanId, result_id: ResultId
+        self, deployment: DeploymentRef, plan_id: PlanId, result_id: ResultId
     ) -> tuple[ResourceChange, ...]:
         """Return the changes of one result with their texts before and after."""
         path = f"{deployment.make_plan_path(plan_id)}/results/{quote(result_id, safe='')}"
         return read_changes(_read_json_or_raise(await self._http.request("GET", path)))
 
     async def override(
-        self, deployment: DeploymentAddress, plan_id: PlanId, body: Mapping[str, str]
+        self, deployment: DeploymentRef, plan_id: PlanId, body: Mapping[str, str]
     ) -> Mapping[str, Any]:
         """Override a denial. `body` has `rule`, `reason`, `policy` and `target`."""
         path = f"{deployment.make_plan_path(plan_id)}/overrides"
         return _read_json_or_raise(await self._http.request("POST", path, body=dict(body)))
 
     async def read_policy_input(
-        self, deployment: DeploymentAddress, plan_id: PlanId, invocation: InvocationId
+        self, deployment: DeploymentRef, plan_id: PlanId, invocation: InvocationId
     ) -> Mapping[str, Any]:
         """Return the redacted document that rules evaluate for an invocation."""
         plan = deployment.make_plan_path(plan_id)
@@ -138,7 +138,7 @@ class Client:
         return _read_json_or_raise(response)
 
     async def stream_events(
-        self, deployment: DeploymentAddress, plan_id: PlanId
+        self, deployment: DeploymentRef, plan_id: PlanId
     ) -> AsyncIterator[Event]:
         """Yield an event for each target when it is done, without its diffs, then the summary.
 

@@ -59,20 +59,20 @@ class Layout:
             for path in sorted(root.rglob("*"))
             if _is_file_inside(path, root)
         )
-        self.texts = {
+        self.contents = {
             path: (root / path).read_text("utf-8", "replace")
             for path in paths
             if (path.suffix in (*_YAML, ".tf", ".tfvars") or path.name in KUSTOMIZATION_FILES)
             and not any(map(_SKIPPED_FOLDER.fullmatch, path.parts))
         }
-        self._charts = {path.parent for path in self.texts if path.name == "Chart.yaml"}
+        self._charts = {path.parent for path in self.contents if path.name == "Chart.yaml"}
         self._kustomizations = {
             path.parent: text
-            for path, text in self.texts.items()
+            for path, text in self.contents.items()
             if path.name in KUSTOMIZATION_FILES
         }
         self._clusters = {
-            path.parent.parent for path in self.texts if path.match("flux-system/gotk-sync.yaml")
+            path.parent.parent for path in self.contents if path.match("flux-system/gotk-sync.yaml")
         }
         self._referenced = {
             reference
@@ -102,7 +102,7 @@ class Layout:
         excluded_folders = {*self._charts, *self._kustomizations, *self._clusters}
         files = [
             path
-            for path, text in self.texts.items()
+            for path, text in self.contents.items()
             if path.suffix in _YAML
             and _MANIFEST.search(text)
             and re.search(r"(?m)^(metadata|items):", text)
@@ -131,18 +131,20 @@ class Layout:
             chart
             for chart in sorted(self._charts)
             if (self._charts | inflating).isdisjoint(chart.parents)
-            and not re.search(r"(?m)^type: *library", self.texts[chart / "Chart.yaml"])
+            and not re.search(r"(?m)^type: *library", self.contents[chart / "Chart.yaml"])
         ]
         for chart in charts:
-            match = re.search(r"(?m)^name: *[\"']?([\w.-]+)", self.texts[chart / "Chart.yaml"])
+            match = re.search(r"(?m)^name: *[\"']?([\w.-]+)", self.contents[chart / "Chart.yaml"])
             name = match[1] if match and chart.name in ("chart", "helm") else chart.name
             target = Target("helm", chart, name, config={"chart": str(chart)})
-            files = (file for file in self.texts if self._is_values_file(file, chart, len(charts)))
+            files = (
+                file for file in self.contents if self._is_values_file(file, chart, len(charts))
+            )
             yield from _split_by_files(target, "valuesFiles", files, Path())
 
     def _is_values_file(self, file: Path, chart: Path, chart_count: int) -> bool:
         """Guess whether a file has values for `chart`, one of `chart_count` in the repository."""
-        if file.suffix not in _YAML or re.search(r"(?m)^apiVersion:", self.texts[file]):
+        if file.suffix not in _YAML or re.search(r"(?m)^apiVersion:", self.contents[file]):
             return False
         if chart in file.parents:
             name = file.relative_to(chart)
@@ -156,7 +158,7 @@ class Layout:
     def _find_root_modules(self) -> Iterator[Target]:
         folders = {
             path.parent
-            for path, text in self.texts.items()
+            for path, text in self.contents.items()
             if path.suffix == ".tf" and "modules" not in path.parts and _ROOT_MODULE.search(text)
         }
         for folder in sorted(folders):
@@ -164,7 +166,7 @@ class Layout:
             target = replace(target, config={"repository": {"url": ".", **target.config}})
             files = [
                 file
-                for file in self.texts
+                for file in self.contents
                 if file.suffix == ".tfvars"
                 and next((parent for parent in file.parents if parent in folders), None) == folder
                 and not (file.parent == folder and _is_loaded_automatically(file))

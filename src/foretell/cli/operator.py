@@ -58,7 +58,7 @@ def manifests(
     namespace: Namespace = _NAMESPACE,
     image: Annotated[str, typer.Option(help="Add a Deployment with this Foretell image.")] = "",
     webhook_url: Annotated[
-        str, typer.Option(help="The address of an operator outside the cluster.")
+        str, typer.Option(help="The URL of an operator outside the cluster.")
     ] = "",
 ) -> None:
     """Print the CRDs, roles, webhook configuration and an example admission policy.

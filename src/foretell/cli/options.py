@@ -12,7 +12,7 @@ import typer
 from foretell.domain.errors import InvalidRequest
 
 ServerOption = Annotated[
-    str, typer.Option("--server", envvar="FORETELL_URL", help="The server's address.")
+    str, typer.Option("--server", envvar="FORETELL_URL", help="The server's URL.")
 ]
 TokenOption = Annotated[
     str,
@@ -60,7 +60,7 @@ class Output(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A server's address and its API token."""
+    """A server's URL and its API token."""
 
     url: str
     token: str = field(repr=False)

@@ -192,10 +192,9 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str)
             print_missing_lines(console, missing, full_output)
         if group.note:
             console.print(Text(escape_invisible(group.note), style="bold"))
-    if count := len(
-        {name for group in groups if group.is_helm_values for name in group.target_names}
-    ):
-        note = f"The values of {format_count(count, 'target')} change too"
+    targets = {name for group in groups if group.is_helm_values for name in group.target_names}
+    if targets:
+        note = f"The values of {format_count(len(targets), 'target')} change too"
         console.print(Text(f"\n{note}; --output {full_output} shows them", style="dim"))
 
 

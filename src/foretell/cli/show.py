@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.client import DeploymentAddress
+from foretell.cli.client import DeploymentRef
 from foretell.cli.options import (
     DEFAULT_SERVER,
     CommandExit,
@@ -40,8 +40,8 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     Example:  foretell show 3b1f… --workspace acme --deployment api --output markdown
     """
     require_options(workspace=workspace, deployment=deployment)
-    address = DeploymentAddress(workspace, deployment)
-    report = asyncio.run(fetch_report(Server(server, token), address, plan_id, context))
+    deployment_ref = DeploymentRef(workspace, deployment)
+    report = asyncio.run(fetch_report(Server(server, token), deployment_ref, plan_id, context))
     write_reports([report], output)
     raise CommandExit(
         choose_worst_exit_code([report], detailed=False, allow_empty=True, wait=False)

@@ -38,7 +38,7 @@ from foretell.kit.terraform.program import PROGRAMS, SHOW_BYTES
 _LIMITS: Final = Limits(
     time_limit=timedelta(minutes=5), memory_bytes=4 * 2**30, output_bytes=SHOW_BYTES, network=True
 )
-_ENVIRONMENT: Final = (
+_INHERITED_ENV_VARS: Final = (
     *("HOME", "TMPDIR", "TF_DATA_DIR", "TF_CLI_CONFIG_FILE", "TF_PLUGIN_CACHE_DIR"),
     *("TF_WORKSPACE", "TF_ENCRYPTION"),
 )
@@ -158,7 +158,7 @@ def _read_binary_plan(path: Path, program: str) -> bytes:
 
 async def _run_show_json(path: Path, program: str) -> Completed:
     """Run `show -json`. Warnings go to standard error, which keeps the JSON valid."""
-    environment = {name: os.environ[name] for name in _ENVIRONMENT if name in os.environ}
+    environment = {name: os.environ[name] for name in _INHERITED_ENV_VARS if name in os.environ}
     command = program if Path(program).name == program else str(Path(program).absolute())
     argv = [command, "show", "-no-color", "-json", str(path.absolute())]
     return await run(

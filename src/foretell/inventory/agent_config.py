@@ -189,19 +189,21 @@ class _SideConfig:
         self._literals: dict[str, str] = {}
         self._request_config = self._protect_literals(side.request_config)
 
-    async def render(self, placeholders: Placeholders, selects: Callable[[str], bool]) -> JsonMap:
+    async def render(
+        self, placeholders: Placeholders, key_filter: Callable[[str], bool]
+    ) -> JsonMap:
         """Return the selected keys with rendered templates.
 
         Raises AgentRejected for an invalid template or a missing secret.
         """
         side, templates = self._side, self._tools.templates
-        layers = [
-            {key: value for key, value in layer.items() if selects(key)}
+        agent_config, request_config = [
+            {key: value for key, value in layer.items() if key_filter(key)}
             for layer in (side.agent_config, self._request_config)
         ]
-        config: JsonMap = placeholders.replace_references(layers[0])
-        if layers[1]:
-            config = merge_config(config, layers[1])
+        config: JsonMap = placeholders.replace_references(agent_config)
+        if request_config:
+            config = merge_config(config, request_config)
         if not config:
             return config
         variables = self._make_variables(side.version.to_dict(), side.variables, placeholders)

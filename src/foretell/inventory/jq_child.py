@@ -10,7 +10,7 @@ from typing import Any
 
 import jq  # type: ignore[import-not-found]
 
-_MODULES = re.compile(r"\A(?:\s|#[^\n]*\n)*(?:module|import|include)\b")
+_MODULE_DIRECTIVE = re.compile(r"\A(?:\s|#[^\n]*\n)*(?:module|import|include)\b")
 
 
 class InvalidExpression(Exception):
@@ -42,7 +42,7 @@ def select_paths(request: dict[str, Any]) -> list[list[str | int]] | None:
 
 @lru_cache(maxsize=64)
 def _compile(expression: str) -> Any:
-    if _MODULES.match(expression):
+    if _MODULE_DIRECTIVE.match(expression):
         raise InvalidExpression("import, include and module are not available")
     try:
         # Compile it alone first: `.a) | (.b` is invalid, but would be valid inside `path(…)`.

@@ -14,8 +14,8 @@ from foretell.domain.secret_reference import read_secret_reference
 from foretell.kit.tree import is_inside_any
 from foretell.ports import Revealed
 
-_OWN_PREFIX = "FORETELL_"
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
+_RESERVED_PREFIX = "FORETELL_"
+_ENV_VAR_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
 _MAX_FILE_BYTES = 1024 * 1024  # Kubernetes' own limit for a Secret
 
 
@@ -58,10 +58,10 @@ class References:
         return text
 
     def _read_variable(self, name: str) -> str:
-        if not _NAME.match(name) or name.startswith(_OWN_PREFIX):
+        if not _ENV_VAR_NAME.match(name) or name.startswith(_RESERVED_PREFIX):
             raise AgentRejected(
                 f"the secret {{env: {name}}} is not allowed: expected the name of an environment "
-                f"variable that doesn't begin with {_OWN_PREFIX}"
+                f"variable that doesn't begin with {_RESERVED_PREFIX}"
             )
         if name not in self._environ:
             raise AgentRejected(

@@ -55,15 +55,17 @@ class Path:
     def select(self, value: Any) -> Any:
         """Return `value` without unused keys."""
         if self.whole or not isinstance(value, Mapping):
-            return convert_to_plain(value)
+            return convert_to_builtins(value)
         return {key: path.select(value[key]) for key, path in self.children.items() if key in value}
 
 
-def convert_to_plain(value: Any) -> Any:
+def convert_to_builtins(value: Any) -> Any:
     """Return `value` as dicts and lists, which the engine needs."""
     if isinstance(value, Mapping):
-        return {key: convert_to_plain(item) for key, item in value.items()}
-    return [convert_to_plain(item) for item in value] if isinstance(value, (list, tuple)) else value
+        return {key: convert_to_builtins(item) for key, item in value.items()}
+    return (
+        [convert_to_builtins(item) for item in value] if isinstance(value, (list, tuple)) else value
+    )
 
 
 def format_position(text: str, offset: int) -> str:

@@ -61,7 +61,7 @@ _CEL_NAMES: Final = {"str": "string", "float": "double", "dict": "map", "NoneTyp
 _MATCHES: Final = "matchesWithRe2"
 """Replaces `matches`: the built-in function can take seconds to compile a pattern on each call."""
 _SECONDS_PER_CALL: Final = 0.001
-_SPARE_SECONDS: Final = 1.0
+_MAX_EXCESS_SECONDS: Final = 1.0
 """The CPU time that all calls of a selector together may take beyond `_SECONDS_PER_CALL`."""
 _POSITION: Final = re.compile(r"ERROR: <input>:(\d+):(\d+): (?:Syntax error: )?([^\n]*)")
 
@@ -142,7 +142,7 @@ class CelSelectors:
             ]
             key = (text, *ids)
             if key not in results:
-                if excess_seconds[text] > _SPARE_SECONDS:
+                if excess_seconds[text] > _MAX_EXCESS_SECONDS:
                     _raise_invalid_selector(
                         text, "it takes too long: simplify it, or select by metadata"
                     )

@@ -21,8 +21,8 @@ from foretell.kit.sandbox import ChildDied, Sandbox, TargetFailed
 Path = tuple[str | int, ...]
 """The keys and indexes that lead to a string."""
 
-_TARGET: Final = "foretell.inventory.template_child:render"
-_OPENINGS: Final = ("{{", "{%", "{#")
+_ENTRY_POINT: Final = "foretell.inventory.template_child:render"
+_START_DELIMITERS: Final = ("{{", "{%", "{#")
 VARIABLES: Final = frozenset(
     ("deployment", "environment", "resource", "version", "release", "variables")
 )
@@ -40,7 +40,7 @@ class Templates:
 
     def __init__(self, *, limits: Limits = LIMITS, size: int = 2) -> None:
         self._limits = limits
-        self._sandbox = Sandbox(_TARGET, limits, size=size)
+        self._sandbox = Sandbox(_ENTRY_POINT, limits, size=size)
 
     async def __aenter__(self) -> Self:
         return self
@@ -114,7 +114,7 @@ def find_absent_template_keys(
 
 def _find_templates(value: Any, path: Path) -> Iterator[tuple[Path, str]]:
     match value:
-        case str() if any(opening in value for opening in _OPENINGS):
+        case str() if any(opening in value for opening in _START_DELIMITERS):
             yield path, value
         case Mapping():
             for key, item in value.items():
@@ -135,7 +135,7 @@ def _format_path(prefix: str, path: Path) -> str:
 def _replace_templates(value: Any, path: str, rendered: Callable[[str], Any]) -> Any:
     """Return a copy of `value` with each template replaced by `rendered(its path)`."""
     match value:
-        case str() if any(opening in value for opening in _OPENINGS):
+        case str() if any(opening in value for opening in _START_DELIMITERS):
             return rendered(path)
         case Mapping():
             return {

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from foretell.cli.client import Client, DeploymentAddress, Event, open_client, parse_events
+from foretell.cli.client import Client, DeploymentRef, Event, open_client, parse_events
 from foretell.cli.options import Server
 from foretell.cli.plan.remote import fetch_report
 from foretell.domain.errors import InvalidRequest, NotFound
@@ -17,7 +17,7 @@ from foretell.formats.document import EndDocument, ResultTextsDocument, TargetDo
 from foretell.kit.http import Http, Options, RetryPolicy
 from tests.integration.api.installation import NOW, PLAN, REST, TIMEOUT, Site, served
 
-WEB = DeploymentAddress("shop", "web")
+WEB = DeploymentRef("shop", "web")
 
 
 async def stream(site: Site, plan_id: str, last: str = "") -> tuple[int, list[Event]]:
@@ -157,7 +157,7 @@ async def test_the_client_raises_the_errors_of_the_server(site: Site) -> None:
         open_client(address, site.tokens["planner"]) as client,
     ):
         with pytest.raises(NotFound, match="deployment 'nope' not found"):
-            await client.submit(DeploymentAddress("shop", "nope"), {"tag": "v2"}, key="a")
+            await client.submit(DeploymentRef("shop", "nope"), {"tag": "v2"}, key="a")
         with pytest.raises(InvalidRequest) as caught:
             await client.submit(WEB, {"tag": "v2", "color": "red"}, key="a")
         with pytest.raises(NotFound):

@@ -47,11 +47,11 @@ def demo(
     write_reports(reports, output)
     code = choose_worst_exit_code(reports, detailed=True, allow_empty=False)
     if output is Output.TABLE:
-        typer.echo(_write_next_steps(code, keep))
+        typer.echo(_format_next_steps(code, keep))
     raise CommandExit(1 if code == 1 else 0)
 
 
-def _write_next_steps(code: int, folder: Path | None) -> str:
+def _format_next_steps(code: int, folder: Path | None) -> str:
     purpose, command = (
         ("To plan your own changes to the example", f"plan --local -f {folder}/inventory.yaml")
         if folder

@@ -76,11 +76,11 @@ _SIDE_STYLES = {"|": ("red", "green"), "<": ("red", ""), ">": ("", "green"), " "
 _LINE_STYLES = {"@": "cyan", "+": "green", "-": "red"}
 
 
-def write_comparison(report: TargetReport, names: tuple[str, str], shape: DisplayOptions) -> None:
+def write_comparison(report: TargetReport, names: tuple[str, str], display: DisplayOptions) -> None:
     """Write the comparison to standard output; `names` are the names of both sides."""
-    match shape.output:
+    match display.output:
         case DiffOutput.JSON:
-            write_json(report.make_document(full=shape.full))
+            write_json(report.make_document(full=display.full))
         case DiffOutput.MARKDOWN:
             write(format_comparison_comment(report).removesuffix("\n"))
         case DiffOutput.HTML:
@@ -88,11 +88,11 @@ def write_comparison(report: TargetReport, names: tuple[str, str], shape: Displa
 
             write(render_comparison_file(report, *names))
         case _:
-            _print_comparison(make_console(), report, shape)
+            _print_comparison(make_console(), report, display)
 
 
-def _print_comparison(console: Console, report: TargetReport, shape: DisplayOptions) -> None:
-    if shape.output is DiffOutput.TABLE:
+def _print_comparison(console: Console, report: TargetReport, display: DisplayOptions) -> None:
+    if display.output is DiffOutput.TABLE:
         print_highlights(console, report.edits)
         if rows := report.list_rows():
             print_table(console, CHANGE_COLUMNS, rows)
@@ -101,10 +101,10 @@ def _print_comparison(console: Console, report: TargetReport, shape: DisplayOpti
     else:
         for item in rank_changes(report.target.resources):
             console.print(Text(escape_invisible(format_change_title(item)), style="bold"))
-            if item.change.diff and shape.output is DiffOutput.UNIFIED:
+            if item.change.diff and display.output is DiffOutput.UNIFIED:
                 _print_unified(console, item.change.diff)
             elif item.change.diff:
-                _print_side_by_side(console, item.change, shape)
+                _print_side_by_side(console, item.change, display)
             console.print()
     for note in report.list_notes(NOTES_SHOWN):
         style = "bold red" if note.startswith("deletes everything") else "yellow"
@@ -122,8 +122,8 @@ def _print_unified(console: Console, diff: str) -> None:
         console.print(Text(escape_invisible(line), style=style))
 
 
-def _print_side_by_side(console: Console, change: ResourceChange, shape: DisplayOptions) -> None:
-    layout = Layout(console.width, shape.context, shape.numbered, escape_invisible)
+def _print_side_by_side(console: Console, change: ResourceChange, display: DisplayOptions) -> None:
+    layout = Layout(console.width, display.context, display.numbered, escape_invisible)
     rows = format_side_by_side(change.before, change.after, layout)
     for row in islice(rows, LINES_SHOWN):
         console.print(_format_row(row))
@@ -256,12 +256,9 @@ async def _read_and_compare(
 ) -> tuple[Comparison, tuple[str, str]]:
     before, after = await _read_sides(request)
     async with IgnoreRules() as rules:
-        options = replace(
-            options,
-            ignore=await rules.read(request.ignore, _read_ignore_file(request.ignore))
-            if request.ignore
-            else (),
-        )
+        if request.ignore:
+            ignore = await rules.read(request.ignore, _read_ignore_file(request.ignore))
+            options = replace(options, ignore=ignore)
         # In a thread, because jq rules need this event loop.
         comparison = await asyncio.to_thread(
             _compare, before, after, request.second_render_paths, options

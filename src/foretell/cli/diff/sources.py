@@ -18,7 +18,7 @@ from foretell.kit.git import Checkouts
 from foretell.kit.tree import WORKTREE, find_work_tree, remove, resolve_inside
 
 STDIN = "-"
-ENDINGS = (".yaml", ".yml", ".json")
+EXTENSIONS = (".yaml", ".yml", ".json")
 MAX_BYTES = Limits().characters
 """Size of one side, all files together: what the parser accepts."""
 MAX_FILES = 20_000
@@ -136,7 +136,7 @@ def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
             left_out.append(
                 f"{name}/{relative} is left out: it is input for kustomize, not a manifest"
             )
-        elif path.suffix in ENDINGS:
+        elif path.suffix in EXTENSIONS:
             files.append(relative)
             _check_file(path, f"{name}/{relative}")
     if not files:
@@ -161,7 +161,7 @@ def _check_file(path: Path, name: str) -> None:
 
 
 def _describe_file_extensions() -> str:
-    return f"{', '.join(ENDINGS[:-1])} or {ENDINGS[-1]}"
+    return f"{', '.join(EXTENSIONS[:-1])} or {EXTENSIONS[-1]}"
 
 
 def _walk(folder: Path) -> Iterator[Path]:

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.init.inventory import Deployments, group_targets, write_inventory
+from foretell.cli.init.inventory import Deployments, format_inventory, group_targets
 from foretell.cli.init.roots import find_aliases, select_roots
 from foretell.cli.layout import Layout
 from foretell.cli.options import CommandExit, Output, find_program_name
@@ -53,7 +53,7 @@ def init(
     root = find_work_tree(file.resolve())
     deployments = asyncio.run(_find_deployments(root))
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(write_inventory(deployments), "utf-8")
+    file.write_text(format_inventory(deployments), "utf-8")
     typer.echo(f"Wrote {file}:\n")
     width = max(map(len, deployments))
     for slug, targets in deployments.items():

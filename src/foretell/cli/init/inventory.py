@@ -55,7 +55,7 @@ def make_slug(name: str) -> str:
     return re.sub(r"[^a-z0-9]+", "-", name.lower())[:48].strip("-") or "app"
 
 
-def write_inventory(deployments: Deployments) -> str:
+def format_inventory(deployments: Deployments) -> str:
     """Return the text of `inventory.yaml`."""
     targets = [target for group in deployments.values() for target in group]
     environments = sorted({target.environment for target in targets})
@@ -70,9 +70,11 @@ def write_inventory(deployments: Deployments) -> str:
     has_cluster = {target.environment for target in targets if target.agent != "terraform"}
     for name in environments:
         resource = _CLUSTER if name in has_cluster else "account"
-        lines.append(_write_resource(name, resource, environment=name))
+        lines.append(_format_resource(name, resource, environment=name))
     applications = [
-        _write_resource(f"{slug}.{target.environment}.{name}", name, environment=target.environment)
+        _format_resource(
+            f"{slug}.{target.environment}.{name}", name, environment=target.environment
+        )
         for slug, group in deployments.items()
         for target in group
         for name in _list_applications(target)
@@ -81,7 +83,7 @@ def write_inventory(deployments: Deployments) -> str:
         lines += [_APPLICATIONS_COMMENT, *applications]
     lines += ["", "deployments:"]
     for slug, group in deployments.items():
-        lines += _write_deployment(slug, group, environments, has_applications=bool(applications))
+        lines += _format_deployment(slug, group, environments, has_applications=bool(applications))
     return "\n".join(lines)
 
 
@@ -91,14 +93,14 @@ def _list_applications(target: Target) -> list[str]:
     return names if len(names) > 1 else []
 
 
-def _write_resource(identifier: str, name: str, environment: str) -> str:
+def _format_resource(identifier: str, name: str, environment: str) -> str:
     fields = f"environment: {_quote(environment)}"
     if identifier != environment:
         fields += f", {PART_OF}: {_quote(environment)}"
     return f"  - {{identifier: {_quote(identifier)}, name: {_quote(name)}, metadata: {{{fields}}}}}"
 
 
-def _write_deployment(
+def _format_deployment(
     slug: str, targets: Sequence[Target], all_environments: Sequence[str], *, has_applications: bool
 ) -> Iterator[str]:
     agent, environments = targets[0].agent, sorted(target.environment for target in targets)

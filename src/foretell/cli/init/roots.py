@@ -32,7 +32,9 @@ from foretell.formats.address import Url, parse_address
 from foretell.kit.sources import Sources
 from foretell.ports import AgentTools
 
-_OWNER = re.compile(r"^(kind: *Application(Set)?\b|apiVersion: *\w+\.toolkit\.fluxcd\.io)", re.M)
+_GITOPS_OBJECT = re.compile(
+    r"^(kind: *Application(Set)?\b|apiVersion: *\w+\.toolkit\.fluxcd\.io)", re.M
+)
 _ADDRESS = re.compile(r"\b(?:repoURL|url): *[\"']?([^\s\"',}]+)")
 _PATH = re.compile(r"\bpath: *[\"']?(?:\./)?(\w[\w./-]*)")
 
@@ -46,7 +48,7 @@ def find_aliases(layout: Layout, root: Path, origin: str) -> list[str]:
     votes = Counter[Url]()
     for file in _list_gitops_files(layout):
         # The templates of an app of apps take the address from the chart's values.
-        text = layout.texts[file] + layout.texts.get(file.parent.parent / "values.yaml", "")
+        text = layout.contents[file] + layout.contents.get(file.parent.parent / "values.yaml", "")
         has_own_path = any((root / path).exists() for path in _PATH.findall(text))
         for url in filter(None, map(_parse_url, _ADDRESS.findall(text))):
             votes[url] += has_own_path
@@ -58,7 +60,7 @@ def find_aliases(layout: Layout, root: Path, origin: str) -> list[str]:
 
 def _list_gitops_files(layout: Layout) -> list[Path]:
     """Return the files with Flux or Argo CD objects."""
-    return [file for file, text in layout.texts.items() if _OWNER.search(text)]
+    return [file for file, text in layout.contents.items() if _GITOPS_OBJECT.search(text)]
 
 
 def _parse_url(text: str) -> Url | None:
@@ -100,20 +102,20 @@ async def select_roots(
 
     Targets with Flux or Argo CD objects get `repository`: the keys `repoAliases` and `branch`.
     """
-    owner_paths = {path for file in _list_gitops_files(layout) for path in (file, *file.parents)}
+    gitops_paths = {path for file in _list_gitops_files(layout) for path in (file, *file.parents)}
     targets = [
         _make_app_of_apps(target)
-        if target.agent == "helm" and target.path / "templates" in owner_paths
+        if target.agent == "helm" and target.path / "templates" in gitops_paths
         else target
         for target in layout.list_targets()
     ]
     config = FolderConfig.model_validate({"path": ".", **repository})
-    folders = [target for target in targets if owner_paths and "path" in target.config]
-    for target in sorted(folders, key=lambda target: target.path not in owner_paths):
+    folders = [target for target in targets if gitops_paths and "path" in target.config]
+    for target in sorted(folders, key=lambda target: target.path not in gitops_paths):
         if target not in targets:
             continue
         recorder = _PathRecorder(tools, Sources(tools.settings), SharedState(), config, root)
-        has_owners, tree = target.path in owner_paths, ObjectTree()
+        has_owners, tree = target.path in gitops_paths, ObjectTree()
         with suppress(ForetellError):  # the first plan shows the error
             tree = await render_tree(recorder, DeploySpec((_make_source(target),), "default"))
             has_owners = any((item.group, item.kind) in SPEC_READERS for item in tree.objects)

@@ -29,7 +29,7 @@ def _group() -> None:
 def import_argo_cd(
     server: Annotated[
         str,
-        typer.Option("--server", envvar="ARGOCD_SERVER", help="The address of Argo CD."),
+        typer.Option("--server", envvar="ARGOCD_SERVER", help="The URL or host of Argo CD."),
     ],
     repo: RepoOption,
     workspace: Annotated[

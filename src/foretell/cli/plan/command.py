@@ -179,7 +179,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         bool, typer.Option("--wait/--no-wait", help="Wait until the plan is finished.")
     ] = True,
     argocd: Annotated[
-        str, typer.Option(metavar="ADDRESS", help="The address of the Argo CD server.")
+        str, typer.Option(metavar="URL", help="The URL or host of the Argo CD server.")
     ] = "",
     into: Annotated[
         str,

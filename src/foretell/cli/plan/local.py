@@ -178,7 +178,7 @@ async def plan_locally(
     settings = settings or read_settings()
     start_log(settings)
     if options.policy_input:
-        _make_folder(options.policy_input)
+        _create_policy_input_folder(options.policy_input)
     base, head = await read_sides(
         Checkouts(settings.cache_dir / "checkouts"),
         options.inventory,
@@ -239,7 +239,7 @@ def make_report_with_context(plan: FinishedPlan, context: int | None) -> PlanRep
     return with_context_lines(plan.report, texts, context)
 
 
-def _make_folder(folder: Path) -> None:
+def _create_policy_input_folder(folder: Path) -> None:
     """Create the folder before anything is planned. Raises InvalidRequest if that fails."""
     try:
         folder.mkdir(parents=True, exist_ok=True)

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any
 from uuid import uuid4
 
-from foretell.cli.client import Client, DeploymentAddress, open_client
+from foretell.cli.client import Client, DeploymentRef, open_client
 from foretell.cli.options import Server
 from foretell.cli.progress import ProgressCallback
 from foretell.domain.errors import InvalidRequest
@@ -48,7 +48,7 @@ async def plan_remotely(
 
     Raises ForetellError with the server's error. If interrupted, the plan continues on the server.
     """
-    deployment = DeploymentAddress(options.workspace, options.deployment)
+    deployment = DeploymentRef(options.workspace, options.deployment)
     key = str(uuid4())
     async with open_client(server.url, server.token) as client:
         seconds = FIRST_WAIT_SECONDS if options.wait else 0
@@ -60,7 +60,7 @@ async def plan_remotely(
 
 
 async def _change_context(
-    client: Client, deployment: DeploymentAddress, report: PlanReport, context: int | None
+    client: Client, deployment: DeploymentRef, report: PlanReport, context: int | None
 ) -> PlanReport:
     """Return the report with `context` lines around each change, once it's fully masked."""
     if context is None or not report.is_fully_masked:
@@ -73,7 +73,7 @@ async def _change_context(
 
 
 async def _wait_for_plan(
-    client: Client, deployment: DeploymentAddress, report: PlanReport, progress: ProgressCallback
+    client: Client, deployment: DeploymentRef, report: PlanReport, progress: ProgressCallback
 ) -> None:
     settled: set[str] = set()
     planned, total = 0, report.summary.total if report.summary else 0
@@ -89,7 +89,7 @@ async def _wait_for_plan(
 
 
 async def fetch_report(
-    server: Server, deployment: DeploymentAddress, plan_id: str, context: int | None = None
+    server: Server, deployment: DeploymentRef, plan_id: str, context: int | None = None
 ) -> PlanReport:
     """Return the report of a plan in its current state."""
     async with open_client(server.url, server.token) as client:

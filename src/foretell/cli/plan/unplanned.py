@@ -32,8 +32,8 @@ class RevisionFiles:
         by_slug = {report.deployment_slug: report for report in reports}
         patterns = {
             pattern
-            for slug, texts in self.config_strings.items()
-            for text in texts
+            for slug, strings in self.config_strings.items()
+            for text in strings
             for pattern in _make_patterns(text, by_slug.get(slug))
         }
         self.unplanned = [
@@ -52,7 +52,7 @@ def warn_about_unplanned_files(
     reports: Sequence[PlanReport], base: RevisionFiles, head: RevisionFiles
 ) -> list[PlanReport]:
     """Return the reports with a warning as their `message`. The first also names new folders."""
-    before, after = base.layout.texts, head.layout.texts
+    before, after = base.layout.contents, head.layout.contents
     changed = _add_parents(file for file, _ in before.items() ^ after.items())
     deleted = changed - _add_parents(after)
     paths = {
@@ -64,7 +64,7 @@ def warn_about_unplanned_files(
         new = _find_unplanned_folders(reports, head) - _add_parents(before)
         paths[reports[0].deployment_slug] |= new.difference(*paths.values())
     return [
-        replace(report, message=report.message or _write_warning(paths[report.deployment_slug]))
+        replace(report, message=report.message or _format_warning(paths[report.deployment_slug]))
         for report in reports
     ]
 
@@ -74,7 +74,7 @@ def _find_unplanned_folders(reports: Sequence[PlanReport], head: RevisionFiles) 
     changes = (change for report in reports for row in report.targets for change in row.resources)
     rendered = _add_parents(map(Path, {change.file for change in changes}))
     # Flux and Argo CD can deploy an overlay whose changes name only the files of its base.
-    has_gitops = any(map(_GITOPS_GROUP.search, head.layout.texts.values()))
+    has_gitops = any(map(_GITOPS_GROUP.search, head.layout.contents.values()))
     skipped = ("manifests", "kustomize") if has_gitops else ("manifests",)
     return {
         path
@@ -140,7 +140,7 @@ def _get_path_template(target: Target) -> str:
     return str(config.get("chart") or config["path"])
 
 
-def _write_warning(unplanned: Collection[Path]) -> str:
+def _format_warning(unplanned: Collection[Path]) -> str:
     paths = sorted(map(str, unplanned))
     if not paths:
         return ""

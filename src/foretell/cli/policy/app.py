@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from foretell.cli.client import DeploymentAddress, open_client
+from foretell.cli.client import DeploymentRef, open_client
 from foretell.cli.options import (
     DEFAULT_SERVER,
     CommandExit,
@@ -19,8 +19,8 @@ from foretell.cli.options import (
     require_options,
 )
 from foretell.cli.policy.plan_input import (
-    PlanAddress,
     PlanInput,
+    PlanRef,
     read_plan_inputs,
     record_examples,
 )
@@ -143,7 +143,7 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
     """
     if record:
         require_options(workspace=workspace, deployment=deployment)
-        plan = PlanAddress(DeploymentAddress(workspace, deployment), PlanId(record), target)
+        plan = PlanRef(DeploymentRef(workspace, deployment), PlanId(record), target)
         for path in asyncio.run(_record_examples(folder, rule, Server(server, token), plan)):
             typer.echo(f"saved {path}")
     files = {str(path.relative_to(folder)): read_text(path) for path in find_files(folder)}
@@ -155,9 +155,7 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
         raise CommandExit(1)
 
 
-async def _record_examples(
-    folder: Path, rule: str, server: Server, plan: PlanAddress
-) -> list[Path]:
+async def _record_examples(folder: Path, rule: str, server: Server, plan: PlanRef) -> list[Path]:
     names = (str(path.relative_to(folder)) for path in find_files(folder))
     rules = {
         name: read_text(folder / name)
@@ -201,12 +199,12 @@ def evaluate(  # noqa: PLR0913 - a command's options are its parameters
     Example:  foretell policy eval policies/ --plan 3b1f… -w acme -d api
     """
     require_options(workspace=workspace, deployment=deployment, plan=plan)
-    address = PlanAddress(DeploymentAddress(workspace, deployment), PlanId(plan), target)
+    deployment_ref = PlanRef(DeploymentRef(workspace, deployment), PlanId(plan), target)
     policies = [*read_rules(files), *read_inventory(files).policies]
-    raise CommandExit(asyncio.run(_evaluate(Server(server, token), address, policies)))
+    raise CommandExit(asyncio.run(_evaluate(Server(server, token), deployment_ref, policies)))
 
 
-async def _evaluate(server: Server, plan: PlanAddress, policies: Sequence[Policy]) -> int:
+async def _evaluate(server: Server, plan: PlanRef, policies: Sequence[Policy]) -> int:
     """Print every verdict, and return the exit code."""
     codes = {0}
     async with _open_opa() as opa:
@@ -272,8 +270,10 @@ def override(  # noqa: PLR0913 - a command's options are its parameters
     """
     require_options(workspace=workspace, deployment=deployment, rule=rule, reason=reason)
     body = {"rule": rule, "reason": reason, "target": target, "policy": policy}
-    address = DeploymentAddress(workspace, deployment)
-    result = asyncio.run(_send_override(Server(server, token), address, PlanId(plan_id), body))
+    deployment_ref = DeploymentRef(workspace, deployment)
+    result = asyncio.run(
+        _send_override(Server(server, token), deployment_ref, PlanId(plan_id), body)
+    )
     state = "it still blocks" if result["blocks"] else "it no longer blocks"
     typer.echo(
         f"{result['by']} overrides rule {result['rule']} of policy {result['policy']}: "
@@ -282,10 +282,10 @@ def override(  # noqa: PLR0913 - a command's options are its parameters
 
 
 async def _send_override(
-    server: Server, address: DeploymentAddress, plan_id: PlanId, body: Mapping[str, str]
+    server: Server, deployment_ref: DeploymentRef, plan_id: PlanId, body: Mapping[str, str]
 ) -> Mapping[str, Any]:
     async with open_client(server.url, server.token) as client:
-        return await client.override(address, plan_id, body)
+        return await client.override(deployment_ref, plan_id, body)
 
 
 def read_rules(paths: Sequence[Path]) -> list[Policy]:

@@ -9,7 +9,7 @@ from typing import Any
 
 import typer
 
-from foretell.cli.client import DeploymentAddress, open_client
+from foretell.cli.client import DeploymentRef, open_client
 from foretell.cli.options import Server
 from foretell.domain.errors import Conflict, InvalidRequest
 from foretell.domain.plan import InvocationId, PlanId
@@ -28,10 +28,10 @@ ReadInput = Callable[[InvocationId], Awaitable[Mapping[str, Any]]]
 
 
 @dataclass(frozen=True, slots=True)
-class PlanAddress:
+class PlanRef:
     """A plan on a server; `target` is an id or `environment/resource`, "" for all targets."""
 
-    deployment: DeploymentAddress
+    deployment: DeploymentRef
     plan_id: PlanId
     target: str = ""
 
@@ -51,7 +51,7 @@ class PlanInput:
     error: str = ""
 
 
-async def read_plan_inputs(server: Server, plan: PlanAddress) -> AsyncIterator[PlanInput]:
+async def read_plan_inputs(server: Server, plan: PlanRef) -> AsyncIterator[PlanInput]:
     """Yield the policy input of each agent on each target.
 
     Raises InvalidRequest if no agent has completed any of the targets.
@@ -69,7 +69,7 @@ async def read_plan_inputs(server: Server, plan: PlanAddress) -> AsyncIterator[P
 async def read_report_inputs(
     report: PlanReport, read: ReadInput, target: str = ""
 ) -> AsyncIterator[PlanInput]:
-    """Yield one input for each completed invocation; `target` as in `PlanAddress`."""
+    """Yield one input for each completed invocation; `target` as in `PlanRef`."""
     for row, invocation in _find_completed_invocations(report, target):
         yield await _read_input(read, row, invocation)
 

@@ -21,7 +21,7 @@ _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))
 
 CheckFile = Callable[[SourceFile, str], str | None]
 """Returns why a rule's `file` can't be read, or None, given the inventory file and the path."""
-_Named = tuple[SourceFile, Path, str]
+_LocatedName = tuple[SourceFile, Path, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,14 +133,14 @@ def _find_duplicate_names(parts: Parts) -> Iterator[Problem]:
         )
 
 
-def _list_names(parts: Sequence[tuple[SourceFile, Path, object]], key: str) -> list[_Named]:
+def _list_names(parts: Sequence[tuple[SourceFile, Path, object]], key: str) -> list[_LocatedName]:
     """Return (file, path in the file, value) for the field `key` of each item."""
     return [
         (source, (*item_path, key), str(getattr(part, key))) for source, item_path, part in parts
     ]
 
 
-def _find_duplicates(kind: str, names: Iterable[_Named]) -> Iterator[Problem]:
+def _find_duplicates(kind: str, names: Iterable[_LocatedName]) -> Iterator[Problem]:
     seen: dict[str, tuple[SourceFile, Path]] = {}
     for source, path, name in names:
         if name in seen:
@@ -161,7 +161,7 @@ def _find_invalid_selectors(parts: Parts) -> Iterator[Problem]:
                 yield source.make_problem(path, str(error))
 
 
-def _list_selectors(parts: Parts) -> Iterator[_Named]:
+def _list_selectors(parts: Parts) -> Iterator[_LocatedName]:
     for source, item_path, environment in parts.environments:
         yield source, (*item_path, "resourceSelector"), environment.resource_selector
     for source, item_path, deployment in parts.deployments:
