@@ -101,3 +101,10 @@ def test_a_policy_that_selects_only_a_part_is_a_warning() -> None:
     for key, is_unused in (("other", False), ("foretell/part-of", True)):
         result = warnings(("deployments:\n", policy), ("resources:\n", resource % key))
         assert any("policies[0].selector" in warning for warning in result) is is_unused
+
+
+@pytest.mark.parametrize(("parent", "count"), [("eu-1", 0), ("typo", 1), ("db", 1)])
+def test_part_of_must_name_a_top_level_resource(parent: str, count: int) -> None:
+    resource = "resources:\n  - {identifier: db, metadata: {foretell/part-of: %s}}\n"
+    result = warnings(("resources:\n", resource % parent))
+    assert sum("is itself a part" in warning for warning in result) == count

@@ -222,13 +222,6 @@ def test_a_duplicate_name_is_reported_with_both_places(kind: str, first: str, se
     assert "already exists at one.yaml:1" in problem.message
 
 
-@pytest.mark.parametrize(("parent", "count"), [("eu", 0), ("typo", 1), ("web", 1)])
-def test_part_of_must_name_a_top_level_resource(parent: str, count: int) -> None:
-    text = "resources: [{identifier: eu}, {identifier: web, metadata: {foretell/part-of: %s}}]"
-    warnings = parse_inventory({"one.yaml": text % parent}).warnings
-    assert sum("is itself a part" in warning.message for warning in warnings) == count
-
-
 def test_a_rule_has_either_text_or_a_file() -> None:
     rule = "policies: [{name: p, rules: [{planValidationOpa: {name: r%s}}]}]"
     assert "either rego" in entry(rule % "").message
