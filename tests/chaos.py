@@ -150,14 +150,15 @@ def run(seed: int) -> list[str]:
 
 
 def find_problems(folder: Home, client: Client) -> list[str]:
-    """Wait until no plan is computing, and compare the database with the client's responses."""
+    """Wait until all plans and jobs end, and compare the database with the client's responses."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
     with psycopg.connect(folder.dsn(), autocommit=True) as connection:
 
         def read(statement: str) -> list[Any]:
             return connection.execute(statement.encode()).fetchall()
 
-        while read("SELECT FROM deployment_plan WHERE status = 'computing'"):
+        computing_plans = "SELECT FROM deployment_plan WHERE status = 'computing'"
+        while read(computing_plans) or read("SELECT FROM pgqueuer"):
             if time.monotonic() > deadline:
                 break
             time.sleep(1)
