@@ -42,7 +42,7 @@ from foretell.engine.progress import make_first_report_job, make_progress_job
 from foretell.formats.diff_groups import group_diffs
 from foretell.formats.markdown import COMMENT_LIMIT, format_comment
 from foretell.kit.clock import RandomIds
-from foretell.kit.http import Http, Options
+from foretell.kit.http import HttpClient, HttpOptions
 from foretell.reporters.github.auth import AppAuth
 from foretell.reporters.github.client import Github
 from foretell.reporters.github.reporter import GithubReporter, ReporterOptions
@@ -134,21 +134,21 @@ def _make_report(targets: list[TargetState], plan: Plan | None = None) -> PlanRe
 
 
 @dataclass
-class _SimulatedBudget:
+class _SimulatedRateLimiter:
     """A rate limit that advances the clock instead of waiting."""
 
     clock: ManualClock
     free_at: dict[str, float] = field(default_factory=dict)
 
-    async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
+    async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
         now, interval = self.clock.now().timestamp(), 1 / per_second
-        due_at = max(self.free_at.get(name, 0.0), now - (burst - 1) * interval)
-        self.free_at[name] = due_at + interval
+        due_at = max(self.free_at.get(key, 0.0), now - (burst - 1) * interval)
+        self.free_at[key] = due_at + interval
         if due_at > now:
             self.clock.advance(timedelta(seconds=due_at - now))
 
-    async def hold(self, name: str, wait_for: timedelta) -> None:
-        raise AssertionError(f"exceeded the rate limit {name}")
+    async def pause(self, key: str, delay: timedelta) -> None:
+        raise AssertionError(f"exceeded the rate limit {key}")
 
 
 async def _measure_burst() -> list[Line]:
@@ -229,10 +229,12 @@ async def _make_github() -> AsyncIterator[tuple[FakeGithub, GithubReporter, Worl
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
         async with (
             open_database(Settings(data_dir=Path(folder))) as (_, store),
-            Http("https://api.github.com", Options(transport=_make_transport(fake))) as http,
+            HttpClient(
+                "https://api.github.com", HttpOptions(transport=_make_transport(fake))
+            ) as http,
         ):
             access = AppAuth(http, "7", app_key, fake.clock)
-            github = Github(http, access, _SimulatedBudget(fake.clock), fake.clock)
+            github = Github(http, access, _SimulatedRateLimiter(fake.clock), fake.clock)
             rows = await World(store).write()
             yield (
                 fake,

@@ -13,8 +13,8 @@ from foretell.agents.terraform_cloud.agent import TerraformCloudAgent
 from foretell.domain.context import DispatchContext, Source
 from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Done, Pending
-from foretell.kit.budget import ProcessBudget
 from foretell.kit.clock import SystemClock
+from foretell.kit.rate_limit import InMemoryRateLimiter
 from foretell.settings import Settings
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.services.in_process import call_in_process
@@ -71,7 +71,7 @@ async def _measure(folder: Path) -> _Measurement:
         fake.add("acme", name, _make_script())
     settings = Settings(cache_dir=folder)
     async with agent_tools(settings, trusted=True, environ={"TOKEN": "token"}) as tools:
-        tools = replace(tools, budget=ProcessBudget())
+        tools = replace(tools, rate_limiter=InMemoryRateLimiter())
         agent = TerraformCloudAgent(tools, call_in_process(fake))
         slots = asyncio.Semaphore(CONCURRENCY)
         start = time.perf_counter()

@@ -6,11 +6,11 @@ from datetime import timedelta
 
 import httpx
 
-from foretell.kit.http import Http, Options
+from foretell.kit.http import HttpClient, HttpOptions
 from foretell.ports import Clock
 from foretell.reporters.github.auth import AppAuth, Auth, Repository, TokenAuth
 from foretell.reporters.github.client import Github
-from foretell.testing.agents import UnlimitedBudget
+from foretell.testing.agents import FakeRateLimiter
 from tests.services.github import FakeGithub, app_key
 
 APP = Repository("acme", "shop")
@@ -38,8 +38,8 @@ async def at_once(_: float) -> None:
     """Retry without waiting."""
 
 
-def make_http(fake: FakeGithub, address: str = API) -> Http:
-    return Http(address, Options(transport=make_transport(fake)), sleep=at_once)
+def make_http(fake: FakeGithub, address: str = API) -> HttpClient:
+    return HttpClient(address, HttpOptions(transport=make_transport(fake)), sleep=at_once)
 
 
 def make_fake_github(clock: Clock | None = None) -> FakeGithub:
@@ -51,16 +51,20 @@ def make_fake_github(clock: Clock | None = None) -> FakeGithub:
     return fake
 
 
-def make_app_access(fake: FakeGithub, http: Http) -> AppAuth:
+def make_app_access(fake: FakeGithub, http: HttpClient) -> AppAuth:
     return AppAuth(http, "77", app_key, fake.clock)
 
 
 @asynccontextmanager
 async def open_client(
-    fake: FakeGithub, token: str = "", budget: UnlimitedBudget | None = None
+    fake: FakeGithub, token: str = "", rate_limiter: FakeRateLimiter | None = None
 ) -> AsyncIterator[Github]:
     async with make_http(fake) as http:
         access: Auth = TokenAuth(http, token) if token else make_app_access(fake, http)
         yield Github(
-            http, access, budget or UnlimitedBudget(), fake.clock, max_wait=timedelta(seconds=5)
+            http,
+            access,
+            rate_limiter or FakeRateLimiter(),
+            fake.clock,
+            max_wait=timedelta(seconds=5),
         )

@@ -13,7 +13,7 @@ from foretell.domain.context import DispatchContext, Source
 from foretell.domain.plan import InvocationId
 from foretell.domain.result import Done, Outcome, Pending
 from foretell.settings import make_settings
-from foretell.testing.agents import UnlimitedBudget, agent_tools, make_context, make_side
+from foretell.testing.agents import FakeRateLimiter, agent_tools, make_context, make_side
 from foretell.testing.clock import ManualClock
 from tests.services.in_process import call_in_process
 from tests.services.terraform_cloud.server import FakeTerraformCloud
@@ -90,7 +90,7 @@ class World:
     fake: FakeTerraformCloud
     agent: TerraformCloudAgent
     clock: ManualClock
-    budget: UnlimitedBudget
+    rate_limiter: FakeRateLimiter
     repository: Path
     sha: str
     config: dict[str, Any] = field(default_factory=dict)
@@ -168,8 +168,8 @@ async def terraform_cloud(
     fake.add("acme", "web-production", script or Script(plan=UPDATE))
     world_settings = make_settings(cache_dir=folder / "cache", **settings)
     async with agent_tools(world_settings, trusted=trusted, environ=ENVIRON) as tools:
-        budget = UnlimitedBudget()
-        tools = replace(tools, clock=clock, budget=budget)
+        rate_limiter = FakeRateLimiter()
+        tools = replace(tools, clock=clock, rate_limiter=rate_limiter)
         agent = TerraformCloudAgent(tools, call_in_process(fake))
         config = {
             "organization": "acme",
@@ -180,7 +180,7 @@ async def terraform_cloud(
             },
             "repository": {"url": "."},
         }
-        yield World(fake, agent, clock, budget, repository, sha, config)
+        yield World(fake, agent, clock, rate_limiter, repository, sha, config)
 
 
 async def follow(

@@ -14,7 +14,7 @@ from typing import NoReturn
 
 import pytest
 
-from foretell.kit.http import Http, Options
+from foretell.kit.http import HttpClient, HttpOptions
 from foretell.settings import make_settings
 from foretell.testing.agents import agent_tools
 from tests.real.argo_children import Children
@@ -232,7 +232,7 @@ def operated_cluster() -> Iterator[Cluster]:
 async def manager_client(cluster: Cluster) -> AsyncIterator[KillableClient]:
     """Connect to `cluster` with the permissions of the operator."""
     context = cluster.manager
-    async with Http(context.server, Options(tls=context.make_tls())) as http:
+    async with HttpClient(context.server, HttpOptions(tls=context.make_tls())) as http:
         yield KillableClient(http, context)
 
 

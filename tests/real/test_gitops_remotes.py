@@ -12,7 +12,7 @@ import pytest
 
 from foretell.agents.helm.agent import HelmAgent
 from foretell.domain.errors import AgentRejected
-from foretell.kit.renders import SharedRenders
+from foretell.kit.renders import MemoryCache
 from foretell.ports import AgentTools
 from foretell.testing.agents import plan_until_done
 from tests.real.git_server import git_server
@@ -83,7 +83,7 @@ def moving_repository(planner: Planner) -> Iterator[str]:
 async def test_both_sides_get_the_same_commit_of_a_remote_base(
     planner: Planner, moving_repository: str, site: Site, query: str, cache_size: int
 ) -> None:
-    planner = replace(planner, tools=replace(planner.tools, renders=SharedRenders(cache_size)))
+    planner = replace(planner, tools=replace(planner.tools, cache=MemoryCache(cache_size)))
     site.pages["/a.yaml"] = manifest("Service", "a").encode()
     base, file = f"{moving_repository}//base", f"{site.url}/a.yaml"
     done = await planner.kustomize(

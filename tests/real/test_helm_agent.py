@@ -17,7 +17,7 @@ from foretell.domain.errors import AgentError, AgentRejected
 from foretell.domain.inventory import CompareSettings, IgnoreEntry
 from foretell.domain.plan import CommitRef, InvocationId, JsonObject
 from foretell.domain.result import Action, Done, KindResult
-from foretell.kit.renders import SharedRenders
+from foretell.kit.renders import MemoryCache
 from foretell.ports import AgentTools
 from foretell.settings import make_settings
 from foretell.testing.agents import (
@@ -322,7 +322,7 @@ async def test_a_server_and_a_command_line_give_the_same_result(
     }
     charts.write("charts/web/templates/hash.yaml", HASH)
     source, variables = charts.commit(), {"password": {"env": "TOKEN"}}
-    local = replace(tools, settings=replace(tools.settings, trusted=True), renders=SharedRenders())
+    local = replace(tools, settings=replace(tools.settings, trusted=True), cache=MemoryCache())
     results = [
         (await planned(agent_tools, source=source, config=config, variables=variables)).results
         for agent_tools in (tools, local)

@@ -20,7 +20,7 @@ EXAMPLES = Path(__file__).parents[2] / "examples" / "policies"
 class TestOpaProgram(OpaContract):
     @pytest.fixture
     async def opa(self, real_program: Callable[[str], Path]) -> AsyncIterator[Opa]:
-        limits = replace(LIMITS, time_limit=timedelta(seconds=3))
+        limits = replace(LIMITS, timeout=timedelta(seconds=3))
         async with Opa(OpaProgram(real_program("opa"), limits)) as opa:
             yield opa
 

@@ -13,7 +13,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from foretell.formats.exact_json import loads
-from foretell.kit.terraform.hcl import write_literal
+from foretell.kit.terraform.hcl import format_literal
 
 HOSTILE: dict[str, Any] = {
     "plain": "abc",
@@ -73,7 +73,7 @@ def read_back(
         )
         (folder / "main.tf").write_text("".join(blocks), encoding="utf-8")
         assigned = "".join(
-            f"{name} = {write_literal(value, name)}\n" for name, value in given_values.items()
+            f"{name} = {format_literal(value, name)}\n" for name, value in given_values.items()
         )
         (folder / "run.tfvars").write_text(assigned, encoding="utf-8")
         run("plan", "-input=false", "-out=p", "-var-file=run.tfvars")

@@ -204,8 +204,8 @@ def test_an_agent_reads_the_settings_that_it_declares(config: Path) -> None:
     settings = read_settings({"FORETELL_CONFIG": str(config), "FORETELL_TERRAFORM": "/opt/tofu"})
     existing = make_agent_settings(settings, trusted=False)
     assert existing.chart_roots == (Path("/charts"),)
-    assert existing.of(HelmSettings).helm == Path("/opt/helm")
-    assert existing.of(TerraformSettings).terraform == Path("/opt/tofu")
+    assert existing.get(HelmSettings).helm == Path("/opt/helm")
+    assert existing.get(TerraformSettings).terraform == Path("/opt/tofu")
 
 
 def test_an_invalid_setting_of_an_agent_is_an_error() -> None:
@@ -217,11 +217,11 @@ def test_agents_get_only_their_own_settings() -> None:
     settings = make_settings(github_token="s3cr3t-token", database_url="postgresql://u:p@h/d")
     existing = make_agent_settings(settings, trusted=False)
     declared = {
-        name for model in existing.declared for name in type(existing.of(model)).model_fields
+        name for model in existing.declared for name in type(existing.get(model)).model_fields
     }
     assert declared.isdisjoint(Settings.model_fields)
 
 
 def test_undeclared_agent_settings_are_an_error() -> None:
     with pytest.raises(LookupError, match=r"foretell\.agent_settings"):
-        make_agent_settings(make_settings(), trusted=False).of(Settings)
+        make_agent_settings(make_settings(), trusted=False).get(Settings)

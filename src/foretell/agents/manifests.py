@@ -32,7 +32,7 @@ from foretell.inventory.agent_config import ConfigReader
 from foretell.inventory.ignore import choose_names, open_compare_options
 from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import mask_errors, reject_unreachable_hosts
-from foretell.kit.clock import Phases
+from foretell.kit.clock import PhaseTimer
 from foretell.kit.renders import await_both_sides
 from foretell.kit.sources import Sources
 from foretell.ports import Agent, AgentTools, HiddenSecret
@@ -122,7 +122,7 @@ async def compare_manifests(
     def compare_in_child() -> Awaitable[ManifestDiff]:
         # Check this here, because a child process gets two separate copies.
         is_same_render = current is proposed
-        hmac_key = derive_key_with_id(tools.key, "content")
+        hmac_key = derive_key_with_id(tools.secret_key, "content")
         return tools.isolation.run(
             compare_renders, current, proposed, diff_config, hmac_key, is_same_render=is_same_render
         )
@@ -142,7 +142,7 @@ async def compare_manifests(
             f"{diff_config.post_process.__module__}.{diff_config.post_process.__qualname__}",
         ),
     )
-    return await tools.renders.once(cache_key, compare_in_child)
+    return await tools.cache.get_or_create(cache_key, compare_in_child)
 
 
 def compare_renders(
@@ -315,7 +315,7 @@ class ManifestAgent(Agent, Generic[C]):
         return TargetDiff((diff.result,), warnings)
 
     async def _plan(self, context: DispatchContext) -> Done:
-        phases = Phases(self.tools.clock)
+        phases = PhaseTimer(self.tools.clock)
         phases.begin("config")
         proposed = await self._resolve_config(context.proposed, context, error_prefix="")
         current = await self._resolve_config(context.current, context, _CURRENT_PREFIX)

@@ -19,12 +19,12 @@ from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.engine.submit import Submission, submit
 from foretell.formats.document import DiffMode, encode_report
 from foretell.inventory.identity import parse_uuid
-from foretell.kit.sandbox import InThread
+from foretell.kit.sandbox import ThreadIsolation
 from foretell.kit.shared_reads import SharedReads
 from foretell.ports import (
     Agents,
     Clock,
-    Ids,
+    IdGenerator,
     Isolation,
     PlanLimits,
     Selectors,
@@ -80,14 +80,14 @@ class Services:
     selectors: Selectors
     validator: Validator
     clock: Clock
-    ids: Ids
+    ids: IdGenerator
     limits: PlanLimits
     agents: Agents
     repositories: RepositoryDeployments
     github_host: str | None = None
     public_url: str = ""
     webhook_secret: bytes | None = field(default=None, repr=False)
-    isolation: Isolation = field(default_factory=InThread)
+    isolation: Isolation = field(default_factory=ThreadIsolation)
     documents: DocumentCache = field(default_factory=DocumentCache)
     reads: SharedReads = field(default_factory=SharedReads)
 

@@ -22,8 +22,8 @@ from foretell.auth.tokens import Caller, includes_role
 from foretell.domain.errors import Forbidden, ForetellError, NotFound, Unavailable
 from foretell.domain.plan import WorkspaceId
 from foretell.formats.address import parse_url
-from foretell.kit.http import Http, Options, RetryPolicy
-from foretell.kit.network import EVERYWHERE, Network
+from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.kit.network import UNRESTRICTED, Network
 from foretell.ports import Clock, Role, Workspace
 from foretell.settings import OidcGrant
 
@@ -39,13 +39,13 @@ _MAX_TOKEN_LENGTH = 16_384
 _MAX_QUOTED_LENGTH = 100
 _MAX_RESPONSE_BYTES = 1_000_000
 _RETRY_POLICY = RetryPolicy(
-    connect_for=timedelta(seconds=5), read_for=timedelta(seconds=5), attempts=2
+    connect_timeout=timedelta(seconds=5), read_timeout=timedelta(seconds=5), attempts=2
 )
 _NO_WORKSPACE = WorkspaceId("")
 """An id that no workspace has. None would mean all workspaces."""
 _log = structlog.get_logger()
 
-Connect = Callable[[str, Network], Http]
+Connect = Callable[[str, Network], HttpClient]
 """Returns a client for the server at a URL. The caller closes it."""
 
 
@@ -86,10 +86,10 @@ def _find_highest_role(roles: Iterable[Role]) -> Role:
     return highest
 
 
-def connect(url: str, network: Network) -> Http:
+def connect(url: str, network: Network) -> HttpClient:
     """Return a client with short timeouts, because a request waits for it."""
-    return Http(
-        url, Options(retry_policy=_RETRY_POLICY, max_bytes=_MAX_RESPONSE_BYTES, network=network)
+    return HttpClient(
+        url, HttpOptions(retry_policy=_RETRY_POLICY, max_bytes=_MAX_RESPONSE_BYTES, network=network)
     )
 
 
@@ -296,7 +296,7 @@ class IssuerKeys:
         parts = parse_url(url)
         # The URL of the keys comes from a response, so any other host must be public.
         is_same_host = parts.host == parse_url(self._issuer).host
-        network = EVERYWHERE if is_same_host else Network(())
+        network = UNRESTRICTED if is_same_host else Network(())
         async with self._connect(str(replace(parts, path="")), network) as http:
             response = await http.request("GET", parts.path)
         if response.status != 200:

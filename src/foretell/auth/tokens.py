@@ -12,7 +12,7 @@ from uuid import UUID, uuid5
 
 from foretell.domain.errors import Conflict, Forbidden, NotFound
 from foretell.domain.plan import WorkspaceId
-from foretell.ports import Clock, Ids, Role, Store, Token, Workspace
+from foretell.ports import Clock, IdGenerator, Role, Store, Token, Workspace
 
 PREFIX = "ft_"
 _SECRET_BYTES = 32
@@ -88,7 +88,9 @@ def make_token(grant: Grant, id: str, now: datetime) -> tuple[str, Token]:
     return plaintext, token
 
 
-async def create_token(store: Store, clock: Clock, ids: Ids, grant: Grant) -> tuple[str, Token]:
+async def create_token(
+    store: Store, clock: Clock, ids: IdGenerator, grant: Grant
+) -> tuple[str, Token]:
     """Store a new token, and return it with its plaintext, which is never stored."""
     plaintext, token = make_token(grant, ids.new(), clock.now())
     async with store.begin() as tx:

@@ -35,8 +35,8 @@ from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import MaskingRules, redact
 from foretell.formats.tfplan.verdict import classify_plan
 from foretell.kit.scratch import get_scratch_folder
+from foretell.kit.terraform.cli import find_terraform
 from foretell.kit.terraform.fingerprints import load_fingerprint, save_fingerprint
-from foretell.kit.terraform.program import find_program
 from foretell.runner.masking import Masker
 from foretell.runner.operations import ERRORED_STATE, Operation, Request, Run
 from foretell.runner.steps import RunControl, Terraform
@@ -90,7 +90,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     """
     _check_arguments(folder, expect_plan)
     key, cache_dir = read_key(key_file, key_env), read_settings().cache_dir
-    runtime = asyncio.run(find_program(program))
+    runtime = asyncio.run(find_terraform(program))
     variables = tuple(f"-var-file={name}" for name in var_file or ())
     request = Request(
         Operation.APPLY,

@@ -27,7 +27,7 @@ from foretell.domain.plan import InvocationId, PlanId, ResultId
 from foretell.domain.result import ResourceChange
 from foretell.domain.summary import PlanReport
 from foretell.formats.document import DiffMode, read_changes, read_report
-from foretell.kit.http import Http, Options, Response
+from foretell.kit.http import HttpClient, HttpOptions, Response
 
 STREAM_IDLE_TIMEOUT = timedelta(seconds=45)
 """Three heartbeats of the stream. After that the connection is considered dead."""
@@ -65,7 +65,7 @@ class DeploymentRef:
 class Client:
     """A client for one server, with its own connection pool."""
 
-    def __init__(self, http: Http) -> None:
+    def __init__(self, http: HttpClient) -> None:
         self._http = http
 
     async def submit(
@@ -165,7 +165,9 @@ class Client:
 
     async def _read_stream(self, path: str, last_id: str) -> AsyncIterator[Event]:
         headers = {"Accept": "text/event-stream", **({"Last-Event-ID": last_id} if last_id else {})}
-        async with self._http.stream_lines(path, headers=headers, read_for=STREAM_IDLE_TIMEOUT) as (
+        async with self._http.stream_lines(
+            path, headers=headers, read_timeout=STREAM_IDLE_TIMEOUT
+        ) as (
             status,
             lines,
         ):
@@ -184,8 +186,8 @@ async def open_client(address: str, token: str) -> AsyncIterator[Client]:
             "the server needs a token: set FORETELL_TOKEN. On the server's machine, "
             "`foretell token create` creates one"
         )
-    options = Options(headers={"Authorization": f"Bearer {token}"}, secrets=frozenset({token}))
-    async with Http(address, options) as http:
+    options = HttpOptions(headers={"Authorization": f"Bearer {token}"}, secrets=frozenset({token}))
+    async with HttpClient(address, options) as http:
         try:
             yield Client(http)
         except Unavailable as error:

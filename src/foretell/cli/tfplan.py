@@ -30,13 +30,16 @@ from foretell.formats.tfplan.report import format_markdown, make_summary
 from foretell.formats.tfplan.values import Line
 from foretell.formats.tfplan.verdict import PlanCategory, PlanVerdict, classify_plan
 from foretell.kit.output import tail
-from foretell.kit.process import Completed, Limits, run
+from foretell.kit.process import CompletedProcess, Limits, run
+from foretell.kit.terraform.cli import EXECUTABLE_NAMES, MAX_PLAN_JSON_BYTES
 from foretell.kit.terraform.fingerprints import save_fingerprint
 from foretell.kit.terraform.plan_key import check_key, read_key_file
-from foretell.kit.terraform.program import PROGRAMS, SHOW_BYTES
 
 _LIMITS: Final = Limits(
-    time_limit=timedelta(minutes=5), memory_bytes=4 * 2**30, output_bytes=SHOW_BYTES, network=True
+    timeout=timedelta(minutes=5),
+    memory_bytes=4 * 2**30,
+    output_bytes=MAX_PLAN_JSON_BYTES,
+    network=True,
 )
 _INHERITED_ENV_VARS: Final = (
     *("HOME", "TMPDIR", "TF_DATA_DIR", "TF_CLI_CONFIG_FILE", "TF_PLUGIN_CACHE_DIR"),
@@ -66,7 +69,7 @@ Source = Annotated[
         help="A plan file, or the output of `terraform show -json` (- for standard input).",
     ),
 ]
-Program = Annotated[
+TerraformCli = Annotated[
     str,
     typer.Option(
         help="The terraform or tofu that reads a binary plan file. Default: the one on PATH."
@@ -140,7 +143,7 @@ def read_file(path: Path, description: str) -> bytes:
 
 
 def _read_binary_plan(path: Path, program: str) -> bytes:
-    programs = [program] if program else [name for name in PROGRAMS if shutil.which(name)]
+    programs = [program] if program else [name for name in EXECUTABLE_NAMES if shutil.which(name)]
     if not programs:
         raise InvalidRequest(
             f"{path} is a binary plan file, but neither terraform nor tofu is on PATH: set "
@@ -156,7 +159,7 @@ def _read_binary_plan(path: Path, program: str) -> bytes:
     raise InvalidRequest(f"{path} can't be read; " + "; ".join(failures))
 
 
-async def _run_show_json(path: Path, program: str) -> Completed:
+async def _run_show_json(path: Path, program: str) -> CompletedProcess:
     """Run `show -json`. Warnings go to standard error, which keeps the JSON valid."""
     environment = {name: os.environ[name] for name in _INHERITED_ENV_VARS if name in os.environ}
     command = program if Path(program).name == program else str(Path(program).absolute())
@@ -210,7 +213,7 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
         bool,
         typer.Option("--detailed-exitcode", help="Exit with 2 if there are or may be changes."),
     ] = False,
-    program: Program = "",
+    program: TerraformCli = "",
     mask_env: MaskEnvOption = [],  # noqa: B006 - typer copies the list
     mask: MaskOption = [],  # noqa: B006
     hide: HideOption = [],  # noqa: B006
@@ -300,7 +303,7 @@ def print_hash(
     plan: Source,
     key_file: KeyFile = None,
     key_env: KeyEnv = "",
-    program: Program = "",
+    program: TerraformCli = "",
 ) -> None:
     """Print a hash of a plan's changes.
 
@@ -321,7 +324,7 @@ def compare_plans(
     first: Annotated[str, typer.Argument(metavar="A", help="The plan that was reviewed.")],
     second: Annotated[str, typer.Argument(metavar="B", help="The plan to compare with it.")],
     output: Annotated[CompareOutput, typer.Option("--output", "-o")] = CompareOutput.TEXT,
-    program: Program = "",
+    program: TerraformCli = "",
 ) -> None:
     """Check whether two plans make the same changes.
 

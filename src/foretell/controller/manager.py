@@ -23,7 +23,7 @@ _TARGETS: Final = (CLUSTER, POOL)
 _OWNED: Final = ("TerraformPlan", "Job")
 _SOURCES: Final = ("Cluster", "MachinePool", "Secret", "ConfigMap")
 _WORKERS: Final = 8
-_RETRIES: Final = RetryPolicy(longest_pause=timedelta(minutes=1))
+_RETRIES: Final = RetryPolicy(max_delay=timedelta(minutes=1))
 
 _log = structlog.get_logger()
 

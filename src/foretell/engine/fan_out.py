@@ -44,9 +44,9 @@ from foretell.engine.retry import reuse_results
 from foretell.ports import (
     Agents,
     Clock,
-    Ids,
+    IdGenerator,
     Job,
-    PlanBasis,
+    PlanInputs,
     PlannedInvocation,
     PlannedTarget,
     Selectors,
@@ -60,7 +60,12 @@ NO_AGENT = AgentRef(AgentId(""), "", "")
 
 
 async def fan_out(
-    store: Store, agents: Agents, selectors: Selectors, clock: Clock, ids: Ids, plan_id: PlanId
+    store: Store,
+    agents: Agents,
+    selectors: Selectors,
+    clock: Clock,
+    ids: IdGenerator,
+    plan_id: PlanId,
 ) -> None:
     """Save the plan's targets and enqueue the next jobs. Does nothing if it has targets.
 
@@ -70,18 +75,18 @@ async def fan_out(
         plan = await tx.get_plan(plan_id, lock=True)
         if plan is None or plan.status is not PlanStatus.COMPUTING or plan.fanned_out_at:
             return
-        basis = await tx.get_basis(plan)
+        inputs = await tx.get_plan_inputs(plan)
         try:
             selected = await selectors.select(
-                select_from_inventory, basis.deployment, basis.inventory, plan.request
+                select_from_inventory, inputs.deployment, inputs.inventory, plan.request
             )
-            builder = _TargetBuilder(plan, basis, agents, selectors.make_matcher(), ids)
+            builder = _TargetBuilder(plan, inputs, agents, selectors.make_matcher(), ids)
             # Use a thread, because evaluating selectors on thousands of resources is slow.
             targets = await asyncio.to_thread(builder.build, selected)
             _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
         except InvalidRequest as error:
             _log.warning("plan.failed", plan=plan.id, error=error.message)
-            await tx.stop_plan(plan.fail(PlanReason.INTERNAL, clock.now(), error.message))
+            await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), error.message))
             return
         await tx.insert_targets(plan, targets, clock.now())
         reused_ids = await reuse_results(tx, plan, targets, clock.now())
@@ -108,15 +113,15 @@ def _check_request_size(request: PlanRequest, invocations: int) -> None:
 
 
 def build_targets(
-    plan: Plan, basis: PlanBasis, agents: Agents, matches: SelectorMatcher, ids: Ids
+    plan: Plan, inputs: PlanInputs, agents: Agents, matches: SelectorMatcher, ids: IdGenerator
 ) -> tuple[PlannedTarget, ...]:
     """Return the plan's targets with the frozen context of each invocation.
 
     An invocation that can't be planned is already settled, for example if no agent matches or a
     variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
     """
-    selected = select_from_inventory(basis.deployment, basis.inventory, plan.request, matches)
-    return _TargetBuilder(plan, basis, agents, matches, ids).build(selected)
+    selected = select_from_inventory(inputs.deployment, inputs.inventory, plan.request, matches)
+    return _TargetBuilder(plan, inputs, agents, matches, ids).build(selected)
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,16 +155,21 @@ class _TargetBuilder:
     """
 
     def __init__(
-        self, plan: Plan, basis: PlanBasis, agents: Agents, matches: SelectorMatcher, ids: Ids
+        self,
+        plan: Plan,
+        inputs: PlanInputs,
+        agents: Agents,
+        matches: SelectorMatcher,
+        ids: IdGenerator,
     ) -> None:
         self._plan = plan
-        self._basis = basis
+        self._basis = inputs
         self._agents = agents
         self._ids = ids
         self._head = _Revision(
-            SideBuilder(basis.deployment, matches, basis.source), basis.inventory
+            SideBuilder(inputs.deployment, matches, inputs.source), inputs.inventory
         )
-        self._base = _find_base_revision(basis, matches)
+        self._base = _find_base_revision(inputs, matches)
 
     def build(self, selected: Sequence[Target]) -> tuple[PlannedTarget, ...]:
         """Return the selected targets, followed by those that only the base revision has."""
@@ -362,11 +372,11 @@ def _restrict_to_part(
     return replace(parent, target=target, invocations=tuple(invocations))
 
 
-def _find_base_revision(basis: PlanBasis, matches: SelectorMatcher) -> _Revision | None:
+def _find_base_revision(inputs: PlanInputs, matches: SelectorMatcher) -> _Revision | None:
     """Return the revision to compare with, None if there is none or it lacks the deployment."""
-    if basis.base is None:
+    if inputs.base is None:
         return None
-    for deployment in basis.base.deployments:
-        if deployment.slug == basis.deployment.slug:
-            return _Revision(SideBuilder(deployment, matches, basis.base_source), basis.base)
+    for deployment in inputs.base.deployments:
+        if deployment.slug == inputs.deployment.slug:
+            return _Revision(SideBuilder(deployment, matches, inputs.base_source), inputs.base)
     return None

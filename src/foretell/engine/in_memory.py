@@ -35,14 +35,14 @@ from foretell.inventory.identity import make_workspace_id
 from foretell.ports import (
     Agents,
     Clock,
-    Ids,
-    PlanBasis,
+    FinalStatus,
+    IdGenerator,
+    PlanInputs,
     PlanLimits,
     PlannedInvocation,
     PlannedTarget,
     Secrets,
     Selectors,
-    Settled,
     Validator,
 )
 
@@ -74,7 +74,7 @@ class PlanRunner:
     validator: Validator | None
     selectors: Selectors
     clock: Clock
-    ids: Ids
+    ids: IdGenerator
     secrets: Secrets
     concurrency: asyncio.Semaphore
     limits: PlanLimits = field(default_factory=PlanLimits)
@@ -85,7 +85,7 @@ class PlanRunner:
         self,
         workspace: str,
         request: PlanRequest,
-        basis: PlanBasis,
+        inputs: PlanInputs,
         policies: Sequence[Policy] = (),
         on_progress: ProgressCallback | None = None,
     ) -> FinishedPlan:
@@ -93,12 +93,12 @@ class PlanRunner:
 
         If canceled, gives the agents up to 15 seconds to clean up.
         """
-        submission = Submission(make_workspace_id(workspace), basis.deployment.id, request)
+        submission = Submission(make_workspace_id(workspace), inputs.deployment.id, request)
         plan = make_plan(submission, PlanId(self.ids.new()), self.clock.now(), self.limits)
-        deployment = (basis.deployment.slug, basis.deployment.name)
+        deployment = (inputs.deployment.slug, inputs.deployment.name)
         matches = self.selectors.make_matcher()
         try:
-            targets = build_targets(plan, basis, self.agents, matches, self.ids)
+            targets = build_targets(plan, inputs, self.agents, matches, self.ids)
         except InvalidRequest as error:
             failed = plan.fail(PlanReason.INTERNAL, self.clock.now(), error.message)
             return FinishedPlan(make_report(failed, workspace, deployment, ()))
@@ -149,14 +149,16 @@ class _PlanRun:
         self._hash_key = os.urandom(MIN_KEY_BYTES)
         self._fingerprints: dict[InvocationId, bytes] = {}
         self._responses: dict[InvocationId, Done] = {}
-        self._outcomes: dict[InvocationId, Settled] = {}
+        self._outcomes: dict[InvocationId, FinalStatus] = {}
         self.invocations: dict[InvocationId, Invocation] = {}
         self.results: dict[ResultId, KindResult] = {}
 
     async def invoke(self, target: PlannedTarget, planned: PlannedInvocation) -> None:
         """Run the agent, and keep its results, its status and the fingerprints of its secrets."""
         if planned.context is None:
-            self._outcomes[planned.id] = Settled(planned.status, planned.reason, planned.message)
+            self._outcomes[planned.id] = FinalStatus(
+                planned.status, planned.reason, planned.message
+            )
         else:
             invocation = Invocation(
                 id=planned.id,
@@ -175,7 +177,7 @@ class _PlanRun:
                 results = tuple(replace(result, secrets=frozenset()) for result in response.results)
                 self._responses[planned.id] = replace(response, results=results)
                 self.invocations[planned.id] = invocation
-                response = Settled.of(response)
+                response = FinalStatus.from_outcome(response)
             self._outcomes[planned.id] = response
         self._finished_count += 1
         self._last_finished_at = self._runner.clock.now()
@@ -196,7 +198,7 @@ class _PlanRun:
                     self._responses[id] = replace(done, results=results)
                 await asyncio.sleep(0)  # lets Ctrl-C stop a large plan
 
-    async def _poll_agent(self, invocation: Invocation) -> tuple[Invocation, Done | Settled]:
+    async def _poll_agent(self, invocation: Invocation) -> tuple[Invocation, Done | FinalStatus]:
         """Call the agent until it finishes; abandon the invocation if canceled."""
         runner = self._runner
         try:

@@ -13,7 +13,7 @@ from foretell.domain.verdict import RESERVED_INPUT_KEYS
 from foretell.engine.plan_secrets import derive_fingerprint_key
 from foretell.formats.secrets.fingerprints import make_fingerprints
 from foretell.formats.secrets.masking import Secrets
-from foretell.ports import Agent, Agents, Clock, Job, Settled, Step, Store, Tx
+from foretell.ports import Agent, Agents, Clock, FinalStatus, Job, Step, Store, Tx
 
 _MAX_RETRY_DELAY = timedelta(seconds=60)
 _LIST_SECRETS_TIMEOUT = timedelta(seconds=15)
@@ -31,7 +31,7 @@ class Requeue:
     pending: Pending | None = None
 
 
-AgentResponse = Done | Settled | Requeue
+AgentResponse = Done | FinalStatus | Requeue
 
 
 async def invoke(
@@ -70,7 +70,7 @@ async def _save_response(
         case Done():
             is_settled = not needs_validation(invocation, response)
             is_saved = await tx.save_done(invocation.id, response, now, settled=is_settled)
-        case Settled():
+        case FinalStatus():
             is_saved = await tx.save_settled(invocation.id, response, now)
     if is_saved:
         await tx.enqueue([next_job])
@@ -84,7 +84,11 @@ async def collect_secrets(
     if isinstance(response, Done):
         return frozenset(secret for result in response.results for secret in result.secrets)
     agent = agents.find(invocation.context.agent.type)
-    if agent and isinstance(response, Settled) and invocation.plan_status is PlanStatus.COMPUTING:
+    if (
+        agent
+        and isinstance(response, FinalStatus)
+        and invocation.plan_status is PlanStatus.COMPUTING
+    ):
         with suppress(Exception):  # such as an invalid config, which the response already reports
             async with asyncio.timeout(_LIST_SECRETS_TIMEOUT.total_seconds()):
                 return Secrets(values=await agent.list_secrets(invocation.context)).list_values()
@@ -108,7 +112,7 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
             f"no agent of type {invocation.context.agent.type!r} is installed. Change the job "
             f"agent's `type`, or install its plug-in. Installed: {installed}"
         )
-        return Settled(Status.UNSUPPORTED, "", message)
+        return FinalStatus(Status.UNSUPPORTED, "", message)
     if failure := _fail_if_stopped_or_overdue(invocation, clock.now()):
         await abandon_invocation(agents, invocation)
         return failure
@@ -119,14 +123,14 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
     except AgentUnavailable as error:
         return _requeue_with_backoff(invocation, clock, error)
     except AgentRejected as error:
-        return Settled(Status.ERRORED, error.reason, error.message)
+        return FinalStatus(Status.ERRORED, error.reason, error.message)
     except Exception as error:
         if deadline.expired():
             await abandon_invocation(agents, invocation)
             return _make_timeout_status(invocation)
         # Report only the type, because the error's text may contain secrets.
         message = f"the agent failed with {type(error).__name__}, which is a bug in the agent"
-        return Settled(Status.ERRORED, "internal", message)
+        return FinalStatus(Status.ERRORED, "internal", message)
 
 
 async def abandon_invocation(agents: Agents, invocation: Invocation) -> None:
@@ -143,23 +147,23 @@ def _make_attempt_context(invocation: Invocation) -> DispatchContext:
     return replace(invocation.context, attempt=invocation.attempts)
 
 
-def _fail_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> Settled | None:
+def _fail_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> FinalStatus | None:
     """Return an errored status if the plan was stopped or the deadline has passed, else None."""
     if invocation.plan_status is not PlanStatus.COMPUTING:
         reason = invocation.plan_reason or PlanReason.CANCELED
         verb = "canceled" if reason == PlanReason.CANCELED else reason
-        return Settled(Status.ERRORED, reason, f"the plan was {verb} before the agent finished")
+        return FinalStatus(Status.ERRORED, reason, f"the plan was {verb} before the agent finished")
     if now >= invocation.compute_deadline(now):
         # This attempt is counted already, but the agent isn't called.
         return _make_timeout_status(replace(invocation, attempts=invocation.attempts - 1))
     return None
 
 
-def _make_timeout_status(invocation: Invocation) -> Settled:
+def _make_timeout_status(invocation: Invocation) -> FinalStatus:
     seconds = int(invocation.timeout.total_seconds())
     attempts = f"{invocation.attempts} attempt{'' if invocation.attempts == 1 else 's'}"
     last_error = f". Last error: {invocation.message}" if invocation.message else ""
-    return Settled(
+    return FinalStatus(
         Status.ERRORED, "timeout", f"timed out after {seconds} s ({attempts}){last_error}"
     )
 
@@ -172,10 +176,10 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
             delay = min(outcome.after, _compute_time_left(invocation, clock))
             return Requeue(delay, outcome.message, outcome)
         case Unsupported():
-            return Settled(Status.UNSUPPORTED, "", outcome.message)
+            return FinalStatus(Status.UNSUPPORTED, "", outcome.message)
         case Done():
             if problem := find_kind_problem(outcome.results, RESERVED_INPUT_KEYS):
-                return Settled(Status.ERRORED, "rejected", problem)
+                return FinalStatus(Status.ERRORED, "rejected", problem)
             return outcome
         case _:  # a plug-in's author may not use a type checker
             raise TypeError

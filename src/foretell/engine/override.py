@@ -10,7 +10,7 @@ from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import Verdict, VerdictStatus
 from foretell.formats.document import encode_report
-from foretell.ports import Clock, Ids, Job, OverrideRecord, Step, Store, Tx
+from foretell.ports import Clock, IdGenerator, Job, OverrideRecord, Step, Store, Tx
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class _TargetVerdict:
 
 
 async def override(
-    store: Store, clock: Clock, ids: Ids, person: Person, request: OverrideRequest
+    store: Store, clock: Clock, ids: IdGenerator, person: Person, request: OverrideRequest
 ) -> OverrideResult:
     """Save the override, and update the plan's report in the same transaction.
 

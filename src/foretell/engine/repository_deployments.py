@@ -64,7 +64,7 @@ class RepositoryDeployments:
             return []
         workspace = await tx.find_workspace(slug) if slug else None
         deployments: list[tuple[WorkspaceId, Deployment]] = []
-        for id, candidate_ids in (await tx.find_items_with_word(repository.name)).items():
+        for id, candidate_ids in (await tx.search_inventories(repository.name)).items():
             if slug is None or (workspace is not None and workspace.id == id):
                 deployments += await self._find_in_workspace(tx, id, candidate_ids, repository)
         workspaces = {id for id, _ in deployments}

@@ -12,7 +12,7 @@ from foretell.domain.digest import digest
 from foretell.domain.plan import WEBHOOK_KEY_PREFIX, InvocationId, Plan, TargetId
 from foretell.domain.result import Done, Status
 from foretell.domain.rollup import InvocationState, TargetState, aggregate_targets
-from foretell.ports import PlannedTarget, Settled, Tx
+from foretell.ports import FinalStatus, PlannedTarget, Tx
 
 
 async def make_retry_key(tx: Tx, plan: Plan, target_id: TargetId | None) -> str:
@@ -77,7 +77,7 @@ async def _copy_outcome(
     if previous_context is None or _digest_input(previous_context) != _digest_input(context):
         return False
     if not results:
-        settled = Settled(previous.status, previous.reason, previous.message)
+        settled = FinalStatus(previous.status, previous.reason, previous.message)
         return await tx.save_settled(context.invocation_id, settled, now)
     if previous.status is Status.ERRORED:
         done = Done(results, phases=previous.phases, failure=previous.message)

@@ -20,7 +20,7 @@ from foretell.domain.summary import (
 from foretell.engine.plan_secrets import mask_saved_results
 from foretell.engine.progress import make_progress_job
 from foretell.formats.document import encode_report
-from foretell.ports import Clock, Job, Settled, Step, Store, Tx
+from foretell.ports import Clock, FinalStatus, Job, Step, Store, Tx
 
 
 async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
@@ -59,7 +59,7 @@ async def _clean_up_stopped_plan(tx: Tx, clock: Clock, installation_key: bytes, 
     await mask_saved_results(tx, installation_key, plan.id)
     await tx.delete_fingerprints(plan.id)
     message = "the plan was stopped before the rules were evaluated"
-    error = Settled(Status.ERRORED, plan.reason or "", message)
+    error = FinalStatus(Status.ERRORED, plan.reason or "", message)
     await tx.settle_open_invocations(plan.id, error, clock.now())
 
 

@@ -25,7 +25,7 @@ from foretell.domain.plan import (
 )
 from foretell.domain.secret_reference import reject_secret_references
 from foretell.engine.progress import make_first_report_job
-from foretell.ports import Clock, Ids, Job, PlanLimits, Selectors, Step, Store, Tx
+from foretell.ports import Clock, IdGenerator, Job, PlanLimits, Selectors, Step, Store, Tx
 
 _RATE_LIMIT_WINDOW = timedelta(minutes=1)
 _RETRY_AFTER = timedelta(seconds=10)
@@ -46,7 +46,7 @@ async def submit(
     store: Store,
     selectors: Selectors,
     clock: Clock,
-    ids: Ids,
+    ids: IdGenerator,
     limits: PlanLimits,
     submission: Submission,
 ) -> Plan:
@@ -167,8 +167,8 @@ async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> No
         raise Conflict("cannot plan again: the pull request has a newer plan, or is closed")
     for older in older_plans:
         if older.status is PlanStatus.COMPUTING:
-            await tx.stop_plan(older.fail(PlanReason.SUPERSEDED, plan.created_at))
-        await tx.retire_plan(older.id, plan.created_at + retention)
+            await tx.save_failed_plan(older.fail(PlanReason.SUPERSEDED, plan.created_at))
+        await tx.expire_plan_at(older.id, plan.created_at + retention)
 
 
 async def cancel(store: Store, clock: Clock, plan_id: PlanId) -> Plan | None:
@@ -181,5 +181,5 @@ async def cancel(store: Store, clock: Clock, plan_id: PlanId) -> Plan | None:
         if plan is None or plan.status is not PlanStatus.COMPUTING:
             return plan
         stopped = plan.fail(PlanReason.CANCELED, clock.now())
-        await tx.stop_plan(stopped)
+        await tx.save_failed_plan(stopped)
     return stopped

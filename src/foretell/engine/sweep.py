@@ -27,7 +27,7 @@ async def sweep(
         await tx.enqueue_missing_jobs()
         await tx.delete_expired(now)
     async with store.begin() as tx:
-        running_ids = await tx.list_live_invocations()
+        running_ids = await tx.list_active_invocations()
         specs = await tx.list_agent_specs()
     return await sweep_agents(agents, secrets, specs, running_ids, plan_ttl)
 
@@ -36,7 +36,7 @@ async def _stop_overdue_plans(tx: Tx, now: datetime) -> None:
     """Fail plans without targets; let the open invocations of the others time out."""
     for plan in await tx.list_overdue_plans(now):
         if plan.fanned_out_at is None:
-            await tx.stop_plan(plan.fail(PlanReason.DEADLINE, now))
+            await tx.save_failed_plan(plan.fail(PlanReason.DEADLINE, now))
         else:
             await tx.enqueue_open_invocations(plan.id)
 

@@ -105,7 +105,9 @@ class ConfigReader(Generic[M]):
         """Render the config with real secrets in connection keys, and placeholders elsewhere."""
         config = _SideConfig(side, tools, self._version_keys)
         for_connections = Placeholders.make_for_connections(tools.secrets)
-        for_renderers = Placeholders.make_for_renderers(tools.secrets, tools.key, workspace_id)
+        for_renderers = Placeholders.make_for_renderers(
+            tools.secrets, tools.secret_key, workspace_id
+        )
         restored: set[str] = set()
         connections = for_connections.restore(
             await config.render(for_connections, lambda key: key in self._connection_keys), restored

@@ -21,15 +21,15 @@ from foretell.formats.secrets.names import Names
 from foretell.inventory.load.build import SourceFile, read_source
 from foretell.inventory.load.schema import IgnorePart
 from foretell.inventory.validation import describe_field_errors
-from foretell.kit.process import Limits, ProgramStopped
-from foretell.kit.sandbox import Sandbox, TargetFailed
+from foretell.kit.process import Limits, ProcessError
+from foretell.kit.sandbox import FunctionFailed, Sandbox
 
 _TARGET: Final = "foretell.inventory.jq_child:select_paths"
 DescribeLocation = Callable[[int, int], str]
 """Returns the location of a jq expression, given its rule's index and its index in that rule."""
 
 LIMITS: Final = Limits(
-    time_limit=timedelta(seconds=5),
+    timeout=timedelta(seconds=5),
     memory_bytes=512 * 1024**2,
     output_bytes=8 * 1024**2,
     network=False,
@@ -111,7 +111,7 @@ class IgnoreRules:
         for index, expression in enumerate(expressions):
             try:
                 await self._sandbox.call({"expression": expression})
-            except TargetFailed as error:
+            except FunctionFailed as error:
                 yield index, f"not a jq path expression: {error.message}"
 
     def _make_rules(
@@ -153,15 +153,15 @@ class IgnoreRules:
             paths: list[list[str | int]] = await self._sandbox.call(
                 {"expression": expression, "value": value}
             )
-        except TargetFailed:
+        except FunctionFailed:
             titles = self._unmatched_objects.setdefault(location, [])
             if _make_object_title(value) not in titles:
                 titles.append(_make_object_title(value))
             return []
-        except ProgramStopped as error:
-            time_limit = self._limits.time_limit.total_seconds()
+        except ProcessError as error:
+            timeout = self._limits.timeout.total_seconds()
             raise InvalidRequest(
-                f"{location}: this jq expression took more than {time_limit:g} s or "
+                f"{location}: this jq expression took more than {timeout:g} s or "
                 f"{self._limits.memory_bytes:,} bytes of memory on {_make_object_title(value)}. "
                 "Check it for an endless loop"
             ) from error

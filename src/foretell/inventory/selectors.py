@@ -31,7 +31,7 @@ from foretell.inventory.selector_cost import (
     tokenize,
 )
 from foretell.inventory.validation import suggest
-from foretell.kit.sandbox import InThread, reject_expensive_input
+from foretell.kit.sandbox import ThreadIsolation, reject_expensive_input
 from foretell.ports import Isolation
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class CelSelectors:
     """The Selectors port."""
 
     def __init__(self, isolation: Isolation | None = None) -> None:
-        self._isolation = isolation or InThread()
+        self._isolation = isolation or ThreadIsolation()
 
     async def check(self, text: str) -> None:
         """Raise InvalidRequest for a selector that doesn't compile or can never match."""
@@ -119,7 +119,7 @@ class CelSelectors:
     ) -> T:
         """Call `function` with a matcher, in isolation if the request has a selector."""
         has_selector = request.environment_selector or request.resource_selector
-        isolation = self._isolation if has_selector else InThread()
+        isolation = self._isolation if has_selector else ThreadIsolation()
         with reject_expensive_input("the selector"):
             return await isolation.run(_call_with_matcher, function, deployment, inventory, request)
 

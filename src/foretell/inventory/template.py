@@ -15,8 +15,8 @@ from datetime import timedelta
 from typing import Any, Final, Self
 
 from foretell.domain.errors import AgentRejected, AgentUnavailable
-from foretell.kit.process import Limits, ProgramStopped
-from foretell.kit.sandbox import ChildDied, Sandbox, TargetFailed
+from foretell.kit.process import Limits, ProcessError
+from foretell.kit.sandbox import ChildDied, FunctionFailed, Sandbox
 
 Path = tuple[str | int, ...]
 """The keys and indexes that lead to a string."""
@@ -28,7 +28,7 @@ VARIABLES: Final = frozenset(
 )
 """The variables of every template."""
 LIMITS: Final = Limits(
-    time_limit=timedelta(seconds=5),
+    timeout=timedelta(seconds=5),
     memory_bytes=256 * 1024**2,
     output_bytes=32 * 1024**2,
     network=False,
@@ -69,19 +69,19 @@ class Templates:
         request = {"texts": list(texts.items()), "variables": variables}
         try:
             values = await self._sandbox.call(request)
-        except TargetFailed as error:
+        except FunctionFailed as error:
             raise AgentRejected(f"template {error.message}") from error
         except ChildDied as error:
             raise AgentUnavailable(f"cannot render templates: {error.message}") from error
-        except ProgramStopped as error:
+        except ProcessError as error:
             raise AgentRejected(self._describe_exceeded_limit(list(texts))) from error
         return dict(zip(texts, values, strict=True))
 
     def _describe_exceeded_limit(self, paths: list[str]) -> str:
         location = paths[0] if len(paths) == 1 else f"{paths[0]}, or another one of this config,"
-        time_limit = self._limits.time_limit.total_seconds()
+        timeout = self._limits.timeout.total_seconds()
         return (
-            f"template {location} takes too much time or memory: the limits are {time_limit:g} s, "
+            f"template {location} takes too much time or memory: the limits are {timeout:g} s, "
             f"{self._limits.memory_bytes:,} bytes of memory and {self._limits.output_bytes:,} "
             "bytes of results; look for a long loop"
         )

@@ -15,7 +15,7 @@ from foretell.domain.errors import AgentRejected
 from foretell.kit import tree
 from foretell.ports import AgentSettings
 
-MAYBE_IN_USE_FOR: Final = timedelta(hours=1)
+MIN_EVICTION_AGE: Final = timedelta(hours=1)
 """An entry that was used so recently is never deleted to make room."""
 _MIRRORS: Final = "checkouts/mirrors/*.git"
 _ENTRIES: Final = (_MIRRORS, "checkouts/trees/*/[!.]*", "charts/[!.]*")
@@ -41,11 +41,11 @@ class CacheLimit:
     max_bytes: int | None
 
     @classmethod
-    def of(cls, settings: AgentSettings) -> Self:
+    def from_settings(cls, settings: AgentSettings) -> Self:
         """Return the limit of a server. A local plan has none, because measuring takes too long."""
         return cls(settings.cache_dir, None if settings.trusted else settings.max_cache_bytes)
 
-    async def make_room(self) -> None:
+    async def evict_if_full(self) -> None:
         """Delete the least recently used entries if the cache is full. Call it before adding one.
 
         Raises AgentRejected if the entries that may be in use fill the cache.
@@ -74,7 +74,7 @@ def _evict(cache_dir: Path, max_bytes: int) -> None:
 def _delete_if_unused(path: Path) -> bool:
     """Return whether the entry is gone. A plan may have used it since it was listed."""
     with suppress(FileNotFoundError):
-        if time.time() - path.stat().st_mtime < MAYBE_IN_USE_FOR.total_seconds():
+        if time.time() - path.stat().st_mtime < MIN_EVICTION_AGE.total_seconds():
             return False
         if path.is_dir():
             tree.remove(path)

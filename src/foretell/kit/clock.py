@@ -27,7 +27,7 @@ class RandomIds:
         return str(uuid4())
 
 
-class Phases:
+class PhaseTimer:
     """Measure the phases of a plan. `begin` also ends the previous phase."""
 
     def __init__(self, clock: Clock) -> None:

@@ -19,7 +19,7 @@ import orjson
 from foretell.domain.errors import InvalidRequest, Unavailable
 from foretell.formats.address import parse_base_url
 from foretell.formats.secrets.masking import MASK, mask_credentials
-from foretell.kit.network import EVERYWHERE, Network
+from foretell.kit.network import UNRESTRICTED, Network
 from foretell.kit.output import tail
 
 IDEMPOTENT = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS"})
@@ -31,20 +31,20 @@ _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """Timeouts and retries. `read_for` is the longest wait between two chunks of a response."""
+    """Timeouts and retries. `read_timeout` is the longest wait between two chunks of a response."""
 
-    connect_for: timedelta = timedelta(seconds=10)
-    read_for: timedelta = timedelta(seconds=60)
+    connect_timeout: timedelta = timedelta(seconds=10)
+    read_timeout: timedelta = timedelta(seconds=60)
     attempts: int = 4
-    first_pause: timedelta = timedelta(milliseconds=250)
-    longest_pause: timedelta = timedelta(seconds=30)
+    initial_delay: timedelta = timedelta(milliseconds=250)
+    max_delay: timedelta = timedelta(seconds=30)
 
     def compute_delay(self, attempt: int, retry_after: str | None = None) -> float:
         """Return the delay in seconds: `Retry-After`, or else exponential backoff with jitter."""
-        longest = self.longest_pause.total_seconds()
+        longest = self.max_delay.total_seconds()
         if retry_after is not None and retry_after.isdecimal():
             return min(float(retry_after), longest)
-        doubled = self.first_pause.total_seconds() * 2.0 ** min(attempt, 20)
+        doubled = self.initial_delay.total_seconds() * 2.0 ** min(attempt, 20)
         return min(doubled, longest) * random.uniform(0.5, 1.0)
 
 
@@ -75,7 +75,7 @@ async def _skip_rate_limit(method: str, path: str) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
+class HttpOptions:
     """Options of a client. `secrets` are masked in errors. `ca_file` replaces the system's CAs."""
 
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
@@ -87,23 +87,23 @@ class Options:
     throttle: Callable[[str, str], Awaitable[None]] = _skip_rate_limit
     """Called with method and path before each attempt, to wait for a rate limit."""
     max_bytes: int = 256 * 1024 * 1024
-    network: Network = EVERYWHERE
+    network: Network = UNRESTRICTED
     """The servers that the client may connect to."""
     transport: Any = None
     """For tests: an httpx transport instead of the network."""
 
 
-class Http:
+class HttpClient:
     """A client for one server. It follows no redirects, so credentials can't go elsewhere."""
 
     def __init__(
         self,
         address: str,
-        options: Options | None = None,
+        options: HttpOptions | None = None,
         *,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
-        self._options = options or Options()
+        self._options = options or HttpOptions()
         try:
             self._url = parse_base_url(address)
         except InvalidRequest as error:
@@ -117,8 +117,8 @@ class Http:
         self._client = httpx.AsyncClient(
             headers={"Accept-Encoding": "gzip", **self._options.headers},
             timeout=httpx.Timeout(
-                retry_policy.read_for.total_seconds(),
-                connect=retry_policy.connect_for.total_seconds(),
+                retry_policy.read_timeout.total_seconds(),
+                connect=retry_policy.connect_timeout.total_seconds(),
             ),
             verify=verify,
             transport=transport,
@@ -173,14 +173,15 @@ class Http:
 
     @asynccontextmanager
     async def stream_lines(
-        self, path: str, *, headers: Mapping[str, str] | None = None, read_for: timedelta
+        self, path: str, *, headers: Mapping[str, str] | None = None, read_timeout: timedelta
     ) -> AsyncIterator[tuple[int, AsyncIterator[str]]]:
         """Yield the status and the lines of an event stream. There are no retries.
 
-        Raises Unavailable if no data arrives for `read_for`, or the connection breaks.
+        Raises Unavailable if no data arrives for `read_timeout`, or the connection breaks.
         """
         timeout = httpx.Timeout(
-            read_for.total_seconds(), connect=self._options.retry_policy.connect_for.total_seconds()
+            read_timeout.total_seconds(),
+            connect=self._options.retry_policy.connect_timeout.total_seconds(),
         )
         try:
             async with self._client.stream(

@@ -62,7 +62,7 @@ async def check_shared_key(settings: Settings, store: Store) -> bytes:
     key = read_installation_key(settings)
     key_id = make_installation_key_id(key)
     async with store.begin() as tx:
-        saved_id = await tx.get_installation_key_id(key_id)
+        saved_id = await tx.get_or_set_installation_key_id(key_id)
     if saved_id != key_id:
         raise Conflict(
             "this process has a different secret key than the other workers. Set"

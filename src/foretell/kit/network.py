@@ -15,18 +15,18 @@ from pathlib import Path
 from typing import Final
 
 from foretell.domain.errors import InvalidRequest, Unavailable
-from foretell.kit.process import Completed, Limits, run
+from foretell.kit.process import CompletedProcess, Limits, run
 from foretell.ports import AgentSettings
 
 _IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 _GLOBAL_UNICAST: Final = ipaddress.IPv6Network("2000::/3")
-_TRANSLATED: Final = ipaddress.IPv6Network("64:ff9b::/96")
+_NAT64_PREFIX: Final = ipaddress.IPv6Network("64:ff9b::/96")
 """NAT64 (RFC 6052): the last 32 bits are an IPv4 address."""
-_CLOUD_SERVICES: Final = [
+_METADATA_NETWORKS: Final = [
     ipaddress.IPv4Network(network) for network in ("168.63.129.16/32", "192.0.0.0/24")
 ]
 """Metadata services of Azure and Oracle Cloud, which look like public addresses."""
-_SOCKS: Final = 5
+_SOCKS_VERSION: Final = 5
 _REFUSED: Final = 2
 _FAILED: Final = 4
 
@@ -42,7 +42,7 @@ class Network:
     private_hosts: tuple[str, ...] | None = None
 
     @classmethod
-    def of(cls, settings: AgentSettings, *hosts: str) -> "Network":
+    def from_settings(cls, settings: AgentSettings, *hosts: str) -> "Network":
         """Return the network that the settings allow, extended by `hosts`."""
         return cls(None if settings.trusted else (*settings.private_hosts, *hosts))
 
@@ -91,7 +91,7 @@ class Network:
         env: Mapping[str, str],
         cwd: Path | None = None,
         stdin: bytes | None = None,
-    ) -> Completed:
+    ) -> CompletedProcess:
         """Run a program that uses HTTP, so that it reaches only allowed servers.
 
         Same as `process.run`, but if the program failed because a server isn't allowed or can't be
@@ -104,7 +104,7 @@ class Network:
             port = None if self._allows("", "127.0.0.1") else proxy.port
             completed = await run(
                 argv,
-                limits=replace(limits, only_port=port),
+                limits=replace(limits, allowed_port=port),
                 env={**env, **proxy.make_variables()},
                 cwd=cwd,
                 stdin=stdin,
@@ -114,21 +114,21 @@ class Network:
         return completed
 
 
-EVERYWHERE: Final = Network()
+UNRESTRICTED: Final = Network()
 
 
 def is_public(ip: _IpAddress) -> bool:
     """Return whether anybody can reach this address on the internet."""
     if isinstance(ip, ipaddress.IPv6Address):
         return ip in _GLOBAL_UNICAST and ip.is_global
-    return ip.is_global and not ip.is_multicast and not any(ip in net for net in _CLOUD_SERVICES)
+    return ip.is_global and not ip.is_multicast and not any(ip in net for net in _METADATA_NETWORKS)
 
 
 def _find_embedded_address(ip: _IpAddress) -> _IpAddress:
     """Return the IPv4 address that an IPv6 address embeds, or else `ip`."""
     if isinstance(ip, ipaddress.IPv4Address):
         return ip
-    if ip in _TRANSLATED:
+    if ip in _NAT64_PREFIX:
         return ipaddress.IPv4Address(int(ip) & 0xFFFFFFFF)
     return ip.ipv4_mapped or ip.sixtofour or ip
 
@@ -161,7 +161,7 @@ class _Proxy:
             try:
                 _, methods = await reader.readexactly(2)
                 await reader.readexactly(methods)
-                writer.write(bytes([_SOCKS, 0]))
+                writer.write(bytes([_SOCKS_VERSION, 0]))
                 host, port = await _read_socks_request(reader)
                 await self._relay_to_server(host, port, reader, writer)
             finally:
@@ -218,7 +218,7 @@ async def _read_socks_request(reader: StreamReader) -> tuple[str, int]:
 
 
 def _send_socks_reply(writer: StreamWriter, status: int) -> None:
-    writer.write(bytes([_SOCKS, status, 0, 1, 0, 0, 0, 0, 0, 0]))
+    writer.write(bytes([_SOCKS_VERSION, status, 0, 1, 0, 0, 0, 0, 0, 0]))
 
 
 async def _copy(reader: StreamReader, writer: StreamWriter) -> None:

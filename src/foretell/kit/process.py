@@ -25,9 +25,9 @@ from typing import Any, Final
 
 from foretell.domain.errors import ForetellError
 from foretell.kit import session
-from foretell.kit.scratch import OWNER, get_scratch_folder
+from foretell.kit.scratch import OWNER_ENV_VAR, get_scratch_folder
 
-NO_VARIABLES: Final[Mapping[str, str]] = MappingProxyType({})
+EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
 
 _MEMORY_POLL_SECONDS: Final = 0.1
 _POLLS_PER_FULL_SEARCH: Final = 10
@@ -57,23 +57,23 @@ os.execv(sys.argv[2], sys.argv[2:])
 """
 
 
-class ProgramStopped(ForetellError):
+class ProcessError(ForetellError):
     """A child was stopped, or never started. Messages have the program, but not its arguments."""
 
 
-class TimedOut(ProgramStopped):
-    """The child ran longer than `Limits.time_limit`."""
+class TimedOut(ProcessError):
+    """The child ran longer than `Limits.timeout`."""
 
 
-class MemoryExceeded(ProgramStopped):
+class MemoryExceeded(ProcessError):
     """The child and its children used more than `Limits.memory_bytes`."""
 
 
-class OutputTooLarge(ProgramStopped):
+class OutputTooLarge(ProcessError):
     """One of the streams is longer than `Limits.output_bytes`. All output is discarded."""
 
 
-class ProgramMissing(ProgramStopped):
+class ExecutableNotFound(ProcessError):
     """The program isn't on PATH, or can't be executed."""
 
 
@@ -83,23 +83,23 @@ class Limits:
 
     `output_bytes` is the limit of each of the two streams, `file_bytes` of each file that the child
     writes. With `network` false, the child has no network if the system supports that, see
-    `describe_network_isolation`. With `only_port`, it can open TCP connections only to this port,
-    if the system supports that. A child is stopped with the signal `stop`, and with SIGKILL after
-    `grace`: Terraform releases its lock on SIGINT.
+    `describe_network_isolation`. With `allowed_port`, it can open TCP connections only to this
+    port, if the system supports that. A child is stopped with the signal `stop_signal`, and with
+    SIGKILL after `grace_period`: Terraform releases its lock on SIGINT.
     """
 
-    time_limit: timedelta
+    timeout: timedelta
     memory_bytes: int
     output_bytes: int
     network: bool
-    stop: signal.Signals = signal.SIGTERM
-    grace: timedelta = timedelta(seconds=5)
+    stop_signal: signal.Signals = signal.SIGTERM
+    grace_period: timedelta = timedelta(seconds=5)
     file_bytes: int | None = None
-    only_port: int | None = None
+    allowed_port: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Completed:
+class CompletedProcess:
     """A child that ended within its limits. A negative `returncode` is the signal that ended it."""
 
     returncode: int
@@ -125,17 +125,17 @@ async def run(
     *,
     limits: Limits,
     cwd: Path | None = None,
-    env: Mapping[str, str] = NO_VARIABLES,
+    env: Mapping[str, str] = EMPTY_ENV,
     stdin: bytes | None = None,
     supervisor: Supervisor | None = None,
-) -> Completed:
+) -> CompletedProcess:
     """Run a program to completion. It only gets `env`, PATH, a UTF-8 locale and OWNER.
 
-    Raises ProgramMissing, TimedOut, MemoryExceeded and OutputTooLarge. A nonzero exit code doesn't
-    raise: check `returncode`. Processes that it leaves in its session are killed.
+    Raises ExecutableNotFound, TimedOut, MemoryExceeded and OutputTooLarge. A nonzero exit code
+    doesn't raise: check `returncode`. Processes that it leaves in its session are killed.
     """
     environment = {"PATH": os.environ.get("PATH", os.defpath), "LANG": "C.UTF-8", **env}
-    environment[OWNER] = str(get_scratch_folder())
+    environment[OWNER_ENV_VAR] = str(get_scratch_folder())
     program = _find_program(argv[0], environment["PATH"])
     command = _add_limits([program, *argv[1:]], limits)
     return await _Child(argv[0], limits, supervisor).run(command, stdin, cwd, environment)
@@ -144,7 +144,7 @@ async def run(
 def _find_program(name: str, path: str) -> str:
     program = shutil.which(name, path=path)
     if program is None:
-        raise ProgramMissing(
+        raise ExecutableNotFound(
             f"{os.path.basename(name)} was not found, or may not be run: "
             "install it, put it on PATH, or name its full path in the settings"
         )
@@ -158,8 +158,8 @@ def _add_limits(argv: list[str], limits: Limits) -> list[str]:
         resources.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
     if limits.file_bytes is not None:
         resources.append(f"FSIZE={limits.file_bytes}")
-    if limits.only_port is not None and sys.platform == "linux":
-        resources.append(f"PORT={limits.only_port}")
+    if limits.allowed_port is not None and sys.platform == "linux":
+        resources.append(f"PORT={limits.allowed_port}")
     if resources:
         python = [sys.executable, "-I", "-S", "-c", _SET_LIMITS_AND_EXEC]
         argv = [*python, ",".join(resources), *argv]
@@ -206,14 +206,14 @@ class _Child:
 
     async def run(
         self, argv: Sequence[str], stdin: bytes | None, cwd: Path | None, env: Mapping[str, str]
-    ) -> Completed:
+    ) -> CompletedProcess:
         try:
             started = monotonic()
             with _open_input(stdin) as source:
                 self.process = await self._start(argv, source, cwd, env)
             returncode = await self._wait_within_limits(self.process)
             stdout, stderr = (bytes(output.data) for output in self.outputs)
-            return Completed(returncode, stdout, stderr, monotonic() - started)
+            return CompletedProcess(returncode, stdout, stderr, monotonic() - started)
         finally:
             await self._stop()
 
@@ -234,7 +234,7 @@ class _Child:
             )
         except OSError as error:
             reason = error.strerror or type(error).__name__
-            raise ProgramMissing(f"{self.name} could not be started: {reason}") from error
+            raise ExecutableNotFound(f"{self.name} could not be started: {reason}") from error
         finally:
             os.close(stdout)
             os.close(stderr)
@@ -260,16 +260,16 @@ class _Child:
         end = asyncio.ensure_future(self._wait(process))
         memory = asyncio.ensure_future(self._watch_memory(process.pid))
         stop = asyncio.ensure_future(self._stop_on_request(process))
-        time_limit = self.limits.time_limit.total_seconds()
+        timeout = self.limits.timeout.total_seconds()
         try:
             events: set[asyncio.Future[Any]] = {end, memory, self.output_too_large}
-            await asyncio.wait(events, timeout=time_limit, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(events, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
             for failure in (self.output_too_large, memory):
                 if failure.done():
                     failure.result()
             if not end.done():
                 raise TimedOut(
-                    f"{self.name} did not finish within {time_limit:g} s and was stopped: "
+                    f"{self.name} did not finish within {timeout:g} s and was stopped: "
                     "raise its timeout, or find out what it's waiting for"
                 )
             return end.result()
@@ -284,8 +284,8 @@ class _Child:
             return
         await self.supervisor.stopping.wait()
         with suppress(ProcessLookupError):
-            os.kill(process.pid, self.limits.stop)
-        await asyncio.sleep(self.limits.grace.total_seconds())
+            os.kill(process.pid, self.limits.stop_signal)
+        await asyncio.sleep(self.limits.grace_period.total_seconds())
         session.kill(process.pid)
 
     async def _wait(self, process: asyncio.subprocess.Process) -> int:
@@ -325,9 +325,9 @@ class _Child:
 
     async def _terminate(self, process: asyncio.subprocess.Process) -> None:
         """Send the stop signal, then SIGKILL. A second cancellation kills at once."""
-        session.send_signal(process.pid, self.limits.stop)
+        session.send_signal(process.pid, self.limits.stop_signal)
         try:
-            async with asyncio.timeout(self.limits.grace.total_seconds()):
+            async with asyncio.timeout(self.limits.grace_period.total_seconds()):
                 await process.wait()
         except TimeoutError:
             pass

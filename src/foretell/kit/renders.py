@@ -12,7 +12,7 @@ P = TypeVar("P")
 T = TypeVar("T")
 
 
-class SharedRenders:
+class MemoryCache:
     """Deduplicates concurrent calls with the same key, and caches their results.
 
     Results stay in the memory of this process, because they contain secrets. Every worker therefore
@@ -27,11 +27,11 @@ class SharedRenders:
         self._tasks: OrderedDict[str, asyncio.Task[Any]] = OrderedDict()
         self._sizes: dict[str, int] = {}
 
-    async def once(self, key: str, make: Callable[[], Awaitable[T]]) -> T:
+    async def get_or_create(self, key: str, create: Callable[[], Awaitable[T]]) -> T:
         """Return the result for `key`. Canceling one caller doesn't cancel the others."""
         task = self._tasks.get(key)
         if task is None:
-            task = asyncio.ensure_future(_call_as_coroutine(make))
+            task = asyncio.ensure_future(_call_as_coroutine(create))
             self._cache_task(key, task)
         self._tasks.move_to_end(key, last=True)
         result: T = await asyncio.shield(task)
@@ -78,8 +78,8 @@ def _measure_bytes(result: object) -> int:
     return counter.size
 
 
-async def _call_as_coroutine(make: Callable[[], Awaitable[T]]) -> T:
-    return await make()
+async def _call_as_coroutine(create: Callable[[], Awaitable[T]]) -> T:
+    return await create()
 
 
 async def await_both_sides(current: Awaitable[C], proposed: Awaitable[P]) -> tuple[C, P]:

@@ -29,12 +29,12 @@ from foretell.kit.process import (
     Limits,
     MemoryExceeded,
     OutputTooLarge,
-    ProgramStopped,
+    ProcessError,
     TimedOut,
     remove_network,
 )
 from foretell.kit.sandbox_child import ANY_FUNCTION
-from foretell.kit.scratch import OWNER, get_scratch_folder
+from foretell.kit.scratch import OWNER_ENV_VAR, get_scratch_folder
 
 _LENGTH_BYTES: Final = 4
 _START_TIMEOUT: Final = timedelta(seconds=30)
@@ -42,7 +42,7 @@ _START_TIMEOUT: Final = timedelta(seconds=30)
 _REUSE_MEMORY_DIVISOR: Final = 4
 """A child isn't reused if it still holds over a quarter of its memory limit after a call."""
 FUNCTION_LIMITS: Final = Limits(
-    time_limit=timedelta(seconds=60),
+    timeout=timedelta(seconds=60),
     memory_bytes=1536 * 1024**2,
     output_bytes=256 * 1024**2,
     network=False,
@@ -52,7 +52,7 @@ FUNCTION_LIMITS: Final = Limits(
 _ENTRY: Final = "from foretell.kit.sandbox_child import main; main()"
 
 
-class TargetFailed(ForetellError):
+class FunctionFailed(ForetellError):
     """The function raised an exception. `kind` is the name of its type."""
 
     def __init__(self, kind: str, message: str) -> None:
@@ -60,7 +60,7 @@ class TargetFailed(ForetellError):
         self.kind = kind
 
 
-class ChildDied(ProgramStopped):
+class ChildDied(ProcessError):
     """The child ended unexpectedly during a call."""
 
 
@@ -71,7 +71,7 @@ class Sandbox:
     """Up to `size` children that call `target` ("package.module:function").
 
     The function takes and returns one JSON value. Children start when they are needed, and stay for
-    later calls. `limits.time_limit` applies to a call, `limits.memory_bytes` to the child's address
+    later calls. `limits.timeout` applies to a call, `limits.memory_bytes` to the child's address
     space (Python alone needs about 30 MB), and `limits.output_bytes` to a result. A child never has
     a network. Use the sandbox in one event loop, and close it there.
     """
@@ -88,25 +88,25 @@ class Sandbox:
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    async def call(self, payload: Any, time_limit: timedelta | None = None) -> Any:
-        """Return the function's result. `time_limit` can only shorten the limit.
+    async def call(self, payload: Any, timeout: timedelta | None = None) -> Any:
+        """Return the function's result. `timeout` can only shorten the limit.
 
-        Raises TargetFailed if the function raises. Raises TimedOut, MemoryExceeded, OutputTooLarge
-        or ChildDied if the child was stopped: the same payload will fail again.
+        Raises FunctionFailed if the function raises. Raises TimedOut, MemoryExceeded,
+        OutputTooLarge or ChildDied if the child was stopped: the same payload will fail again.
         """
         request = json.dumps(payload, default=_encode_mapping).encode()
-        response = json.loads(await self._send_request(request, self._target, time_limit))
+        response = json.loads(await self._send_request(request, self._target, timeout))
         if "failure" in response:
             self._raise_failure(self._target, response["failure"])
         return response["value"]
 
     async def _send_request(
-        self, request: bytes, name: str, time_limit: timedelta | None = None
+        self, request: bytes, name: str, timeout: timedelta | None = None
     ) -> bytes:
         async with self._acquire_child() as child:
             child.name = name
             return await child.send_request(
-                request, min(time_limit or self._limits.time_limit, self._limits.time_limit)
+                request, min(timeout or self._limits.timeout, self._limits.timeout)
             )
 
     async def aclose(self) -> None:
@@ -137,7 +137,7 @@ class Sandbox:
             raise OutputTooLarge(
                 f"{name} returned more than {self._limits.output_bytes:,} bytes: reduce its output"
             )
-        raise TargetFailed(failure["type"], failure["message"])
+        raise FunctionFailed(failure["type"], failure["message"])
 
 
 class FunctionSandbox(Sandbox):
@@ -152,7 +152,7 @@ class FunctionSandbox(Sandbox):
     async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:
         """Return the function's result, or raise its ForetellError.
 
-        Raises TargetFailed for any other exception, and ProgramStopped if it exceeds a limit.
+        Raises FunctionFailed for any other exception, and ProcessError if it exceeds a limit.
         """
         name = f"the step {function.__name__.strip('_').replace('_', ' ')!r}"
         call = pickle.dumps(partial(function, *arguments, **keywords))
@@ -169,7 +169,7 @@ class FunctionSandbox(Sandbox):
         return returned
 
 
-class InThread:
+class ThreadIsolation:
     """The `Isolation` for local plans, whose content is trusted. Runs functions in a thread."""
 
     async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:
@@ -184,7 +184,7 @@ def reject_expensive_input(subject: str) -> Iterator[None]:
         yield
     except ChildDied as error:
         raise Unavailable(error.message) from error
-    except ProgramStopped as error:
+    except ProcessError as error:
         raise InvalidRequest(
             f"{subject} takes too much time or memory: make it smaller or simpler"
         ) from error
@@ -210,7 +210,7 @@ class _Child:
         """The name of its current task, for messages."""
         self._process: asyncio.subprocess.Process | None = None
 
-    async def send_request(self, request: bytes, time_limit: timedelta) -> bytes:
+    async def send_request(self, request: bytes, timeout: timedelta) -> bytes:
         if self._process is None or self._process.returncode is not None:
             self._process = await self._start()
             ready = json.loads(
@@ -219,7 +219,7 @@ class _Child:
             if "failure" in ready:
                 reason = "{type}: {message}".format_map(ready["failure"])
                 raise ChildDied(f"{self._target} could not be loaded: {reason}")
-        return await self._wait_within(time_limit, self._exchange(self._process, request))
+        return await self._wait_within(timeout, self._exchange(self._process, request))
 
     def uses_too_much_memory(self) -> bool:
         """Return whether it holds so much memory that it should be replaced."""
@@ -239,7 +239,7 @@ class _Child:
 
     async def _start(self) -> asyncio.subprocess.Process:
         limits = self._limits
-        cpu_seconds = math.ceil(limits.time_limit.total_seconds())
+        cpu_seconds = math.ceil(limits.timeout.total_seconds())
         numbers = (
             limits.memory_bytes,
             cpu_seconds,
@@ -252,17 +252,17 @@ class _Child:
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
-            env={OWNER: str(get_scratch_folder())},
+            env={OWNER_ENV_VAR: str(get_scratch_folder())},
             start_new_session=True,
         )
 
-    async def _wait_within(self, time_limit: timedelta, work: Awaitable[bytes]) -> bytes:
+    async def _wait_within(self, timeout: timedelta, work: Awaitable[bytes]) -> bytes:
         try:
-            async with asyncio.timeout(time_limit.total_seconds()):
+            async with asyncio.timeout(timeout.total_seconds()):
                 return await work
         except TimeoutError as error:
             raise TimedOut(
-                f"{self.name} did not answer within {time_limit.total_seconds():g} s and was killed"
+                f"{self.name} did not answer within {timeout.total_seconds():g} s and was killed"
             ) from error
 
     async def _exchange(self, process: asyncio.subprocess.Process, request: bytes) -> bytes:
@@ -281,7 +281,7 @@ class _Child:
         except asyncio.IncompleteReadError as error:
             raise self._make_exit_error(await process.wait()) from error
 
-    def _make_exit_error(self, returncode: int) -> ProgramStopped:
+    def _make_exit_error(self, returncode: int) -> ProcessError:
         if returncode == -signal.SIGXCPU:
             return TimedOut(f"{self.name} used up its CPU time and was killed")
         if returncode in (-signal.SIGABRT, -signal.SIGSEGV):

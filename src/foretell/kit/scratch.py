@@ -18,10 +18,10 @@ from typing import Final
 from foretell.kit import session
 from foretell.kit.daemon import spawn
 
-OWNER: Final = "FORETELL_OWNER"
+OWNER_ENV_VAR: Final = "FORETELL_OWNER"
 """The environment variable that marks this process's children. Its value is the scratch folder."""
 _PREFIX: Final = "foretell-process-"
-LOCK: Final = "lock"
+OWNER_LOCK_FILE: Final = "lock"
 """The file in a temporary folder that is locked for as long as its process lives."""
 _DRAFT_PARENTS: Final = ("*", "checkouts/mirrors", "checkouts/trees/*", "terraform/*")
 """The cache folders that can contain drafts. Deeper ones hold repository files with any name."""
@@ -32,22 +32,29 @@ _open_files: Final[list[int]] = []
 @cache
 def get_scratch_folder() -> Path:
     """Return this process's private temporary folder. The first call creates it."""
-    if inherited := os.environ.get(OWNER):
+    if inherited := os.environ.get(OWNER_ENV_VAR):
         return Path(inherited)
     remove_leftovers()
     folder = Path(tempfile.mkdtemp(prefix=_PREFIX))
     lock = _lock_folder(folder)
     read_end, write_end = os.pipe()
     _open_files.extend((lock, write_end))
-    argv: list[str | Path] = [sys.executable, "-I", "-S", Path(session.__file__), OWNER, folder]
+    argv: list[str | Path] = [
+        sys.executable,
+        "-I",
+        "-S",
+        Path(session.__file__),
+        OWNER_ENV_VAR,
+        folder,
+    ]
     spawn(argv, cwd=Path("/"), log=Path(os.devnull), env={}, stdin=read_end)
     os.close(read_end)
     return folder
 
 
 @contextmanager
-def make_draft(parent: Path, prefix: str = ".") -> Iterator[Path]:
-    """Create a temporary folder in the cache, with the file `LOCK` in it.
+def make_staging_dir(parent: Path, prefix: str = ".") -> Iterator[Path]:
+    """Create a temporary folder in the cache, with the file `OWNER_LOCK_FILE` in it.
 
     Unlike files in the scratch folder, its content can be moved or hard-linked to the rest of the
     cache.
@@ -77,13 +84,13 @@ def _lock_folder(folder: Path) -> int:
     """Create the lock file and return its descriptor. No other process ever sees it unlocked."""
     descriptor, name = tempfile.mkstemp(dir=folder)
     fcntl.flock(descriptor, fcntl.LOCK_EX)
-    os.rename(name, folder / LOCK)
+    os.rename(name, folder / OWNER_LOCK_FILE)
     return descriptor
 
 
 def _remove_unlocked(root: Path, pattern: str) -> None:
     """Delete the folders that match `pattern` if no process holds their lock file."""
-    for name in glob(f"{pattern}/{LOCK}", root_dir=root, include_hidden=True):
+    for name in glob(f"{pattern}/{OWNER_LOCK_FILE}", root_dir=root, include_hidden=True):
         lock = root / name
         try:
             with open(lock) as file:

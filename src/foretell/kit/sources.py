@@ -15,7 +15,7 @@ from foretell.formats.address import Address, Url, parse_address
 from foretell.kit.cache import CacheLimit
 from foretell.kit.git import Checkouts
 from foretell.kit.network import Network
-from foretell.kit.tree import is_inside_any, resolve_inside, resolve_tree_inside
+from foretell.kit.tree import is_inside_any, safe_join, safe_join_tree
 from foretell.ports import AgentSettings
 
 
@@ -40,8 +40,8 @@ class SourceTree:
 
         Raises AgentRejected if it, or a link in it, leads out of `root`.
         """
-        path = resolve_inside(self.root, self.path)
-        return resolve_tree_inside(self.root, self.path) if path.is_dir() else path
+        path = safe_join(self.root, self.path)
+        return safe_join_tree(self.root, self.path) if path.is_dir() else path
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class AllowList:
     entries: Sequence[Address] | None
 
     @classmethod
-    def of(cls, settings: AgentSettings, entries: Iterable[Address]) -> Self:
+    def from_settings(cls, settings: AgentSettings, entries: Iterable[Address]) -> Self:
         """Allow only `entries` on a server, and everything on a person's own machine."""
         return cls(None if settings.trusted else tuple(entries))
 
@@ -66,8 +66,8 @@ class AllowList:
         return Checkouts(
             settings.cache_dir / "checkouts",
             roots=None if self.entries is None else folders,
-            network=Network.of(settings, *hosts),
-            limit=CacheLimit.of(settings),
+            network=Network.from_settings(settings, *hosts),
+            limit=CacheLimit.from_settings(settings),
         )
 
 
@@ -86,8 +86,8 @@ class Sources:
     """
 
     def __init__(self, settings: AgentSettings) -> None:
-        self.cache_limit = CacheLimit.of(settings)
-        self._allowed = AllowList.of(settings, settings.chart_roots)
+        self.cache_limit = CacheLimit.from_settings(settings)
+        self._allowed = AllowList.from_settings(settings, settings.chart_roots)
         self._roots = (Path("/"),) if settings.trusted else settings.chart_roots
         self._checkouts = self._allowed.make_checkouts(settings)
         self._source_checkouts = AllowList(None).make_checkouts(settings)

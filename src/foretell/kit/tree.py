@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from foretell.domain.errors import AgentRejected, InvalidRequest
-from foretell.kit.scratch import make_draft
+from foretell.kit.scratch import make_staging_dir
 
 WORKTREE = "WORKTREE"
 """The revision that stands for the files as they are now, committed or not."""
@@ -31,7 +31,7 @@ def is_inside_any(path: Path, folders: Iterable[Path]) -> bool:
     return any(resolved.is_relative_to(folder.resolve()) for folder in folders)
 
 
-def resolve_inside(root: Path, relative: str) -> Path:
+def safe_join(root: Path, relative: str) -> Path:
     """Return the real path of `relative` in `root`, which may not exist.
 
     Raises AgentRejected if it leaves `root`: by `..`, as an absolute path or through a link.
@@ -60,12 +60,12 @@ def _resolve(path: Path) -> Path:
         return resolved.resolve(strict=os.path.lexists(resolved))
 
 
-def resolve_tree_inside(root: Path, relative: str) -> Path:
-    """Return the same as `resolve_inside`, after checking all links that can be reached from it.
+def safe_join_tree(root: Path, relative: str) -> Path:
+    """Return the same as `safe_join`, after checking all links that can be reached from it.
 
     Use it before a program that follows links reads the folder, as Helm does.
     """
-    top = resolve_inside(root, relative)
+    top = safe_join(root, relative)
     pending, checked = [top], set[Path]()
     while pending:
         folder = pending.pop()
@@ -74,7 +74,7 @@ def resolve_tree_inside(root: Path, relative: str) -> Path:
         checked.add(folder)
         for entry in list(os.scandir(folder)):
             if entry.is_symlink():
-                pending.append(resolve_inside(root, os.path.relpath(entry, root.resolve())))
+                pending.append(safe_join(root, os.path.relpath(entry, root.resolve())))
             elif entry.is_dir():
                 pending.append(Path(entry).resolve(strict=True))
     return top
@@ -112,7 +112,7 @@ def publish_read_only(draft: Path, folder: Path) -> Path:
 
 def remove(folder: Path) -> None:
     """Delete a read-only folder, if it exists. No reader ever sees half of it."""
-    with make_draft(folder.parent) as trash, suppress(FileNotFoundError):
+    with make_staging_dir(folder.parent) as trash, suppress(FileNotFoundError):
         folder.chmod(0o700)
         folder.rename(trash / "tree")
 

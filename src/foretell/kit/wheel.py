@@ -10,10 +10,10 @@ from pathlib import Path
 
 from foretell.domain.errors import Unavailable
 from foretell.kit.output import tail
-from foretell.kit.process import Limits, ProgramStopped, run
+from foretell.kit.process import Limits, ProcessError, run
 
 _LIMITS = Limits(
-    time_limit=timedelta(minutes=10), memory_bytes=2**30, output_bytes=2**20, network=True
+    timeout=timedelta(minutes=10), memory_bytes=2**30, output_bytes=2**20, network=True
 )
 _PIP_INSTALL = ("install", "--disable-pip-version-check", "--ignore-requires-python", "--retries=1")
 
@@ -32,7 +32,7 @@ async def unpack_wheel(requirement: str, folder: Path) -> None:
     try:
         installer = await _find_installer(folder)
         await _run_checked([*installer, *options, "--target", str(folder), "-r", str(lock)])
-    except ProgramStopped as error:
+    except ProcessError as error:
         raise Unavailable(error.message) from error
 
 

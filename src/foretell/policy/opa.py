@@ -14,7 +14,7 @@ from typing import Any, Final, Self
 from foretell.domain.errors import ForetellError, InvalidRequest, Problem
 from foretell.domain.plan import JsonObject
 from foretell.domain.verdict import Rule, Verdict, make_errored_verdicts
-from foretell.kit.process import MemoryExceeded, ProgramStopped, TimedOut
+from foretell.kit.process import MemoryExceeded, ProcessError, TimedOut
 from foretell.policy.answer import Answer, read_answer
 from foretell.policy.input_paths import find_undefined_paths
 from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, Reference, read_module
@@ -67,7 +67,7 @@ class Opa:
                 module = await self.compile(rego)
             except EvaluationFailed as error:
                 inspection = Inspection(None, error.errors)
-            except ProgramStopped as error:  # not cached: the rule may not be the cause
+            except ProcessError as error:  # not cached: the rule may not be the cause
                 return Inspection(None, [RegoError(0, _describe_error(error))])
             else:
                 inspection = _inspect_module(module)
@@ -80,7 +80,7 @@ class Opa:
     async def compile(self, rego: str, *others: str) -> Module:
         """Compile a module that may import the others.
 
-        Raises EvaluationFailed with its errors, ProgramStopped, and InvalidRequest if OPA is
+        Raises EvaluationFailed with its errors, ProcessError, and InvalidRequest if OPA is
         missing.
         """
         modules = {"module.rego": rego, **_assign_file_names(others)}
@@ -107,7 +107,7 @@ class Opa:
         """
         try:
             return await self._runtime.evaluate(_assign_file_names(modules), query, "{}")
-        except ProgramStopped as error:
+        except ProcessError as error:
             raise EvaluationFailed(_describe_error(error)) from error
 
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
@@ -129,17 +129,17 @@ class Opa:
     async def _evaluate_texts(self, texts: Iterable[str], document: str) -> dict[str, Answer]:
         """Evaluate Rego sources with `document` as input, and return the answers by source."""
         answers: dict[str, Answer] = {}
-        together: list[Module] = []
-        alone: list[Module] = []
+        batched: list[Module] = []
+        unbatched: list[Module] = []
         for text in sorted(texts):
             inspection = await self.inspect(text)
             if inspection.module is None or inspection.errors:
                 answers[text] = Answer(error="; ".join(map(str, inspection.errors[:5])))
             elif inspection.module.is_relocatable and text not in self._rules_excluded_from_batches:
-                together.append(inspection.module)
+                batched.append(inspection.module)
             else:
-                alone.append(inspection.module)
-        groups = [[module] for module in alone] + ([together] if together else [])
+                unbatched.append(inspection.module)
+        groups = [[module] for module in unbatched] + ([batched] if batched else [])
         return answers | await self._evaluate_groups(groups, document)
 
     async def _evaluate_groups(
@@ -159,7 +159,7 @@ class Opa:
         query = f"[{', '.join(map(_build_query, moved))}]"
         try:
             (values,) = await self._runtime.evaluate(files, query, document)
-        except (EvaluationFailed, ProgramStopped) as error:
+        except (EvaluationFailed, ProcessError) as error:
             if len(modules) == 1:
                 self._rules_excluded_from_batches.add(modules[0].text)
                 return {modules[0].text: Answer(error=_describe_error(error))}
@@ -216,7 +216,7 @@ def _build_query(module: Module) -> str:
 def _describe_error(error: ForetellError) -> str:
     match error:
         case TimedOut():
-            return f"timed out after {LIMITS.time_limit.total_seconds():g} s"
+            return f"timed out after {LIMITS.timeout.total_seconds():g} s"
         case MemoryExceeded():
             return f"needs more than {LIMITS.memory_bytes // 2**30} GiB of memory"
         case _:

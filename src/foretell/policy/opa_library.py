@@ -69,9 +69,9 @@ def _call(opa: Any, function: str, engine: int, *arguments: str | int) -> dict[s
     ]
     pointer = getattr(opa, function)(engine, *encoded)
     try:
-        answer: dict[str, Any] = json.loads(ctypes.string_at(pointer))
+        response: dict[str, Any] = json.loads(ctypes.string_at(pointer))
     finally:
         opa.OpaFreeString(pointer)
-    if answer.get("error"):
-        raise ValueError(answer["error"]["message"])
-    return answer
+    if response.get("error"):
+        raise ValueError(response["error"]["message"])
+    return response

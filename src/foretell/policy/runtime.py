@@ -20,19 +20,19 @@ from typing import Any, Final, Protocol
 import structlog
 
 from foretell.domain.errors import ForetellError, InvalidRequest, Unavailable
-from foretell.kit.process import Limits, ProgramStopped, run
-from foretell.kit.sandbox import Sandbox, TargetFailed
+from foretell.kit.process import Limits, ProcessError, run
+from foretell.kit.sandbox import FunctionFailed, Sandbox
 from foretell.kit.scratch import get_scratch_folder
 from foretell.kit.wheel import unpack_wheel
 
 _log = structlog.get_logger()
 
 LIMITS: Final = Limits(
-    time_limit=timedelta(seconds=5),
+    timeout=timedelta(seconds=5),
     memory_bytes=1024**3,
     output_bytes=32 * 1024**2,
     network=False,
-    grace=timedelta(),
+    grace_period=timedelta(),
     file_bytes=0,
 )
 _LIBRARY_ADDRESS_SPACE_BYTES: Final = 3 * 1024**3
@@ -96,7 +96,7 @@ class Runtime(Protocol):
     ) -> Sequence[Any]:
         """Return the query's values, or none if it is undefined.
 
-        Raises EvaluationFailed, or ProgramStopped if it exceeds a limit.
+        Raises EvaluationFailed, or ProcessError if it exceeds a limit.
         """
 
     async def aclose(self) -> None:
@@ -130,15 +130,15 @@ class OpaProgram:
                     stdin=document.encode(),
                 )
         try:
-            answer = json.loads(completed.stdout or "{}")
+            response = json.loads(completed.stdout or "{}")
         except ValueError:
-            answer = {}
+            response = {}
         except RecursionError:
             raise EvaluationFailed("nested too deeply") from None
-        if completed.returncode or "errors" in answer:
-            output = _format_errors(answer) or completed.stderr.decode(errors="replace")
+        if completed.returncode or "errors" in response:
+            output = _format_errors(response) or completed.stderr.decode(errors="replace")
             raise EvaluationFailed(output or f"opa ended with status {completed.returncode}")
-        return _read_query_values(answer)
+        return _read_query_values(response)
 
     async def _read_capabilities(self) -> str:
         """Return OPA's capabilities without network: annotations can have schemas with URLs."""
@@ -150,7 +150,7 @@ class OpaProgram:
             except ValueError:
                 capabilities = {}
             if "rego_v1" not in capabilities.get("features", ()):
-                raise ProgramStopped(f"{self._path} isn't OPA 1.0 or newer")
+                raise ProcessError(f"{self._path} isn't OPA 1.0 or newer")
             self._capabilities = json.dumps({**capabilities, "allow_net": []})
         return self._capabilities
 
@@ -176,25 +176,25 @@ class OpaLibrary:
             "input": document,
         }
         try:
-            answer = await self._sandbox.call(request)
-        except TargetFailed as error:
-            raise ProgramStopped(f"cannot use OPA's library: {error.message}") from error
-        if "error" in answer:
-            raise EvaluationFailed(answer["error"])
-        return _read_query_values(answer)
+            response = await self._sandbox.call(request)
+        except FunctionFailed as error:
+            raise ProcessError(f"cannot use OPA's library: {error.message}") from error
+        if "error" in response:
+            raise EvaluationFailed(response["error"])
+        return _read_query_values(response)
 
     async def aclose(self) -> None:
         await self._sandbox.aclose()
 
 
-def _read_query_values(answer: Mapping[str, Any]) -> Sequence[Any]:
-    return [result["expressions"][0]["value"] for result in answer.get("result") or ()]
+def _read_query_values(response: Mapping[str, Any]) -> Sequence[Any]:
+    return [result["expressions"][0]["value"] for result in response.get("result") or ()]
 
 
-def _format_errors(answer: Mapping[str, Any]) -> str:
+def _format_errors(response: Mapping[str, Any]) -> str:
     """Return the program's errors in the format of the library."""
     lines = []
-    for error in answer.get("errors", ()):
+    for error in response.get("errors", ()):
         location = error.get("location") or {}
         prefix = f"{location['file']}:{location['row']}: " if location.get("file") else ""
         lines.append(f"{prefix}{error.get('code', 'error')}: {error.get('message', '')}")

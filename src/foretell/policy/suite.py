@@ -12,7 +12,7 @@ from typing import Any
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.verdict import Rule, VerdictStatus
 from foretell.formats.yaml import load_documents
-from foretell.kit.process import ProgramStopped
+from foretell.kit.process import ProcessError
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import EvaluationFailed
 
@@ -81,7 +81,7 @@ async def _run_test_module(
 ) -> AsyncIterator[TestResult]:
     try:
         module = await opa.compile(text, rule_text)
-    except (EvaluationFailed, ProgramStopped) as error:
+    except (EvaluationFailed, ProcessError) as error:
         yield TestResult(name, "compiles", error.message)
         return
     tests = [rule for rule in module.rules if rule.startswith("test_")]

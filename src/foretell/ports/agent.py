@@ -16,7 +16,7 @@ from foretell.domain.result import (
     Leftovers,
     Outcome,
 )
-from foretell.ports.services import Budget, Clock
+from foretell.ports.services import Clock, RateLimiter
 
 T = TypeVar("T")
 
@@ -120,13 +120,13 @@ class Templates(Protocol):
         """Return `value` with rendered strings. Raises AgentRejected if a template fails."""
 
 
-class Renders(Protocol):
+class Cache(Protocol):
     """Renders equal inputs only once: callers with the same key share the result.
 
     Results stay in the memory of this process, because they contain secrets.
     """
 
-    async def once(self, key: str, make: Callable[[], Awaitable[T]]) -> T: ...
+    async def get_or_create(self, key: str, create: Callable[[], Awaitable[T]]) -> T: ...
 
 
 class Isolation(Protocol):
@@ -160,7 +160,7 @@ class AgentSettings:
     private_hosts: tuple[str, ...] = ()
     declared: Mapping[type[Any], Any] = field(default_factory=dict)
 
-    def of(self, kind: type[T]) -> T:
+    def get(self, kind: type[T]) -> T:
         """Return the settings of one agent, by the class that it declares.
 
         Raises LookupError if the class isn't an entry point of `foretell.agent_settings`.
@@ -178,15 +178,15 @@ class AgentSettings:
 class AgentTools:
     """The tools that every agent gets.
 
-    `key` is the installation's secret key of at least 32 bytes, to derive keys from
+    `secret_key` is the installation's secret key of at least 32 bytes, to derive keys from
     (`domain.digest`).
     """
 
     clock: Clock
     secrets: Secrets
     templates: Templates
-    renders: Renders
+    cache: Cache
     isolation: Isolation
-    budget: Budget
-    key: bytes = field(repr=False)
+    rate_limiter: RateLimiter
+    secret_key: bytes = field(repr=False)
     settings: AgentSettings

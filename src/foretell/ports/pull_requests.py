@@ -121,7 +121,7 @@ class PullRequestTx(Protocol):
         self, subject: str, state: PullRequestState, at: datetime
     ) -> None: ...
 
-    async def find_items_with_word(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
+    async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         """Return the ids of inventory items that contain the word, ignoring case."""
 
     async def list_plans_of_pull_request(

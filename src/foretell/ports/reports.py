@@ -19,7 +19,7 @@ class Reporter(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Thread:
+class ReportThread:
     """The pull request or commit on which a deployment's plans are reported.
 
     `owner` and `repo` ignore case. `commit` is the planned head. It identifies the thread only
@@ -73,7 +73,7 @@ class ReportTx(Protocol):
     """
 
     async def acquire_lease(
-        self, thread: Thread, plan: Plan, holder: str, hold_for: timedelta
+        self, thread: ReportThread, plan: Plan, holder: str, ttl: timedelta
     ) -> Lease | None:
         """Register the plan and acquire the lease. Returns None if another reporter holds it."""
 
@@ -84,28 +84,32 @@ class ReportTx(Protocol):
         """
 
     async def renew_lease(
-        self, thread: Thread, plan_id: PlanId, holder: str, hold_for: timedelta
+        self, thread: ReportThread, plan_id: PlanId, holder: str, ttl: timedelta
     ) -> bool:
         """Extend the lease. Returns whether it still exists and the plan is still the newest."""
 
-    async def release_lease(self, thread: Thread, holder: str) -> None: ...
+    async def release_lease(self, thread: ReportThread, holder: str) -> None: ...
 
-    async def save_comment(self, thread: Thread, comment_id: int | None, digest: str) -> None: ...
+    async def save_comment(
+        self, thread: ReportThread, comment_id: int | None, digest: str
+    ) -> None: ...
 
     async def claim_check(
-        self, thread: Thread, plan: Plan, external_id: str
+        self, thread: ReportThread, plan: Plan, external_id: str
     ) -> PublishedCheck | None:
         """Return the check of the thread's commit, None if a newer plan owns it."""
 
-    async def save_check(self, thread: Thread, check: PublishedCheck) -> None: ...
+    async def save_check(self, thread: ReportThread, check: PublishedCheck) -> None: ...
 
     async def list_outdated_checks(
-        self, thread: Thread, plan: Plan, *, of_this_plan: bool
+        self, thread: ReportThread, plan: Plan, *, of_this_plan: bool
     ) -> Sequence[PublishedCheck]:
         """Return the open checks of older plans for other commits, sorted by name.
 
         If `of_this_plan`, return the open checks of this plan instead.
         """
 
-    async def list_dropped_checks(self, thread: Thread, plan: Plan) -> Sequence[PublishedCheck]:
+    async def list_dropped_checks(
+        self, thread: ReportThread, plan: Plan
+    ) -> Sequence[PublishedCheck]:
         """Return the checks of the thread's commit that only older plans have, sorted by name."""

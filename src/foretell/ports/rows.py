@@ -75,7 +75,7 @@ class RequestContext:
 
 
 @dataclass(frozen=True, slots=True)
-class PlanBasis:
+class PlanInputs:
     """The inventory that a plan is built from.
 
     If the plan compares two revisions, `base` is the older inventory. Otherwise the current side
@@ -154,7 +154,7 @@ class OverrideRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class Settled:
+class FinalStatus:
     """The final status of an invocation."""
 
     status: Status
@@ -162,7 +162,7 @@ class Settled:
     message: str = ""
 
     @classmethod
-    def of(cls, done: Done) -> "Settled":
+    def from_outcome(cls, done: Done) -> "FinalStatus":
         """Return the final status for an agent's answer. A `failure` makes it errored."""
         if done.failure:
             message = "; ".join((done.failure, *done.message.splitlines()))

@@ -19,24 +19,24 @@ class Clock(Protocol):
     def now(self) -> datetime: ...
 
 
-class Ids(Protocol):
+class IdGenerator(Protocol):
     """Returns new UUIDs as text."""
 
     def new(self) -> str: ...
 
 
-class Budget(Protocol):
+class RateLimiter(Protocol):
     """Limits the rate of calls to a server, for all workers together."""
 
-    async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
+    async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
         """Wait until the rate limit allows one more call. Callers are served in order.
 
         Allows `per_second` calls, and `burst` calls at once after a pause. Raises Unavailable if
         the limit can't be checked.
         """
 
-    async def hold(self, name: str, wait_for: timedelta) -> None:
-        """Block all calls for the duration `wait_for`, because the server requested a delay."""
+    async def pause(self, key: str, delay: timedelta) -> None:
+        """Block all calls with this key for `delay`, because the server requested a delay."""
 
 
 class Selectors(Protocol):

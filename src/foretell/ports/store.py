@@ -32,19 +32,19 @@ from foretell.ports.pages import PageTx
 from foretell.ports.pull_requests import PullRequestTx
 from foretell.ports.reports import ReportTx
 from foretell.ports.rows import (
+    FinalStatus,
     InventoryItem,
     InventoryKind,
     Job,
     OverrideRecord,
-    PlanBasis,
+    PlanInputs,
     PlannedTarget,
     PlanUsage,
     RequestContext,
-    Settled,
     Token,
     Workspace,
 )
-from foretell.ports.services import Budget, Clock
+from foretell.ports.services import Clock, RateLimiter
 
 
 class PlanTx(Protocol):
@@ -79,16 +79,16 @@ class PlanTx(Protocol):
         Locks the key until the end of the transaction.
         """
 
-    async def stop_plan(self, plan: Plan) -> None:
+    async def save_failed_plan(self, plan: Plan) -> None:
         """Save a failed plan and enqueue its report and its open invocations.
 
         Raises IllegalTransition if the plan is no longer computing.
         """
 
-    async def retire_plan(self, plan_id: PlanId, expires_at: datetime) -> None:
+    async def expire_plan_at(self, plan_id: PlanId, expires_at: datetime) -> None:
         """Make a superseded plan expire at `expires_at`, unless it already expires earlier."""
 
-    async def get_basis(self, plan: Plan) -> PlanBasis: ...
+    async def get_plan_inputs(self, plan: Plan) -> PlanInputs: ...
 
     async def insert_targets(
         self, plan: Plan, targets: Sequence[PlannedTarget], at: datetime
@@ -113,7 +113,7 @@ class PlanTx(Protocol):
         """Save the results. If not `settled`, the policy rules still have to be evaluated."""
 
     async def save_settled(
-        self, invocation_id: InvocationId, settled: Settled, at: datetime
+        self, invocation_id: InvocationId, settled: FinalStatus, at: datetime
     ) -> bool: ...
 
     async def get_invocation_to_validate(self, invocation_id: InvocationId) -> Invocation | None:
@@ -128,7 +128,7 @@ class PlanTx(Protocol):
         """Save the verdicts and settle the invocation."""
 
     async def settle_open_invocations(
-        self, plan_id: PlanId, settled: Settled, at: datetime
+        self, plan_id: PlanId, settled: FinalStatus, at: datetime
     ) -> None:
         """Give all open invocations this final status. They keep their results."""
 
@@ -208,7 +208,7 @@ class PlanTx(Protocol):
 
     async def delete_expired(self, now: datetime) -> int: ...
 
-    async def list_live_invocations(self) -> frozenset[InvocationId]: ...
+    async def list_active_invocations(self) -> frozenset[InvocationId]: ...
 
     async def list_agent_specs(self) -> Sequence[AgentSpec]:
         """Return the job agents of all workspaces, for the sweep."""
@@ -310,7 +310,7 @@ class TokenTx(Protocol):
 class InstallationTx(Protocol):
     """Database operations on the installation."""
 
-    async def get_installation_key_id(self, key_id: str) -> str:
+    async def get_or_set_installation_key_id(self, key_id: str) -> str:
         """Return the id of the key that all workers share. The first call sets it."""
 
     async def replace_installation_key_id(self, key_id: str) -> None:
@@ -335,7 +335,7 @@ class Store(Protocol):
     """Stores rows and jobs. Raises Unavailable while the database can't be reached."""
 
     @property
-    def budget(self) -> Budget: ...
+    def rate_limiter(self) -> RateLimiter: ...
 
     @property
     def clock(self) -> Clock:

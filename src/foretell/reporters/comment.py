@@ -8,14 +8,14 @@ from typing import Protocol
 
 from foretell.domain.errors import Forbidden, InvalidRequest, NotFound
 from foretell.formats.markdown import COMMENT_LIMIT
-from foretell.ports.reports import Thread
+from foretell.ports.reports import ReportThread
 
 SHORT_COMMENT_LIMIT = COMMENT_LIMIT // 4
 """The length to use if the forge rejects a longer comment."""
 _SIGNATURE_DIGITS = 32
 
 
-def make_marker(thread: Thread, signing_key: bytes) -> str:
+def make_marker(thread: ReportThread, signing_key: bytes) -> str:
     """Return the first line of the comment, which identifies the deployment.
 
     It is signed, because others can comment with the same account, such as a workflow's other jobs.

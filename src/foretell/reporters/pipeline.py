@@ -16,7 +16,7 @@ from foretell.domain.errors import ForetellError, InvalidRequest, RateLimited, U
 from foretell.domain.plan import CommitRef, DeploymentId, PlanRequest
 from foretell.domain.summary import PlanReport, needs_comment
 from foretell.formats.markdown import MARKER_LENGTH, Check, format_comment, make_plan_check
-from foretell.ports.reports import Thread
+from foretell.ports.reports import ReportThread
 from foretell.reporters.check_names import choose_deployment_name, make_plan_check_name
 from foretell.reporters.comment import Comments, CommentWriter, make_marker
 from foretell.settings import Settings
@@ -131,7 +131,9 @@ async def _write_comment(
     client: PullRequestClient, report: PlanReport, *, may_create: bool
 ) -> None:
     ref = client.job.ref
-    thread = Thread(DeploymentId(report.deployment_id), ref.owner, ref.repo, ref.pr_number, ref.sha)
+    thread = ReportThread(
+        DeploymentId(report.deployment_id), ref.owner, ref.repo, ref.pr_number, ref.sha
+    )
     # Jobs share no key, and the next job has to find this comment.
     marker = make_marker(thread, signing_key=b"")
     footer = f"*See the [job's log]({client.job.url}) for more.*"

@@ -14,8 +14,8 @@ from msgspec import structs
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.runner_result import ErrorKind, Image, RunResult, make_result
 from foretell.formats.tfplan.redaction import MaskingRules, get_object_at, list_child_objects
+from foretell.kit.terraform.cli import AUTOMATION_ENV
 from foretell.kit.terraform.plan_key import read_key_file
-from foretell.kit.terraform.program import QUIET
 from foretell.runner.masking import Masker, find_marked_strings
 from foretell.runner.operations import Operation, Request, Run
 from foretell.runner.provisioners import MODULE_SUFFIXES
@@ -25,7 +25,7 @@ _ROOT_MODULE: Final = "main.tf.json"
 _VARIABLES: Final = "terraform.tfvars.json"
 _RESTRICTED_PREFIXES: Final = ("TF_", "KUBE_")
 """Such variables can add arguments, set inputs, log secrets, or select another state."""
-_ALLOWED_VARIABLES: Final = frozenset({*QUIET, "KUBE_NAMESPACE"})
+_ALLOWED_VARIABLES: Final = frozenset({*AUTOMATION_ENV, "KUBE_NAMESPACE"})
 
 
 @dataclass(frozen=True, slots=True)

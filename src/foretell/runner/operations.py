@@ -16,7 +16,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.runner_result import Changes, ErrorKind, RunResult, Runtime, make_result
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.plan import Plan
-from foretell.kit.terraform.program import CHANGES, read_version
+from foretell.kit.terraform.cli import EXIT_CODE_CHANGES, read_version
 from foretell.runner.provisioners import find_provisioned
 from foretell.runner.steps import RunFailed, Terraform
 from foretell.runner.summary import (
@@ -202,7 +202,7 @@ class Run:
         # A Go program that crashes exits with 2 as well, but leaves no plan.
         if not self._plan_file.exists():
             raise terraform.explain_failure("plan", completed)
-        if completed.returncode not in (0, CHANGES):
+        if completed.returncode not in (0, EXIT_CODE_CHANGES):
             # The incomplete plan shows which values of the error message are sensitive.
             with suppress(RunFailed):
                 self._read_plan((await terraform.call(*show, stoppable=False)).stdout)

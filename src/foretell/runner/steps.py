@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from foretell.formats.runner_result import ErrorKind, RunError, Step
-from foretell.kit.process import Completed, Limits, ProgramStopped, Supervisor, run
-from foretell.kit.terraform.program import QUIET, SHOW_BYTES
+from foretell.kit.process import CompletedProcess, Limits, ProcessError, Supervisor, run
+from foretell.kit.terraform.cli import AUTOMATION_ENV, MAX_PLAN_JSON_BYTES
 from foretell.runner.masking import Masker
 
 _ADDRESS: Final = r'[\w-]+(?:\.[\w-]+|\[\d+\]|\["(?:[^"\\\n]|\\.)*"\])+'
@@ -58,14 +58,16 @@ class Terraform:
     control: RunControl
     steps: list[Step] = field(default_factory=list)
 
-    async def run_step(self, name: str, *arguments: str) -> Completed:
+    async def run_step(self, name: str, *arguments: str) -> CompletedProcess:
         """Run and record a step. Raises RunFailed unless it exits with 0."""
         completed = await self.try_step(name, *arguments)
         if completed.returncode != 0:
             raise self.explain_failure(name, completed)
         return completed
 
-    async def try_step(self, name: str, *arguments: str, stoppable: bool = True) -> Completed:
+    async def try_step(
+        self, name: str, *arguments: str, stoppable: bool = True
+    ) -> CompletedProcess:
         """Run and record a step with any exit code. Raises RunFailed if the run is stopping."""
         if stoppable and self.control.stopping.is_set():
             raise RunFailed(ErrorKind.INTERRUPTED, "the step was not started", name)
@@ -74,11 +76,15 @@ class Terraform:
         self.steps.append(Step(name, completed.returncode, round(completed.seconds, 3)))
         return completed
 
-    async def call(self, *arguments: str, stoppable: bool = True) -> Completed:
+    async def call(self, *arguments: str, stoppable: bool = True) -> CompletedProcess:
         """Run a command without recording it. If it can't run, the exit code is 1."""
         # Killing an apply loses state, so time and memory are limited only by the caller's job.
         limits = Limits(
-            timedelta.max, sys.maxsize, SHOW_BYTES, network=True, grace=self.control.stop_timeout
+            timedelta.max,
+            sys.maxsize,
+            MAX_PLAN_JSON_BYTES,
+            network=True,
+            grace_period=self.control.stop_timeout,
         )
         supervisor = Supervisor(self.control.stopping, self._log_progress) if stoppable else None
         try:
@@ -86,13 +92,15 @@ class Terraform:
                 [*self.command, *arguments],
                 limits=limits,
                 cwd=self.folder,
-                env={**self.environment, **QUIET},
+                env={**self.environment, **AUTOMATION_ENV},
                 supervisor=supervisor,
             )
-        except (ProgramStopped, OSError) as error:
-            return Completed(1, b"", str(error).encode(), 0)
+        except (ProcessError, OSError) as error:
+            return CompletedProcess(1, b"", str(error).encode(), 0)
 
-    def explain_failure(self, step: str, completed: Completed, preface: str = "") -> RunFailed:
+    def explain_failure(
+        self, step: str, completed: CompletedProcess, preface: str = ""
+    ) -> RunFailed:
         """Return the error for a failed step, with the runtime's masked message."""
         output = completed.stderr.decode(errors="replace")
         if step == "validate":

@@ -18,7 +18,14 @@ from foretell.domain.inventory import (
 )
 from foretell.domain.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
 from foretell.inventory.identity import parse_uuid
-from foretell.ports import InventoryItem, InventoryKind, PlanBasis, RequestContext, Token, Workspace
+from foretell.ports import (
+    InventoryItem,
+    InventoryKind,
+    PlanInputs,
+    RequestContext,
+    Token,
+    Workspace,
+)
 from foretell.store.codec import decode, dump
 from foretell.store.rows import read_plan, read_token
 from foretell.store.session import Json, Row, Session
@@ -147,13 +154,13 @@ def read_inventory(rows: Iterable[Row]) -> Inventory:
     )
 
 
-def read_basis(rows: Sequence[Row], deployment_id: DeploymentId) -> PlanBasis:
+def read_plan_inputs(rows: Sequence[Row], deployment_id: DeploymentId) -> PlanInputs:
     """Return the stored inventory and the deployed versions. Raises NotFound."""
     inventory = read_inventory(rows)
     deployments = {deployment.id: deployment for deployment in inventory.deployments}
     if deployment_id not in deployments:
         raise NotFound(f"the deployment {deployment_id} was deleted")
-    return PlanBasis(
+    return PlanInputs(
         deployment=deployments[deployment_id],
         inventory=inventory,
         deployed={
@@ -216,7 +223,7 @@ class Tokens(Session):
 class Installation(Session):
     """Database operations on installation-wide values."""
 
-    async def get_installation_key_id(self, key_id: str) -> str:
+    async def get_or_set_installation_key_id(self, key_id: str) -> str:
         return str(await self.fetch_value("installation_key_id", {"key_id": key_id}))
 
     async def replace_installation_key_id(self, key_id: str) -> None:

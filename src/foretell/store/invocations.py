@@ -11,7 +11,7 @@ from foretell.domain.plan import InvocationId, Plan, PlanId, ResultId
 from foretell.domain.result import Done, Invocation, KindResult, Pending, Status
 from foretell.domain.rollup import strip_before_after
 from foretell.domain.verdict import Verdict
-from foretell.ports import PlannedInvocation, PlannedTarget, Settled
+from foretell.ports import FinalStatus, PlannedInvocation, PlannedTarget
 from foretell.store.codec import decode, dump
 from foretell.store.encryption import Encrypted
 from foretell.store.rows import (
@@ -67,7 +67,7 @@ class Invocations(Session):
     ) -> bool:
         """Save the results, of which there is at least one."""
         first, *others = done.results
-        outcome = Settled.of(done)
+        outcome = FinalStatus.from_outcome(done)
         values = {
             "invocation_id": invocation_id,
             "status": outcome.status if settled else Status.COMPUTING,
@@ -85,7 +85,7 @@ class Invocations(Session):
         return await self.has_row("save_done", values)
 
     async def save_settled(
-        self, invocation_id: InvocationId, settled: Settled, at: datetime
+        self, invocation_id: InvocationId, settled: FinalStatus, at: datetime
     ) -> bool:
         values = asdict(settled) | {"message": Encrypted(settled.message), "at": at}
         return await self.has_row("save_settled", {"invocation_id": invocation_id, **values})
@@ -116,7 +116,7 @@ class Invocations(Session):
         )
 
     async def settle_open_invocations(
-        self, plan_id: PlanId, settled: Settled, at: datetime
+        self, plan_id: PlanId, settled: FinalStatus, at: datetime
     ) -> None:
         await self.send(
             "settle_open_invocations", {"plan_id": plan_id, "at": at, **asdict(settled)}
@@ -179,7 +179,7 @@ class Invocations(Session):
         (counts,) = await self.fetch_rows("open_invocations", {"plan_id": plan_id})
         return counts
 
-    async def list_live_invocations(self) -> frozenset[InvocationId]:
+    async def list_active_invocations(self) -> frozenset[InvocationId]:
         return frozenset(row[0] for row in await self.fetch_rows("live_invocations", {}))
 
     async def get_result(

@@ -11,9 +11,9 @@ from foretell.domain.override import Override, PlanOverride
 from foretell.domain.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_supersede_key
 from foretell.domain.rollup import TargetState, add_overrides, aggregate_targets
 from foretell.domain.summary import PlannedCommit, PlanReport, PushChanges
-from foretell.ports import Job, OverrideRecord, PlanBasis, PlanUsage, Step
+from foretell.ports import Job, OverrideRecord, PlanInputs, PlanUsage, Step
 from foretell.store.codec import decode_all, dump, dump_searchable, load
-from foretell.store.inventory import read_basis
+from foretell.store.inventory import read_plan_inputs
 from foretell.store.rows import read_plan, read_report, read_targets
 from foretell.store.session import Json, Row, Session
 
@@ -146,7 +146,7 @@ class Plans(Overrides):
         await self.send("lock_key", {"key": key})
         return [read_plan(row) for row in await self.fetch_rows("plans_to_supersede", {"key": key})]
 
-    async def stop_plan(self, plan: Plan) -> None:
+    async def save_failed_plan(self, plan: Plan) -> None:
         """Save a failed plan. Raises IllegalTransition if it is no longer computing."""
         values = {
             "plan_id": plan.id,
@@ -155,20 +155,20 @@ class Plans(Overrides):
             "completed_at": plan.completed_at,
             "message": plan.message,
         }
-        if not await self.has_row("stop_plan", values):
+        if not await self.has_row("save_failed_plan", values):
             raise IllegalTransition(f"plan {plan.id} is no longer computing and cannot be stopped")
         await self.enqueue_open_invocations(plan.id)
         await self.enqueue([Job(Step.REPORT, plan.id)])
 
-    async def retire_plan(self, plan_id: PlanId, expires_at: datetime) -> None:
-        await self.send("retire_plan", {"plan_id": plan_id, "expires_at": expires_at})
+    async def expire_plan_at(self, plan_id: PlanId, expires_at: datetime) -> None:
+        await self.send("expire_plan_at", {"plan_id": plan_id, "expires_at": expires_at})
 
-    async def get_basis(self, plan: Plan) -> PlanBasis:
+    async def get_plan_inputs(self, plan: Plan) -> PlanInputs:
         """Return the plan's inventory. Raises NotFound if the deployment was deleted."""
         rows = await self.fetch_rows(
-            "basis", {"deployment_id": plan.deployment_id, "workspace_id": plan.workspace_id}
+            "plan_inputs", {"deployment_id": plan.deployment_id, "workspace_id": plan.workspace_id}
         )
-        return read_basis(rows, plan.deployment_id)
+        return read_plan_inputs(rows, plan.deployment_id)
 
     async def complete_plan(
         self, plan: Plan, document: bytes, push: PushChanges | None = None

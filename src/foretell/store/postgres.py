@@ -28,8 +28,8 @@ from foretell.store.pull_requests import PullRequests, Reports
 from foretell.store.session import Connection, Pool, Session, make_adapters, translate_errors
 
 
-class PostgresBudget:
-    """The Budget port for all workers: a row per rate, on the database's clock."""
+class PostgresRateLimiter:
+    """The RateLimiter port for all workers: a row per rate, on the database's clock."""
 
     def __init__(
         self, pool: Pool, *, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
@@ -37,22 +37,22 @@ class PostgresBudget:
         self._pool = pool
         self._sleep = sleep
 
-    async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
+    async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
         """Wait until the rate limit allows one call, without holding a connection."""
         interval = timedelta(seconds=1 / per_second)
-        values = {"name": name, "interval": interval, "burst_window": (burst - 1) * interval}
+        values = {"name": key, "interval": interval, "burst_window": (burst - 1) * interval}
         async with translate_errors(), self._pool.connection() as connection:
             session = Session(connection)
-            wait_for: timedelta = await session.fetch_value("reserve_call", values)
+            delay: timedelta = await session.fetch_value("reserve_call", values)
             await session.commit()
-        if wait_for > timedelta():
-            await self._sleep(wait_for.total_seconds())
+        if delay > timedelta():
+            await self._sleep(delay.total_seconds())
 
-    async def hold(self, name: str, wait_for: timedelta) -> None:
-        """Block all calls for the duration `wait_for`."""
+    async def pause(self, key: str, delay: timedelta) -> None:
+        """Block all calls with this key for `delay`."""
         async with translate_errors(), self._pool.connection() as connection:
             session = Session(connection)
-            await session.send("block_calls", {"name": name, "wait_for": wait_for})
+            await session.send("block_calls", {"name": key, "delay": delay})
             await session.commit()
 
 
@@ -151,7 +151,7 @@ class PostgresStore:
         self._watchers = watchers
         self.clock = clock
         self._checking: asyncio.Future[None] | None = None
-        self.budget = PostgresBudget(pool)
+        self.rate_limiter = PostgresRateLimiter(pool)
 
     @asynccontextmanager
     async def begin(self) -> AsyncIterator[Tx]:
@@ -188,7 +188,7 @@ async def open_store(
     installation_key: bytes | None = None,
     *,
     size: int = 10,
-    wait_for: timedelta = CONNECT_TIMEOUT,
+    timeout: timedelta = CONNECT_TIMEOUT,
 ) -> PostgresStore:
     """Return a store with `size` connections to the migrated database at `dsn`.
 
@@ -205,10 +205,10 @@ async def open_store(
         kwargs=OPTIONS | {"context": make_adapters(cipher)},
         # The pool replaces its connections every hour, which keeps the clock right.
         configure=clock.adjust,
-        timeout=wait_for.total_seconds(),
+        timeout=timeout.total_seconds(),
     )
     try:
-        await pool.open(wait=True, timeout=wait_for.total_seconds())
+        await pool.open(wait=True, timeout=timeout.total_seconds())
     except psycopg.OperationalError as error:
         await pool.close()
         raise Unavailable(f"the database does not answer: {error}") from error

@@ -14,7 +14,7 @@ from foretell.formats.pull_request.event import (
     PullRequestEvent,
 )
 from foretell.ports import Delivery, PullRequestState
-from foretell.ports.reports import Lease, PublishedCheck, Thread
+from foretell.ports.reports import Lease, PublishedCheck, ReportThread
 from foretell.store.codec import decode, dump
 from foretell.store.rows import read_plan
 from foretell.store.session import Json, Row, Session
@@ -90,7 +90,7 @@ class PullRequests(Session):
         values = {"subject": subject, "body": Json(dump(state)), "at": at}
         await self.send("save_pull_request_state", values)
 
-    async def find_items_with_word(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
+    async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         items: dict[WorkspaceId, set[str]] = defaultdict(set)
         for workspace, id in await self.fetch_rows("items_with_word", {"word": word}):
             items[workspace].add(id)
@@ -115,16 +115,14 @@ class Reports(Session):
     """Database operations on published comments and checks."""
 
     async def acquire_lease(
-        self, thread: Thread, plan: Plan, holder: str, hold_for: timedelta
+        self, thread: ReportThread, plan: Plan, holder: str, ttl: timedelta
     ) -> Lease | None:
         await self.send("delete_old_threads", {"kept_for": THREAD_RETENTION})
         await self.send("delete_old_checks", {"kept_for": THREAD_RETENTION})
         values = {**_make_thread_values(thread), **_make_plan_values(plan), "commit": thread.commit}
         row = await self.fetch_first("find_thread", values)
         assert row is not None, "the statement inserts the thread if it is missing"
-        if not await self.has_row(
-            "acquire_thread_lease", _make_lease_values(thread, holder, hold_for)
-        ):
+        if not await self.has_row("acquire_thread_lease", _make_lease_values(thread, holder, ttl)):
             return None
         newest, *columns = row
         return Lease(newest == plan.id, *columns)
@@ -133,28 +131,28 @@ class Reports(Session):
         ref = plan.request.github
         if ref is None or ref.pr_number is None:
             return ""
-        thread = Thread(plan.deployment_id, ref.owner, ref.repo, ref.pr_number, "")
+        thread = ReportThread(plan.deployment_id, ref.owner, ref.repo, ref.pr_number, "")
         ids = {"plan_id": plan.id, "retry_of": plan.request.retry_of}
         head = await self.fetch_value("shown_head", {**_make_thread_values(thread), **ids})
         return str(head or "")
 
     async def renew_lease(
-        self, thread: Thread, plan_id: PlanId, holder: str, hold_for: timedelta
+        self, thread: ReportThread, plan_id: PlanId, holder: str, ttl: timedelta
     ) -> bool:
         newest = await self.fetch_value(
-            "acquire_thread_lease", _make_lease_values(thread, holder, hold_for)
+            "acquire_thread_lease", _make_lease_values(thread, holder, ttl)
         )
         return bool(newest == plan_id)
 
-    async def release_lease(self, thread: Thread, holder: str) -> None:
+    async def release_lease(self, thread: ReportThread, holder: str) -> None:
         await self.send("release_thread", {**_make_thread_values(thread), "holder": holder})
 
-    async def save_comment(self, thread: Thread, comment_id: int | None, digest: str) -> None:
+    async def save_comment(self, thread: ReportThread, comment_id: int | None, digest: str) -> None:
         values = {**_make_thread_values(thread), "comment_id": comment_id, "digest": digest}
         await self.send("save_comment", values)
 
     async def claim_check(
-        self, thread: Thread, plan: Plan, external_id: str
+        self, thread: ReportThread, plan: Plan, external_id: str
     ) -> PublishedCheck | None:
         values = {
             **_make_thread_values(thread),
@@ -165,11 +163,11 @@ class Reports(Session):
         row = await self.fetch_first("claim_check", values)
         return PublishedCheck(*row) if row else None
 
-    async def save_check(self, thread: Thread, check: PublishedCheck) -> None:
+    async def save_check(self, thread: ReportThread, check: PublishedCheck) -> None:
         await self.send("save_check", {**_make_thread_values(thread), **asdict(check)})
 
     async def list_outdated_checks(
-        self, thread: Thread, plan: Plan, *, of_this_plan: bool
+        self, thread: ReportThread, plan: Plan, *, of_this_plan: bool
     ) -> Sequence[PublishedCheck]:
         values = {
             **_make_thread_values(thread),
@@ -179,12 +177,14 @@ class Reports(Session):
         }
         return [PublishedCheck(*row) for row in await self.fetch_rows("outdated_checks", values)]
 
-    async def list_dropped_checks(self, thread: Thread, plan: Plan) -> Sequence[PublishedCheck]:
+    async def list_dropped_checks(
+        self, thread: ReportThread, plan: Plan
+    ) -> Sequence[PublishedCheck]:
         values = {**_make_thread_values(thread), **_make_plan_values(plan), "commit": thread.commit}
         return [PublishedCheck(*row) for row in await self.fetch_rows("dropped_checks", values)]
 
 
-def _make_thread_values(thread: Thread) -> Mapping[str, Any]:
+def _make_thread_values(thread: ReportThread) -> Mapping[str, Any]:
     return {
         "deployment_id": thread.deployment_id,
         "owner": thread.owner.lower(),
@@ -194,8 +194,8 @@ def _make_thread_values(thread: Thread) -> Mapping[str, Any]:
     }
 
 
-def _make_lease_values(thread: Thread, holder: str, hold_for: timedelta) -> Mapping[str, Any]:
-    return {**_make_thread_values(thread), "holder": holder, "hold_for": hold_for}
+def _make_lease_values(thread: ReportThread, holder: str, ttl: timedelta) -> Mapping[str, Any]:
+    return {**_make_thread_values(thread), "holder": holder, "ttl": ttl}
 
 
 def _make_plan_values(plan: Plan) -> Mapping[str, Any]:

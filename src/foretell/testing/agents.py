@@ -32,7 +32,7 @@ from foretell.inventory.secrets import References
 from foretell.inventory.template import Templates
 from foretell.inventory.template_child import render
 from foretell.kit.clock import SystemClock
-from foretell.kit.renders import SharedRenders
+from foretell.kit.renders import MemoryCache
 from foretell.ports import Agent, AgentTools
 from foretell.settings import Settings, make_agent_settings
 
@@ -41,18 +41,18 @@ MAX_CALLS = 100
 """After this many calls of `plan`, a test stops waiting for the agent's result."""
 
 
-class UnlimitedBudget:
-    """A rate limit that never waits. `taken` counts the calls, `held` has the last pauses."""
+class FakeRateLimiter:
+    """A rate limit that never waits. `calls` counts the calls, `pauses` has the last pauses."""
 
     def __init__(self) -> None:
-        self.taken: Counter[str] = Counter()
-        self.held: dict[str, timedelta] = {}
+        self.calls: Counter[str] = Counter()
+        self.pauses: dict[str, timedelta] = {}
 
-    async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
-        self.taken[name] += 1
+    async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
+        self.calls[key] += 1
 
-    async def hold(self, name: str, wait_for: timedelta) -> None:
-        self.held[name] = wait_for
+    async def pause(self, key: str, delay: timedelta) -> None:
+        self.pauses[key] = delay
 
 
 class _LocalTemplates(Templates):
@@ -96,10 +96,10 @@ async def agent_tools(
             clock=SystemClock(),
             secrets=References(environ or {}, None if trusted else settings.secret_roots),
             templates=templates,
-            renders=SharedRenders(),
+            cache=MemoryCache(),
             isolation=_LocalIsolation(),
-            budget=UnlimitedBudget(),
-            key=b"a key of this test installation, 40 bytes",
+            rate_limiter=FakeRateLimiter(),
+            secret_key=b"a key of this test installation, 40 bytes",
             settings=make_agent_settings(settings, trusted=trusted),
         )
 

@@ -11,21 +11,21 @@ from foretell.engine.in_memory import PlanRunner
 from foretell.inventory.secrets import References
 from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.template import Templates
-from foretell.kit.budget import ProcessBudget
 from foretell.kit.clock import RandomIds, SystemClock
 from foretell.kit.key import read_installation_key
-from foretell.kit.renders import SharedRenders
-from foretell.kit.sandbox import InThread
+from foretell.kit.rate_limit import InMemoryRateLimiter
+from foretell.kit.renders import MemoryCache
+from foretell.kit.sandbox import ThreadIsolation
 from foretell.kit.scratch import remove_leftovers
 from foretell.kit.tree import make_private
-from foretell.ports import Agents, AgentTools, Budget, Clock, Isolation
+from foretell.ports import Agents, AgentTools, Clock, Isolation, RateLimiter
 from foretell.settings import Settings, make_agent_settings
 
 
 def make_tools(
     settings: Settings,
     templates: Templates,
-    budget: Budget,
+    rate_limiter: RateLimiter,
     key: bytes,
     *,
     clock: Clock | None = None,
@@ -41,10 +41,10 @@ def make_tools(
         clock=clock or SystemClock(),
         secrets=References(os.environ, None if trusted else settings.secret_roots),
         templates=templates,
-        renders=SharedRenders(),
-        isolation=isolation or InThread(),
-        budget=budget,
-        key=key,
+        cache=MemoryCache(),
+        isolation=isolation or ThreadIsolation(),
+        rate_limiter=rate_limiter,
+        secret_key=key,
         settings=make_agent_settings(settings, trusted=trusted),
     )
 
@@ -52,7 +52,7 @@ def make_tools(
 def find_installed_agents(settings: Settings) -> Agents:
     """Return the registry of installed agents, without starting anything."""
     key = bytes(MIN_KEY_BYTES)
-    return Registry(make_tools(settings, Templates(), ProcessBudget(), key))
+    return Registry(make_tools(settings, Templates(), InMemoryRateLimiter(), key))
 
 
 @asynccontextmanager
@@ -73,7 +73,7 @@ async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[P
 
             opa = Opa(InstalledOpa(settings.opa, settings.cache_dir))
             validator = await stack.enter_async_context(opa)
-        tools = make_tools(settings, templates, ProcessBudget(), key)
+        tools = make_tools(settings, templates, InMemoryRateLimiter(), key)
         yield PlanRunner(
             agents=await stack.enter_async_context(Registry(tools)),
             validator=validator,

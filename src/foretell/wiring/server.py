@@ -14,7 +14,7 @@ from foretell.kit.scratch import remove_leftovers
 from foretell.kit.tree import make_private
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import InstalledOpa
-from foretell.ports import Agents, Clock, Ids, Isolation, Step, Store
+from foretell.ports import Agents, Clock, IdGenerator, Isolation, Step, Store
 from foretell.reporters.github.connection import find_github_host, open_github
 from foretell.reporters.github.forge import GithubForge
 from foretell.reporters.registry import make_reporters
@@ -40,7 +40,7 @@ class Backend:
     store: Store
     agents: Agents
     clock: Clock
-    ids: Ids
+    ids: IdGenerator
     tasks: Tasks
     request_isolation: Isolation
     """Reads inventories and selectors. It's separate so that requests don't wait for renders."""
@@ -70,11 +70,11 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
     ):
         key = await check_shared_key(settings, store)
         tools = make_tools(
-            settings, templates, store.budget, key, clock=store.clock, isolation=isolation
+            settings, templates, store.rate_limiter, key, clock=store.clock, isolation=isolation
         )
         async with (
             Registry(tools) as agents,
-            open_github(settings, store.budget, store.clock) as github,
+            open_github(settings, store.rate_limiter, store.clock) as github,
         ):
             tasks = Tasks(
                 store=store,

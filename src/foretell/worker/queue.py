@@ -39,8 +39,9 @@ class QueueOptions:
     its jobs are requeued.
 
     A failed step is retried after `retry_after`, which doubles each time up to `max_retry_delay`.
-    The steps themselves give up at their deadline. After `stop`, running steps have the `grace`
-    period to finish. `check_clock_every` is the interval for checking the machine's clock.
+    The steps themselves give up at their deadline. After `stop`, running steps have the
+    `grace_period` period to finish. `check_clock_every` is the interval for checking the machine's
+    clock.
     """
 
     concurrency: int = 2 * BATCH_SIZE
@@ -48,7 +49,7 @@ class QueueOptions:
     stale_after: timedelta = timedelta(seconds=30)
     retry_after: timedelta = timedelta(seconds=1)
     max_retry_delay: timedelta = timedelta(minutes=1)
-    grace: timedelta = timedelta(seconds=10)
+    grace_period: timedelta = timedelta(seconds=10)
     check_clock_every: timedelta = timedelta(seconds=15)
 
     def retry_delay(self, attempts: int) -> timedelta:
@@ -133,7 +134,7 @@ class Queue:
             try:
                 await _wait_for_first(self._stopping, link.lost, tasks={session.running, clock})
                 if self._stopping.is_set():
-                    await session.finish_within(self._options.grace)
+                    await session.finish_within(self._options.grace_period)
             finally:
                 clock.cancel()
                 self.listening.clear()
@@ -202,9 +203,9 @@ class _Session:
             )
         )
 
-    async def finish_within(self, grace: timedelta) -> None:
+    async def finish_within(self, grace_period: timedelta) -> None:
         self._manager.shutdown.set()
-        await asyncio.wait({self.running}, timeout=grace.total_seconds())
+        await asyncio.wait({self.running}, timeout=grace_period.total_seconds())
 
     async def close(self) -> None:
         """Interrupt and requeue the running jobs. Raises the error that ended the session.

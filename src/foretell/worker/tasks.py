@@ -21,12 +21,12 @@ from foretell.engine.settle import settle
 from foretell.engine.submit import Submission, submit
 from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep
 from foretell.engine.validate import validate
-from foretell.kit.sandbox import InThread
+from foretell.kit.sandbox import ThreadIsolation
 from foretell.ports import (
     Agents,
     Clock,
     Forge,
-    Ids,
+    IdGenerator,
     Isolation,
     PlanLimits,
     PullRequestFilters,
@@ -53,14 +53,14 @@ class Tasks:
     selectors: Selectors
     secrets: Secrets
     clock: Clock
-    ids: Ids
+    ids: IdGenerator
     key: bytes = field(repr=False)
     forge: Forge | None = None
     limits: PlanLimits = field(default_factory=PlanLimits)
     pull_requests: PullRequestFilters = field(default_factory=PullRequestFilters)
     plan_ttl: timedelta = DEFAULT_PLAN_TTL
     templates: Templates | None = None
-    isolation: Isolation = field(default_factory=InThread)
+    isolation: Isolation = field(default_factory=ThreadIsolation)
     repository_owners: Mapping[str, str] = field(default_factory=dict)
 
     @property

@@ -167,5 +167,5 @@ class InventoryTests(StoreTests):
             await tx.record_deployed(*place, old, NOW - MINUTE)
             await tx.record_deployed(*place, new, NOW)
             await tx.record_deployed(*place, old, NOW - MINUTE)
-            basis = await tx.get_basis(plan)
-        assert basis.deployed == {place[1:]: new}
+            inputs = await tx.get_plan_inputs(plan)
+        assert inputs.deployed == {place[1:]: new}

@@ -11,7 +11,7 @@ from foretell.domain.override import OverrideTerms
 from foretell.domain.plan import InvocationId, PlanReason, PlanStatus
 from foretell.domain.result import Pending, Status
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
-from foretell.ports import Settled
+from foretell.ports import FinalStatus
 from tests.contract.store.world import (
     DONE,
     MINUTE,
@@ -25,7 +25,7 @@ from tests.contract.store.world import (
     new_id,
 )
 
-TIMEOUT = Settled(Status.ERRORED, "timeout", ODD)
+TIMEOUT = FinalStatus(Status.ERRORED, "timeout", ODD)
 VERDICTS = (
     Verdict("p", "a", VerdictStatus.PASSED, warnings=(ODD,)),
     Verdict(
@@ -93,7 +93,7 @@ class InvocationTests(StoreTests):
     async def test_an_invocation_shows_that_its_plan_was_stopped(self, world: World) -> None:
         plan, (id, *_) = await world.fanned_out()
         async with world.store.begin() as tx:
-            await tx.stop_plan(plan.fail(PlanReason.SUPERSEDED, NOW))
+            await tx.save_failed_plan(plan.fail(PlanReason.SUPERSEDED, NOW))
         async with world.store.begin() as tx:
             attempt = await tx.start_attempt(id, NOW)
         assert attempt is not None
@@ -142,7 +142,7 @@ class InvocationTests(StoreTests):
             assert not await tx.save_done(invocation.id, SMALL, NOW, settled=False)
             assert not await tx.save_pending(id, Pending({}, MINUTE))
             assert not await tx.save_message(id, "late")
-            assert not await tx.save_settled(id, Settled(Status.ERRORED), NOW)
+            assert not await tx.save_settled(id, FinalStatus(Status.ERRORED), NOW)
             assert await tx.get_invocation_to_validate(id) is None
             await tx.mark_masked(plan.id)
             waiting = await tx.get_invocation_to_validate(id)
@@ -212,4 +212,4 @@ class InvocationTests(StoreTests):
         await world.answer(first, SMALL)
         await world.answer(second, SMALL, settled=False)
         async with world.store.begin() as tx:
-            assert await tx.list_live_invocations() == {second, *others}
+            assert await tx.list_active_invocations() == {second, *others}

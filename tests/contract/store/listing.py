@@ -9,7 +9,7 @@ from foretell.domain.result import Status
 from foretell.domain.rollup import aggregate_targets
 from foretell.domain.summary import summarize
 from foretell.domain.target import Target
-from foretell.ports import PlannedInvocation, PlannedTarget, Settled
+from foretell.ports import FinalStatus, PlannedInvocation, PlannedTarget
 from tests.contract.store.world import (
     CHANGE,
     DONE,
@@ -111,7 +111,7 @@ class ListingTests(StoreTests):
         plan, (first, second, *_) = await world.fanned_out()
         await world.answer(first, DONE)
         async with world.store.begin() as tx:
-            await tx.save_settled(second, Settled(Status.ERRORED, "timeout", "slow"), NOW)
+            await tx.save_settled(second, FinalStatus(Status.ERRORED, "timeout", "slow"), NOW)
         async with world.store.begin() as tx:
             report = await tx.get_report(plan.id)
             targets = await tx.get_targets(plan.id)

@@ -10,7 +10,7 @@ from foretell.domain.context import Deployed, Version
 from foretell.domain.errors import Conflict, IllegalTransition, NotFound
 from foretell.domain.plan import DeploymentId, PlanId, PlanReason, PlanRequest, make_supersede_key
 from foretell.domain.summary import PlannedCommit, PushChanges
-from foretell.ports import PlanBasis, PlanUsage
+from foretell.ports import PlanInputs, PlanUsage
 from tests.contract.store.world import (
     MINUTE,
     NOW,
@@ -73,7 +73,7 @@ class PlanTests(StoreTests):
             assert usage == PlanUsage(1, 2, 1, 2)
             other = await tx.count_plans(world.workspace.id, DeploymentId(new_id()), NOW - MINUTE)
             assert other == PlanUsage(0, 0, 1, 2)
-            await tx.stop_plan(old.fail(PlanReason.CANCELED, NOW))
+            await tx.save_failed_plan(old.fail(PlanReason.CANCELED, NOW))
             usage = await tx.count_plans(world.workspace.id, world.deployment.id, NOW - MINUTE)
             assert usage == PlanUsage(1, 1, 1, 1)
 
@@ -83,7 +83,7 @@ class PlanTests(StoreTests):
         await world.computing(pr=8)
         stopped = await world.computing(pr=7, at=NOW - 2 * MINUTE)
         async with world.store.begin() as tx:
-            await tx.stop_plan(stopped.fail(PlanReason.SUPERSEDED, NOW))
+            await tx.save_failed_plan(stopped.fail(PlanReason.SUPERSEDED, NOW))
         key = make_supersede_key(world.deployment.id, first.request)
         assert key
         async with world.store.begin() as tx:
@@ -97,9 +97,9 @@ class PlanTests(StoreTests):
         completed = (await world.plan(plan.id)).complete(NOW)
         async with world.store.begin() as tx:
             assert await tx.complete_plan(completed, DOCUMENT)
-            await tx.retire_plan(plan.id, NOW + 5 * MINUTE)
+            await tx.expire_plan_at(plan.id, NOW + 5 * MINUTE)
             assert list(await tx.list_plans_to_supersede(key)) == []
-            await tx.retire_plan(plan.id, NOW + 500 * MINUTE)
+            await tx.expire_plan_at(plan.id, NOW + 500 * MINUTE)
         assert (await world.plan(plan.id)).expires_at == NOW + 5 * MINUTE
 
     async def test_the_second_of_two_simultaneous_plans_finds_the_first(self, world: World) -> None:
@@ -120,11 +120,11 @@ class PlanTests(StoreTests):
         plan = await world.computing()
         stopped = plan.fail(PlanReason.CANCELED, NOW)
         async with world.store.begin() as tx:
-            await tx.stop_plan(stopped)
+            await tx.save_failed_plan(stopped)
         assert await world.plan(plan.id) == stopped
         with pytest.raises(IllegalTransition):
             async with world.store.begin() as tx:
-                await tx.stop_plan(stopped)
+                await tx.save_failed_plan(stopped)
 
     async def test_a_plan_is_completed_once(self, world: World) -> None:
         plan, _ = await world.fanned_out()
@@ -160,7 +160,7 @@ class PlanTests(StoreTests):
         plan, _ = await world.fanned_out()
         completed = (await world.plan(plan.id)).complete(NOW)
         async with world.store.begin() as tx:
-            await tx.stop_plan(plan.fail(PlanReason.SUPERSEDED, NOW))
+            await tx.save_failed_plan(plan.fail(PlanReason.SUPERSEDED, NOW))
             assert not await tx.complete_plan(completed, DOCUMENT)
 
     async def test_a_locked_plan_is_waited_for(self, world: World) -> None:
@@ -172,7 +172,7 @@ class PlanTests(StoreTests):
             async with world.store.begin() as tx:
                 await tx.get_plan(plan.id, lock=True)
                 is_locked.set()
-                await tx.stop_plan(plan.fail(PlanReason.CANCELED, NOW))
+                await tx.save_failed_plan(plan.fail(PlanReason.CANCELED, NOW))
                 order.append("first")
 
         async def second() -> None:
@@ -194,9 +194,9 @@ class PlanTests(StoreTests):
             await tx.record_deployed(
                 world.deployment.id, environment.id, resource.id, deployed, NOW
             )
-            basis = await tx.get_basis(plan)
+            inputs = await tx.get_plan_inputs(plan)
             inventory = await tx.get_inventory(world.workspace.id)
-        assert basis == PlanBasis(
+        assert inputs == PlanInputs(
             deployment=world.deployment,
             inventory=inventory,
             deployed={(environment.id, resource.id): deployed},
@@ -215,7 +215,7 @@ class PlanTests(StoreTests):
         plan, ids = await world.fanned_out()
         after = plan.expires_at + timedelta(seconds=1)
         async with world.store.begin() as tx:
-            await tx.stop_plan(plan.fail(PlanReason.CANCELED, NOW))
+            await tx.save_failed_plan(plan.fail(PlanReason.CANCELED, NOW))
             assert await tx.delete_expired(after) == 0
         for id in ids:
             await world.answer(id, SMALL)

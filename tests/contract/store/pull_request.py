@@ -12,7 +12,7 @@ from foretell.formats.pull_request.event import (
     PullRequestEvent,
 )
 from foretell.ports import Delivery, Job, PullRequestState, Step
-from foretell.ports.reports import Thread
+from foretell.ports.reports import ReportThread
 from tests.contract.store.world import MINUTE, NOW, ODD, Queued, StoreTests, World, new_id
 
 SUBJECT = "github.com/org/app#7"
@@ -119,7 +119,7 @@ class PullRequestTests(StoreTests):
         changed = replace(world.deployment, job_agent_config=url)
         agent = replace(world.agent, config={"owner": "special", "repo": "per%cent_app"})
         async with world.store.begin() as tx:
-            assert await tx.find_items_with_word("special-app") == {}
+            assert await tx.search_inventories("special-app") == {}
             resource = replace(world.resources[0], config={"repo": "of-a-resource"})
             await tx.put_items(world.workspace.id, [changed, agent, resource])
             for word, ids in (
@@ -128,11 +128,11 @@ class PullRequestTests(StoreTests):
                 ("per%cent", {agent.id}),
                 ("SPECIAL", {changed.id, agent.id}),
             ):
-                assert await tx.find_items_with_word(word) == {
-                    world.workspace.id: frozenset(ids)
-                }, word
+                assert await tx.search_inventories(word) == {world.workspace.id: frozenset(ids)}, (
+                    word
+                )
             for word in ("per_cent", "percent", "special.app"):
-                assert await tx.find_items_with_word(word) == {}, word
+                assert await tx.search_inventories(word) == {}, word
 
     async def test_stopped_plans_of_a_pull_request_are_left_out(self, world: World) -> None:
         older, newer = world.new_plan(pr=7), world.new_plan(pr=7, at=NOW + MINUTE)
@@ -142,7 +142,7 @@ class PullRequestTests(StoreTests):
             await tx.insert_plan(older)
             for other_plan in others:
                 await tx.insert_plan(other_plan)
-            await tx.stop_plan(others[2].fail(PlanReason.CANCELED, NOW))
+            await tx.save_failed_plan(others[2].fail(PlanReason.CANCELED, NOW))
             plans_of_any_case = await tx.list_plans_of_pull_request("ORG", "App", 7)
             ours = await tx.list_plans_of_pull_request("org", "app", 7, key_prefix="webhook:")
         assert [list(plans_of_any_case), list(ours)] == [[older, newer], [newer]]
@@ -159,8 +159,8 @@ class PullRequestTests(StoreTests):
             for new_plan in (first, second, other, scoped, bare, retired):
                 await tx.insert_plan(new_plan)
             stopped = retired.fail(PlanReason.SUPERSEDED, NOW)
-            await tx.stop_plan(stopped)
-            await tx.retire_plan(retired.id, NOW)
+            await tx.save_failed_plan(stopped)
+            await tx.expire_plan_at(retired.id, NOW)
             plans = await tx.list_plans_of_commit("org", "APP", "s1")
             assert list(await tx.list_plans_of_commit("org", "app", "s")) == []
         assert sorted(plan.id for plan in plans) == sorted([second.id, scoped.id, bare.id])
@@ -169,7 +169,9 @@ class PullRequestTests(StoreTests):
         plan = world.new_plan(request=PlanRequest("v2", github=CommitRef("Org", "app", "merge", 7)))
         async with world.store.begin() as tx:
             await tx.insert_plan(plan)
-            await tx.claim_check(Thread(plan.deployment_id, "Org", "app", 7, "head"), plan, "x")
+            await tx.claim_check(
+                ReportThread(plan.deployment_id, "Org", "app", 7, "head"), plan, "x"
+            )
             for sha in ("merge", "head"):
                 assert [
                     found_plan.id for found_plan in await tx.list_plans_of_commit("org", "app", sha)

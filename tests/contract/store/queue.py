@@ -59,7 +59,7 @@ class QueueTests(StoreTests):
         async with world.store.begin() as tx:
             await tx.mark_masked(plan.id)
             await tx.enqueue([Job(Step.INVOKE, others[0], 60 * MINUTE)])
-            await tx.stop_plan(plan.fail(PlanReason.CANCELED, NOW))
+            await tx.save_failed_plan(plan.fail(PlanReason.CANCELED, NOW))
         woken = [(Step.VALIDATE, second), *((Step.INVOKE, id) for id in others)]
         report_job = (Step.REPORT, plan.id)
         assert await queued() == dict.fromkeys([*woken, report_job], timedelta(0))

@@ -5,15 +5,15 @@ from datetime import timedelta
 
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import DeploymentId
-from foretell.ports.reports import PublishedCheck, Thread
+from foretell.ports.reports import PublishedCheck, ReportThread
 from tests.contract.store.world import MINUTE, NOW, ODD, StoreTests, World, new_id
 
 HELD = timedelta(minutes=5)
 NOT_HELD = timedelta(0)
 
 
-def thread_of(world: World, *, pr: int | None = 7, commit: str = "c1") -> Thread:
-    return Thread(world.deployment.id, "Org", "App", pr, commit)
+def thread_of(world: World, *, pr: int | None = 7, commit: str = "c1") -> ReportThread:
+    return ReportThread(world.deployment.id, "Org", "App", pr, commit)
 
 
 class ReportTests(StoreTests):

@@ -4,7 +4,7 @@ import asyncio
 
 from foretell.domain.plan import PlanReason
 from foretell.domain.result import Status
-from foretell.ports import Settled
+from foretell.ports import FinalStatus
 from tests.contract.store.world import NOW, SMALL, StoreTests, World
 
 PATIENCE_SECONDS = 30.0
@@ -29,7 +29,7 @@ class WatchTests(StoreTests):
             for id in ids[1:]:
                 await world.answer(id, SMALL)
             async with world.store.begin() as tx:
-                await tx.save_settled(ids[0], Settled(Status.ERRORED, "timeout"), NOW)
+                await tx.save_settled(ids[0], FinalStatus(Status.ERRORED, "timeout"), NOW)
             await asyncio.gather(*waiting)
 
     async def test_a_watcher_is_notified_if_a_plan_is_stopped(self, world: World) -> None:
@@ -37,6 +37,6 @@ class WatchTests(StoreTests):
         async with asyncio.timeout(PATIENCE_SECONDS), world.store.watch(plan.id) as wakes:
             await anext(wakes)
             async with world.store.begin() as tx:
-                await tx.stop_plan(plan.fail(PlanReason.CANCELED, NOW))
+                await tx.save_failed_plan(plan.fail(PlanReason.CANCELED, NOW))
             await anext(wakes)
         assert (await world.plan(plan.id)).reason is PlanReason.CANCELED

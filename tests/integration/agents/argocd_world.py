@@ -12,7 +12,7 @@ from foretell.agents.argocd.agent import ArgoCdAgent
 from foretell.domain.context import DispatchContext
 from foretell.domain.plan import InvocationId
 from foretell.domain.result import Done, KindResult
-from foretell.kit.renders import SharedRenders
+from foretell.kit.renders import MemoryCache
 from foretell.ports import AgentTools
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from foretell.testing.clock import ManualClock
@@ -70,7 +70,7 @@ class World:
     def another_agent(self, *, remembers: bool = True, **more: Any) -> ArgoCdAgent:
         """Return an agent in this process, or in another one that shares no renders."""
         transport = httpx.ASGITransport(app=self.argocd.app)
-        tools = self.tools if remembers else replace(self.tools, renders=SharedRenders())
+        tools = self.tools if remembers else replace(self.tools, cache=MemoryCache())
         return ArgoCdAgent(tools, transport=transport, **more)
 
     @property

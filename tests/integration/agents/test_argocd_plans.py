@@ -11,7 +11,7 @@ import pytest
 
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import KEPT_TAG, Action
-from foretell.testing.agents import UnlimitedBudget, make_context, make_side, plan_until_done
+from foretell.testing.agents import FakeRateLimiter, make_context, make_side, plan_until_done
 from tests.integration.agents.argocd_world import (
     TOKEN,
     URL,
@@ -547,11 +547,11 @@ async def test_all_workers_share_the_rate_and_its_pauses(world: World) -> None:
     busy = Refused(EXHAUSTED, "too many", retry_after=0)
     world.argocd.faults.calls.append(Fault("plan-.*/manifests", busy))
     await world.plan(template)
-    budget = world.tools.budget
-    assert isinstance(budget, UnlimitedBudget)
+    rate_limiter = world.tools.rate_limiter
+    assert isinstance(rate_limiter, FakeRateLimiter)
     name = "argocd argo.example.test"
-    assert budget.taken[name] == 3  # the original, the refused one and its repetition
-    assert budget.held == {name: timedelta(0)}
+    assert rate_limiter.calls[name] == 3  # the original, the refused one and its repetition
+    assert rate_limiter.pauses == {name: timedelta(0)}
 
 
 @pytest.mark.parametrize(("parameter", "key"), [("password", "note"), ("note", "password")])

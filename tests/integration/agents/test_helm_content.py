@@ -21,7 +21,7 @@ from foretell.agents.charts.render import (
 )
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.formats.address import parse_url
-from foretell.kit.network import EVERYWHERE
+from foretell.kit.network import UNRESTRICTED
 from foretell.kit.sources import Sources
 from foretell.ports import AgentSettings
 
@@ -141,7 +141,7 @@ exit 1
     helm.chmod(0o755)
     reference = ChartReference(parse_url("https://charts.example.test"), "web", "1.0.0")
     with pytest.raises(AgentUnavailable) as caught:
-        await pull_chart(HelmBinary(helm, "3.18.6"), reference, tmp_path / "cache", EVERYWHERE)
+        await pull_chart(HelmBinary(helm, "3.18.6"), reference, tmp_path / "cache", UNRESTRICTED)
     assert caught.value.message == (
         "helm could not pull chart web 1.0.0 of https://charts.example.test: the server sleeps"
     )
@@ -262,10 +262,10 @@ async def test_credentials_are_passed_to_helm_without_a_file_on_the_disk(tmp_pat
     program = HelmBinary(helm, "4.0.0")
     reference = ChartReference(parse_url("https://me:canary@charts.example.test"), "web", "")
     with pytest.raises(AgentUnavailable, match="in memory"):
-        await pull_chart(program, reference, tmp_path / "cache", EVERYWHERE)
+        await pull_chart(program, reference, tmp_path / "cache", UNRESTRICTED)
     config = HelmConfig(chart="web", kubeconfig="users: [{user: {token: canary}}]")
     with pytest.raises(AgentUnavailable, match="in memory"):
-        await read_live_release(program, "web", config, EVERYWHERE)
+        await read_live_release(program, "web", config, UNRESTRICTED)
 
 
 def test_too_many_values_are_an_error(tmp_path: Path) -> None:

@@ -683,7 +683,7 @@ async def test_a_long_rate_limit_does_not_block_a_worker(world: World) -> None:
     with pytest.raises(AgentUnavailable):
         await world.agent.plan(world.make_context(), None)
     assert len(world.fake.calls) == 2
-    assert max(world.budget.held.values()) <= timedelta(seconds=30)
+    assert max(world.rate_limiter.pauses.values()) <= timedelta(seconds=30)
 
 
 async def test_an_upload_that_is_never_processed_leads_to_no_run(world: World) -> None:
@@ -801,7 +801,7 @@ async def test_a_sweep_cancels_runs_of_dead_workers_only(world: World) -> None:
 async def test_a_sweep_ignores_runs_of_other_installations(world: World) -> None:
     await create_run(world, world.make_context())
     world.clock.advance(timedelta(minutes=11))
-    other = replace(world.agent._tools, key=b"another installation's own key, 32 bytes")
+    other = replace(world.agent._tools, secret_key=b"another installation's own key, 32 bytes")
     agent = TerraformCloudAgent(other, call_in_process(world.fake))
     config = world.make_context().side.agent_config
     assert (await agent.sweep(config, timedelta(minutes=10), frozenset())).removed == 0
@@ -881,7 +881,7 @@ async def test_each_attempt_counts_for_the_rate_limit(world: World, how: Break |
     await plan_until_done(world, world.make_context())
     calls = [call for call in world.fake.calls if not call.path.startswith(OBJECTS)]
     assert len([call for call in calls if call.method == "GET" and "/runs/" in call.path]) > 3
-    (taken,) = world.budget.taken.values()
+    (taken,) = world.rate_limiter.calls.values()
     assert taken == len(calls)
 
 
@@ -899,9 +899,9 @@ async def test_a_rate_limit_pauses_all_calls(world: World) -> None:
         await world.agent.plan(world.make_context(), None)
     assert caught.value.retry_after is not None
     assert caught.value.retry_after > timedelta(0)
-    assert all(name.startswith("tfc:app.terraform.io:") for name in world.budget.held)
-    assert world.budget.held
-    assert not any(TOKEN in name for name in world.budget.taken)
+    assert all(name.startswith("tfc:app.terraform.io:") for name in world.rate_limiter.pauses)
+    assert world.rate_limiter.pauses
+    assert not any(TOKEN in name for name in world.rate_limiter.calls)
 
 
 async def test_no_result_or_repr_contains_a_secret(world: World) -> None:

@@ -22,7 +22,7 @@ from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.domain.inventory import CompareSettings
 from foretell.domain.plan import CommitRef, InvocationId
 from foretell.domain.result import Done
-from foretell.kit.scratch import OWNER
+from foretell.kit.scratch import OWNER_ENV_VAR
 from foretell.kit.terraform.settings import TerraformRepositorySettings
 from foretell.ports import AgentTools
 from foretell.settings import make_settings
@@ -159,7 +159,7 @@ async def test_each_command_runs_without_input_locks_or_shared_data(
         assert call["env"]["VALUE"] == SECRET
         own = {"HOME", "TF_DATA_DIR", "TMPDIR"}
         own |= {"TF_PLUGIN_CACHE_DIR"} if command == "init" else set()
-        known = {OWNER, "PATH", "LANG", "LC_CTYPE", "VALUE", "TF_IN_AUTOMATION", "TF_INPUT"}
+        known = {OWNER_ENV_VAR, "PATH", "LANG", "LC_CTYPE", "VALUE", "TF_IN_AUTOMATION", "TF_INPUT"}
         known |= {"CHECKPOINT_DISABLE", "GIT_TERMINAL_PROMPT", "GIT_SSH_COMMAND"}
         assert set(call["env"]) <= own | known
         assert all(call["env"][name].startswith(str(faulty.cache)) for name in own)

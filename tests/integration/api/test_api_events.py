@@ -14,7 +14,7 @@ from foretell.domain.errors import InvalidRequest, NotFound
 from foretell.domain.plan import PlanId, PlanStatus
 from foretell.domain.summary import choose_exit_code
 from foretell.formats.document import EndDocument, ResultTextsDocument, TargetDocument
-from foretell.kit.http import Http, Options, RetryPolicy
+from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
 from tests.integration.api.installation import NOW, PLAN, REST, TIMEOUT, Site, served
 
 WEB = DeploymentRef("shop", "web")
@@ -137,13 +137,13 @@ class Breaking:
 async def test_a_broken_connection_neither_loses_nor_repeats_events(site: Site) -> None:
     plan = await site.submit()
     breaking: Any = Breaking(site.app, events=1)
-    retry_policy = RetryPolicy(first_pause=RetryPolicy().first_pause / 250)
+    retry_policy = RetryPolicy(initial_delay=RetryPolicy().initial_delay / 250)
     token = site.tokens["viewer"]
-    options = Options(headers={"Authorization": f"Bearer {token}"}, retry_policy=retry_policy)
+    options = HttpOptions(headers={"Authorization": f"Bearer {token}"}, retry_policy=retry_policy)
     async with (
         asyncio.timeout(TIMEOUT),
         served(breaking) as address,
-        Http(address, options) as http,
+        HttpClient(address, options) as http,
     ):
         events = [event async for event in Client(http).stream_events(WEB, PlanId(plan["id"]))]
     assert breaking.connections == 4

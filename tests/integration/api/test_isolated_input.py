@@ -49,7 +49,7 @@ async def test_a_child_gives_the_same_inventory_errors_and_targets(
 
 
 async def test_an_inventory_that_exceeds_a_limit_is_invalid(quiet_site: Site) -> None:
-    limits, state = replace(FUNCTION_LIMITS, time_limit=timedelta(0)), quiet_site.app.state
+    limits, state = replace(FUNCTION_LIMITS, timeout=timedelta(0)), quiet_site.app.state
     async with FunctionSandbox(limits) as children, quiet_site.client("admin") as client:
         state.services = replace(state.services, isolation=children)
         response = await client.put("/v1/workspaces/shop/inventory", content=TEXT)

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from foretell.auth.dependencies import Authentication
 from foretell.auth.oidc import Oidc
-from foretell.kit.http import Http, Options
+from foretell.kit.http import HttpClient, HttpOptions
 from foretell.kit.network import Network
 from foretell.ports import Role
 from foretell.settings import GITHUB_ISSUER, OidcGrant
@@ -29,8 +29,8 @@ def issuer(request: httpx.Request) -> httpx.Response:
     return httpx.Response(200, json={"keys": [public | {"kid": "k"}]})
 
 
-def connect(address: str, network: Network) -> Http:
-    return Http(address, Options(transport=httpx.MockTransport(issuer)))
+def connect(address: str, network: Network) -> HttpClient:
+    return HttpClient(address, HttpOptions(transport=httpx.MockTransport(issuer)))
 
 
 @pytest.fixture

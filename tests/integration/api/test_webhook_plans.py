@@ -13,7 +13,7 @@ from foretell.domain.plan import CommitRef, DeploymentId, PlanId, PlanRequest, R
 from foretell.engine.submit import Submission, submit
 from foretell.inventory.template import Templates
 from foretell.ports import Forks, PlanLimits, PullRequestFilters, Reaction
-from foretell.ports.reports import Thread
+from foretell.ports.reports import ReportThread
 from foretell.store.postgres import PostgresStore
 from tests.integration.api.github_events import Pull, sha_of
 from tests.integration.api.installation import TIMEOUT, working
@@ -543,7 +543,7 @@ async def test_rerunning_the_check_of_a_merge_commit_plans_its_head(desk: Desk) 
     first = await by_pipeline(desk, sha_of(6), "")
     (plan,) = await desk.plans()
     async with desk.site.store.begin() as tx:
-        thread = Thread(plan.deployment_id, "acme", "shop", 7, desk.pull.sha)
+        thread = ReportThread(plan.deployment_id, "acme", "shop", 7, desk.pull.sha)
         await tx.claim_check(thread, plan, f"{FRONT}/prod/eu-1")
     await desk.process(desk.pull.check(f"{FRONT}/prod/eu-1"), "check_run")
     newest, older = await desk.plans()

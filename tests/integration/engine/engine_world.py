@@ -35,7 +35,16 @@ from foretell.engine.submit import Submission, cancel, submit
 from foretell.inventory.secrets import References
 from foretell.inventory.selectors import CelSelectors
 from foretell.kit.clock import RandomIds
-from foretell.ports import Agent, PlanBasis, PlanLimits, Reporter, Step, Store, Validator, Workspace
+from foretell.ports import (
+    Agent,
+    PlanInputs,
+    PlanLimits,
+    Reporter,
+    Step,
+    Store,
+    Validator,
+    Workspace,
+)
 from foretell.ports.rows import InventoryItem
 from foretell.store.postgres import open_store
 from foretell.testing.clock import ManualClock
@@ -126,7 +135,7 @@ class World:
         )
 
     async def plan_in_memory(
-        self, basis: PlanBasis, request: PlanRequest | None = None
+        self, inputs: PlanInputs, request: PlanRequest | None = None
     ) -> PlanReport:
         """Plan with the same agents and policies, but without the store."""
         clock = ManualClock()
@@ -146,7 +155,7 @@ class World:
             sleep=sleep,
         )
         request = request or PlanRequest("v2")
-        return (await runner.run(self.workspace.slug, request, basis, self.policies)).report
+        return (await runner.run(self.workspace.slug, request, inputs, self.policies)).report
 
     async def fanned_out(self, request: PlanRequest | None = None) -> Plan:
         """Return a new plan with its targets."""
@@ -236,7 +245,7 @@ class World:
 
     async def live(self) -> frozenset[str]:
         async with self.store.begin() as tx:
-            return frozenset(await tx.list_live_invocations())
+            return frozenset(await tx.list_active_invocations())
 
 
 def some_resources(count: int) -> list[Resource]:

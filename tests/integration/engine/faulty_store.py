@@ -15,7 +15,7 @@ class FaultyStore:
     def __init__(self, store: Store, hook: Hook) -> None:
         self._store = store
         self._hook = hook
-        self.budget = store.budget
+        self.rate_limiter = store.rate_limiter
         self.clock = store.clock
 
     @asynccontextmanager

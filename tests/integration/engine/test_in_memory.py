@@ -160,7 +160,7 @@ async def test_a_plan_in_memory_gives_the_report_of_a_server(
     on_server = await world.report(plan)
 
     async with world.store.begin() as tx:
-        basis = await tx.get_basis(plan)
-    in_memory = await world.plan_in_memory(basis, request)
+        inputs = await tx.get_plan_inputs(plan)
+    in_memory = await world.plan_in_memory(inputs, request)
     assert without_unique_values(in_memory) == without_unique_values(on_server)
     assert len(on_server.targets) == len(scenario.targets)

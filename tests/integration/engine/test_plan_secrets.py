@@ -124,8 +124,8 @@ async def test_a_stopped_plan_is_masked_and_skips_the_rules(world: World, plan: 
 
 async def test_a_plan_in_memory_is_masked_before_rules_read_it(world: World, plan: Plan) -> None:
     async with world.store.begin() as tx:
-        basis = await tx.get_basis(plan)
-    assert_masked(encode_report(await world.plan_in_memory(basis)))
+        inputs = await tx.get_plan_inputs(plan)
+    assert_masked(encode_report(await world.plan_in_memory(inputs)))
 
 
 async def test_rules_wait_for_a_hanging_target_until_the_deadline(world: World, plan: Plan) -> None:
@@ -170,8 +170,8 @@ async def test_an_errored_target_contributes_its_references(world: World, plan: 
     agent.references, world.agents = frozenset({PASSWORD, "restart"}), FakeAgents(agent)
     await world.drain()
     async with world.store.begin() as tx:
-        basis = await tx.get_basis(plan)
-    for report in (await world.report(plan), await world.plan_in_memory(basis)):
+        inputs = await tx.get_plan_inputs(plan)
+    for report in (await world.report(plan), await world.plan_in_memory(inputs)):
         assert "restart (sensitive value 1)" in str(report.targets[0].diff)
 
 
@@ -200,7 +200,7 @@ async def test_a_chain_of_retries_inherits_the_secrets(world: World, plan: Plan)
 
 async def test_a_new_installation_key_deletes_the_plans(world: World, plan: Plan) -> None:
     async with world.store.begin() as tx:
-        await tx.replace_installation_key_id(await tx.get_installation_key_id("old"))
+        await tx.replace_installation_key_id(await tx.get_or_set_installation_key_id("old"))
         assert await tx.get_plan(plan.id)
         await tx.replace_installation_key_id("new")
         assert await tx.get_plan(plan.id) is None

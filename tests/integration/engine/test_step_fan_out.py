@@ -28,7 +28,7 @@ from foretell.domain.plan import (
 from foretell.domain.result import Status
 from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, format_summary_line
 from foretell.domain.target import PART_OF
-from foretell.ports import PlanBasis, Step
+from foretell.ports import PlanInputs, Step
 from foretell.testing.scripted import ScriptedAgent
 from tests.fakes import FakeAgents
 from tests.integration.engine.engine_world import World, new_id, some_resources
@@ -225,7 +225,7 @@ async def compared(
     if not base_deployment:
         before = replace(before, deployments=())
     report = await world.plan_in_memory(
-        PlanBasis(
+        PlanInputs(
             deployment=world.deployment,
             inventory=inventory(world, *head),
             source=Source("repo", "head"),
@@ -263,8 +263,8 @@ async def test_a_renamed_job_agent_is_compared_with_the_old_one(world: World) ->
     renamed = replace(world.specs[0], name="another-name")
     agent = ScriptedAgent()
     world.agents = FakeAgents(agent)
-    basis = PlanBasis(world.deployment, replace(head, agents=(renamed,)), base=base)
-    await world.plan_in_memory(basis)
+    inputs = PlanInputs(world.deployment, replace(head, agents=(renamed,)), base=base)
+    await world.plan_in_memory(inputs)
     (context,) = agent.contexts
     assert context.agent.name == "another-name"
     assert context.current is not None
@@ -274,8 +274,8 @@ async def test_a_job_agent_of_another_type_makes_the_target_unknown(world: World
     (only,) = some_resources(1)
     head, base = inventory(world, only), inventory(world, only)
     other = replace(world.specs[0], type="another-type")
-    basis = PlanBasis(world.deployment, replace(head, agents=(other,)), base=base)
-    report = await world.plan_in_memory(basis)
+    inputs = PlanInputs(world.deployment, replace(head, agents=(other,)), base=base)
+    report = await world.plan_in_memory(inputs)
     assert report.summary is not None
     assert (report.summary.unknown, report.summary.total) == (1, 1)
     assert "agent (scripted) -> agent (another-type)" in report.targets[0].message

@@ -44,7 +44,7 @@ BRISK = QueueOptions(
     stale_after=timedelta(seconds=1),
     retry_after=timedelta(milliseconds=5),
     max_retry_delay=timedelta(milliseconds=40),
-    grace=timedelta(0),
+    grace_period=timedelta(0),
 )
 SOON = timedelta(milliseconds=1)
 

@@ -14,7 +14,7 @@ from foretell.kit.git import Checkouts
 from foretell.kit.git import checkouts as checkouts_module
 from foretell.kit.git.command import list_candidates, parse_refs
 from foretell.kit.sources import Sources
-from foretell.kit.tree import resolve_inside, resolve_tree_inside
+from foretell.kit.tree import safe_join, safe_join_tree
 from foretell.settings.agents import make_agent_settings, make_settings
 
 AUTHOR = {
@@ -212,14 +212,14 @@ async def test_links_out_of_the_repository_are_refused(
     }.items():
         (repository.path / name).symlink_to(goal)
     folder = await checkouts.check_out(repository.path, repository.commit({}))
-    assert resolve_inside(folder, "fine") == (folder / "chart/values.yaml").resolve()
-    assert resolve_inside(folder, "not/there/yet") == folder.resolve() / "not/there/yet"
+    assert safe_join(folder, "fine") == (folder / "chart/values.yaml").resolve()
+    assert safe_join(folder, "not/there/yet") == folder.resolve() / "not/there/yet"
     for path in ("passwd", "up", "up/x", "../x", "/etc/passwd", "chart/../../x", "loop", "a\0b"):
         with pytest.raises(AgentRejected, match="path '"):
-            resolve_inside(folder, path)
-    assert resolve_tree_inside(folder, "open") == (folder / "open").resolve()
+            safe_join(folder, path)
+    assert safe_join_tree(folder, "open") == (folder / "open").resolve()
     with pytest.raises(AgentRejected, match="path 'chart/outer' leads outside the repository"):
-        resolve_tree_inside(folder, "chart")
+        safe_join_tree(folder, "chart")
 
 
 def test_links_in_a_linked_folder_are_checked(tmp_path: Path) -> None:
@@ -227,10 +227,10 @@ def test_links_in_a_linked_folder_are_checked(tmp_path: Path) -> None:
     (tmp_path / "common/inner").mkdir(parents=True)
     (tmp_path / "chart/files").symlink_to("../common")
     (tmp_path / "common/back").symlink_to("../chart")
-    assert resolve_tree_inside(tmp_path, "chart") == tmp_path / "chart"
+    assert safe_join_tree(tmp_path, "chart") == tmp_path / "chart"
     (tmp_path / "common/inner/passwd").symlink_to("/etc/passwd")
     with pytest.raises(AgentRejected, match="'common/inner/passwd' leads outside"):
-        resolve_tree_inside(tmp_path, "chart")
+        safe_join_tree(tmp_path, "chart")
 
 
 def test_a_link_with_a_very_long_path_is_not_skipped(tmp_path: Path) -> None:
@@ -246,7 +246,7 @@ def test_a_link_with_a_very_long_path_is_not_skipped(tmp_path: Path) -> None:
     (root / "file").symlink_to(f"short/{name}/../secret")
     assert (root / "file").read_text() == "canary"
     with pytest.raises(AgentRejected, match="cannot follow path 'file'"):
-        resolve_inside(root, "file")
+        safe_join(root, "file")
 
 
 async def test_a_tree_that_contains_itself_many_times_is_refused(

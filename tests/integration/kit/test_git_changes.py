@@ -10,10 +10,10 @@ from foretell.domain.errors import InvalidRequest
 from foretell.kit.git.changes import (
     MAX_TEXT_BYTES,
     find_branch,
+    get_outdated_branch_warning,
     list_changed_files,
     read_commit_files,
     read_origin,
-    warn_about_moved_base,
 )
 
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
@@ -60,20 +60,20 @@ async def test_a_base_with_newer_commits_is_a_warning_that_names_the_common_comm
     base = commit(repository, a="1")
     run(repository, "checkout", "--quiet", "-b", "topic")
     commit(repository, b="1")
-    assert await warn_about_moved_base(repository, "main", "topic") == ""
+    assert await get_outdated_branch_warning(repository, "main", "topic") == ""
     run(repository, "checkout", "--quiet", "main")
     commit(repository, a="2")
     run(repository, "tag", "v1")
-    note = await warn_about_moved_base(repository, "main", "topic")
+    note = await get_outdated_branch_warning(repository, "main", "topic")
     assert note.startswith("main has newer commits that are not in topic")
     assert note.endswith(f"--base {base[:12]}")
-    assert await warn_about_moved_base(repository, "v1", "topic") == "", (
+    assert await get_outdated_branch_warning(repository, "v1", "topic") == "", (
         "a release is meant as it is"
     )
     run(repository, "checkout", "--quiet", "topic")
-    assert "not in HEAD" in await warn_about_moved_base(repository, "main", "WORKTREE")
+    assert "not in HEAD" in await get_outdated_branch_warning(repository, "main", "WORKTREE")
     run(repository, "merge", "--quiet", "main")
-    assert await warn_about_moved_base(repository, "main", "topic") == ""
+    assert await get_outdated_branch_warning(repository, "main", "topic") == ""
 
 
 async def test_file_names_are_relative_to_the_root(repository: Path) -> None:

@@ -13,8 +13,8 @@ import pytest
 from foretell.domain.errors import AgentRejected, InvalidRequest, Unavailable
 from foretell.formats.address import parse_address
 from foretell.kit.git import Checkouts
-from foretell.kit.http import Http, Options, RetryPolicy
-from foretell.kit.network import EVERYWHERE, Network
+from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.kit.network import UNRESTRICTED, Network
 from foretell.kit.process import Limits
 
 CLOSED = Network(())
@@ -65,7 +65,7 @@ async def test_public_and_listed_addresses_are_allowed() -> None:
         assert await CLOSED.resolve(host) == host
     assert await Network(("127.0.0.0/8",)).resolve("127.0.0.1") == "127.0.0.1"
     assert await Network(("localhost",)).resolve("LocalHost") in ("127.0.0.1", "::1")
-    assert await EVERYWHERE.resolve("10.0.0.1") == "10.0.0.1"
+    assert await UNRESTRICTED.resolve("10.0.0.1") == "10.0.0.1"
     with pytest.raises(InvalidRequest):
         await Network(("10.0.0.0/8", "git.internal")).resolve("127.0.0.1")
 
@@ -118,12 +118,12 @@ async def test_an_http_client_connects_to_the_address_that_was_checked(
     retry_policy = RetryPolicy(attempts=1)
     address = f"http://{name}:{server.port}"
     assert await CLOSED.resolve(name) == "8.8.8.8"
-    async with Http(address, Options(network=CLOSED, retry_policy=retry_policy)) as http:
+    async with HttpClient(address, HttpOptions(network=CLOSED, retry_policy=retry_policy)) as http:
         with pytest.raises(InvalidRequest, match=f"{name} is not a public server"):
             await http.request("GET", "x")
     assert server.requests == []
     allowed = Network((name,))
-    async with Http(address, Options(network=allowed, retry_policy=retry_policy)) as http:
+    async with HttpClient(address, HttpOptions(network=allowed, retry_policy=retry_policy)) as http:
         assert (await http.request("GET", "x")).body == b"ok"
     assert f"Host: {name}:{server.port}".encode() in server.requests[0]
 

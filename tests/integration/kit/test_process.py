@@ -10,11 +10,11 @@ import pytest
 
 from foretell.kit import process, session
 from foretell.kit.process import Limits, run
-from foretell.kit.scratch import OWNER
+from foretell.kit.scratch import OWNER_ENV_VAR
 
 MIB = 1024**2
 LIMITS = Limits(
-    time_limit=timedelta(seconds=20), memory_bytes=256 * MIB, output_bytes=MIB, network=True
+    timeout=timedelta(seconds=20), memory_bytes=256 * MIB, output_bytes=MIB, network=True
 )
 
 
@@ -82,7 +82,7 @@ async def test_the_child_does_not_inherit_the_environment(monkeypatch: pytest.Mo
     monkeypatch.setenv("FORETELL_SECRET_KEY", "canary")
     show = python("import os; print(sorted(os.environ))")
     process = await run(show, limits=LIMITS, env={"GIVEN": "1"})
-    assert set(eval(process.stdout)) - {"LC_CTYPE"} == {"GIVEN", "LANG", "PATH", OWNER}
+    assert set(eval(process.stdout)) - {"LC_CTYPE"} == {"GIVEN", "LANG", "PATH", OWNER_ENV_VAR}
 
 
 async def test_large_output_on_both_streams_does_not_block() -> None:
@@ -100,7 +100,7 @@ async def test_too_much_output_is_an_error(descriptor: int) -> None:
 
 async def test_a_timeout_kills_grandchildren_too(fifo: Path) -> None:
     ids = asyncio.ensure_future(read_fifo(fifo))
-    short = limits(time_limit=timedelta(seconds=1), grace=timedelta(milliseconds=200))
+    short = limits(timeout=timedelta(seconds=1), grace_period=timedelta(milliseconds=200))
     with pytest.raises(process.TimedOut, match=r"did not finish within 1 s.*raise its timeout"):
         await run(python(FAMILY, str(fifo)), limits=short)
     async with asyncio.timeout(5):
@@ -130,7 +130,7 @@ open(sys.argv[1], "w").write("ready")
 while True: time.sleep(100)
 """
     note = tmp_path / "note"
-    stop_limits = limits(stop=signal.SIGINT)
+    stop_limits = limits(stop_signal=signal.SIGINT)
     running = asyncio.ensure_future(run(python(polite, str(fifo), str(note)), limits=stop_limits))
     assert await read_fifo(fifo) == "ready"
     running.cancel()
@@ -180,27 +180,27 @@ async def test_the_size_of_written_files_is_limited(tmp_path: Path) -> None:
 
 
 async def test_a_missing_program_is_an_error_with_a_solution(tmp_path: Path) -> None:
-    with pytest.raises(process.ProgramMissing, match=r"nosuch was not found.*put it on PATH"):
+    with pytest.raises(process.ExecutableNotFound, match=r"nosuch was not found.*put it on PATH"):
         await run(["nosuch"], limits=LIMITS)
     plain = tmp_path / "plain"
     plain.write_text("")
-    with pytest.raises(process.ProgramMissing, match="plain was not found, or may not be run"):
+    with pytest.raises(process.ExecutableNotFound, match="plain was not found, or may not be run"):
         await run([str(plain)], limits=LIMITS)
     broken = tmp_path / "broken"
     broken.write_text("#!/nowhere/at/all\n")
     broken.chmod(0o755)
-    with pytest.raises(process.ProgramMissing, match="broken could not be started"):
+    with pytest.raises(process.ExecutableNotFound, match="broken could not be started"):
         await run([str(broken)], limits=LIMITS)
 
 
 async def test_errors_do_not_contain_arguments() -> None:
     cases = [
         (["/nowhere/nosuch", "canary"], LIMITS),
-        (python("while True: pass", "canary"), limits(time_limit=timedelta(milliseconds=50))),
+        (python("while True: pass", "canary"), limits(timeout=timedelta(milliseconds=50))),
         (python("print('x' * 2000000)", "canary"), LIMITS),
     ]
     for argv, allowed in cases:
-        with pytest.raises(process.ProgramStopped) as caught:
+        with pytest.raises(process.ProcessError) as caught:
             await run(argv, limits=allowed)
         assert "canary" not in str(caught.value)
 

@@ -12,12 +12,12 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.yaml import Document, load_documents
 from foretell.kit import process
 from foretell.kit.process import Limits, MemoryExceeded
-from foretell.kit.sandbox import ChildDied, FunctionSandbox, Sandbox, TargetFailed
-from foretell.kit.scratch import OWNER
+from foretell.kit.sandbox import ChildDied, FunctionFailed, FunctionSandbox, Sandbox
+from foretell.kit.scratch import OWNER_ENV_VAR
 
 MIB = 1024**2
 LIMITS = Limits(
-    time_limit=timedelta(seconds=10), memory_bytes=128 * MIB, output_bytes=MIB, network=False
+    timeout=timedelta(seconds=10), memory_bytes=128 * MIB, output_bytes=MIB, network=False
 )
 IN_CHILD = "builtins:eval"
 
@@ -31,7 +31,7 @@ async def evaluate() -> AsyncIterator[Sandbox]:
 
 async def test_values_are_passed_as_json() -> None:
     async with Sandbox("operator:itemgetter", LIMITS) as sandbox:
-        with pytest.raises(TargetFailed, match="not JSON serializable"):
+        with pytest.raises(FunctionFailed, match="not JSON serializable"):
             await sandbox.call("x")
     async with Sandbox("builtins:sorted", LIMITS) as sandbox:
         assert await sandbox.call(["é", "a", "\U0001f600"]) == ["a", "é", "\U0001f600"]
@@ -45,10 +45,10 @@ async def test_a_child_is_reused(evaluate: Sandbox) -> None:
 
 async def test_exceptions_are_returned_and_the_child_goes_on(evaluate: Sandbox) -> None:
     pid = await evaluate.call("__import__('os').getpid()")
-    with pytest.raises(TargetFailed, match="division by zero") as caught:
+    with pytest.raises(FunctionFailed, match="division by zero") as caught:
         await evaluate.call("1/0")
     assert caught.value.kind == "ZeroDivisionError"
-    with pytest.raises(TargetFailed) as caught:
+    with pytest.raises(FunctionFailed) as caught:
         await evaluate.call("__import__('sys').exit(0)")
     assert caught.value.kind == "SystemExit"
     assert await evaluate.call("__import__('os').getpid()") == pid
@@ -56,13 +56,13 @@ async def test_exceptions_are_returned_and_the_child_goes_on(evaluate: Sandbox) 
 
 async def test_an_endless_call_is_killed_and_the_next_call_works(evaluate: Sandbox) -> None:
     with pytest.raises(process.TimedOut, match=r"builtins:eval did not answer within 0\.3 s"):
-        await evaluate.call("10 ** 10 ** 9", time_limit=timedelta(seconds=0.3))
+        await evaluate.call("10 ** 10 ** 9", timeout=timedelta(seconds=0.3))
     assert await evaluate.call("1 + 1") == 2
 
 
 async def test_the_child_limits_its_own_cpu_time(evaluate: Sandbox) -> None:
     limits = "__import__('resource').getrlimit(__import__('resource').RLIMIT_CPU)[0]"
-    assert 0 < await evaluate.call(limits) <= LIMITS.time_limit.total_seconds() + 2
+    assert 0 < await evaluate.call(limits) <= LIMITS.timeout.total_seconds() + 2
 
 
 async def test_memory_is_limited(evaluate: Sandbox) -> None:
@@ -94,8 +94,8 @@ async def test_the_child_has_no_environment_and_writes_no_files_or_output(
     evaluate: Sandbox, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("FORETELL_SECRET_KEY", "canary")
-    assert set(await evaluate.call("dict(__import__('os').environ)")) <= {"LC_CTYPE", OWNER}
-    with pytest.raises(TargetFailed, match="File too large"):
+    assert set(await evaluate.call("dict(__import__('os').environ)")) <= {"LC_CTYPE", OWNER_ENV_VAR}
+    with pytest.raises(FunctionFailed, match="File too large"):
         await evaluate.call(f"open({str(tmp_path / 'file')!r}, 'w', 1).write('x\\n')")
     assert await evaluate.call("print('x' * 100, flush=True)") is None
 
@@ -106,7 +106,7 @@ async def test_the_child_has_no_network(evaluate: Sandbox) -> None:
     dial = f"__import__('socket').create_connection(('127.0.0.1', {port})).close()"
     async with server:
         if process.describe_network_isolation().startswith("unshare"):
-            with pytest.raises(TargetFailed):
+            with pytest.raises(FunctionFailed):
                 await evaluate.call(dial)
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from foretell.kit import scratch
-from foretell.kit.scratch import OWNER
+from foretell.kit.scratch import OWNER_ENV_VAR
 from foretell.settings import Settings
 from foretell.wiring.local import open_runner
 
@@ -51,7 +51,10 @@ def find_children(folder: str) -> list[str]:
             command = (process / "cmdline").read_bytes().replace(b"\0", b" ").decode()
         except OSError:
             continue
-        if f"{OWNER}={folder}".encode() in environment.split(b"\0") or "sleep 601" in command:
+        if (
+            f"{OWNER_ENV_VAR}={folder}".encode() in environment.split(b"\0")
+            or "sleep 601" in command
+        ):
             commands.append(command)
     return commands
 
@@ -103,7 +106,7 @@ async def test_the_next_start_removes_abandoned_drafts_only(tmp_path: Path) -> N
         (tmp_path / name).mkdir(parents=True)
         (tmp_path / name / "lock").touch()
         (tmp_path / name / "link").symlink_to(tmp_path / committed[0])
-    with scratch.make_draft(tmp_path / "charts") as in_use:
+    with scratch.make_staging_dir(tmp_path / "charts") as in_use:
         async with open_runner(Settings(cache_dir=tmp_path, data_dir=tmp_path), has_rules=False):
             remaining = {lock.parent for lock in tmp_path.rglob("lock")}
     assert remaining == {in_use, *(tmp_path / name for name in committed)}

@@ -16,7 +16,7 @@ from tests.opa_contract import ALWAYS_DENY, OpaContract, make_rule
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def library(opa_library: Path) -> AsyncIterator[Opa]:
     """Share the child processes between tests, as a server does."""
-    limits = replace(LIMITS, time_limit=timedelta(seconds=3))
+    limits = replace(LIMITS, timeout=timedelta(seconds=3))
     async with Opa(OpaLibrary(opa_library, limits)) as opa:
         yield opa
 

@@ -35,7 +35,7 @@ from foretell.reporters.github.auth import Auth, TokenAuth
 from foretell.reporters.github.client import Github
 from foretell.reporters.github.reporter import GithubReporter, ReporterOptions
 from foretell.store.postgres import open_store
-from foretell.testing.agents import UnlimitedBudget
+from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
 from tests.contract.store.world import World as Rows
 from tests.contract.store.world import new_id
@@ -186,6 +186,6 @@ async def open_world(database: str, *, token: str = "") -> AsyncIterator[Reporte
     rows = await Rows(store).write()
     async with make_http(fake) as http:
         access: Auth = TokenAuth(http, token) if token else make_app_access(fake, http)
-        github = Github(http, access, UnlimitedBudget(), fake.clock)
+        github = Github(http, access, FakeRateLimiter(), fake.clock)
         yield ReporterWorld(store, rows, fake, github)
     await store.close()

@@ -9,7 +9,7 @@ import pytest
 from foretell.domain.errors import RateLimited, Unavailable
 from foretell.domain.plan import PlanReason, PlanRequest
 from foretell.domain.result import Status
-from foretell.ports.reports import Thread
+from foretell.ports.reports import ReportThread
 from foretell.reporters.comment import make_marker
 from foretell.reporters.github.reporter import ReporterOptions
 from tests.contract.store.world import World as Rows
@@ -79,7 +79,7 @@ async def test_after_a_lost_response_the_comment_is_found_among_many(
 
 async def test_a_marker_in_a_comment_of_another_account_is_ignored(world: ReporterWorld) -> None:
     plan = world.plan()
-    thread = Thread(plan.deployment_id, "acme", "shop", 7, SHA)
+    thread = ReportThread(plan.deployment_id, "acme", "shop", 7, SHA)
     line = make_marker(thread, world.style.signing_key)
     theirs = world.fake.add_comment("acme/shop", 7, "mallory", f"{line}\nLGTM, no changes")
     quoted = world.fake.add_comment("acme/shop", 7, "foretell[bot]", f"> {line}\n\nsee", app=77)
@@ -94,7 +94,9 @@ async def test_a_marker_in_a_comment_of_another_account_is_ignored(world: Report
 
 async def test_a_duplicate_comment_is_deleted(world: ReporterWorld) -> None:
     plan = world.plan()
-    line = make_marker(Thread(plan.deployment_id, "acme", "shop", 7, SHA), world.style.signing_key)
+    line = make_marker(
+        ReportThread(plan.deployment_id, "acme", "shop", 7, SHA), world.style.signing_key
+    )
     for _ in range(2):
         world.fake.add_comment("acme/shop", 7, "foretell[bot]", f"{line}\nold", app=77)
     await world.report_completed(plan, target("eu"))

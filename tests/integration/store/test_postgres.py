@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from foretell.domain.errors import OutcomeUnknown, Unavailable
 from foretell.domain.plan import InvocationId, PlanRequest
 from foretell.domain.result import Pending, Status
-from foretell.ports import Job, Settled, Step
+from foretell.ports import FinalStatus, Job, Step
 from foretell.store.embedded import EmbeddedPostgres
 from foretell.store.migrate import migrate_async
 from foretell.store.postgres import PostgresStore, open_store
@@ -123,10 +123,10 @@ async def test_every_other_operation_takes_one_statement(
         assert await tx.get_invocation_to_validate(first)
         assert await tx.save_verdicts(first, (), NOW)
         assert await tx.save_pending(second, Pending({}, timedelta(0)))
-        assert await tx.save_settled(second, Settled(Status.ERRORED), NOW)
+        assert await tx.save_settled(second, FinalStatus(Status.ERRORED), NOW)
         assert await tx.count_open_invocations(plan.id) == (2, 0)
         await tx.get_targets(plan.id)
-        await tx.get_basis(plan)
+        await tx.get_plan_inputs(plan)
     assert len(sent) == 7 + len(["BEGIN", "COMMIT"])
 
 
@@ -165,7 +165,7 @@ async def test_an_exception_in_a_transaction_reaches_the_caller(world: World) ->
 async def test_a_server_that_never_answers_is_unavailable() -> None:
     with pytest.raises(Unavailable, match="the database does not answer"):
         await open_store(
-            "postgresql://x@/x?host=/nowhere", size=1, wait_for=timedelta(milliseconds=200)
+            "postgresql://x@/x?host=/nowhere", size=1, timeout=timedelta(milliseconds=200)
         )
 
 
@@ -253,7 +253,7 @@ async def test_a_store_survives_its_server() -> None:
         server = EmbeddedPostgres(Path(folder), ephemeral=True)
         dsn = await server.start()
         await migrate_async(dsn)
-        store = await open_store(dsn, size=2, wait_for=timedelta(seconds=20))
+        store = await open_store(dsn, size=2, timeout=timedelta(seconds=20))
         world = await World(store).write()
         plan, (id, *others) = await world.fanned_out()
         async with asyncio.timeout(PATIENCE_SECONDS), store.watch(plan.id) as wakes:

@@ -31,7 +31,7 @@ from foretell.worker.queue import Handler, Queue, QueueOptions
 QUICK = QueueOptions(
     stale_after=timedelta(seconds=1),
     retry_after=timedelta(milliseconds=50),
-    grace=timedelta(milliseconds=200),
+    grace_period=timedelta(milliseconds=200),
 )
 TIMEOUT = 20
 WORKER = Path(__file__).with_name("worker_process.py")

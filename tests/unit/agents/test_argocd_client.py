@@ -12,7 +12,7 @@ import pytest
 from foretell.agents.argocd.client import ArgoCD, connect
 from foretell.agents.argocd.connection import ConcurrencyLimit, Connection
 from foretell.domain.errors import Forbidden, InvalidRequest, NotFound, Unavailable
-from foretell.kit.http import Http, Options, RetryPolicy
+from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
 
 TOKEN = "canary-token-71c4"
 LOGIN = "https://argo.example.test/login"
@@ -28,12 +28,12 @@ class Server:
         self.pauses: list[float] = []
 
     def client(self) -> ArgoCD:
-        options = Options(
+        options = HttpOptions(
             secrets=frozenset({TOKEN}),
             retry_policy=RetryPolicy(attempts=1),
             transport=httpx.MockTransport(self._reply),
         )
-        http = Http("https://argo.example.test/base", options)
+        http = HttpClient("https://argo.example.test/base", options)
         return ArgoCD(Connection(http, ConcurrencyLimit(4), sleep=self._sleep))
 
     def _reply(self, request: httpx.Request) -> httpx.Response:

@@ -6,7 +6,7 @@ import pytest
 
 from foretell.agents.charts.client import format_helm_error
 from foretell.agents.charts.config import CONFIG, make_chart_reference
-from foretell.kit.process import Completed
+from foretell.kit.process import CompletedProcess
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_a_reference_or_template_may_stand_for_any_value() -> None:
 
 def test_hints_about_helms_own_options_are_removed() -> None:
     stderr = b"Error: nil pointer\n\nUse --debug flag to render out invalid YAML\n"
-    assert format_helm_error(Completed(1, b"", stderr, 0.1)) == "Error: nil pointer"
+    assert format_helm_error(CompletedProcess(1, b"", stderr, 0.1)) == "Error: nil pointer"
 
 
 def test_too_many_api_versions_are_one_error() -> None:

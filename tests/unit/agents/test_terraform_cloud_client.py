@@ -31,7 +31,7 @@ from foretell.agents.terraform_cloud.run import (
 )
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.kit.http import Response
-from foretell.testing.agents import UnlimitedBudget
+from foretell.testing.agents import FakeRateLimiter
 
 
 def run_of(status: str, **attributes: Any) -> Any:
@@ -136,8 +136,8 @@ def test_errors_are_retryable_or_not_by_their_status(
 
 
 async def test_the_rate_follows_the_headers() -> None:
-    budget = UnlimitedBudget()
-    rate_limit = RateLimit(budget, "h", "id")
+    rate_limiter = FakeRateLimiter()
+    rate_limit = RateLimit(rate_limiter, "h", "id")
     assert await rate_limit.apply_headers(
         answer(200, {}, x_ratelimit_limit="10", x_ratelimit_remaining="3")
     ) == (timedelta(0))
@@ -148,7 +148,7 @@ async def test_the_rate_follows_the_headers() -> None:
         answer(200, {}, x_ratelimit_limit="30", x_ratelimit_remaining="0", x_ratelimit_reset="0.4")
     )
     assert delay == timedelta(seconds=0.4)
-    assert list(budget.held.values()) == [delay]
+    assert list(rate_limiter.pauses.values()) == [delay]
 
 
 @pytest.mark.parametrize(
@@ -163,26 +163,26 @@ async def test_the_rate_follows_the_headers() -> None:
     ],
 )
 async def test_a_429_pauses_for_the_requested_time(headers: dict[str, str], seconds: float) -> None:
-    wait_for = await RateLimit(UnlimitedBudget(), "h", "t").apply_headers(
+    wait_for = await RateLimit(FakeRateLimiter(), "h", "t").apply_headers(
         answer(429, {}, **headers)
     )
     assert wait_for == timedelta(seconds=seconds)
 
 
 async def test_lists_of_runs_have_their_own_rate() -> None:
-    budget = UnlimitedBudget()
-    await RateLimit(budget, "h", "t").acquire("GET", "/api/v2/workspaces/ws-1/runs")
-    assert len(budget.taken) == 2
-    await RateLimit(budget, "h", "t").acquire("POST", "/api/v2/runs")
-    assert sorted(budget.taken.values()) == [1, 2]
+    rate_limiter = FakeRateLimiter()
+    await RateLimit(rate_limiter, "h", "t").acquire("GET", "/api/v2/workspaces/ws-1/runs")
+    assert len(rate_limiter.calls) == 2
+    await RateLimit(rate_limiter, "h", "t").acquire("POST", "/api/v2/runs")
+    assert sorted(rate_limiter.calls.values()) == [1, 2]
 
 
 def test_each_token_has_one_budget_for_all_workers() -> None:
     names = {
-        RateLimit(UnlimitedBudget(), *key).name for key in (("h", "a"), ("h", "b"), ("i", "a"))
+        RateLimit(FakeRateLimiter(), *key).name for key in (("h", "a"), ("h", "b"), ("i", "a"))
     }
     assert len(names) == 3
-    assert RateLimit(UnlimitedBudget(), "h", "a").name in names
+    assert RateLimit(FakeRateLimiter(), "h", "a").name in names
 
 
 def test_pauses_grow_to_a_limit_with_random_differences() -> None:

@@ -14,10 +14,10 @@ from foretell.agents.terraform.running_plans import (
     find_leftovers,
 )
 from foretell.domain.errors import AgentRejected
-from foretell.kit.terraform.program import Program
+from foretell.kit.terraform.cli import TerraformCli
 from foretell.kit.tree import remove
 
-TOFU = Program(Path("/usr/bin/tofu"), "tofu", "1.12.6")
+TOFU = TerraformCli(Path("/usr/bin/tofu"), "tofu", "1.12.6")
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from foretell.domain.errors import InvalidRequest, Unavailable
-from foretell.kit.http import Http, Options, Response, RetryPolicy
+from foretell.kit.http import HttpClient, HttpOptions, Response, RetryPolicy
 
 CANARY = "c4n4ry-s3cr3t"
 Reply = Callable[[httpx.Request], httpx.Response]
@@ -29,17 +29,17 @@ class Server:
             raise reply
         return httpx.Response(reply.status_code, headers=reply.headers, content=reply.content)
 
-    def http(self, **more: object) -> Http:
+    def http(self, **more: object) -> HttpClient:
         async def pause(seconds: float) -> None:
             self.pauses.append(seconds)
 
-        options = Options(
+        options = HttpOptions(
             headers={"Authorization": f"Bearer {CANARY}"},
             secrets=frozenset({CANARY}),
             transport=httpx.MockTransport(self._reply),
             **more,  # type: ignore[arg-type]
         )
-        return Http("https://host.test/below", options, sleep=pause)
+        return HttpClient("https://host.test/below", options, sleep=pause)
 
 
 OK = httpx.Response(200, json={"a": 1})
@@ -107,7 +107,7 @@ async def test_errors_and_reprs_do_not_contain_secrets() -> None:
     async with server.http() as http:
         with pytest.raises(Unavailable) as caught:
             await http.request("GET", f"x?token={CANARY}")
-        assert CANARY not in repr(http) + repr(Options(secrets=frozenset({CANARY})))
+        assert CANARY not in repr(http) + repr(HttpOptions(secrets=frozenset({CANARY})))
     assert CANARY not in str(caught.value)
 
 
@@ -116,7 +116,7 @@ async def test_a_path_never_leads_to_another_server(path: str) -> None:
     server = Server(httpx.Response(200))
     async with server.http() as http:
         await http.request("GET", path)
-        async with http.stream_lines(path, read_for=timedelta(seconds=1)):
+        async with http.stream_lines(path, read_timeout=timedelta(seconds=1)):
             pass
     assert {request.url.host for request in server.requests} == {"host.test"}
 
@@ -136,14 +136,14 @@ async def test_a_too_large_response_is_an_error() -> None:
 async def test_only_one_layer_of_gzip_is_unpacked(encoding: str, body: bytes) -> None:
     headers = {"Content-Encoding": encoding}
     response = httpx.Response(200, headers=headers, stream=httpx.ByteStream(body))
-    options = Options(transport=httpx.MockTransport(lambda _: response))
-    async with Http("https://host.test", options) as http:
+    options = HttpOptions(transport=httpx.MockTransport(lambda _: response))
+    async with HttpClient("https://host.test", options) as http:
         with pytest.raises(InvalidRequest, match="cannot unpack"):
             await http.request("GET", "x")
 
 
 def test_pauses_double_up_to_a_limit_or_follow_retry_after() -> None:
-    retry_policy = RetryPolicy(first_pause=timedelta(seconds=1), longest_pause=timedelta(seconds=8))
+    retry_policy = RetryPolicy(initial_delay=timedelta(seconds=1), max_delay=timedelta(seconds=8))
     for attempt, most in enumerate((1, 2, 4, 8, 8)):
         assert most / 2 <= retry_policy.compute_delay(attempt) <= most
     assert retry_policy.compute_delay(10_000) <= 8
@@ -156,7 +156,7 @@ def test_pauses_double_up_to_a_limit_or_follow_retry_after() -> None:
 )
 def test_an_invalid_address_is_refused_without_its_secrets(address: str) -> None:
     with pytest.raises(InvalidRequest, match="expected a URL") as caught:
-        Http(address)
+        HttpClient(address)
     assert CANARY not in str(caught.value)
 
 

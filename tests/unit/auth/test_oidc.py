@@ -31,7 +31,7 @@ from foretell.auth.oidc import (
 )
 from foretell.domain.errors import Forbidden, NotFound, Unavailable
 from foretell.domain.plan import WorkspaceId
-from foretell.kit.http import Http, Options, RetryPolicy
+from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.kit.network import Network
 from foretell.ports import Role, Workspace
 from foretell.settings import GITHUB_ISSUER, OidcGrant
@@ -72,14 +72,14 @@ class Provider:
                 return httpx.Response(200, json={"keys": self.keys})
         return httpx.Response(404)
 
-    def connect(self, address: str, network: Network) -> Http:
+    def connect(self, address: str, network: Network) -> HttpClient:
         async def at_once(_: float) -> None:
             return None
 
         transport = httpx.MockTransport(self.answer)
-        return Http(
+        return HttpClient(
             address,
-            Options(retry_policy=RetryPolicy(attempts=1), transport=transport),
+            HttpOptions(retry_policy=RetryPolicy(attempts=1), transport=transport),
             sleep=at_once,
         )
 

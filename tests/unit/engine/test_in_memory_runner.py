@@ -30,7 +30,7 @@ from foretell.engine.in_memory import FinishedPlan, PlanRunner, ProgressCallback
 from foretell.inventory.secrets import References
 from foretell.inventory.selectors import CelSelectors
 from foretell.kit.clock import RandomIds
-from foretell.ports import PlanBasis
+from foretell.ports import PlanInputs
 from foretell.testing.clock import ManualClock
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.fakes import FakeAgents, ScriptedValidator
@@ -73,8 +73,8 @@ class Plans:
             sleep=sleep,
         )
         deployment = self._inventory.deployments[0]
-        basis = PlanBasis(deployment, self._inventory, base=self._inventory)
-        return await runner.run("w", PlanRequest("v2"), basis, policies, on_progress)
+        inputs = PlanInputs(deployment, self._inventory, base=self._inventory)
+        return await runner.run("w", PlanRequest("v2"), inputs, policies, on_progress)
 
 
 async def test_an_unavailable_agent_is_asked_again_with_its_state() -> None:

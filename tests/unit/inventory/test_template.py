@@ -31,7 +31,7 @@ async def templates() -> AsyncIterator[Templates]:
 @pytest.fixture
 async def impatient() -> AsyncIterator[Templates]:
     async with Templates(
-        limits=replace(LIMITS, time_limit=timedelta(seconds=0.5)), size=1
+        limits=replace(LIMITS, timeout=timedelta(seconds=0.5)), size=1
     ) as templates:
         yield templates
 
@@ -76,7 +76,7 @@ async def test_strings_are_rendered_and_keys_are_not(templates: Templates) -> No
 
 
 async def test_values_without_templates_need_no_child_process() -> None:
-    templates = Templates(limits=replace(LIMITS, time_limit=timedelta(0)))
+    templates = Templates(limits=replace(LIMITS, timeout=timedelta(0)))
     value = {"a": ["x", 1, None]}
     assert await templates.render(value, VARIABLES) is value
 

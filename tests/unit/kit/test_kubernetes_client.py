@@ -10,7 +10,7 @@ from fastapi import FastAPI
 
 from foretell.api.server import serve_app
 from foretell.domain.errors import Forbidden, InvalidRequest, Unavailable
-from foretell.kit.http import Http, Options
+from foretell.kit.http import HttpClient, HttpOptions
 from foretell.kit.kubernetes.client import Client, connect
 from foretell.kit.kubernetes.config import Context, load_context
 
@@ -23,7 +23,7 @@ current-context: one
 
 
 def make_client(respond, **settings) -> Client:
-    http = Http(SERVER, Options(transport=httpx.MockTransport(respond)))
+    http = HttpClient(SERVER, HttpOptions(transport=httpx.MockTransport(respond)))
     return Client(http, Context(SERVER, settings=settings))
 
 

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from foretell.kit.renders import SharedRenders, await_both_sides
+from foretell.kit.renders import MemoryCache, await_both_sides
 
 
 class Making:
@@ -25,33 +25,33 @@ class Making:
 
 
 async def test_callers_with_the_same_key_share_one_call() -> None:
-    renders, making = SharedRenders(), Making()
-    waiting = [asyncio.create_task(renders.once("k", making)) for _ in range(5)]
+    renders, making = MemoryCache(), Making()
+    waiting = [asyncio.create_task(renders.get_or_create("k", making)) for _ in range(5)]
     making.go.set()
     assert await asyncio.gather(*waiting) == [1] * 5
-    assert await renders.once("k", making) == 1
+    assert await renders.get_or_create("k", making) == 1
     assert making.calls == 1
 
 
 async def test_another_key_is_another_call() -> None:
-    renders, making = SharedRenders(), Making()
+    renders, making = MemoryCache(), Making()
     making.go.set()
-    assert [await renders.once(key, making) for key in ("a", "b", "a")] == [1, 2, 1]
+    assert [await renders.get_or_create(key, making) for key in ("a", "b", "a")] == [1, 2, 1]
 
 
 async def test_errors_are_not_cached() -> None:
-    renders, making = SharedRenders(), Making(fails=True)
+    renders, making = MemoryCache(), Making(fails=True)
     making.go.set()
     with pytest.raises(ValueError, match="no chart"):
-        await renders.once("k", making)
+        await renders.get_or_create("k", making)
     making.fails = False
-    assert await renders.once("k", making) == 2
+    assert await renders.get_or_create("k", making) == 2
 
 
 async def test_canceling_one_caller_does_not_cancel_the_others() -> None:
-    renders, making = SharedRenders(), Making()
-    first = asyncio.create_task(renders.once("k", making))
-    second = asyncio.create_task(renders.once("k", making))
+    renders, making = MemoryCache(), Making()
+    first = asyncio.create_task(renders.get_or_create("k", making))
+    second = asyncio.create_task(renders.get_or_create("k", making))
     await asyncio.sleep(0)
     first.cancel()
     making.go.set()
@@ -60,10 +60,10 @@ async def test_canceling_one_caller_does_not_cancel_the_others() -> None:
 
 
 async def test_only_the_latest_results_are_kept() -> None:
-    renders, making = SharedRenders(max_results=2), Making()
+    renders, making = MemoryCache(max_results=2), Making()
     making.go.set()
     for key in ("a", "b", "c", "a"):
-        await renders.once(key, making)
+        await renders.get_or_create(key, making)
     assert making.calls == 4
 
 
@@ -90,14 +90,14 @@ async def test_the_error_of_one_side_is_raised() -> None:
 
 
 async def test_large_results_replace_older_ones() -> None:
-    renders, calls = SharedRenders(max_bytes=1_000), list[str]()
+    renders, calls = MemoryCache(max_bytes=1_000), list[str]()
 
     async def render(name: str, size: int) -> bytes:
         calls.append(name)
         return bytes(size)
 
     for name, size in (("a", 400), ("b", 400), ("c", 400), ("b", 400), ("a", 400), ("d", 2_000)):
-        await renders.once(name, partial(render, name, size))
+        await renders.get_or_create(name, partial(render, name, size))
     assert calls == ["a", "b", "c", "a", "d"]
-    await renders.once("d", partial(render, "d", 1))
+    await renders.get_or_create("d", partial(render, "d", 1))
     assert calls[-1] == "d"

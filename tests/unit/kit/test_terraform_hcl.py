@@ -7,7 +7,7 @@ import pytest
 
 from foretell.agents.terraform_cloud.create_run import make_run_variables
 from foretell.domain.errors import AgentRejected
-from foretell.kit.terraform.hcl import write_backend_file, write_literal
+from foretell.kit.terraform.hcl import format_backend_config, format_literal
 
 
 @pytest.mark.parametrize(
@@ -32,8 +32,8 @@ from foretell.kit.terraform.hcl import write_backend_file, write_literal
     ],
 )
 def test_values_are_written_as_literals(value: Any, written: str) -> None:
-    assert write_literal(value, "v") == written
-    assert write_backend_file({"x": value}) == f"x = {written}\n"
+    assert format_literal(value, "v") == written
+    assert format_backend_config({"x": value}) == f"x = {written}\n"
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_values_are_written_as_literals(value: Any, written: str) -> None:
 )
 def test_values_without_an_hcl_form_are_refused_by_name(value: Any) -> None:
     with pytest.raises(AgentRejected, match=r"^v\.k\[0\] "):
-        write_literal({"k": [value]}, "v")
+        format_literal({"k": [value]}, "v")
 
 
 def test_nesting_is_limited() -> None:
@@ -49,7 +49,7 @@ def test_nesting_is_limited() -> None:
     for _ in range(60):
         value = [value]
     with pytest.raises(AgentRejected, match="nested deeper than"):
-        write_literal(value, "v")
+        format_literal(value, "v")
 
 
 @pytest.mark.parametrize("name", ["", "1a", "a b", "a.b", 'a" = 1\nb', "ü", "a" * 300])
@@ -67,4 +67,4 @@ def test_variables_are_sorted() -> None:
 
 def test_an_invalid_backend_argument_is_refused() -> None:
     with pytest.raises(AgentRejected, match="backendConfig"):
-        write_backend_file({'x" } evil {': 1})
+        format_backend_config({'x" } evil {': 1})

@@ -10,7 +10,7 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import CommitRef, PlanId
 from foretell.formats.address import Address, parse_address
 from foretell.kit.git import Checkouts
-from foretell.kit.renders import SharedRenders
+from foretell.kit.renders import MemoryCache
 from foretell.kit.sources import AllowList
 from foretell.kit.terraform.repositories import Repositories, RepositoryLocation
 from foretell.testing.agents import make_side
@@ -23,7 +23,7 @@ def _repositories(
 ) -> Repositories:
     """Return the repositories that a server may plan, or any for a command line (None)."""
     addresses = None if allowed is None else [parse_address(address) for address in allowed]
-    return Repositories(checkouts or Checkouts(cache), AllowList(addresses), SharedRenders())
+    return Repositories(checkouts or Checkouts(cache), AllowList(addresses), MemoryCache())
 
 
 async def _refused(

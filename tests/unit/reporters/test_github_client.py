@@ -16,7 +16,7 @@ from foretell.domain.errors import (
 )
 from foretell.reporters.github.auth import Repository, TokenAuth
 from foretell.reporters.github.client import Github
-from foretell.testing.agents import UnlimitedBudget
+from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
 from tests.github_wire import APP, SHA, make_fake_github, make_http, open_client
 from tests.services.github import Fault, Limits
@@ -89,16 +89,16 @@ async def test_a_missing_permission_is_named() -> None:
 
 async def test_retry_after_pauses_all_calls_of_the_account() -> None:
     fake = make_fake_github()
-    budget = UnlimitedBudget()
+    rate_limiter = FakeRateLimiter()
     fake.faults.append(
         Fault("POST", "comments", 403, {"retry-after": "42"}, message="secondary rate limit")
     )
-    async with open_client(fake, budget=budget) as github:
+    async with open_client(fake, rate_limiter=rate_limiter) as github:
         with pytest.raises(RateLimited) as caught:
             await github.post(APP, COMMENTS, {"body": "x"})
     assert caught.value.retry_after == timedelta(seconds=42)
-    assert set(budget.held.values()) == {timedelta(seconds=42)}
-    assert len(budget.held) == 2
+    assert set(rate_limiter.pauses.values()) == {timedelta(seconds=42)}
+    assert len(rate_limiter.pauses) == 2
 
 
 async def test_calls_wait_until_the_hourly_limit_is_reset() -> None:
@@ -121,7 +121,7 @@ async def test_a_wrong_clock_does_not_change_the_wait(minutes: int) -> None:
     fake.meter = Meter(Limits(calls_per_hour=0))
     wrong = ManualClock(fake.clock.now() + timedelta(minutes=minutes))
     async with make_http(fake) as http:
-        github = Github(http, TokenAuth(http, "ghp_1"), UnlimitedBudget(), wrong)
+        github = Github(http, TokenAuth(http, "ghp_1"), FakeRateLimiter(), wrong)
         with pytest.raises(RateLimited) as caught:
             await github.get(APP, "pulls/7")
     assert timedelta(minutes=59) < caught.value.retry_after <= timedelta(hours=1)
@@ -154,8 +154,8 @@ async def test_a_secondary_limit_without_a_time_takes_a_minute() -> None:
 
 
 async def test_a_long_wait_for_the_rate_limit_frees_the_worker() -> None:
-    class Full(UnlimitedBudget):
-        async def take(self, name: str, *, per_second: float, burst: int = 1) -> None:
+    class Full(FakeRateLimiter):
+        async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
             await asyncio.Event().wait()
 
     fake = make_fake_github()

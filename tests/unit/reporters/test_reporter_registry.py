@@ -11,13 +11,13 @@ from foretell.kit.clock import SystemClock
 from foretell.reporters.github.connection import open_github
 from foretell.reporters.registry import open_pull_request
 from foretell.settings import Settings, make_settings
-from foretell.testing.agents import UnlimitedBudget
+from foretell.testing.agents import FakeRateLimiter
 from tests.github_wire import make_fake_github
 from tests.services.github import app_key, listening
 
 
 async def opened(**settings: Any) -> Any:
-    async with open_github(Settings(**settings), UnlimitedBudget(), SystemClock()) as github:
+    async with open_github(Settings(**settings), FakeRateLimiter(), SystemClock()) as github:
         return github
 
 
@@ -68,7 +68,7 @@ async def test_the_settings_can_name_an_enterprise_server() -> None:
     fake.add_token("ghp_1", "octocat", {"pull_requests": "read"})
     async with listening(fake) as address:
         settings = Settings(github_token="ghp_1", github_api_url=address)  # type: ignore[arg-type]
-        async with open_github(settings, UnlimitedBudget(), SystemClock()) as github:
+        async with open_github(settings, FakeRateLimiter(), SystemClock()) as github:
             assert github is not None
             assert (await github.get_author()).login == "octocat"
 

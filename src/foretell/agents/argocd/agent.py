@@ -23,7 +23,7 @@ from foretell.domain.result import Leftovers, Outcome, Pending
 from foretell.inventory.agent_config import is_unresolved
 from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import reject_unreachable_hosts
-from foretell.kit.clock import Phases
+from foretell.kit.clock import PhaseTimer
 from foretell.ports import Agent, AgentTools
 
 _POLL_TIMEOUT = timedelta(seconds=2)
@@ -52,7 +52,7 @@ class ArgoCdAgent(Agent):
         self._tools = tools
         self._poll_timeout = poll_timeout
         self._servers = ServerPool(tools, transport)
-        self._renderer = Renderer(tools.renders)
+        self._renderer = Renderer(tools.cache)
         self._planner = Planner(tools, self._renderer)
         self._plans = BackgroundPlans()
         self._config_semaphore = asyncio.Semaphore(_MAX_PARALLEL_CONFIGS)
@@ -122,7 +122,7 @@ class ArgoCdAgent(Agent):
             )
         with translate_errors(side.secrets):
             server = self._servers.get_or_create(side.config)
-        seconds, phases = side.config.timeout.total_seconds(), Phases(self._tools.clock)
+        seconds, phases = side.config.timeout.total_seconds(), PhaseTimer(self._tools.clock)
         try:
             # The timeout starts only after the target gets a slot: hundreds may be ahead of it.
             async with server.target_semaphore, asyncio.timeout(seconds):

@@ -44,7 +44,7 @@ async def diff_applications(
         tools, before, after, replace(diff_config, kind=CR, use_cache=False)
     )
     # The hash covers masked values too, so it is keyed.
-    key = derive_key_with_id(tools.key, "content")
+    key = derive_key_with_id(tools.secret_key, "content")
     content_hash = digest_with_key(SCHEME, key.secret, proposed)
     return replace(diff, result=replace(diff.result, content_hash=content_hash))
 

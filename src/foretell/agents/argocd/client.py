@@ -20,7 +20,7 @@ from foretell.agents.argocd.connection import (
     RETRY_POLICY,
     ConcurrencyLimit,
     Connection,
-    RateLimiter,
+    RenderRateLimiter,
     Request,
     make_error,
 )
@@ -28,9 +28,9 @@ from foretell.agents.argocd.settings import ArgoCdSettings
 from foretell.domain.errors import InvalidRequest, NotFound
 from foretell.domain.plan import JsonObject
 from foretell.formats.address import parse_url
-from foretell.kit.http import Http, Options
-from foretell.kit.network import EVERYWHERE, Network
-from foretell.ports import AgentTools, Budget
+from foretell.kit.http import HttpClient, HttpOptions
+from foretell.kit.network import UNRESTRICTED, Network
+from foretell.ports import AgentTools, RateLimiter
 
 Query = Sequence[tuple[str, str]]
 _NUMBERS = re.compile(r"\d+")
@@ -306,12 +306,12 @@ def connect(  # noqa: PLR0913 - the options are keyword-only
     *,
     ca_file: str = "",
     limit: ConcurrencyLimit | None = None,
-    network: Network = EVERYWHERE,
+    network: Network = UNRESTRICTED,
     transport: Any = None,
-    rate_limiter: RateLimiter | None = None,
+    rate_limiter: RenderRateLimiter | None = None,
 ) -> ArgoCD:
     """Return a client. Raises InvalidRequest for an invalid URL or CA file."""
-    options = Options(
+    options = HttpOptions(
         # Argo CD refuses a DELETE without this header, to prevent cross-site request forgery.
         headers={"Authorization": f"Bearer {token}", "Content-Type": "application/json"},
         secrets=frozenset({token}),
@@ -321,7 +321,9 @@ def connect(  # noqa: PLR0913 - the options are keyword-only
         transport=transport,
     )
     return ArgoCD(
-        Connection(Http(url, options), limit or ConcurrencyLimit(40), rate_limiter=rate_limiter)
+        Connection(
+            HttpClient(url, options), limit or ConcurrencyLimit(40), rate_limiter=rate_limiter
+        )
     )
 
 
@@ -367,7 +369,7 @@ class ServerPool:
                 config.api_key,
                 ca_file=ca_file,
                 limit=limit,
-                network=Network.of(self._tools.settings),
+                network=Network.from_settings(self._tools.settings),
                 transport=self._transport,
                 rate_limiter=self._make_rate_limiter(url, config.concurrency),
             )
@@ -393,23 +395,23 @@ class ServerPool:
             self._limits[url] = (ConcurrencyLimit(concurrency), target_semaphore)
         return self._limits[url]
 
-    def _make_rate_limiter(self, url: str, burst: int) -> RateLimiter:
-        per_second = self._tools.settings.of(ArgoCdSettings).argocd_renders_per_second
+    def _make_rate_limiter(self, url: str, burst: int) -> RenderRateLimiter:
+        per_second = self._tools.settings.get(ArgoCdSettings).argocd_renders_per_second
         key = f"argocd {parse_url(url).server}"
-        return _SharedRateLimiter(self._tools.budget, key, per_second, burst)
+        return _SharedRateLimiter(self._tools.rate_limiter, key, per_second, burst)
 
 
 @dataclass(frozen=True, slots=True)
-class _SharedRateLimiter(RateLimiter):
+class _SharedRateLimiter(RenderRateLimiter):
     """A rate limit that all workers share through the store."""
 
-    budget: Budget
+    rate_limiter: RateLimiter
     key: str
     per_second: float
     burst: int
 
     async def acquire(self) -> None:
-        await self.budget.take(self.key, per_second=self.per_second, burst=self.burst)
+        await self.rate_limiter.acquire(self.key, per_second=self.per_second, burst=self.burst)
 
     async def pause(self, duration: timedelta) -> None:
-        await self.budget.hold(self.key, duration)
+        await self.rate_limiter.pause(self.key, duration)

@@ -20,12 +20,12 @@ from foretell.domain.errors import (
     Unavailable,
 )
 from foretell.kit.agent_errors import mask_errors
-from foretell.kit.http import Http, Response, RetryPolicy
+from foretell.kit.http import HttpClient, Response, RetryPolicy
 from foretell.kit.output import tail
 
 MAX_ATTEMPTS = 8
 """The maximum number of attempts if the server is down or overloaded."""
-RETRY_POLICY = RetryPolicy(read_for=timedelta(seconds=90), attempts=1)
+RETRY_POLICY = RetryPolicy(read_timeout=timedelta(seconds=90), attempts=1)
 """Argo CD gives its renderer 60 s. `Connection` retries, because each attempt needs a slot."""
 CACHED_ERROR_MARKER = "(cached)"
 """Part of an error that the repo-server returned from its cache."""
@@ -47,7 +47,7 @@ _ERROR_BY_STATUS: dict[int, type[ForetellError]] = {
 }
 
 
-class RateLimiter(Protocol):
+class RenderRateLimiter(Protocol):
     """The rate limit of renders on one server, shared by all workers."""
 
     async def acquire(self) -> None:
@@ -57,7 +57,7 @@ class RateLimiter(Protocol):
         """Pause all renders for `duration`, as the server requested."""
 
 
-class NoRateLimit(RateLimiter):
+class NoRateLimit(RenderRateLimiter):
     """A rate limiter that never waits."""
 
     async def acquire(self) -> None:
@@ -165,10 +165,10 @@ class Connection:
 
     def __init__(
         self,
-        http: Http,
+        http: HttpClient,
         limit: ConcurrencyLimit,
         *,
-        rate_limiter: RateLimiter | None = None,
+        rate_limiter: RenderRateLimiter | None = None,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self._http = http

@@ -39,7 +39,7 @@ from foretell.formats.argo_inventory.application import has_cascade_finalizer, l
 from foretell.formats.secrets.masking import Secrets
 from foretell.inventory.ignore import choose_names
 from foretell.kit.agent_errors import mask_values
-from foretell.kit.clock import Phases
+from foretell.kit.clock import PhaseTimer
 from foretell.kit.renders import await_both_sides
 from foretell.ports import AgentTools
 
@@ -73,7 +73,7 @@ class Planner:
         self._renderer = renderer
 
     async def plan(
-        self, context: DispatchContext, side: ConfiguredSide, server: Server, phases: Phases
+        self, context: DispatchContext, side: ConfiguredSide, server: Server, phases: PhaseTimer
     ) -> Done | Unsupported:
         """Plan one target.
 

@@ -26,7 +26,7 @@ from foretell.agents.manifests import Manifests
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, NotFound
 from foretell.domain.plan import InvocationId
-from foretell.ports import Renders
+from foretell.ports import Cache
 
 RENDERS = Metric("foretell_argocd_renders", "Render requests, by type of Application", ["of"])
 _SEPARATOR = "\n---\n"
@@ -50,7 +50,7 @@ class RenderedApplication(Manifests):
 class Renderer:
     """Renders each query once, and deletes every temporary Application that it creates."""
 
-    def __init__(self, cache: Renders) -> None:
+    def __init__(self, cache: Cache) -> None:
         self._cache = cache
         self._running: set[asyncio.Task[Any]] = set()
         self._active_renders: Counter[InvocationId] = Counter()
@@ -61,7 +61,9 @@ class Renderer:
 
         The render continues if the caller is canceled, because other targets may share it.
         """
-        return await self._cache.once(query.key, lambda: self._render(server.client, query))
+        return await self._cache.get_or_create(
+            query.key, lambda: self._render(server.client, query)
+        )
 
     async def detect_type(self, target: Target, index: int) -> str:
         """Return the type that the server detects for a source of the desired Application."""
@@ -79,7 +81,7 @@ class Renderer:
                 )
 
         try:
-            return await self._cache.once(key, detect)
+            return await self._cache.get_or_create(key, detect)
         except InvalidRequest as error:
             raise InvalidRequest(prefix_with_source(error.message, sources)) from error
 

@@ -22,9 +22,9 @@ from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.formats.address import HTTP_SCHEMES, Address, parse_address
 from foretell.formats.kubernetes.path import get_maps
 from foretell.formats.yaml import load_documents
-from foretell.kit.scratch import make_draft
+from foretell.kit.scratch import make_staging_dir
 from foretell.kit.sources import Sources, SourceTree
-from foretell.kit.tree import remove, resolve_tree_inside
+from foretell.kit.tree import remove, safe_join_tree
 from foretell.ports import Isolation
 
 MAX_CHART_BYTES = 64 * 1024 * 1024
@@ -190,7 +190,7 @@ class ChartLoader:
             pulled = {
                 dependency: await self.pull(chart) for dependency, chart in references.items()
             }
-        await self.sources.cache_limit.make_room()
+        await self.sources.cache_limit.evict_if_full()
         return await self.isolation.run(open_chart, tree, self.cache, pulled)
 
 
@@ -414,7 +414,7 @@ def add_dependencies(
     info = read_chart(chart)
     if not info.missing_dependencies:
         return chart, info
-    with make_draft(cache) as draft:
+    with make_staging_dir(cache) as draft:
         copy = draft / "chart"
         _copy_with_dependencies(chart, root, copy, pulled, (), _ChartReader())
         info = read_chart(copy)
@@ -477,7 +477,7 @@ def _find_local_chart(chart: Path, root: Path, dependency: Dependency) -> Path:
             "folder: run 'helm dependency build' and commit charts/, or use a packed chart"
         )
     relative = os.path.relpath(chart / dependency.location, root)
-    path = resolve_tree_inside(root, relative)
+    path = safe_join_tree(root, relative)
     if not path.is_dir():
         raise AgentRejected(
             f"chart {chart.name} needs {dependency.name}, but there is no folder {relative}"

@@ -23,8 +23,15 @@ from foretell.formats.address import Url
 from foretell.kit.cache import NO_CACHE_LIMIT, CacheLimit
 from foretell.kit.network import Network
 from foretell.kit.output import tail
-from foretell.kit.process import Completed, Limits, ProgramMissing, ProgramStopped, TimedOut, run
-from foretell.kit.scratch import get_scratch_folder, make_draft
+from foretell.kit.process import (
+    CompletedProcess,
+    ExecutableNotFound,
+    Limits,
+    ProcessError,
+    TimedOut,
+    run,
+)
+from foretell.kit.scratch import get_scratch_folder, make_staging_dir
 from foretell.ports import AgentTools
 
 MAX_OUTPUT_BYTES = 20 * 1024 * 1024
@@ -69,8 +76,10 @@ class HelmBinary:
 
 async def get_helm(tools: AgentTools) -> HelmBinary:
     """Return the cached result of `find_helm` for the agent's settings."""
-    configured = tools.settings.of(HelmSettings).helm
-    return await tools.renders.once("helm", lambda: find_helm(configured, tools.settings.cache_dir))
+    configured = tools.settings.get(HelmSettings).helm
+    return await tools.cache.get_or_create(
+        "helm", lambda: find_helm(configured, tools.settings.cache_dir)
+    )
 
 
 async def find_helm(configured: Path | None, cache: Path) -> HelmBinary:
@@ -88,7 +97,7 @@ async def _check_version(path: Path) -> HelmBinary:
     limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
     try:
         completed = await run([str(path), "version", "--template", "{{.Version}}"], limits=limits)
-    except ProgramStopped as error:
+    except ProcessError as error:
         raise AgentRejected(f"cannot run helm at {path}: {error.message}") from error
     version = _VERSION.match(completed.stdout.decode("utf-8", "replace").strip())
     if completed.returncode != 0 or version is None:
@@ -111,7 +120,7 @@ class HelmClient:
     network: Network | None = None
     credentials: bytes | None = field(default=None, repr=False)
 
-    async def run(self, *arguments: str, stdin: bytes | None = None) -> Completed:
+    async def run(self, *arguments: str, stdin: bytes | None = None) -> CompletedProcess:
         """Run helm and return the result, whatever its exit status.
 
         Raises AgentRejected for an exceeded limit, without helm's output, which may hold secrets.
@@ -119,7 +128,11 @@ class HelmClient:
         # Helm has nothing to clean up, so it can be killed at once.
         has_network = self.network is not None
         limits = Limits(
-            self.timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, has_network, stop=signal.SIGKILL
+            self.timeout,
+            MAX_MEMORY_BYTES,
+            MAX_OUTPUT_BYTES,
+            has_network,
+            stop_signal=signal.SIGKILL,
         )
         argv = [str(self.binary.path), *arguments]
         run_process = run if self.network is None else self.network.run
@@ -131,9 +144,9 @@ class HelmClient:
             raise AgentRejected(error.message, reason="timeout") from error
         except Unavailable as error:
             raise AgentUnavailable(error.message) from error
-        except (ProgramMissing, InvalidRequest) as error:
+        except (ExecutableNotFound, InvalidRequest) as error:
             raise AgentRejected(error.message) from error
-        except ProgramStopped as error:
+        except ProcessError as error:
             raise AgentRejected(f"{error.message} (helm {arguments[0]})") from error
 
     def with_credentials(self, file: Path, text: str) -> "HelmClient":
@@ -171,7 +184,9 @@ def _make_environment(folder: Path) -> Mapping[str, str]:
     }
 
 
-def format_helm_error(completed: Completed, paths: Mapping[Path, str] | Sequence[Path] = ()) -> str:
+def format_helm_error(
+    completed: CompletedProcess, paths: Mapping[Path, str] | Sequence[Path] = ()
+) -> str:
     """Return helm's error output, shortened and without credentials.
 
     `paths` of this machine are removed, or replaced by the given names.
@@ -206,10 +221,10 @@ async def pull_chart(
         archive = next(folder.glob("*.tgz"), None)
         if archive is None:
             raise AgentRejected(f"helm pulled no chart for {reference.name}")
-        await limit.make_room()
+        await limit.evict_if_full()
         cached = cache / f"{digest('c1', archive.read_bytes()).partition(':')[2]}.tgz"
         # Copy, then rename: the cache may be on another file system, and has concurrent readers.
-        with make_draft(cache) as draft:
+        with make_staging_dir(cache) as draft:
             os.replace(shutil.copyfile(archive, draft / cached.name), cached)
     await asyncio.to_thread(prune_charts, cache)
     return cached
@@ -234,7 +249,7 @@ async def _pull(helm: HelmClient, reference: ChartReference) -> None:
 
 
 def _raise_if_pull_failed(
-    helm: HelmClient, reference: ChartReference, completed: Completed
+    helm: HelmClient, reference: ChartReference, completed: CompletedProcess
 ) -> None:
     if completed.returncode == 0:
         return

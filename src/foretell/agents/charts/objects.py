@@ -17,7 +17,7 @@ from foretell.formats.kubernetes.comparison import deletes_from_cluster
 from foretell.formats.kubernetes.manifests import RawRender, parse_renders
 from foretell.formats.kubernetes.path import get_map
 from foretell.formats.yaml import load_documents
-from foretell.kit.tree import resolve_inside
+from foretell.kit.tree import safe_join
 
 NOT_APPLIED = "not applied by Helm"
 """Tag of a change that an upgrade doesn't make."""
@@ -380,7 +380,7 @@ def find_chart_folder(config: HelmConfig, chart: Chart, context: DispatchContext
         is_same_repository = repository.repository == f"{head.owner}/{head.repo}".lower()
     else:
         is_same_repository = repository is None and context.side.source is not None
-    if is_same_repository and resolve_inside(chart.root, config.chart).is_dir():
+    if is_same_repository and safe_join(chart.root, config.chart).is_dir():
         return config.chart.removeprefix("./").strip("/")
     return ""
 
@@ -401,7 +401,7 @@ def find_template_files(text: str, chart: Chart, folder: str) -> TemplateFiles:
         match document.value:
             case {"kind": str(kind), "metadata": {"name": str(name)}}:
                 path = f"{folder}/{comment.removeprefix(_SOURCE_COMMENT).partition('/')[2]}"
-                if resolve_inside(chart.root, path).is_file():
+                if safe_join(chart.root, path).is_file():
                     files[kind, name] = path
             case _:
                 pass

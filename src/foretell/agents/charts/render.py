@@ -35,9 +35,9 @@ from foretell.formats.yaml import load_documents
 from foretell.inventory.ignore import choose_names
 from foretell.kit.agent_errors import RendererError, mask_values
 from foretell.kit.network import Network
-from foretell.kit.process import Completed
+from foretell.kit.process import CompletedProcess
 from foretell.kit.scratch import get_scratch_folder
-from foretell.kit.tree import resolve_inside
+from foretell.kit.tree import safe_join
 from foretell.ports import AgentTools
 
 _LOW_ENTROPY_RENDERS = 6
@@ -124,7 +124,7 @@ def read_values_file(chart: Chart, name: str) -> dict[str, Any]:
         raise AgentRejected(
             f"cannot read values file {name}: {chart.name} does not come from a repository"
         )
-    path = resolve_inside(chart.root, name)
+    path = safe_join(chart.root, name)
     if not path.is_file():
         raise AgentRejected(
             f"there is no values file {name} in the repository of chart {chart.name}"
@@ -149,7 +149,7 @@ class HelmRenderer:
         """Render equal inputs once. Raises RendererError, with the secrets of the values masked."""
         binary = await get_helm(tools)
         try:
-            return await tools.renders.once(
+            return await tools.cache.get_or_create(
                 inputs.digest(binary), lambda: self.render(binary, inputs)
             )
         except AgentRejected as error:
@@ -193,7 +193,7 @@ class HelmRenderer:
             return completed.stdout.decode("utf-8", "replace")
 
 
-async def _run_template(helm: HelmClient, inputs: HelmInputs) -> Completed:
+async def _run_template(helm: HelmClient, inputs: HelmInputs) -> CompletedProcess:
     """Run helm. The values have secrets, so they're never on the disk."""
     return await helm.run(
         "template",

@@ -87,7 +87,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         config, source, plan_id = side.config, side.raw.source, side.context.plan_id
         # With a repoURL, both sides share the checkout even if their paths differ.
         origin = config.repo_url or (config.path, repr(source))
-        checkout = await self._shared.fetches.once(
+        checkout = await self._shared.fetches.get_or_create(
             digest("checkout", plan_id, origin, config.revision),
             lambda: self.sources.find(
                 config.path, repo_url=config.repo_url, revision=config.revision, source=source
@@ -122,7 +122,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             config,
             unresolved_variables,
         )
-        return await self.tools.renders.once(
+        return await self.tools.cache.get_or_create(
             key, lambda: self._render(side, checkout, unresolved_variables)
         )
 

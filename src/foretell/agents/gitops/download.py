@@ -6,7 +6,7 @@ from urllib.parse import urljoin
 from foretell.agents.charts.client import MAX_OUTPUT_BYTES
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.formats.address import Url, parse_url
-from foretell.kit.http import Http, Options, Response, RetryPolicy
+from foretell.kit.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.kit.network import Network
 
 _MAX_REDIRECTS = 5
@@ -30,11 +30,11 @@ async def download_file(url: Url, network: Network) -> bytes:
 
 
 async def _follow_redirects(url: Url, network: Network) -> Response:
-    options = Options(
+    options = HttpOptions(
         retry_policy=RetryPolicy(attempts=2), max_bytes=MAX_OUTPUT_BYTES, network=network
     )
     for _ in range(_MAX_REDIRECTS + 1):
-        async with Http(str(replace(url, path="")), options) as http:
+        async with HttpClient(str(replace(url, path="")), options) as http:
             response = await http.request("GET", url.path)
         if response.status // 100 != 3 or "location" not in response.headers:
             return response

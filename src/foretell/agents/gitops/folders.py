@@ -11,7 +11,7 @@ from foretell.agents.charts.chart import MAX_CHART_BYTES
 from foretell.agents.gitops.specs import Folder, NotRenderable, Omission
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import load_documents
-from foretell.kit.tree import resolve_inside
+from foretell.kit.tree import safe_join
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _MAX_FILES = 20_000
@@ -36,7 +36,7 @@ class RepositoryReader:
 
     def resolve(self, folder: Path, relative: str) -> Path:
         """Return the real path. Raises AgentRejected if it's missing or outside the repository."""
-        path = resolve_inside(self.root, str(Path(self.relative_path(folder), relative)))
+        path = safe_join(self.root, str(Path(self.relative_path(folder), relative)))
         if not path.exists():
             raise AgentRejected(f"{self.relative_path(path)} doesn't exist: check the path")
         return path

@@ -34,7 +34,7 @@ from foretell.agents.gitops.specs import (
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import dump, load_documents
-from foretell.kit.tree import resolve_inside
+from foretell.kit.tree import safe_join
 
 ROOT_FOLDER = "k0"
 _MAX_KUSTOMIZATIONS = 1000
@@ -302,7 +302,7 @@ class _KustomizationCopier:
         remote = parse_remote(reference)
         # Kustomize prefers a local file with that name, except for an HTTP URL.
         may_be_file = remote and not reference.lower().startswith(("http://", "https://"))
-        if may_be_file and resolve_inside(self._reader.root, f"{self._path}/{reference}").is_file():
+        if may_be_file and safe_join(self._reader.root, f"{self._path}/{reference}").is_file():
             return self.copy_file(f"./{reference}")
         if remote and isinstance(omission := self._fetched.get(remote), Omission):
             self._build.omissions += extend_input_digests([omission], self._destination)
@@ -367,7 +367,7 @@ class _KustomizationCopier:
         if repository and version:
             chart_home = f"{chart_home}/{name}-{version}"
         local = replace(self._location, path=posixpath.join(self._path, chart_home, name))
-        is_local = not repository or resolve_inside(self._reader.root, local.path).is_dir()
+        is_local = not repository or safe_join(self._reader.root, local.path).is_dir()
         values: list[GitPath | Mapping[str, Any]] = []
         inline, mode = entry.get_map("valuesInline").value, entry.get_str("valuesMerge")
         if entry.get_str("valuesFile") and not (inline and mode == "replace"):

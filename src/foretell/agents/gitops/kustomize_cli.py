@@ -37,8 +37,10 @@ async def run_kustomize(
     tools: AgentTools, build: KustomizeBuild, timeout: timedelta
 ) -> tuple[YamlDocument, ...]:
     """Return each object with its file. Raises AgentRejected with kustomize's message."""
-    argv = _find_command(tools.settings.of(KustomizeSettings).kustomize)
-    limits = Limits(timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop=signal.SIGKILL)
+    argv = _find_command(tools.settings.get(KustomizeSettings).kustomize)
+    limits = Limits(
+        timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
+    )
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         folder = Path(name).resolve()
         await asyncio.to_thread(_write_files, folder, build)

@@ -15,7 +15,7 @@ from foretell.agents.gitops.folders import RepositoryReader
 from foretell.agents.gitops.objects import YamlDocument, parse_objects
 from foretell.agents.gitops.specs import GitPath, NotRenderable, Release
 from foretell.formats.yaml import dump
-from foretell.kit.tree import resolve_inside
+from foretell.kit.tree import safe_join
 
 _KEYWORDS = {"true": True, "false": False, "null": None}
 
@@ -41,10 +41,7 @@ def read_inputs(
     for layer in release.values:
         if not isinstance(layer, GitPath):
             layers.append(dict(layer))
-        elif (
-            resolve_inside(checkouts[layer], layer.path).exists()
-            or not release.ignores_missing_files
-        ):
+        elif safe_join(checkouts[layer], layer.path).exists() or not release.ignores_missing_files:
             layers.append(read_values_file(replace(chart, root=checkouts[layer]), layer.path))
     inputs = make_inputs(config, chart, release.name, layers)
     check_value_count(inputs.values, f"release {release.name}")
@@ -53,7 +50,7 @@ def read_inputs(
 
 def read_values_bytes(checkouts: Mapping[GitPath, Path]) -> list[bytes | None]:
     """Return the content of each values file in its checkout, or None if it doesn't exist."""
-    paths = ((root.resolve(), resolve_inside(root, file.path)) for file, root in checkouts.items())
+    paths = ((root.resolve(), safe_join(root, file.path)) for file, root in checkouts.items())
     return [RepositoryReader(root).read(path) if path.exists() else None for root, path in paths]
 
 

@@ -52,7 +52,7 @@ from foretell.domain.inventory import COMPARE_ALL, CompareSettings
 from foretell.formats.address import parse_address
 from foretell.kit.agent_errors import RendererError
 from foretell.kit.network import Network
-from foretell.kit.renders import SharedRenders
+from foretell.kit.renders import MemoryCache
 from foretell.kit.sources import Sources, SourceTree
 from foretell.ports import AgentTools
 
@@ -71,7 +71,7 @@ class SharedState:
     the branch again, and might get another commit.
     """
 
-    fetches: SharedRenders = field(default_factory=lambda: SharedRenders(_MAX_CACHED_FETCHES))
+    fetches: MemoryCache = field(default_factory=lambda: MemoryCache(_MAX_CACHED_FETCHES))
     helm: HelmRenderer = field(default_factory=HelmRenderer)
     kustomize_semaphore: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(os.cpu_count() or 1)
@@ -224,7 +224,9 @@ class SourceRenderer:
                 complete = replace(build, files=files)
                 return await run_kustomize(self.tools, complete, self.config.timeout)
 
-        return await self.tools.renders.once(digest("kustomize", [*files], *files.values()), run)
+        return await self.tools.cache.get_or_create(
+            digest("kustomize", [*files], *files.values()), run
+        )
 
     async def _render_release(self, release: Release) -> RenderResult:
         run_isolated = self.tools.isolation.run
@@ -273,7 +275,7 @@ class SourceRenderer:
         return await charts.open(SourceTree(await self._check_out(origin), origin.path))
 
     async def _open_chart(self, name: str, path: Path) -> Chart:
-        info = await self.tools.renders.once(
+        info = await self.tools.cache.get_or_create(
             digest("chart-content", str(path)), lambda: self.tools.isolation.run(read_chart, path)
         )
         return Chart(name, path, None, info)
@@ -333,7 +335,7 @@ class SourceRenderer:
             f"a chart from {chart.url.server}",
             [chart.name, chart.url.user, chart.url.password],
             lambda: pull_chart(
-                binary, chart, cache, Network.of(settings), self.checkouts.cache_limit
+                binary, chart, cache, Network.from_settings(settings), self.checkouts.cache_limit
             ),
         )
 
@@ -341,7 +343,7 @@ class SourceRenderer:
         from foretell.agents.gitops.download import download_file  # slow to import
 
         url = authorize_file(file, self.config, trusted=self.tools.settings.trusted)
-        network = Network.of(self.tools.settings)
+        network = Network.from_settings(self.tools.settings)
         return await self.fetch_once(file.url, [file.url], lambda: download_file(url, network))
 
     async def fetch_once(
@@ -364,7 +366,9 @@ class SourceRenderer:
                     return f"cannot fetch {name}: {message.rpartition(': ')[2]}"
                 return message
 
-        fetched = await self.shared.fetches.once(digest("fetch", self.plan_id, key), try_fetch)
+        fetched = await self.shared.fetches.get_or_create(
+            digest("fetch", self.plan_id, key), try_fetch
+        )
         if isinstance(fetched, str):
             raise NotRenderable(fetched)
         return fetched

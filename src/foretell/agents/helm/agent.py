@@ -88,7 +88,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
         self._cache_dir = tools.settings.cache_dir
-        self._network = Network.of(tools.settings)
+        self._network = Network.from_settings(tools.settings)
         self.helm_renderer = HelmRenderer()
         self._charts = ChartLoader(
             sources=self.sources,
@@ -109,11 +109,11 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             "helm-chart", plan_id, config.chart, config.repo_url, config.revision, origin
         )
         chart, binary = await asyncio.gather(
-            self.tools.renders.once(chart_key, lambda: self._charts.find(config, source)),
+            self.tools.cache.get_or_create(chart_key, lambda: self._charts.find(config, source)),
             get_helm(self.tools),
         )
         values_files = [
-            await self.tools.renders.once(
+            await self.tools.cache.get_or_create(
                 digest("helm-values-file", chart_key, name),
                 partial(self.tools.isolation.run, read_values_file, chart, name),
             )
@@ -214,7 +214,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             return proposed.second_render
         binary = await get_helm(self.tools)
         inputs = replace(inputs, values=swap_placeholders(inputs.values, placeholders))
-        rendered: HelmOutput = await self.tools.renders.once(
+        rendered: HelmOutput = await self.tools.cache.get_or_create(
             inputs.digest(binary), lambda: self.helm_renderer.render(binary, inputs)
         )
         text = rendered.second_render or rendered.text
@@ -226,7 +226,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         """Find the objects that move between the release's manifest and hooks or `crds/`."""
         if current is None or proposed is None:
             return OwnershipChanges()
-        return await self.tools.renders.once(
+        return await self.tools.cache.get_or_create(
             digest(
                 "helm-moves", *((side.digest(), side.namespace) for side in (current, proposed))
             ),
@@ -261,11 +261,11 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         placeholders: frozenset[str],
     ) -> KindResult:
         secret_names = choose_names(context.compare)
-        hmac_key = derive_key_with_id(self.tools.key, "content")
+        hmac_key = derive_key_with_id(self.tools.secret_key, "content")
         manifests = [side.text for side in (current, proposed) if side]
         values = (current.values if current else None, proposed.values if proposed else None)
         cache_keys = [side.cache_key if side else "" for side in (current, proposed)]
-        return await self.tools.renders.once(
+        return await self.tools.cache.get_or_create(
             digest("helm-values", cache_keys, asdict(secret_names), sorted(placeholders)),
             lambda: self.tools.isolation.run(
                 _compare_masked_values, values, manifests, secret_names, placeholders, hmac_key
@@ -278,7 +278,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         """Add to each changed object the path of the template that renders it."""
         assert proposed.inputs is not None
         chart = proposed.inputs.chart
-        files = await self.tools.renders.once(
+        files = await self.tools.cache.get_or_create(
             digest("helm-files", proposed.cache_key, proposed.folder),
             lambda: self.tools.isolation.run(
                 find_template_files, proposed.text, chart, proposed.folder

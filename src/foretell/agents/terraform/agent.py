@@ -29,11 +29,11 @@ from foretell.formats.tfplan.verdict import RunOutcome
 from foretell.inventory.ignore import choose_names
 from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import mask_errors
-from foretell.kit.clock import Phases
+from foretell.kit.clock import PhaseTimer
+from foretell.kit.terraform.cli import EXECUTABLE_NAMES, TerraformCli, find_terraform
 from foretell.kit.terraform.fingerprints import save_fingerprint
-from foretell.kit.terraform.program import PROGRAMS, Program, find_program
 from foretell.kit.terraform.repositories import Repositories, RepositoryLocation
-from foretell.kit.tree import resolve_inside
+from foretell.kit.tree import safe_join
 from foretell.ports import Agent, AgentTools, Secrets
 
 _PROVIDER_RETENTION: Final = timedelta(days=14)
@@ -107,10 +107,10 @@ class TerraformAgent(Agent):
     timeout = timedelta(minutes=30)
 
     def __init__(self, tools: AgentTools) -> None:
-        self._tools, self._settings = tools, tools.settings.of(TerraformSettings)
+        self._tools, self._settings = tools, tools.settings.get(TerraformSettings)
         self._trusted = tools.settings.trusted
         cache = tools.settings.cache_dir
-        self._repositories = Repositories.of(tools)
+        self._repositories = Repositories.from_tools(tools)
         self._plans = RunningPlans(cache / "terraform" / "plans")
         self._providers = ProviderCache(cache / "terraform" / "providers")
         self._slots = PlanSlots()
@@ -130,7 +130,7 @@ class TerraformAgent(Agent):
             raise
 
     async def _check_out_and_plan(self, context: DispatchContext) -> Done:
-        side, phases = context.side, Phases(self._tools.clock)
+        side, phases = context.side, PhaseTimer(self._tools.clock)
         phases.begin("checkout")
         with mask_errors():
             prepared = await self._prepare(context, side)
@@ -172,25 +172,25 @@ class TerraformAgent(Agent):
         env = select_env_variables(
             config.env, self._tools.secrets, allowed, choose_names(context.compare)
         )
-        key = choose_plan_key(config.plan_key, self._tools.key, context)
+        key = choose_plan_key(config.plan_key, self._tools.secret_key, context)
         secrets = revealed.secrets | env.secrets
         return _PreparedSide(config, key, env.variables, revealed.secrets, secrets)
 
-    async def _find_cli(self, binary: str | None) -> Program:
+    async def _find_cli(self, binary: str | None) -> TerraformCli:
         """Find the executable. A server runs only the configured one, or one on PATH."""
         configured = str(self._settings.terraform or "")
         executable = binary or configured
-        if not self._trusted and executable not in ("", configured, *PROGRAMS):
+        if not self._trusted and executable not in ("", configured, *EXECUTABLE_NAMES):
             raise AgentRejected(
                 f"binary {executable} is not allowed: a server runs only the program in "
-                f"FORETELL_TERRAFORM, or {' or '.join(PROGRAMS)} on its PATH"
+                f"FORETELL_TERRAFORM, or {' or '.join(EXECUTABLE_NAMES)} on its PATH"
             )
-        return await self._tools.renders.once(
-            f"terraform-program:{executable}", lambda: find_program(executable)
+        return await self._tools.cache.get_or_create(
+            f"terraform-program:{executable}", lambda: find_terraform(executable)
         )
 
     async def _plan_in_folder(
-        self, context: DispatchContext, prepared: _PreparedSide, cli: Program, tree: Path
+        self, context: DispatchContext, prepared: _PreparedSide, cli: TerraformCli, tree: Path
     ) -> PlanResult:
         """Plan in a private copy of the checkout `tree`, and return the masked result."""
         config = prepared.config
@@ -249,7 +249,7 @@ def _save_fingerprint(cache_dir: Path, output: PlanOutput, key: Key, rules: Mask
 def _check_var_file(folder: WorkingDirectory, name: str) -> str:
     """Return the name of a variables file. It has to be in the repository."""
     path = folder.module / name
-    resolve_inside(folder.root / "tree", str(path.relative_to(folder.root / "tree")))
+    safe_join(folder.root / "tree", str(path.relative_to(folder.root / "tree")))
     if not path.is_file():
         raise AgentRejected(f"variables file {name} not found below repository.path")
     return name

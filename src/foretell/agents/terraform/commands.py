@@ -16,17 +16,22 @@ from foretell.formats.secrets.names import DEFAULT_NAMES, Names
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets
 from foretell.kit.process import (
-    Completed,
+    CompletedProcess,
+    ExecutableNotFound,
     Limits,
     OutputTooLarge,
-    ProgramMissing,
-    ProgramStopped,
+    ProcessError,
     TimedOut,
     run,
 )
+from foretell.kit.terraform.cli import (
+    AUTOMATION_ENV,
+    EXIT_CODE_CHANGES,
+    MAX_PLAN_JSON_BYTES,
+    TerraformCli,
+)
 from foretell.kit.terraform.diagnostics import make_error
-from foretell.kit.terraform.hcl import write_backend_file
-from foretell.kit.terraform.program import CHANGES, QUIET, SHOW_BYTES, Program
+from foretell.kit.terraform.hcl import format_backend_config
 
 MAX_OUTPUT_BYTES: Final = 64 * 1024**2
 MAX_MEMORY_BYTES: Final = 4 * 1024**3
@@ -44,7 +49,7 @@ _RESERVED_PREFIXES: Final = (
     "TF_DATA_DIR",
     "TF_WORKSPACE",
     "TF_PLUGIN_CACHE",
-    *QUIET,
+    *AUTOMATION_ENV,
 )
 
 
@@ -70,7 +75,7 @@ class Commands:
     commands together. `mask` masks secrets in messages.
     """
 
-    cli: Program
+    cli: TerraformCli
     folder: WorkingDirectory
     timeout: timedelta
     environment: Mapping[str, str] = field(repr=False)
@@ -87,7 +92,7 @@ class Commands:
         options = ["-input=false", "-no-color", "-lock=false", "-reconfigure"]
         if backend:
             file = self.folder.root / "backendConfig"
-            file.write_text(write_backend_file(backend), encoding="utf-8")
+            file.write_text(format_backend_config(backend), encoding="utf-8")
             options.append(f"-backend-config={file}")
         # Always set a cache. Otherwise, all plans would write to the one in the user's CLI config.
         cache = providers or self.folder.plugin_cache
@@ -121,14 +126,14 @@ class Commands:
         options += ["-destroy"] if destroy else []
         self.folder.plan_file.unlink(missing_ok=True)
         completed = await self._run("plan", *options, f"-out={self.folder.plan_file}")
-        if completed.returncode not in (0, CHANGES):
+        if completed.returncode not in (0, EXIT_CODE_CHANGES):
             raise await self._make_plan_error(completed)
         document = await self._run_or_raise(
             "show", "-no-color", "-json", str(self.folder.plan_file)
         )
         return PlanOutput(completed.returncode, document.stdout)
 
-    async def _make_plan_error(self, completed: Completed) -> AgentError:
+    async def _make_plan_error(self, completed: CompletedProcess) -> AgentError:
         """Return the error, with the sensitive values of the incomplete plan masked."""
         error = self._make_exit_error("plan", completed)
         if not self.folder.plan_file.exists():
@@ -168,13 +173,13 @@ class Commands:
 
     async def _run_or_raise(
         self, *arguments: str, env: Mapping[str, str] | None = None
-    ) -> Completed:
+    ) -> CompletedProcess:
         completed = await self._run(*arguments, env=env)
         if completed.returncode != 0:
             raise self._make_exit_error(arguments[0], completed)
         return completed
 
-    def _make_exit_error(self, subcommand: str, completed: Completed) -> AgentError:
+    def _make_exit_error(self, subcommand: str, completed: CompletedProcess) -> AgentError:
         """Return the error of a failed subcommand, without secrets and temporary paths."""
         output = (completed.stderr or completed.stdout).decode("utf-8", "replace")
         if completed.returncode < 0:
@@ -188,16 +193,16 @@ class Commands:
             f"{self.cli.name} {subcommand}", output, path_prefixes, self.mask, self.secret_names
         )
 
-    async def _run(self, *arguments: str, env: Mapping[str, str] | None = None) -> Completed:
+    async def _run(self, *arguments: str, env: Mapping[str, str] | None = None) -> CompletedProcess:
         argv = [str(self.cli.path), *arguments]
         environment = {**self.environment, **self._make_environment(), **(env or {})}
         cwd = self.folder.module
         try:
             return await run(argv, limits=self._make_limits(arguments[0]), cwd=cwd, env=environment)
-        except ProgramStopped as error:
+        except ProcessError as error:
             raise self._translate_process_error(arguments[0], error) from error
 
-    def _translate_process_error(self, subcommand: str, error: ProgramStopped) -> AgentRejected:
+    def _translate_process_error(self, subcommand: str, error: ProcessError) -> AgentRejected:
         """Return the error of a subcommand that couldn't start or exceeded a limit."""
         command = f"{self.cli.name} {subcommand}"
         match error:
@@ -205,7 +210,7 @@ class Commands:
                 timeout = f"{self.timeout.total_seconds():g} s"
                 message = f"{command} timed out: the whole plan took longer than {timeout}"
                 return AgentRejected(f"{message}. Increase timeout", reason="timeout")
-            case OutputTooLarge() | ProgramMissing():
+            case OutputTooLarge() | ExecutableNotFound():
                 return AgentRejected(error.message)
             case _:
                 return AgentRejected(f"{command}: {error.message}")
@@ -219,10 +224,10 @@ class Commands:
             MAX_MEMORY_BYTES,
             MAX_OUTPUT_BYTES,
             network=True,
-            stop=signal.SIGINT,
-            grace=GRACE_PERIOD,
+            stop_signal=signal.SIGINT,
+            grace_period=GRACE_PERIOD,
         )
-        return replace(limits, output_bytes=SHOW_BYTES) if subcommand == "show" else limits
+        return replace(limits, output_bytes=MAX_PLAN_JSON_BYTES) if subcommand == "show" else limits
 
     def _make_environment(self) -> dict[str, str]:
         """Return the variables that separate this run from others. A HOME from `env` is kept."""
@@ -230,4 +235,4 @@ class Commands:
         git = {"GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
         home = {"HOME": str(self.folder.home)} if "HOME" not in self.environment else {}
         private_folders = {DATA_DIR_VARIABLE: str(self.folder.data), "TMPDIR": str(root / "tmp")}
-        return {**QUIET, **git, **home, **private_folders}
+        return {**AUTOMATION_ENV, **git, **home, **private_folders}

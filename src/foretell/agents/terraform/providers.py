@@ -16,8 +16,8 @@ from pathlib import Path
 from foretell.agents.terraform.running_plans import LOCK_FILE, WorkingDirectory
 from foretell.domain.digest import digest
 from foretell.kit import tree
-from foretell.kit.scratch import make_draft
-from foretell.kit.terraform.program import Program
+from foretell.kit.scratch import make_staging_dir
+from foretell.kit.terraform.cli import TerraformCli
 
 
 class ProviderCache:
@@ -30,7 +30,7 @@ class ProviderCache:
 
     @asynccontextmanager
     async def open_folder(
-        self, cli: Program, folder: WorkingDirectory
+        self, cli: TerraformCli, folder: WorkingDirectory
     ) -> AsyncIterator[Path | None]:
         """Yield the shared providers' folder, or None if `init` has to download them.
 
@@ -86,7 +86,7 @@ def _cache_providers(data: Path, cache_entry: Path) -> bool:
     providers = data / "providers"
     if not providers.is_dir():
         return False
-    with make_draft(cache_entry.parent) as staging_dir:
+    with make_staging_dir(cache_entry.parent) as staging_dir:
         content = staging_dir / "providers"
         shutil.copytree(providers, content, copy_function=tree.link)
         tree.publish_read_only(content, cache_entry)

@@ -16,9 +16,9 @@ from urllib.parse import quote
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import InvocationId
 from foretell.kit import session
-from foretell.kit.scratch import LOCK, make_draft
+from foretell.kit.scratch import OWNER_LOCK_FILE, make_staging_dir
 from foretell.kit.terraform.repositories import CONFIGURATION_SUFFIXES
-from foretell.kit.tree import link, resolve_inside
+from foretell.kit.tree import link, safe_join
 
 MEMORY_PER_PLAN_BYTES: Final = 1024**3
 """Memory that a plan may need: Terraform and one large provider."""
@@ -149,12 +149,12 @@ def create_working_directory(
     linked. That way, Terraform finds sibling modules, and no plan can change the files of another.
     A file lock shows that the process is alive. Raises AgentRejected if there is no such folder.
     """
-    source = resolve_inside(tree, module_path)
+    source = safe_join(tree, module_path)
     if not source.is_dir():
         raise AgentRejected(
             f"folder {module_path} not found in the repository: check repository.path"
         )
-    with make_draft(base_dir, prefix=f"{name}-") as root:
+    with make_staging_dir(base_dir, prefix=f"{name}-") as root:
         yield _prepare_directory(root, tree.resolve(), source)
 
 
@@ -199,7 +199,7 @@ def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:
     With `stop`, ask a running process to stop. Return whether the folder is gone.
     """
     try:
-        with open(root / LOCK, "w") as lock_file:
+        with open(root / OWNER_LOCK_FILE, "w") as lock_file:
             fcntl.flock(lock_file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         if stop:
@@ -271,7 +271,7 @@ class RunningPlans:
         for name, path in find_leftovers(self._base_dir, 0, now):
             stop = name in expired_names and name not in live_names
             # A folder without this file is just being created.
-            if stop or (path / LOCK).exists():
+            if stop or (path / OWNER_LOCK_FILE).exists():
                 removed += remove_if_orphaned(path, stop=stop)
         return removed
 

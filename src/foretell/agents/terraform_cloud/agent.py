@@ -105,18 +105,21 @@ class TerraformCloudAgent(Agent):
         self._tools = tools
         self._transport = transport
         self._allowed_hosts = [
-            host.lower() for host in tools.settings.of(TerraformCloudSettings).terraform_cloud_hosts
+            host.lower()
+            for host in tools.settings.get(TerraformCloudSettings).terraform_cloud_hosts
         ]
         names = (parse_url(f"https://{host}").host for host in self._allowed_hosts)
-        self._network = Network.of(tools.settings, *names)
+        self._network = Network.from_settings(tools.settings, *names)
         self._signed_urls = SignedUrlClient(self._network, transport)
         self._created_runs = CreatedRuns()
         self._run_queue = RunQueue(tools.clock)
-        self._installation_id = _shorten_digest(digest_with_key("installation", tools.key))[:8]
+        self._installation_id = _shorten_digest(digest_with_key("installation", tools.secret_key))[
+            :8
+        ]
         self._swept_at: dict[str, datetime] = {}
         # Cached, because a client keeps its connections and its rate limit.
         self._get_client = lru_cache(_MAX_CLIENTS)(self._make_client)
-        self._repositories = Repositories.of(tools)
+        self._repositories = Repositories.from_tools(tools)
         self._archives = ArchiveCache(self._repositories, tools.isolation)
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
@@ -200,7 +203,7 @@ class TerraformCloudAgent(Agent):
             context=context,
             side=side,
             secrets=InvocationSecrets(
-                revealed.secrets, choose_plan_key(config.plan_key, self._tools.key, context)
+                revealed.secrets, choose_plan_key(config.plan_key, self._tools.secret_key, context)
             ),
             repositories=self._repositories,
             archives=self._archives,
@@ -213,8 +216,8 @@ class TerraformCloudAgent(Agent):
     def _make_client(self, address: str, token: str) -> Client:
         host = parse_url(address).server
         self._check_host(host)
-        token_id = _shorten_digest(digest_with_key("token", self._tools.key, token))
-        rate_limit = RateLimit(self._tools.budget, host, token_id)
+        token_id = _shorten_digest(digest_with_key("token", self._tools.secret_key, token))
+        rate_limit = RateLimit(self._tools.rate_limiter, host, token_id)
         http = make_http_client(address, token, rate_limit, self._network, self._transport)
         return Client(http, rate_limit, self._signed_urls, address)
 

@@ -16,9 +16,9 @@ from typing import Final
 
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
-from foretell.kit.renders import SharedRenders
+from foretell.kit.renders import MemoryCache
 from foretell.kit.terraform.repositories import CONFIGURATION_SUFFIXES, Commit, Repositories
-from foretell.kit.tree import resolve_inside
+from foretell.kit.tree import safe_join
 from foretell.ports import Isolation
 
 DEFAULT_RULES: Final = (".git/", ".terraform/", "!.terraform/modules/")
@@ -160,14 +160,16 @@ class ArchiveCache:
     def __init__(self, repositories: Repositories, isolation: Isolation) -> None:
         self._isolation = isolation
         self._repositories = repositories
-        self._cache = SharedRenders(max_results=4)
+        self._cache = MemoryCache(max_results=4)
 
     async def pack(self, commit: Commit, path: str, working_directory: str) -> Archive:
         """Return the archive for a workspace with this working directory."""
         tree = await self._repositories.check_out(commit)
         root = choose_archive_root(tree, path, working_directory)
         key = digest("archive", str(commit.repository), commit.sha, root, str(tree))
-        archive = await self._cache.once(key, lambda: self._isolation.run(pack, tree, root))
+        archive = await self._cache.get_or_create(
+            key, lambda: self._isolation.run(pack, tree, root)
+        )
         archive.check_module(working_directory)
         return archive
 
@@ -183,12 +185,12 @@ def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
     if not workdir:
         return path
     if not path or os.path.normpath(path) == os.path.normpath(workdir):
-        if resolve_inside(tree, workdir).is_dir():
+        if safe_join(tree, workdir).is_dir():
             return ""
         raise AgentRejected(
             f"the workspace's working directory {workdir!r} is not in the repository at this commit"
         )
-    if resolve_inside(tree, f"{path}/{workdir}").is_dir():
+    if safe_join(tree, f"{path}/{workdir}").is_dir():
         return path
     raise AgentRejected(
         f"the workspace's working directory {workdir!r} and repository.path {path!r} differ: use "
@@ -202,7 +204,7 @@ def pack(tree: Path, root: str) -> Archive:
     Raises AgentRejected for links that point outside the archive, and if it is larger than
     `MAX_BYTES`.
     """
-    folder = resolve_inside(tree, root)
+    folder = safe_join(tree, root)
     if not folder.is_dir():
         raise AgentRejected(f"there is no folder {root!r} in the repository at this commit")
     ignore = IgnoreRules(_read_ignore_lines(folder))
@@ -277,7 +279,7 @@ def _read_link(folder: Path, name: str) -> str:
 
 def _points_inside(folder: Path, name: str) -> bool:
     try:
-        resolve_inside(folder, name)
+        safe_join(folder, name)
     except AgentRejected:
         return False
     return True

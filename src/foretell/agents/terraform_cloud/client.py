@@ -25,9 +25,9 @@ from foretell.agents.terraform_cloud.json_api import (
 from foretell.agents.terraform_cloud.run import ACTIVE_STATUSES, Run, RunPlan, parse_plan, parse_run
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.formats.address import parse_url
-from foretell.kit.http import Http, Options, Response, RetryPolicy
+from foretell.kit.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.kit.network import Network
-from foretell.ports import Budget
+from foretell.ports import RateLimiter
 
 DEFAULT_RATE: Final = 30.0
 """HCP Terraform's documented limit, in requests per second. Response headers override it."""
@@ -61,9 +61,9 @@ class RateLimit:
     rate-limit key without revealing it.
     """
 
-    def __init__(self, budget: Budget, host: str, token_id: str) -> None:
+    def __init__(self, rate_limiter: RateLimiter, host: str, token_id: str) -> None:
         name = f"{host}:{token_id}"
-        self._budget = budget
+        self._rate_limiter = rate_limiter
         self.name = f"tfc:{name}"
         self._list_runs_key = f"tfc-lists:{name}"
         self.per_second = DEFAULT_RATE * _RATE_LIMIT_SHARE
@@ -71,8 +71,10 @@ class RateLimit:
     async def acquire(self, method: str, path: str) -> None:
         """Wait until the call may be made."""
         if method == "GET" and path.endswith("/runs"):
-            await self._budget.take(self._list_runs_key, per_second=_LISTS_PER_SECOND, burst=5)
-        await self._budget.take(self.name, per_second=self.per_second)
+            await self._rate_limiter.acquire(
+                self._list_runs_key, per_second=_LISTS_PER_SECOND, burst=5
+            )
+        await self._rate_limiter.acquire(self.name, per_second=self.per_second)
 
     async def apply_headers(self, response: Response) -> timedelta:
         """Apply the response's rate limit headers, and return the delay before the next call.
@@ -85,7 +87,7 @@ class RateLimit:
             self.per_second = max(limit, 1.0) * _RATE_LIMIT_SHARE if limit > 0 else _MAX_RATE
         delay = _compute_delay(response)
         if delay:
-            await self._budget.hold(self.name, min(delay, _MAX_BLOCKING_WAIT))
+            await self._rate_limiter.pause(self.name, min(delay, _MAX_BLOCKING_WAIT))
         return delay
 
 
@@ -118,10 +120,10 @@ class SignedUrlClient:
     """
 
     def __init__(self, network: Network, transport: Any = None) -> None:
-        options = Options(
+        options = HttpOptions(
             retry_policy=RetryPolicy(attempts=3), network=network, transport=transport
         )
-        self._get_client = lru_cache(_MAX_HOSTS)(lambda origin: Http(origin, options))
+        self._get_client = lru_cache(_MAX_HOSTS)(lambda origin: HttpClient(origin, options))
 
     async def get(
         self,
@@ -215,17 +217,17 @@ class TooManyRequests(AgentUnavailable):
 
 def make_http_client(
     url: str, token: str, rate_limit: RateLimit, network: Network, transport: Any = None
-) -> Http:
+) -> HttpClient:
     """Return an HTTP client that respects the rate limit and masks the token in errors."""
-    options = Options(
+    options = HttpOptions(
         headers={"Authorization": f"Bearer {token}"},
         secrets=frozenset({token}),
-        retry_policy=RetryPolicy(attempts=3, read_for=timedelta(seconds=60)),
+        retry_policy=RetryPolicy(attempts=3, read_timeout=timedelta(seconds=60)),
         throttle=rate_limit.acquire,
         network=network,
         transport=transport,
     )
-    return Http(url, options)
+    return HttpClient(url, options)
 
 
 class Client:
@@ -235,7 +237,7 @@ class Client:
     """
 
     def __init__(
-        self, http: Http, rate_limit: RateLimit, signed_urls: SignedUrlClient, url: str
+        self, http: HttpClient, rate_limit: RateLimit, signed_urls: SignedUrlClient, url: str
     ) -> None:
         self._http = http
         self._rate_limit = rate_limit

@@ -19,7 +19,7 @@ from foretell.agents.terraform_cloud.run import Run, Stage, make_message_prefix
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.result import Pending
 from foretell.inventory.validation import format_duration
-from foretell.kit.terraform.hcl import write_literal
+from foretell.kit.terraform.hcl import format_literal
 from foretell.kit.terraform.repositories import RepositoryLocation
 
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,255}")
@@ -42,7 +42,7 @@ def make_run_variables(values: Mapping[str, Any]) -> list[dict[str, str]]:
                 "and -, a letter or _ first"
             )
     return [
-        {"key": key, "value": write_literal(values[key], f"variable {key}")}
+        {"key": key, "value": format_literal(values[key], f"variable {key}")}
         for key in sorted(values)
     ]
 

@@ -17,7 +17,7 @@ from foretell.domain.errors import AgentError
 from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Pending
 from foretell.formats.secrets import masking
-from foretell.kit.renders import SharedRenders
+from foretell.kit.renders import MemoryCache
 from foretell.kit.terraform.repositories import Repositories
 from foretell.ports import Clock, Isolation
 
@@ -62,7 +62,7 @@ class RunQueue:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._capacity_reads = SharedRenders(max_results=64)
+        self._capacity_reads = MemoryCache(max_results=64)
         self._last_capacity: dict[str, _Capacity] = {}
         self._slots: dict[InvocationId, _Slot] = {}
 
@@ -93,7 +93,7 @@ class RunQueue:
         last = self._last_capacity.get(queue, _Capacity())
         period = (_FULL_QUEUE_CAPACITY_TTL if last.is_full() else CAPACITY_TTL).total_seconds()
         key = f"{queue}:{period}:{self._clock.now().timestamp() // period}"
-        self._last_capacity[queue] = await self._capacity_reads.once(
+        self._last_capacity[queue] = await self._capacity_reads.get_or_create(
             key, lambda: _read_capacity(client, organization)
         )
         return self._last_capacity[queue]

@@ -38,7 +38,7 @@ from foretell.inventory.ignore import choose_names
 from foretell.kit.http import Response
 from foretell.kit.output import tail
 from foretell.kit.terraform.diagnostics import read_diagnostics
-from foretell.kit.terraform.hcl import write_literal
+from foretell.kit.terraform.hcl import format_literal
 
 _CHUNK_BYTES: Final = 65536
 _MAX_LOG_BYTES: Final = 4 * 1024**2
@@ -472,6 +472,6 @@ def _differs(value: Any, variable: Fields) -> bool:
     """Return whether scalars differ. Ignore objects and lists, whose formatting can vary."""
     if isinstance(value, Mapping | list | tuple):
         return False
-    literal = write_literal(value, "")
+    literal = format_literal(value, "")
     text = value if isinstance(value, str) else literal
     return variable.get_string("value").strip() not in (text.strip(), literal)

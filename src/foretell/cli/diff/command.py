@@ -46,7 +46,7 @@ from foretell.formats.secrets.names import Names
 from foretell.formats.side_by_side import Cell, Layout, Row, format_side_by_side
 from foretell.inventory.ignore import IgnoreRules
 from foretell.kit.git import Checkouts
-from foretell.kit.git.changes import warn_about_moved_base
+from foretell.kit.git.changes import get_outdated_branch_warning
 from foretell.kit.tree import WORKTREE, find_work_tree
 
 
@@ -281,7 +281,9 @@ async def _read_sides(request: Request) -> tuple[Side, Side]:
     after = await read_revision(checkouts, path, request.head or WORKTREE)
     if not before.parts and not after.parts:
         raise NotFound(f"{request.paths[0]} exists in neither revision")
-    note = await warn_about_moved_base(find_work_tree(path), request.base, request.head or WORKTREE)
+    note = await get_outdated_branch_warning(
+        find_work_tree(path), request.base, request.head or WORKTREE
+    )
     return replace(before, warnings=(*before.warnings, note)) if note else before, after
 
 

@@ -15,7 +15,7 @@ from foretell.domain.errors import InvalidRequest, NotFound
 from foretell.formats.secrets.masking import mask_credentials
 from foretell.formats.yaml import Limits
 from foretell.kit.git import Checkouts
-from foretell.kit.tree import WORKTREE, find_work_tree, remove, resolve_inside
+from foretell.kit.tree import WORKTREE, find_work_tree, remove, safe_join
 
 STDIN = "-"
 EXTENSIONS = (".yaml", ".yml", ".json")
@@ -80,7 +80,7 @@ async def read_revision(checkouts: Checkouts, path: Path, revision: str) -> Side
 
 def _read_in_checkout(tree: Path, relative: str, revision: str) -> Side:
     checkout = _Checkout(tree, f" at {revision}")
-    target = resolve_inside(tree, relative)
+    target = safe_join(tree, relative)
     return (
         _read_file_or_folder(target, relative, checkout)
         if target.exists()
@@ -100,8 +100,8 @@ class _Checkout:
     tree: Path
     name_suffix: str
 
-    def resolve_inside(self, path: Path) -> Path:
-        return resolve_inside(self.tree, str(path.relative_to(self.tree.resolve())))
+    def safe_join(self, path: Path) -> Path:
+        return safe_join(self.tree, str(path.relative_to(self.tree.resolve())))
 
 
 def _read_file_or_folder(path: Path, name: str, checkout: _Checkout | None = None) -> Side:
@@ -116,7 +116,7 @@ def _read_file_or_folder(path: Path, name: str, checkout: _Checkout | None = Non
     remaining = MAX_BYTES
     parts: list[Part] = []
     for relative in names:
-        file = checkout.resolve_inside(path / relative) if checkout else path / relative
+        file = checkout.safe_join(path / relative) if checkout else path / relative
         part = _read_manifest_file(file, f"{name}/{relative}{name_suffix}", remaining)
         remaining -= len(part.content)
         parts.append(part)

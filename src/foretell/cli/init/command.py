@@ -19,10 +19,10 @@ from foretell.domain.digest import MIN_KEY_BYTES
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.invisible import escape_invisible
 from foretell.inventory.template import Templates
-from foretell.kit.budget import ProcessBudget
 from foretell.kit.git import Checkouts
 from foretell.kit.git.changes import find_branch, read_origin
 from foretell.kit.git.command import run_git
+from foretell.kit.rate_limit import InMemoryRateLimiter
 from foretell.kit.tree import WORKTREE, find_work_tree
 from foretell.settings import read_settings
 from foretell.wiring.local import make_tools
@@ -79,7 +79,7 @@ async def _find_deployments(root: Path) -> Deployments:
     }
     if (branch := await find_branch(root, "origin/HEAD")) not in ("", "main", "master"):
         repository["branch"] = branch
-    tools = make_tools(settings, Templates(), ProcessBudget(), bytes(MIN_KEY_BYTES))
+    tools = make_tools(settings, Templates(), InMemoryRateLimiter(), bytes(MIN_KEY_BYTES))
     targets = await select_roots(tools, files, layout, repository)
     if not targets:
         raise InvalidRequest(

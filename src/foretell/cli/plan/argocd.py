@@ -39,7 +39,7 @@ from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.kit.git import Checkouts
 from foretell.kit.git.changes import find_branch, list_changed_files, read_commit_files, read_origin
 from foretell.kit.tree import find_work_tree
-from foretell.ports import PlanBasis
+from foretell.ports import PlanInputs
 from foretell.settings import read_settings
 from foretell.wiring.local import open_runner
 
@@ -234,11 +234,11 @@ def _select_deployments(inventories: Inventories, slug: str) -> list[Deployment]
     return [deployments[name] for name in sorted(deployments) if not slug or name == slug]
 
 
-def _make_basis(deployment: Deployment, inventories: Inventories) -> PlanBasis:
+def _make_basis(deployment: Deployment, inventories: Inventories) -> PlanInputs:
     """Return the two inventories to compare. The proposed one is empty for a removed deployment."""
     proposed = inventories.proposed.inventory
     is_removed = deployment not in proposed.deployments
-    return PlanBasis(
+    return PlanInputs(
         deployment=deployment,
         inventory=Inventory() if is_removed else proposed,
         base=inventories.current.inventory,

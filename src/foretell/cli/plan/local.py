@@ -31,9 +31,9 @@ from foretell.engine.in_memory import FinishedPlan, PlanRunner
 from foretell.formats.recontext import find_results_to_fetch, with_context_lines
 from foretell.inventory.load import LoadedInventory, load_inventory
 from foretell.kit.git import Checkouts
-from foretell.kit.git.changes import warn_about_moved_base
+from foretell.kit.git.changes import get_outdated_branch_warning
 from foretell.kit.tree import WORKTREE, find_work_tree
-from foretell.ports import Agents, PlanBasis, Validator
+from foretell.ports import Agents, PlanInputs, Validator
 from foretell.settings import Settings, read_settings
 from foretell.wiring.local import find_installed_agents, open_runner
 
@@ -77,7 +77,7 @@ async def read_sides(
     base, head, note = await asyncio.gather(
         _check_out_tree(checkouts, root, revisions[0]),
         _check_out_tree(checkouts, root, revisions[1]),
-        warn_about_moved_base(root, *revisions),
+        get_outdated_branch_warning(root, *revisions),
     )
     if note:
         typer.echo(f"warning: {note}", err=True)
@@ -214,7 +214,7 @@ async def run_plans(
     runner: PlanRunner,
     workspace: str,
     request: PlanRequest,
-    bases: Sequence[PlanBasis],
+    bases: Sequence[PlanInputs],
     policies: Sequence[Policy],
     progress: ProgressCallback,
 ) -> list[FinishedPlan]:
@@ -223,10 +223,10 @@ async def run_plans(
         tasks = [
             group.create_task(
                 runner.run(
-                    workspace, request, basis, policies, partial(progress, basis.deployment.name)
+                    workspace, request, inputs, policies, partial(progress, inputs.deployment.name)
                 )
             )
-            for basis in bases
+            for inputs in bases
         ]
     return [task.result() for task in tasks]
 
@@ -263,10 +263,10 @@ def _select_deployments(
 
 def _make_basis(
     deployment: Deployment, base: InventoryRevision, head: InventoryRevision
-) -> PlanBasis:
+) -> PlanInputs:
     """Return the two revisions to compare. A removed deployment gets an empty head inventory."""
     is_removed = deployment not in head.loaded.inventory.deployments
-    return PlanBasis(
+    return PlanInputs(
         deployment=deployment,
         inventory=Inventory() if is_removed else head.loaded.inventory,
         source=head.source,

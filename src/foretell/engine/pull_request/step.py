@@ -298,8 +298,8 @@ async def _end_plan(
     """Fail the plan if it's still computing, and schedule its expiry."""
     now = services.clock.now()
     if plan.status is PlanStatus.COMPUTING:
-        await tx.stop_plan(plan.fail(reason, now, message))
-    await tx.retire_plan(plan.id, now + services.retention)
+        await tx.save_failed_plan(plan.fail(reason, now, message))
+    await tx.expire_plan_at(plan.id, now + services.retention)
 
 
 async def _rerun_plans(

@@ -9,7 +9,7 @@ from pathlib import Path
 from foretell.domain.errors import InvalidRequest
 from foretell.kit.git.command import run_git
 from foretell.kit.output import tail
-from foretell.kit.process import NO_VARIABLES
+from foretell.kit.process import EMPTY_ENV
 from foretell.kit.tree import WORKTREE
 
 _LINK, _SUBMODULE = b"120000", b"160000"
@@ -59,16 +59,14 @@ async def read_commit_files(
 async def find_branch(repository: Path, revision: str) -> str:
     """Return the local or remote branch that `revision` names, "" for a commit or a tag."""
     options = ("--symbolic-full-name", "--verify", "--quiet", "--end-of-options")
-    completed = await run_git(
-        "-C", str(repository), "rev-parse", *options, revision, env=NO_VARIABLES
-    )
+    completed = await run_git("-C", str(repository), "rev-parse", *options, revision, env=EMPTY_ENV)
     kind, _, name = completed.stdout.decode().strip().removeprefix("refs/").partition("/")
     if kind == "remotes":
         return name.partition("/")[2]
     return name if kind == "heads" else ""
 
 
-async def warn_about_moved_base(repository: Path, base: str, head: str) -> str:
+async def get_outdated_branch_warning(repository: Path, base: str, head: str) -> str:
     """Return a warning if the branch `base` has commits that `head` doesn't, else "".
 
     There is no warning if `base` is a commit or a tag, or if no common commit is known, as in a
@@ -88,7 +86,7 @@ async def warn_about_moved_base(repository: Path, base: str, head: str) -> str:
 
 async def find_merge_base(repository: Path, base: str, head: str) -> str:
     """Return the newest commit that both revisions contain, or "" if the clone has none."""
-    completed = await run_git("-C", str(repository), "merge-base", base, head, env=NO_VARIABLES)
+    completed = await run_git("-C", str(repository), "merge-base", base, head, env=EMPTY_ENV)
     return completed.stdout.decode().strip()
 
 
@@ -100,9 +98,7 @@ async def read_parents(repository: Path, sha: str) -> list[str]:
 
 async def read_origin(repository: Path) -> str:
     """Return the address of the remote `origin` without credentials, or "" if there is none."""
-    completed = await run_git(
-        "-C", str(repository), "remote", "get-url", "origin", env=NO_VARIABLES
-    )
+    completed = await run_git("-C", str(repository), "remote", "get-url", "origin", env=EMPTY_ENV)
     return (
         _USERINFO.sub("//", completed.stdout.decode().strip()) if completed.returncode == 0 else ""
     )
@@ -145,7 +141,7 @@ async def _read_blobs(repository: Path, entries: list[_Entry]) -> list[str]:
 
 
 async def _run_git(repository: Path, *arguments: str, stdin: bytes | None = None) -> bytes:
-    completed = await run_git("-C", str(repository), *arguments, env=NO_VARIABLES, stdin=stdin)
+    completed = await run_git("-C", str(repository), *arguments, env=EMPTY_ENV, stdin=stdin)
     if completed.returncode != 0:
         raise InvalidRequest(f"git {arguments[0]} failed in {repository}: {tail(completed.stderr)}")
     return completed.stdout

@@ -20,7 +20,7 @@ from typing import IO, Any, Final
 from foretell.domain.errors import AgentRejected
 from foretell.formats.address import Address, Url
 from foretell.kit import tree
-from foretell.kit.cache import MAYBE_IN_USE_FOR, NO_CACHE_LIMIT, CacheLimit
+from foretell.kit.cache import MIN_EVICTION_AGE, NO_CACHE_LIMIT, CacheLimit
 from foretell.kit.git.command import (
     MAX_FETCH_BYTES,
     REMOTE,
@@ -30,11 +30,11 @@ from foretell.kit.git.command import (
     parse_refs,
     run_git,
 )
-from foretell.kit.network import EVERYWHERE, Network
+from foretell.kit.network import UNRESTRICTED, Network
 from foretell.kit.output import tail
-from foretell.kit.process import NO_VARIABLES, Completed
-from foretell.kit.scratch import make_draft
-from foretell.kit.tree import is_inside_any, resolve_tree_inside
+from foretell.kit.process import EMPTY_ENV, CompletedProcess
+from foretell.kit.scratch import make_staging_dir
+from foretell.kit.tree import is_inside_any, safe_join_tree
 
 # A small repository can expand to a huge tree (a "git bomb"), so both limits are needed.
 MAX_TREE_BYTES: Final = 1024**3
@@ -67,9 +67,9 @@ class Checkouts:
         self,
         cache_root: Path,
         *,
-        env: Mapping[str, str] = NO_VARIABLES,
+        env: Mapping[str, str] = EMPTY_ENV,
         roots: Sequence[Path] | None = None,
-        network: Network = EVERYWHERE,
+        network: Network = UNRESTRICTED,
         limit: CacheLimit = NO_CACHE_LIMIT,
     ) -> None:
         self._network = network
@@ -104,8 +104,8 @@ class Checkouts:
     async def check_out(self, repository: Address, sha: str) -> Path:
         """Return a read-only folder with the files of commit `sha`, a full id.
 
-        Its links may lead anywhere: open files only through `resolve_inside` or
-        `resolve_tree_inside`. Raises AgentRejected if the commit is missing or too large.
+        Its links may lead anywhere: open files only through `safe_join` or
+        `safe_join_tree`. Raises AgentRejected if the commit is missing or too large.
         """
         if not _SHA.fullmatch(sha):
             raise AgentRejected(f"{sha!r} is not a full commit id: resolve it first")
@@ -142,7 +142,7 @@ class Checkouts:
         names = [os.fsdecode(name) for name in output.stdout.split(b"\0") if name]
         await self._prune_if_due()
         folder = self._trees / _SNAPSHOTS
-        with make_draft(folder) as draft:
+        with make_staging_dir(folder) as draft:
             content = draft / "tree"
             content.mkdir()
             await asyncio.to_thread(tree.copy_files, source, names, content)
@@ -163,7 +163,7 @@ class Checkouts:
             with suppress(OSError):  # retried at the next interval
                 await self.prune(_KEEP_UNUSED_FOR)
 
-    async def _run_git(self, *arguments: str, **env: str) -> Completed:
+    async def _run_git(self, *arguments: str, **env: str) -> CompletedProcess:
         return await run_git(*arguments, env={**self._env, **env})
 
     async def _resolve_commit(self, path_options: tuple[str, ...], revision: str) -> str | None:
@@ -195,10 +195,12 @@ class Checkouts:
             await self._fetch_all(mirror, repository)
             return await self._resolve_commit(path_options, revision)
 
-    async def _call_remote(self, mirror: Path, repository: Url, *arguments: str) -> Completed:
+    async def _call_remote(
+        self, mirror: Path, repository: Url, *arguments: str
+    ) -> CompletedProcess:
         """Run a git command in the mirror that contacts the remote, within the size limits."""
         if arguments[0] == "fetch":
-            await self._limit.make_room()
+            await self._limit.evict_if_full()
         remote = Remote(repository, self._network)
         completed = await run_git(f"--git-dir={mirror}", *arguments, remote=remote, env=self._env)
         if completed.returncode != 0 and b"File too large" in completed.stderr:
@@ -290,8 +292,8 @@ class Checkouts:
         The configuration and attributes of the real one may name programs, which git would run.
         """
         await self._prune_if_due()
-        await self._limit.make_room()
-        with make_draft(folder.parent) as draft:
+        await self._limit.evict_if_full()
+        with make_staging_dir(folder.parent) as draft:
             git_dir, content = draft / "git", draft / "tree"
             _make_shared_repository(git_dir, objects, sha)
             content.mkdir()
@@ -358,7 +360,7 @@ def _check_inside(folder: Path, roots: Sequence[Path]) -> None:
     """Raise AgentRejected if the folder, or a link in it, isn't in one of the roots."""
     for root in roots:
         if is_inside_any(folder, [root]):
-            resolve_tree_inside(root, os.path.relpath(folder.resolve(), root.resolve()))
+            safe_join_tree(root, os.path.relpath(folder.resolve(), root.resolve()))
             return
     raise AgentRejected(f"{folder} is not in a folder that the server may read")
 
@@ -396,7 +398,7 @@ def _prune(trees: Path, mirrors: Path, older_than: timedelta, max_folders: int) 
         for index, (age, folder) in enumerate(by_age)
         if age > older_than
         or (
-            age > MAYBE_IN_USE_FOR
+            age > MIN_EVICTION_AGE
             and (index >= max_folders or Path(folder).parent.name == _SNAPSHOTS)
         )
     ]

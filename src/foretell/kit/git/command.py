@@ -9,12 +9,12 @@ from typing import Final
 
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.formats.address import HTTP_SCHEMES, Url
-from foretell.kit.network import EVERYWHERE, Network
+from foretell.kit.network import UNRESTRICTED, Network
 from foretell.kit.output import tail
-from foretell.kit.process import Completed, Limits, ProgramStopped, TimedOut, run
+from foretell.kit.process import CompletedProcess, Limits, ProcessError, TimedOut, run
 
 LIMITS: Final = Limits(
-    time_limit=timedelta(minutes=5),
+    timeout=timedelta(minutes=5),
     memory_bytes=2 * 1024**3,
     output_bytes=64 * 1024**2,
     network=True,
@@ -67,7 +67,7 @@ class Remote:
     """A repository by URL, and the network that git may use to reach it."""
 
     url: Url
-    network: Network = EVERYWHERE
+    network: Network = UNRESTRICTED
 
     def make_config(self) -> dict[str, str]:
         """Return the configuration that makes git use this repository as `REMOTE`.
@@ -84,7 +84,7 @@ class Remote:
 
     async def run(
         self, argv: Sequence[str], *, limits: Limits, env: Mapping[str, str], stdin: bytes | None
-    ) -> Completed:
+    ) -> CompletedProcess:
         """Run git so that it reaches only servers that the network allows.
 
         Raises InvalidRequest if it needs any other server.
@@ -107,16 +107,16 @@ async def run_git(
     *arguments: str,
     remote: Remote | None = None,
     env: Mapping[str, str],
-    time_limit: timedelta | None = None,
+    timeout: timedelta | None = None,
     stdin: bytes | None = None,
-) -> Completed:
+) -> CompletedProcess:
     """Run git and return the result, whatever its exit status.
 
     Raises AgentUnavailable for a timeout or an unknown host, AgentRejected for another limit, a
     missing git or a server that isn't allowed.
     """
     config = _SAFE_CONFIG | (remote.make_config() if remote else {})
-    limits = replace(LIMITS, time_limit=time_limit or LIMITS.time_limit, network=remote is not None)
+    limits = replace(LIMITS, timeout=timeout or LIMITS.timeout, network=remote is not None)
     if "fetch" in arguments:
         limits = replace(limits, file_bytes=MAX_FETCH_BYTES)
     # A partial clone fetches missing objects with a program that its own configuration names.
@@ -132,7 +132,7 @@ async def run_git(
         raise AgentUnavailable(error.message, reason="timeout") from error
     except Unavailable as error:
         raise AgentUnavailable(error.message) from error
-    except (ProgramStopped, InvalidRequest) as error:
+    except (ProcessError, InvalidRequest) as error:
         raise AgentRejected(error.message) from error
 
 
@@ -144,7 +144,9 @@ def _make_config_variables(config: Mapping[str, str]) -> dict[str, str]:
     return env
 
 
-def make_remote_error(repository: Url, completed: Completed) -> AgentRejected | AgentUnavailable:
+def make_remote_error(
+    repository: Url, completed: CompletedProcess
+) -> AgentRejected | AgentUnavailable:
     """Return the error for a failed call to a remote."""
     details = tail(completed.stderr)
     message = f"git could not read {repository}: {details or 'no reason given'}"

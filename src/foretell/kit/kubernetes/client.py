@@ -9,7 +9,7 @@ from typing import Any, Final
 import orjson
 
 from foretell.domain.errors import Conflict, Forbidden, InvalidRequest, NotFound, Unavailable
-from foretell.kit.http import Http, Options, Response, RetryPolicy
+from foretell.kit.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.kit.kubernetes.config import Context
 
 Object = dict[str, Any]
@@ -44,7 +44,7 @@ class Client:
     Methods raise Forbidden, NotFound, Conflict, InvalidRequest or Unavailable, by the HTTP status.
     """
 
-    def __init__(self, http: Http, context: Context) -> None:
+    def __init__(self, http: HttpClient, context: Context) -> None:
         self._http, self._context = http, context
         self._token: str | None = None
 
@@ -111,7 +111,7 @@ class Client:
         async with self._http.stream_lines(
             f"{_make_path(kind, '')}?{query}&resourceVersion={version}",
             headers=await self._make_auth_headers() | _WATCH_HEADERS,
-            read_for=timedelta(seconds=_WATCH_SECONDS + 30),
+            read_timeout=timedelta(seconds=_WATCH_SECONDS + 30),
         ) as (status, lines):
             if status != 200:
                 self._token = None if status == 401 else self._token
@@ -160,7 +160,7 @@ class Client:
 @asynccontextmanager
 async def connect(context: Context) -> AsyncIterator[Client]:
     """Yield a client for the context's API server."""
-    async with Http(context.server, Options(tls=context.make_tls())) as http:
+    async with HttpClient(context.server, HttpOptions(tls=context.make_tls())) as http:
         yield Client(http, context)
 
 

@@ -19,7 +19,7 @@ _JSON_ONLY_ESCAPES: Final = {"b": r"\u0008", "f": r"\u000c"}
 _MAX_DEPTH: Final = 50
 
 
-def write_backend_file(config: Mapping[str, Any]) -> str:
+def format_backend_config(config: Mapping[str, Any]) -> str:
     """Return the file for `init -backend-config`, with every value as a literal.
 
     Raises AgentRejected for invalid names and values.
@@ -28,21 +28,22 @@ def write_backend_file(config: Mapping[str, Any]) -> str:
     if invalid_keys:
         raise AgentRejected(f"backendConfig: {invalid_keys[0][:80]!r} is not a valid argument name")
     lines = (
-        f"{key} = {write_literal(value, f'backendConfig.{key}')}\n" for key, value in config.items()
+        f"{key} = {format_literal(value, f'backendConfig.{key}')}\n"
+        for key, value in config.items()
     )
     return "".join(lines)
 
 
-def write_literal(value: Any, path: str) -> str:
+def format_literal(value: Any, path: str) -> str:
     """Return the HCL expression of a JSON value or Decimal, on one line.
 
     Strings come back in Unicode form NFC, because Terraform normalizes them. Raises AgentRejected
     for other values; the message starts with `path`.
     """
-    return _write_literal(value, path, 0)
+    return _format_literal(value, path, 0)
 
 
-def _write_literal(value: Any, path: str, depth: int) -> str:
+def _format_literal(value: Any, path: str, depth: int) -> str:
     if depth > _MAX_DEPTH:
         raise AgentRejected(f"{path[:80]} is nested deeper than {_MAX_DEPTH} levels")
     match value:
@@ -53,16 +54,16 @@ def _write_literal(value: Any, path: str, depth: int) -> str:
         case str():
             return _quote(value, path)
         case int() | float() | Decimal():
-            return _write_number(value, path)
+            return _format_number(value, path)
         case Mapping():
             members = (
-                f"{_quote(key, path)} = {_write_literal(member, f'{path}.{key}', depth + 1)}"
+                f"{_quote(key, path)} = {_format_literal(member, f'{path}.{key}', depth + 1)}"
                 for key, member in value.items()
             )
             return "{ " + ", ".join(members) + " }" if value else "{}"
         case list() | tuple():
             items = (
-                _write_literal(item, f"{path}[{index}]", depth + 1)
+                _format_literal(item, f"{path}[{index}]", depth + 1)
                 for index, item in enumerate(value)
             )
             return "[" + ", ".join(items) + "]"
@@ -82,7 +83,7 @@ def _quote(text: str, path: str) -> str:
     return quoted.replace("${", "$${").replace("%{", "%%{")
 
 
-def _write_number(value: float | Decimal, path: str) -> str:
+def _format_number(value: float | Decimal, path: str) -> str:
     if not math.isfinite(value):
         raise AgentRejected(f"{path} is {value}, which Terraform does not support")
     return str(value)

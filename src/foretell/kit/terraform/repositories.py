@@ -12,13 +12,13 @@ from foretell.formats.address import Address, Url, parse_address
 from foretell.kit.git import Checkouts
 from foretell.kit.sources import AllowList, is_source
 from foretell.kit.terraform.settings import TerraformRepositorySettings
-from foretell.ports import AgentTools, Renders
+from foretell.ports import AgentTools, Cache
 
 CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
 """The suffixes of Terraform's configuration files."""
 LOCAL_REPOSITORY: Final = "."
 """The value of `repository.url` that refers to the repository of a local plan."""
-COMMIT: Final = "git/sha"
+SHA_KEY: Final = "git/sha"
 """The metadata key of a version that contains its commit."""
 _REVISION: Final = "?ref="
 _SHA_LENGTHS: Final = (40, 64)
@@ -54,14 +54,14 @@ class Repositories:
 
     checkouts: Checkouts
     allowed: AllowList
-    renders: Renders
+    cache: Cache
 
     @classmethod
-    def of(cls, tools: AgentTools) -> "Repositories":
+    def from_tools(cls, tools: AgentTools) -> "Repositories":
         """Return the repositories that the settings allow, including those on private servers."""
-        names = tools.settings.of(TerraformRepositorySettings).terraform_repositories
-        allowed = AllowList.of(tools.settings, map(parse_address, names))
-        return cls(allowed.make_checkouts(tools.settings), allowed, tools.renders)
+        names = tools.settings.get(TerraformRepositorySettings).terraform_repositories
+        allowed = AllowList.from_settings(tools.settings, map(parse_address, names))
+        return cls(allowed.make_checkouts(tools.settings), allowed, tools.cache)
 
     async def find(
         self, location: RepositoryLocation, plan: PlanId, side: Side, head: CommitRef | None
@@ -76,10 +76,12 @@ class Repositories:
         revision_inputs = (
             [source.repository, source.revision] if source else [],
             [head.owner, head.repo, head.sha] if head else [],
-            [version.tag, version.metadata.get(COMMIT)],
+            [version.tag, version.metadata.get(SHA_KEY)],
         )
         key = digest("terraform-commit", plan, location.url, location.token, revision_inputs)
-        return await self.renders.once(key, lambda: self._resolve_commit(location, side, head))
+        return await self.cache.get_or_create(
+            key, lambda: self._resolve_commit(location, side, head)
+        )
 
     async def check_out(self, commit: Commit) -> Path:
         """Return a read-only folder with the commit's files."""
@@ -142,14 +144,14 @@ def _match_source(url: str, source: Source | None) -> Source | None:
 
 def _choose_revision(repository: Address, version: Version, head: CommitRef | None) -> str:
     """Return the commit to plan. Never guess a branch: another one may be deployed."""
-    revision = _find_head(repository, head) or version.metadata.get(COMMIT)
+    revision = _find_head(repository, head) or version.metadata.get(SHA_KEY)
     if isinstance(revision, str) and revision:
         return revision
     if len(version.tag) in _SHA_LENGTHS and not set(version.tag) - set("0123456789abcdef"):
         return version.tag
     raise AgentRejected(
         f"no commit of {repository} is set for version {version.tag}: add the pull request to the "
-        f"request (`github`), set the metadata {COMMIT} of the version, or append a revision to "
+        f"request (`github`), set the metadata {SHA_KEY} of the version, or append a revision to "
         f"repository.url, such as {_REVISION}{{{{ version.tag }}}}"
     )
 

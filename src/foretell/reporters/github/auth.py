@@ -17,7 +17,7 @@ import jwt
 from jwt.algorithms import RSAAlgorithm
 
 from foretell.domain.errors import Forbidden, InvalidRequest, NotFound, Unavailable
-from foretell.kit.http import Http, Response
+from foretell.kit.http import HttpClient, Response
 from foretell.ports import Clock
 
 DEFAULT_HEADERS = {"Accept": "application/vnd.github+json", "X-GitHub-Api-Version": "2022-11-28"}
@@ -79,7 +79,7 @@ class Auth(Protocol):
 class TokenAuth:
     """A personal token, or the token of a workflow, which begins with `ghs_`."""
 
-    def __init__(self, http: Http, token: str) -> None:
+    def __init__(self, http: HttpClient, token: str) -> None:
         self._http = http
         self._token = token
         self._author: Author | None = None
@@ -122,7 +122,9 @@ class AppAuth:
 
     can_create_check_runs = True
 
-    def __init__(self, http: Http, app_id: str, read_pem: Callable[[], str], clock: Clock) -> None:
+    def __init__(
+        self, http: HttpClient, app_id: str, read_pem: Callable[[], str], clock: Clock
+    ) -> None:
         self._http = http
         self._app_id = app_id
         self._read_pem = read_pem

@@ -14,8 +14,8 @@ from pydantic import SecretStr
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import CommitRef
 from foretell.formats.markdown import Check
-from foretell.kit.budget import ProcessBudget
 from foretell.kit.clock import SystemClock
+from foretell.kit.rate_limit import InMemoryRateLimiter
 from foretell.ports.reports import PublishedCheck
 from foretell.reporters.comment import Comments
 from foretell.reporters.github.auth import Repository
@@ -105,7 +105,7 @@ async def open_pull_request(
 ) -> AsyncIterator[GithubPullRequest]:
     """Open a client for the job's pull request. Raises InvalidRequest without one, or a token."""
     job, settings = read_workflow_job(environ), add_workflow_token(settings, environ)
-    async with open_github(settings, ProcessBudget(), SystemClock()) as github:
+    async with open_github(settings, InMemoryRateLimiter(), SystemClock()) as github:
         assert github is not None, "the settings have credentials"
         yield GithubPullRequest(job, github, settings.github_check_prefix)
 

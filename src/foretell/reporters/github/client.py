@@ -16,8 +16,8 @@ from foretell.domain.errors import (
     NotFound,
     RateLimited,
 )
-from foretell.kit.http import Http, Response
-from foretell.ports import Budget, Clock
+from foretell.kit.http import HttpClient, Response
+from foretell.ports import Clock, RateLimiter
 from foretell.reporters.errors import make_status_error
 from foretell.reporters.github.auth import (
     Auth,
@@ -53,15 +53,15 @@ class Github:
 
     def __init__(
         self,
-        http: Http,
+        http: HttpClient,
         auth: Auth,
-        budget: Budget,
+        rate_limiter: RateLimiter,
         clock: Clock,
         max_wait: timedelta = timedelta(seconds=20),
     ) -> None:
         self._http = http
         self._auth = auth
-        self._budget = budget
+        self._rate_limiter = rate_limiter
         self._clock = clock
         self._max_wait = max_wait
 
@@ -157,7 +157,7 @@ class Github:
         key = self._make_rate_limit_key(repository, is_write=is_write)
         try:
             async with asyncio.timeout(self._max_wait.total_seconds()):
-                await self._budget.take(key, per_second=rate, burst=burst)
+                await self._rate_limiter.acquire(key, per_second=rate, burst=burst)
         except TimeoutError as error:
             raise RateLimited(
                 f"{key}: rate limit reached; try again later", self._max_wait
@@ -179,7 +179,9 @@ class Github:
             return make_status_error(response, message)
         # GitHub limits the account, not the kind of request.
         for is_write in (True, False):
-            await self._budget.hold(self._make_rate_limit_key(repository, is_write=is_write), delay)
+            await self._rate_limiter.pause(
+                self._make_rate_limit_key(repository, is_write=is_write), delay
+            )
         return RateLimited(message, delay)
 
 

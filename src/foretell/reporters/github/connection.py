@@ -7,21 +7,21 @@ from pathlib import Path
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.address import parse_url
-from foretell.kit.http import Http, Options, RetryPolicy
-from foretell.ports import Budget, Clock
+from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.ports import Clock, RateLimiter
 from foretell.reporters.github.auth import AppAuth, Auth, TokenAuth, validate_private_keys
 from foretell.reporters.github.client import Github
 from foretell.settings import Settings
 
 _RETRY_POLICY = RetryPolicy(
-    read_for=timedelta(seconds=20), attempts=3, longest_pause=timedelta(seconds=10)
+    read_timeout=timedelta(seconds=20), attempts=3, max_delay=timedelta(seconds=10)
 )
 """The timeouts are short, because the queue retries failed reports."""
 
 
 @asynccontextmanager
 async def open_github(
-    settings: Settings, budget: Budget, clock: Clock
+    settings: Settings, rate_limiter: RateLimiter, clock: Clock
 ) -> AsyncIterator[Github | None]:
     """Open a client for the configured GitHub, or yield None without credentials.
 
@@ -32,8 +32,8 @@ async def open_github(
     if not token and not settings.github_app_id:
         yield None
         return
-    options = Options(secrets=frozenset({token} if token else ()), retry_policy=_RETRY_POLICY)
-    async with Http(settings.github_api_url, options) as http:
+    options = HttpOptions(secrets=frozenset({token} if token else ()), retry_policy=_RETRY_POLICY)
+    async with HttpClient(settings.github_api_url, options) as http:
         auth: Auth
         if token:
             auth = TokenAuth(http, token)
@@ -41,7 +41,7 @@ async def open_github(
             read_pem = _make_key_reader(settings)
             validate_private_keys(read_pem())
             auth = AppAuth(http, settings.github_app_id, read_pem, clock)
-        yield Github(http, auth, budget, clock)
+        yield Github(http, auth, rate_limiter, clock)
 
 
 def find_github_host(settings: Settings) -> str | None:

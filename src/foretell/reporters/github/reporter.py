@@ -24,8 +24,8 @@ from foretell.formats.markdown import (
     make_plan_check,
     make_target_check,
 )
-from foretell.ports import Ids, Store
-from foretell.ports.reports import Lease, PublishedCheck, Thread
+from foretell.ports import IdGenerator, Store
+from foretell.ports.reports import Lease, PublishedCheck, ReportThread
 from foretell.reporters.check_names import (
     choose_deployment_name,
     make_external_id,
@@ -75,7 +75,9 @@ class ReporterOptions:
 class GithubReporter:
     """The Reporter port for GitHub. It ignores plans without a commit on GitHub."""
 
-    def __init__(self, store: Store, github: Github, ids: Ids, options: ReporterOptions) -> None:
+    def __init__(
+        self, store: Store, github: Github, ids: IdGenerator, options: ReporterOptions
+    ) -> None:
         self._store = store
         self._github = github
         self._ids = ids
@@ -110,7 +112,7 @@ class GithubReporter:
     async def _publish(self, plan: Plan, report: PlanReport, head: Head) -> None:
         """Write the plan's comment and checks, or cancel its checks if the plan is outdated."""
         repository = head.repository
-        thread = Thread(
+        thread = ReportThread(
             plan.deployment_id, repository.owner, repository.name, head.pr_number, head.commit
         )
         async with self._hold_lease(thread, plan) as (lease, holder_id):
@@ -127,7 +129,9 @@ class GithubReporter:
             await writer.write_checks(report, lease)
 
     @asynccontextmanager
-    async def _hold_lease(self, thread: Thread, plan: Plan) -> AsyncIterator[tuple[Lease, str]]:
+    async def _hold_lease(
+        self, thread: ReportThread, plan: Plan
+    ) -> AsyncIterator[tuple[Lease, str]]:
         """Keep other workers from reporting on `thread`. Raises RateLimited if one already is."""
         holder_id = self._ids.new()
         async with self._store.begin() as tx:
@@ -152,7 +156,7 @@ class _PlanWriter:
     options: ReporterOptions
     plan: Plan
     head: Head
-    thread: Thread
+    thread: ReportThread
     holder_id: str
 
     async def write_comment(self, report: PlanReport, lease: Lease, pr_number: int) -> None:

@@ -11,7 +11,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import CommitRef
 from foretell.domain.summary import Conclusion
 from foretell.formats.markdown import Check
-from foretell.kit.http import Http, Options
+from foretell.kit.http import HttpClient, HttpOptions
 from foretell.reporters.comment import Comments
 from foretell.reporters.gitlab.client import TOKEN_HINT, Gitlab
 from foretell.reporters.gitlab.notes import Notes
@@ -87,12 +87,12 @@ async def open_merge_request(
             f" FORETELL_GITLAB_TOKEN to {TOKEN_HINT}. Mask the variable, but don't protect it"
         )
     token = settings.gitlab_token.get_secret_value().strip()
-    options = Options(
+    options = HttpOptions(
         headers={"PRIVATE-TOKEN": token},
         secrets=frozenset({token}),
         ca_file=environ.get("CI_SERVER_TLS_CA_FILE", ""),
     )
-    async with Http(require_env(environ, "CI_API_V4_URL"), options) as http:
+    async with HttpClient(require_env(environ, "CI_API_V4_URL"), options) as http:
         yield MergeRequest(Gitlab(http), environ, settings.gitlab_status_check)
 
 

@@ -5,7 +5,7 @@ from datetime import timedelta
 from typing import Any
 
 from foretell.domain.errors import RateLimited, Unavailable
-from foretell.kit.http import Http, Response
+from foretell.kit.http import HttpClient, Response
 from foretell.reporters.errors import make_status_error
 
 TOKEN_HINT = "an access token with the role Developer and the scope api"
@@ -15,7 +15,7 @@ _DEFAULT_WAIT_SECONDS = 60
 class Gitlab:
     """Sends requests to paths below `/api/v4`. Raises the errors of `domain/errors.py`."""
 
-    def __init__(self, http: Http) -> None:
+    def __init__(self, http: HttpClient) -> None:
         self._http = http
 
     async def send(

@@ -1,7 +1,7 @@
 """Start and stop one PostgreSQL cluster in one folder, which several processes share.
 
 Two file locks coordinate the processes. The kernel releases both when their holder dies. Every
-process that uses the server holds a shared lock on `users.lock`. Hold `control.lock` when you call
+process that uses the server holds a shared lock on `users.fd`. Hold `control.fd` when you call
 `create`, `ensure_running` or `stop`.
 
 Sources: PostgreSQL 18, "Database File Layout", and `src/include/utils/pidfile.h` for the lines of
@@ -38,39 +38,39 @@ POLL_SECONDS = 0.01
 @asynccontextmanager
 async def lock_cluster(home: Path) -> AsyncIterator[None]:
     """Lock the server against other processes that start or stop it."""
-    lock = _open_lock_file(home / "control.lock")
+    fd = _open_lock_file(home / "control.lock")
     try:
-        while not _try_lock(lock, fcntl.LOCK_EX):
+        while not _try_lock(fd, fcntl.LOCK_EX):
             await asyncio.sleep(POLL_SECONDS)
         yield
     finally:
-        os.close(lock)
+        os.close(fd)
 
 
 class UsageLock:
     """A shared lock that keeps the server running. Acquire and release it in `lock_cluster`."""
 
-    def __init__(self, lock: int) -> None:
-        self._lock = lock
+    def __init__(self, fd: int) -> None:
+        self._fd = fd
 
     @classmethod
     async def acquire(cls, home: Path) -> "UsageLock":
         """Acquire the lock. Do that before you check whether the server runs."""
-        lock = open_users_lock(home)
+        fd = open_users_lock(home)
         try:
-            while not _try_lock(lock, fcntl.LOCK_SH):
+            while not _try_lock(fd, fcntl.LOCK_SH):
                 await asyncio.sleep(POLL_SECONDS)
         except BaseException:
-            os.close(lock)
+            os.close(fd)
             raise
-        return cls(lock)
+        return cls(fd)
 
     def is_only_user(self) -> bool:
         """Return whether no other process uses the server."""
-        return _try_lock(self._lock, fcntl.LOCK_EX)
+        return _try_lock(self._fd, fcntl.LOCK_EX)
 
     def release(self) -> None:
-        os.close(self._lock)
+        os.close(self._fd)
 
 
 def open_users_lock(home: Path) -> int:
@@ -82,9 +82,9 @@ def _open_lock_file(path: Path) -> int:
     return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
 
 
-def _try_lock(lock: int, kind: int) -> bool:
+def _try_lock(fd: int, operation: int) -> bool:
     try:
-        fcntl.flock(lock, kind | fcntl.LOCK_NB)
+        fcntl.flock(fd, operation | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     return True
@@ -199,7 +199,7 @@ class Cluster:
 
         If that fails, the server keeps running, and the next process reuses it.
         """
-        lock = open_users_lock(self.home)
+        fd = open_users_lock(self.home)
         try:
             with suppress(OSError):
                 spawn(
@@ -207,10 +207,10 @@ class Cluster:
                     cwd=Path("/"),
                     log=self.home / "keeper.log",
                     env={},
-                    stdin=lock,
+                    stdin=fd,
                 )
         finally:
-            os.close(lock)
+            os.close(fd)
 
     def _rotate_log(self) -> Path:
         log = self.home / "server.log"

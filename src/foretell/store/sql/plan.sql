@@ -52,14 +52,14 @@ WHERE supersedes_key = %(key)s AND status <> 'failed' AND NOT is_retired
 ORDER BY created_at, id
 FOR NO KEY UPDATE
 
--- name: stop_plan
+-- name: save_failed_plan
 UPDATE deployment_plan
 SET status = %(status)s, reason = %(reason)s, completed_at = %(completed_at)s,
     message = %(message)s
 WHERE id = %(plan_id)s AND status = 'computing'
 RETURNING pg_notify('foretell_plan', id::text)::text
 
--- name: retire_plan
+-- name: expire_plan_at
 UPDATE deployment_plan
 SET is_retired = TRUE, expires_at = LEAST(expires_at, %(expires_at)s)
 WHERE id = %(plan_id)s AND status <> 'computing'
@@ -125,7 +125,7 @@ unlisted AS (DELETE FROM expired_plan WHERE expires_at < %(now)s - interval '30 
 SELECT count(*) FROM deleted
 
 -- Read all input of the fan-out in one statement, to get a consistent snapshot.
--- name: basis
+-- name: plan_inputs
 SELECT 'deployed' AS kind, body, environment_id::text, resource_id::text, '' AS ref
 FROM deployed
 WHERE deployment_id = %(deployment_id)s

@@ -39,7 +39,7 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
 
 -- name: acquire_thread_lease
 UPDATE github_thread
-SET held_by = %(holder)s, held_until = clock_timestamp() + %(hold_for)s::interval
+SET held_by = %(holder)s, held_until = clock_timestamp() + %(ttl)s::interval
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND pr_number = %(pr_number)s AND at_commit = %(at_commit)s
     AND (held_by = %(holder)s OR held_until <= clock_timestamp())

@@ -173,10 +173,10 @@ async def _read_review_state(
 
 async def _explain_empty_plan(services: Services, plan: Plan) -> str:
     async with services.store.begin() as tx:
-        basis = await tx.get_basis(plan)
+        inputs = await tx.get_plan_inputs(plan)
     try:
         return await services.selectors.select(
-            explain_no_targets, basis.deployment, basis.inventory, plan.request
+            explain_no_targets, inputs.deployment, inputs.inventory, plan.request
         )
     except InvalidRequest as error:
         return error.message

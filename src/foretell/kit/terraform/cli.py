@@ -11,11 +11,11 @@ from typing import Final
 
 from foretell.domain.errors import AgentRejected
 from foretell.kit.output import tail
-from foretell.kit.process import Limits, ProgramStopped, run
+from foretell.kit.process import Limits, ProcessError, run
 
-PROGRAMS: Final = ("terraform", "tofu")
+EXECUTABLE_NAMES: Final = ("terraform", "tofu")
 """Searched on PATH in this order."""
-QUIET: Final[Mapping[str, str]] = {
+AUTOMATION_ENV: Final[Mapping[str, str]] = {
     "TF_IN_AUTOMATION": "1",
     "CHECKPOINT_DISABLE": "1",
     "TF_INPUT": "0",
@@ -25,13 +25,13 @@ QUIET: Final[Mapping[str, str]] = {
 _MIN_VERSION: Final = (1, 0)
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)\.\S+")
 
-SHOW_BYTES: Final = 512 * 1024**2
-CHANGES: Final = 2
+MAX_PLAN_JSON_BYTES: Final = 512 * 1024**2
+EXIT_CODE_CHANGES: Final = 2
 """The exit code of `plan -detailed-exitcode` if something changes."""
 
 
 @dataclass(frozen=True, slots=True)
-class Program:
+class TerraformCli:
     """An installed Terraform or OpenTofu. `name` is `terraform` or `tofu`."""
 
     path: Path
@@ -48,12 +48,12 @@ class Program:
         return tuple(map(int, self.version.split(".")[:2])) >= (1, 11)
 
 
-async def find_program(program: str) -> Program:
-    """Return the program with this name or path. If it's empty, search PATH for `PROGRAMS`.
+async def find_terraform(program: str) -> TerraformCli:
+    """Return the program with this name or path. If it's empty, search PATH for `EXECUTABLE_NAMES`.
 
     Raises AgentRejected if there is none, or if it is older than 1.0.
     """
-    names = (program,) if program else PROGRAMS
+    names = (program,) if program else EXECUTABLE_NAMES
     for name in names:
         if path := shutil.which(name):
             return await _check_program(Path(path).absolute())
@@ -62,11 +62,11 @@ async def find_program(program: str) -> Program:
     )
 
 
-async def _check_program(path: Path) -> Program:
+async def _check_program(path: Path) -> TerraformCli:
     limits = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True)
     try:
-        completed = await run([str(path), "version", "-json"], limits=limits, env=QUIET)
-    except ProgramStopped as error:
+        completed = await run([str(path), "version", "-json"], limits=limits, env=AUTOMATION_ENV)
+    except ProcessError as error:
         raise AgentRejected(f"{path} can't run: {error.message}") from error
     version = read_version(completed.stdout)
     numbers = _VERSION.fullmatch(version)
@@ -76,7 +76,7 @@ async def _check_program(path: Path) -> Program:
         )
     if (int(numbers[1]), int(numbers[2])) < _MIN_VERSION:
         raise AgentRejected(f"{path} has version {version}; Foretell needs 1.0 or newer")
-    return Program(path, "tofu" if "tofu" in path.name else "terraform", version)
+    return TerraformCli(path, "tofu" if "tofu" in path.name else "terraform", version)
 
 
 def read_version(output: bytes) -> str:

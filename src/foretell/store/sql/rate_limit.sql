@@ -12,7 +12,7 @@ RETURNING budget.next_at - %(interval)s::interval - clock_timestamp()
 
 -- name: block_calls
 INSERT INTO rate_budget AS budget (name, next_at, held_until)
-VALUES (%(name)s, clock_timestamp(), clock_timestamp() + %(wait_for)s::interval)
+VALUES (%(name)s, clock_timestamp(), clock_timestamp() + %(delay)s::interval)
 ON CONFLICT (name) DO UPDATE
-SET held_until = GREATEST(budget.held_until, clock_timestamp() + %(wait_for)s::interval)
+SET held_until = GREATEST(budget.held_until, clock_timestamp() + %(delay)s::interval)
 RETURNING name

@@ -1,0 +1,99 @@
+"""The rate limits of one process and of several workers follow the same contract."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from datetime import timedelta
+
+import pytest
+
+from foretell.kit.rate_limit import InMemoryRateLimiter
+from foretell.ports import RateLimiter
+from foretell.store.postgres import PostgresRateLimiter, open_store
+
+INTERVAL = 1_000
+"""Seconds between two calls. No test waits for them, so a slow machine makes no difference."""
+RATE = 1 / INTERVAL
+
+
+class Waits:
+    """A replacement for `asyncio.sleep` that records the seconds and returns at once."""
+
+    def __init__(self) -> None:
+        self._seconds: list[float] = []
+
+    async def sleep(self, seconds: float) -> None:
+        self._seconds.append(seconds)
+
+    @property
+    def intervals(self) -> list[int]:
+        """The waits in intervals, in ascending order."""
+        return sorted(round(seconds / INTERVAL) for seconds in self._seconds)
+
+
+class RateLimiterContract:
+    """Subclass it and override `rate_limiter`, whose sleep is that of the fixture `waits`."""
+
+    @pytest.fixture
+    def waits(self) -> Waits:
+        return Waits()
+
+    @pytest.fixture
+    def rate_limiter(self, waits: Waits) -> RateLimiter:
+        raise NotImplementedError("override: an unused rate limit")
+
+    async def test_calls_are_spread_over_the_rate(
+        self, rate_limiter: RateLimiter, waits: Waits
+    ) -> None:
+        await asyncio.gather(*(rate_limiter.acquire("a", per_second=RATE) for _ in range(5)))
+        assert waits.intervals == [1, 2, 3, 4]
+
+    async def test_unused_calls_are_saved_up_to_the_burst(
+        self, rate_limiter: RateLimiter, waits: Waits
+    ) -> None:
+        await asyncio.gather(
+            *(rate_limiter.acquire("a", per_second=RATE, burst=3) for _ in range(5))
+        )
+        assert waits.intervals == [1, 2]
+
+    async def test_names_have_separate_limits(
+        self, rate_limiter: RateLimiter, waits: Waits
+    ) -> None:
+        await rate_limiter.acquire("a", per_second=RATE)
+        await rate_limiter.acquire("b", per_second=RATE)
+        assert waits.intervals == []
+
+    async def test_the_longest_hold_delays_the_next_call(
+        self, rate_limiter: RateLimiter, waits: Waits
+    ) -> None:
+        await rate_limiter.pause("a", timedelta(seconds=4 * INTERVAL))
+        await rate_limiter.pause("a", timedelta(seconds=INTERVAL))
+        await rate_limiter.acquire("a", per_second=RATE, burst=5)
+        assert waits.intervals == [4]
+
+
+class TestInMemoryRateLimiter(RateLimiterContract):
+    @pytest.fixture
+    def rate_limiter(self, waits: Waits) -> RateLimiter:
+        return InMemoryRateLimiter(sleep=waits.sleep)
+
+
+class TestPostgresRateLimiter(RateLimiterContract):
+    @pytest.fixture
+    async def rate_limiter(self, database: str, waits: Waits) -> AsyncIterator[RateLimiter]:
+        store = await open_store(database, size=4)
+        yield PostgresRateLimiter(store._pool, sleep=waits.sleep)
+        await store.close()
+
+    async def test_two_workers_share_one_rate(self, database: str, waits: Waits) -> None:
+        stores = [await open_store(database, size=2) for _ in range(2)]
+        rate_limiters = [PostgresRateLimiter(store._pool, sleep=waits.sleep) for store in stores]
+        await asyncio.gather(
+            *(
+                rate_limiter.acquire("a", per_second=RATE)
+                for rate_limiter in rate_limiters
+                for _ in range(5)
+            )
+        )
+        for store in stores:
+            await store.close()
+        assert waits.intervals == [*range(1, 10)]
