@@ -4,18 +4,18 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Final
 
-from foretell.approval.exports import Exports, Guard, choose_guard
+from foretell.approval.exports import Exports, ExportsMode, choose_exports_mode
 from foretell.approval.history import History, Operation, Outcome
 from foretell.approval.plan import EMPTY_HASH, Plan, Reason
 
 MINUTE: Final = timedelta(minutes=1)
-MAX_WAIT: Final = 10 * MINUTE
+MAX_DELAY: Final = 10 * MINUTE
 REMEDIATION: Final = "DriftRemediation"
 
 
 @dataclass(frozen=True, slots=True)
-class Situation:
-    """Everything that a decision depends on."""
+class Snapshot:
+    """A target's spec, Terraform state and Job history, as observed by one reconcile."""
 
     now: datetime
     inputs_hash: str
@@ -37,25 +37,28 @@ class Situation:
     """0 turns drift checks off."""
     refresh_interval: timedelta = timedelta(0)
     """0 turns refreshes off."""
-    failed_limit: int = 3
+    failed_jobs_limit: int = 3
 
     @property
-    def guard(self) -> Guard:
+    def exports_mode(self) -> ExportsMode:
         if self.exports is None:
-            return Guard.SETTLED
-        return choose_guard(self.exports, self.history, self.plan, self.state_hash or "")
+            return ExportsMode.UNCHANGED
+        return choose_exports_mode(self.exports, self.history, self.plan, self.state_hash or "")
 
     @property
-    def current_hash(self) -> str:
+    def next_inputs_hash(self) -> str:
         """The hash of the inputs that the next Job gets."""
-        if self.exports and self.guard is Guard.HELD:
+        if self.exports and self.exports_mode is ExportsMode.HELD:
             return self.exports.held_inputs_hash
         return self.inputs_hash
 
     @property
     def approval_hash(self) -> str:
         """The hash to approve if a machine pool's apply is checked for deletions, else ""."""
-        if self.exports and self.guard in (Guard.GUARDED, Guard.UNHELD):
+        if self.exports and self.exports_mode in (
+            ExportsMode.GUARDED,
+            ExportsMode.GUARDED_NO_FALLBACK,
+        ):
             return self.exports.approval_hash
         return ""
 
@@ -71,144 +74,146 @@ class Decision:
 
     reason: str
     operation: Operation | None = None
-    wait_for: timedelta = MINUTE
+    requeue_after: timedelta = MINUTE
     plan: str = ""
     expect_plan: str = ""
     allow_deletes_hash: str = ""
     removes_finalizer: bool = False
-    is_conclusive: bool = True
-    """Whether the inputs were compared. If not, no plan may be superseded or pruned."""
+    inputs_compared: bool = True
+    """Plans may be superseded or pruned only if this is true."""
 
 
-def decide(situation: Situation) -> Decision:
+def decide(snapshot: Snapshot) -> Decision:
     """Return what to do next."""
-    if decision := _decide_before_inputs(situation):
-        return replace(decision, is_conclusive=False)
-    reason = find_apply_reason(situation)
+    if decision := _decide_before_inputs(snapshot):
+        return replace(decision, inputs_compared=False)
+    reason = find_apply_reason(snapshot)
     if not reason:
-        return _schedule_checks(situation, Decision("UpToDate", wait_for=MAX_WAIT))
-    if situation.is_manual and situation.state_hash is not None:
-        decision = _decide_manual_apply(situation, reason)
+        return _schedule_checks(snapshot, Decision("UpToDate", requeue_after=MAX_DELAY))
+    if snapshot.is_manual and snapshot.state_hash is not None:
+        decision = _decide_manual_apply(snapshot, reason)
     else:
-        decision = _decide_automatic_apply(situation, reason)
+        decision = _decide_automatic_apply(snapshot, reason)
     # A drift check with changed inputs would report the waiting change as drift.
-    if decision.operation is None and situation.current_hash == situation.state_hash:
-        return _schedule_checks(situation, decision)
-    return _back_off(situation, decision)
+    if decision.operation is None and snapshot.next_inputs_hash == snapshot.state_hash:
+        return _schedule_checks(snapshot, decision)
+    return _back_off(snapshot, decision)
 
 
-def find_apply_reason(situation: Situation) -> str:
+def find_apply_reason(snapshot: Snapshot) -> str:
     """Return why an apply is due, or ""."""
-    history = situation.history
-    may_retry = history.remediation_failures < max(situation.failed_limit, 1)
+    history = snapshot.history
+    may_retry = history.remediation_failures < max(snapshot.failed_jobs_limit, 1)
     reasons = {
-        "NoState": situation.state_hash is None,
-        "StateWithoutInputsHash": not situation.state_hash,
-        "InputsChanged": situation.current_hash != situation.state_hash,
+        "NoState": snapshot.state_hash is None,
+        "StateWithoutInputsHash": not snapshot.state_hash,
+        "InputsChanged": snapshot.next_inputs_hash != snapshot.state_hash,
         "LastApplyFailed": history.needs_retry,
-        REMEDIATION: situation.should_remediate and history.has_drift and may_retry,
+        REMEDIATION: snapshot.should_remediate and history.has_drift and may_retry,
     }
     return next((reason for reason, applies in reasons.items() if applies), "")
 
 
-def compute_retry_delay(failures: int, failed_limit: int) -> timedelta:
-    """Return 1, 2, 4, 8, then 10 minutes. From `failed_limit` on (0: unlimited), return 10."""
-    if 0 < failed_limit <= failures:
-        return MAX_WAIT
-    return min(MINUTE * 2.0 ** min(failures - 1, 4), MAX_WAIT)
+def compute_retry_delay(failures: int, failed_jobs_limit: int) -> timedelta:
+    """Return an exponential backoff, or `MAX_DELAY` once a nonzero failure limit is reached."""
+    if 0 < failed_jobs_limit <= failures:
+        return MAX_DELAY
+    return min(MINUTE * 2.0 ** min(failures - 1, 4), MAX_DELAY)
 
 
-def _decide_before_inputs(situation: Situation) -> Decision | None:
+def _decide_before_inputs(snapshot: Snapshot) -> Decision | None:
     """Return the decision for a busy, paused, deleted or broken target, or None."""
-    deleting, destroy = situation.is_deleting, Decision("Deleting", Operation.DESTROY)
-    run = situation.history.last_run
+    deleting, destroy = snapshot.is_deleting, Decision("Deleting", Operation.DESTROY)
+    run = snapshot.history.last_run
     has_succeeded = run and run.outcome is Outcome.SUCCEEDED
     is_destroyed = run and has_succeeded and run.job.operation is Operation.DESTROY
     rules = (
-        (situation.history.active, Decision("JobActive")),
-        (situation.is_paused, Decision("Paused", wait_for=MAX_WAIT)),
-        (deleting and situation.should_retain, Decision("Retained", removes_finalizer=True)),
+        (snapshot.history.active, Decision("JobActive")),
+        (snapshot.is_paused, Decision("Paused", requeue_after=MAX_DELAY)),
+        (deleting and snapshot.should_retain, Decision("Retained", removes_finalizer=True)),
         (deleting and is_destroyed, Decision("Destroyed", removes_finalizer=True)),
-        (situation.should_restore, Decision("RestoreRequested", Operation.RESTORE)),
+        (snapshot.should_restore, Decision("RestoreRequested", Operation.RESTORE)),
         # Without this, deleting the state would create everything again, without approval.
-        (situation.is_state_lost, Decision("StateLost")),
-        (deleting and situation.state_hash is None, Decision("NoState", removes_finalizer=True)),
-        (deleting, _back_off(situation, destroy)),
-        (not situation.inputs_hash, Decision("InputsUnavailable")),
+        (snapshot.is_state_lost, Decision("StateLost")),
+        (deleting and snapshot.state_hash is None, Decision("NoState", removes_finalizer=True)),
+        (deleting, _back_off(snapshot, destroy)),
+        (not snapshot.inputs_hash, Decision("InputsUnavailable")),
     )
     return next((decision for applies, decision in rules if applies), None)
 
 
-def _decide_manual_apply(situation: Situation, reason: str) -> Decision:
+def _decide_manual_apply(snapshot: Snapshot, reason: str) -> Decision:
     """Decide whether to plan, wait or apply when every change needs an approval."""
-    plan = situation.plan
-    if situation.history.empty_plan == situation.current_hash:
+    plan = snapshot.plan
+    if snapshot.history.empty_plan == snapshot.next_inputs_hash:
         return Decision(reason, Operation.APPLY, expect_plan=EMPTY_HASH)
-    if plan and plan.reason is Reason.MANUAL and plan.inputs_hash == situation.current_hash:
+    if plan and plan.reason is Reason.MANUAL and plan.inputs_hash == snapshot.next_inputs_hash:
         return _apply_if_approved(plan, reason, "PlanAwaitingApproval")
     return Decision(reason, Operation.PLAN)
 
 
-def _decide_automatic_apply(situation: Situation, reason: str) -> Decision:
+def _decide_automatic_apply(snapshot: Snapshot, reason: str) -> Decision:
     """Decide whether to wait or apply when only destructive changes need an approval."""
-    plan = situation.plan
+    plan = snapshot.plan
     required = (
-        (Reason.EXPORTS_CHANGE, situation.approval_hash)
-        if situation.exports
-        else (Reason.DESTRUCTIVE, situation.current_hash)
+        (Reason.EXPORTS_CHANGE, snapshot.approval_hash)
+        if snapshot.exports
+        else (Reason.DESTRUCTIVE, snapshot.next_inputs_hash)
     )
     if plan and (plan.reason, plan.inputs_hash) == required:
         return _apply_if_approved(plan, reason, "DestructivePlanBlocked")
-    run = situation.history.stopped
-    if run and is_blocked_without_plan(situation):
-        remaining = run.finished_at + MAX_WAIT - situation.now
+    run = snapshot.history.stopped
+    if run and is_blocked_without_plan(snapshot):
+        remaining = run.finished_at + MAX_DELAY - snapshot.now
         if remaining > timedelta(0):
-            return Decision("DestructivePlanBlocked", wait_for=remaining)
+            return Decision("DestructivePlanBlocked", requeue_after=remaining)
     return Decision(reason, Operation.APPLY)
 
 
-def is_blocked_without_plan(situation: Situation) -> bool:
+def is_blocked_without_plan(snapshot: Snapshot) -> bool:
     """Return whether an apply of the current inputs was blocked, and left nothing to approve."""
-    run = situation.history.stopped
+    run = snapshot.history.stopped
     if run is None or run.outcome is not Outcome.BLOCKED or run.has_plan:
         return False
-    if situation.guard is Guard.UNHELD and run.job.approval_hash:
-        return run.job.approval_hash == situation.approval_hash
-    return run.job.inputs_hash == situation.current_hash
+    if snapshot.exports_mode is ExportsMode.GUARDED_NO_FALLBACK and run.job.approval_hash:
+        return run.job.approval_hash == snapshot.approval_hash
+    return run.job.inputs_hash == snapshot.next_inputs_hash
 
 
 def _apply_if_approved(plan: Plan, reason: str, wait_reason: str) -> Decision:
     if not plan.approved_by:
-        return Decision(wait_reason, wait_for=MAX_WAIT, plan=plan.name)
+        return Decision(wait_reason, requeue_after=MAX_DELAY, plan=plan.name)
     apply = Decision(reason, Operation.APPLY, plan=plan.name)
     if plan.reason is Reason.EXPORTS_CHANGE:
         return replace(apply, allow_deletes_hash=plan.inputs_hash)
     return replace(apply, expect_plan=plan.plan_hash)
 
 
-def _schedule_checks(situation: Situation, waiting: Decision) -> Decision:
+def _schedule_checks(snapshot: Snapshot, waiting: Decision) -> Decision:
     """Return a drift check or refresh that is due. Otherwise, wait at most until the next one."""
-    history, decisions = situation.history, []
+    history, decisions = snapshot.history, []
     for reason, operation, interval, last_at in (
-        ("DriftCheckDue", Operation.DRIFT, situation.drift_interval, history.drift_checked_at),
-        ("RefreshDue", Operation.REFRESH, situation.refresh_interval, history.refreshed_at),
+        ("DriftCheckDue", Operation.DRIFT, snapshot.drift_interval, history.drift_checked_at),
+        ("RefreshDue", Operation.REFRESH, snapshot.refresh_interval, history.refreshed_at),
     ):
         if not interval:
             continue
-        if last_at and (remaining := last_at + interval - situation.now) > timedelta(0):
-            decision = replace(waiting, wait_for=min(waiting.wait_for, remaining))
+        if last_at and (remaining := last_at + interval - snapshot.now) > timedelta(0):
+            decision = replace(waiting, requeue_after=min(waiting.requeue_after, remaining))
         else:
-            decision = _back_off(situation, Decision(reason, operation, plan=waiting.plan))
+            decision = _back_off(snapshot, Decision(reason, operation, plan=waiting.plan))
         if decision.operation:
             return decision
         decisions.append(decision)
-    return min(decisions, key=lambda decision: decision.wait_for, default=waiting)
+    return min(decisions, key=lambda decision: decision.requeue_after, default=waiting)
 
 
-def _back_off(situation: Situation, decision: Decision) -> Decision:
+def _back_off(snapshot: Snapshot, decision: Decision) -> Decision:
     """Return a decision to wait if the operation failed recently, else `decision` unchanged."""
-    if decision.operation and (failures := situation.history.failures.get(decision.operation)):
-        retry_at = failures.last_at + compute_retry_delay(failures.count, situation.failed_limit)
-        if retry_at > situation.now:
-            return Decision("Backoff", wait_for=retry_at - situation.now, plan=decision.plan)
+    if decision.operation and (failures := snapshot.history.failures.get(decision.operation)):
+        retry_at = failures.last_at + compute_retry_delay(
+            failures.count, snapshot.failed_jobs_limit
+        )
+        if retry_at > snapshot.now:
+            return Decision("Backoff", requeue_after=retry_at - snapshot.now, plan=decision.plan)
     return decision

@@ -22,30 +22,32 @@ class Exports:
     """The inputs hash with the applied exports, or "" if they weren't recorded."""
 
 
-class Guard(Enum):
+class ExportsMode(Enum):
     """Which exports a pool's next apply uses, and whether it checks for deletions."""
 
-    SETTLED = auto()
+    UNCHANGED = auto()
     """The exports are the applied ones, or this is the first apply. Nothing is guarded."""
     GUARDED = auto()
     """The apply uses the new exports, and stops before it deletes without approval."""
     HELD = auto()
     """The apply uses the previous exports."""
-    UNHELD = auto()
+    GUARDED_NO_FALLBACK = auto()
     """Like GUARDED, but the pool can't fall back to the previous exports."""
 
 
-def choose_guard(exports: Exports, history: History, plan: Plan | None, state_hash: str) -> Guard:
+def choose_exports_mode(
+    exports: Exports, history: History, plan: Plan | None, state_hash: str
+) -> ExportsMode:
     """Return how the next apply treats the exports. `plan` is the live plan."""
     if history.partial:
-        return Guard.UNHELD
+        return ExportsMode.GUARDED_NO_FALLBACK
     if history.applied is None:
-        return Guard.UNHELD if state_hash else Guard.SETTLED
+        return ExportsMode.GUARDED_NO_FALLBACK if state_hash else ExportsMode.UNCHANGED
     if exports.hash == history.applied.exports_hash:
-        return Guard.SETTLED
+        return ExportsMode.UNCHANGED
     if history.vanished or not exports.held_inputs_hash:
-        return Guard.UNHELD
+        return ExportsMode.GUARDED_NO_FALLBACK
     waiting = (Phase.PENDING, Reason.EXPORTS_CHANGE, exports.approval_hash)
     if plan and (plan.phase, plan.reason, plan.inputs_hash) == waiting:
-        return Guard.HELD
-    return Guard.GUARDED
+        return ExportsMode.HELD
+    return ExportsMode.GUARDED

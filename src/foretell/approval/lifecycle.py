@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from foretell.approval.decision import REMEDIATION, Decision, Situation
-from foretell.approval.exports import Guard
+from foretell.approval.decision import REMEDIATION, Decision, Snapshot
+from foretell.approval.exports import ExportsMode
 from foretell.approval.history import Job, Operation, Outcome, Run
 from foretell.approval.names import Target
 from foretell.approval.plan import Phase, Plan, Reason
@@ -68,39 +68,39 @@ def _find_approval_reason(run: Run, plans: Sequence[Plan], is_manual: bool) -> R
             return None
 
 
-def find_supersede_reason(situation: Situation, decision: Decision) -> str:
+def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str:
     """Return why the live plan must be superseded, or "" if it stays."""
-    plan = situation.plan
-    if plan is None or not decision.is_conclusive or decision.plan == plan.name:
+    plan = snapshot.plan
+    if plan is None or not decision.inputs_compared or decision.plan == plan.name:
         return ""
     if plan.reason is Reason.EXPORTS_CHANGE:
-        if situation.exports is None or situation.guard is Guard.SETTLED:
+        if snapshot.exports is None or snapshot.exports_mode is ExportsMode.UNCHANGED:
             return "the change of the cluster's exports was withdrawn"
-        is_current = plan.inputs_hash == situation.exports.approval_hash
+        is_current = plan.inputs_hash == snapshot.exports.approval_hash
         return "" if is_current else "the cluster's exports or the pool's inputs changed again"
-    if (plan.reason is Reason.MANUAL) != situation.is_manual:
-        return f"applyPolicy is {'Manual now' if situation.is_manual else 'no longer Manual'}"
-    if plan.inputs_hash != situation.current_hash:
+    if (plan.reason is Reason.MANUAL) != snapshot.is_manual:
+        return f"applyPolicy is {'Manual now' if snapshot.is_manual else 'no longer Manual'}"
+    if plan.inputs_hash != snapshot.next_inputs_hash:
         return "the inputs changed"
     return "no apply of its inputs is due anymore"
 
 
-def select_pruned(plans: Sequence[Plan]) -> list[Plan]:
+def select_plans_to_prune(plans: Sequence[Plan]) -> list[Plan]:
     """Return the finished plans except the 10 newest."""
     return [plan for plan in plans if not plan.is_live][KEPT_PLANS:]
 
 
-def make_job(target: Target, situation: Situation, decision: Decision) -> Job | None:
+def make_job(target: Target, snapshot: Snapshot, decision: Decision) -> Job | None:
     """Return the Job that a decision starts, or None if it waits."""
     if decision.operation is None:
         return None
-    history, inputs_hash = situation.history, situation.current_hash
-    attempt, is_held = history.attempt + 1, situation.guard is Guard.HELD
+    history, inputs_hash = snapshot.history, snapshot.next_inputs_hash
+    attempt, is_held = history.attempt + 1, snapshot.exports_mode is ExportsMode.HELD
     name = target.make_job_name(decision.operation, attempt, inputs_hash)
     job = Job(name, decision.operation, attempt, inputs_hash, is_held=is_held)
     if decision.operation is not Operation.APPLY:
         return job
-    exports_hash = situation.exports.hash if situation.exports else ""
+    exports_hash = snapshot.exports.hash if snapshot.exports else ""
     return replace(
         job,
         plan=decision.plan,
@@ -108,5 +108,5 @@ def make_job(target: Target, situation: Situation, decision: Decision) -> Job | 
         allow_deletes_hash=decision.allow_deletes_hash,
         is_remediation=decision.reason == REMEDIATION,
         exports_hash=history.applied.exports_hash if history.applied and is_held else exports_hash,
-        approval_hash=situation.approval_hash,
+        approval_hash=snapshot.approval_hash,
     )

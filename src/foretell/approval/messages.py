@@ -3,8 +3,8 @@
 from collections.abc import Container
 from typing import Final, NamedTuple
 
-from foretell.approval.decision import Situation, find_apply_reason, is_blocked_without_plan
-from foretell.approval.exports import Guard
+from foretell.approval.decision import Snapshot, find_apply_reason, is_blocked_without_plan
+from foretell.approval.exports import ExportsMode
 from foretell.approval.history import History, Operation, Outcome, Run
 from foretell.approval.names import Target
 from foretell.approval.plan import (
@@ -65,38 +65,38 @@ def describe_run(target: Target, run: Run, live: Plan | None) -> Event:
             return Event("JobInterrupted", _describe_failure(run), True)
 
 
-def describe_apply(target: Target, situation: Situation, job_names: Container[str]) -> Condition:
+def describe_apply(target: Target, snapshot: Snapshot, job_names: Container[str]) -> Condition:
     """Return the condition ApplyJobSucceeded. `job_names` are the Jobs that still exist."""
-    plan, history = situation.plan, situation.history
+    plan, history = snapshot.plan, snapshot.history
     last_run, stopped = history.last_run, history.stopped
-    held_apply_failed = situation.guard is Guard.HELD and last_run == history.failed
+    held_apply_failed = snapshot.exports_mode is ExportsMode.HELD and last_run == history.failed
     if plan and plan.phase is Phase.PENDING:
         has_job = (
             stopped and stopped.job.name in job_names and _is_plan_of_run(target, stopped, plan)
         )
         run = stopped if has_job else None
         if plan.reason is not Reason.MANUAL and not held_apply_failed:
-            return _describe_blocked_apply(target, situation, plan, run)
-        if situation.is_manual and not situation.is_deleting:
+            return _describe_blocked_apply(target, snapshot, plan, run)
+        if snapshot.is_manual and not snapshot.is_deleting:
             return _describe_pending_approval(target, plan, run)
-    if not find_apply_reason(situation):
+    if not find_apply_reason(snapshot):
         return _describe_last_apply(history, is_due=False)
-    if stopped and is_blocked_without_plan(situation):
+    if stopped and is_blocked_without_plan(snapshot):
         return Condition(False, _BLOCKED, f"{_describe_failure(stopped)}. {_NOTHING_TO_APPROVE}")
     if last_run and (last_run.job.operation, last_run.outcome) == (Operation.PLAN, Outcome.FAILED):
         return Condition(False, "ApplyFailed", _describe_failure(last_run))
     return _describe_last_apply(history, is_due=True)
 
 
-def describe_drift(situation: Situation) -> Condition:
+def describe_drift(snapshot: Snapshot) -> Condition:
     """Return the condition DriftDetected."""
-    history, run = situation.history, situation.history.last_run
+    history, run = snapshot.history, snapshot.history.last_run
     if not history.has_drift:
         if Operation.DRIFT in history.failures:
             return Condition(None, "DriftCheckFailed", "See the event JobFailed")
-        is_checked = history.drift_checked_at and situation.drift_interval
+        is_checked = history.drift_checked_at and snapshot.drift_interval
         return Condition(False, "NoDrift") if is_checked else Condition(None, "DriftNotChecked")
-    if not situation.should_remediate:
+    if not snapshot.should_remediate:
         return Condition(True, "DriftReported", "To correct it, set spec.drift.action to Remediate")
     if history.active and history.active.is_remediation:
         return Condition(True, "DriftRemediating", f"Job {history.active.name} is running")
@@ -130,20 +130,20 @@ def _describe_pending_approval(target: Target, plan: Plan, run: Run | None) -> C
 
 
 def _describe_blocked_apply(
-    target: Target, situation: Situation, plan: Plan, run: Run | None
+    target: Target, snapshot: Snapshot, plan: Plan, run: Run | None
 ) -> Condition:
-    if situation.is_deleting:
+    if snapshot.is_deleting:
         advice = "No apply runs, because the object is being deleted"
     else:
-        detail = f". {_explain_guard(situation)}" if situation.exports else ""
+        detail = f". {_explain_exports_mode(snapshot)}" if snapshot.exports else ""
         advice = _format_approval_request(target, plan, detail)
     return Condition(False, _BLOCKED, f"{_describe_failure(run)}. {advice}" if run else advice)
 
 
-def _explain_guard(situation: Situation) -> str:
+def _explain_exports_mode(snapshot: Snapshot) -> str:
     """Explain whether a pool keeps the cluster's previous exports while it awaits approval."""
-    history, exports = situation.history, situation.exports
-    if situation.guard is not Guard.UNHELD:
+    history, exports = snapshot.history, snapshot.exports
+    if snapshot.exports_mode is not ExportsMode.GUARDED_NO_FALLBACK:
         return "Until it's approved, the pool is held at the previous exports"
     unfinished = history.partial or history.vanished
     if unfinished is None:

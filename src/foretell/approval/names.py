@@ -12,9 +12,9 @@ _MAX_LABEL: Final = 63
 _MAX_JOB_NAME: Final = 57  # the names of its pods are 6 characters longer
 
 
-def short_hash(text: str, digits: int = 16) -> str:
-    """Return the first hex digits of the SHA-256."""
-    return hashlib.sha256(text.encode()).hexdigest()[:digits]
+def short_hash(text: str, digest: int = 16) -> str:
+    """Return the first hex digest of the SHA-256."""
+    return hashlib.sha256(text.encode()).hexdigest()[:digest]
 
 
 class Target(NamedTuple):
@@ -27,17 +27,17 @@ class Target(NamedTuple):
     @property
     def label(self) -> str:
         """The name as the value of a label."""
-        return self._fit_name("{}", _MAX_LABEL)
+        return self._format_name("{}", _MAX_LABEL)
 
     @property
     def state_suffix(self) -> str:
         """The `secret_suffix` for Terraform's `kubernetes` backend."""
-        digits = short_hash(f"{self.namespace}/{self.kind}/{self.name}")
-        return f"{digits}-{_SHORT_KINDS[self.kind]}"
+        digest = short_hash(f"{self.namespace}/{self.kind}/{self.name}")
+        return f"{digest}-{_SHORT_KINDS[self.kind]}"
 
     def make_secret_name(self, purpose: str) -> str:
         """Return the name of the Secret for `inputs` or `plankey`."""
-        return self._fit_name(f"captf-{purpose}-{_SHORT_KINDS[self.kind]}-{{}}", _MAX_NAME)
+        return self._format_name(f"captf-{purpose}-{_SHORT_KINDS[self.kind]}-{{}}", _MAX_NAME)
 
     def make_plan_name(self, job: str, plan_hash: str) -> str:
         """Return the name of the TerraformPlan that a Job made."""
@@ -46,11 +46,11 @@ class Target(NamedTuple):
 
     def make_job_name(self, operation: str, attempt: int, inputs_hash: str) -> str:
         """Return the name of a Job."""
-        digits = short_hash(f"{inputs_hash}\0{operation}\0{attempt}\0", 6)
-        pattern = f"captf-{_SHORT_KINDS[self.kind]}-{{}}-{operation}-a{attempt}-{digits}"
-        return self._fit_name(pattern, _MAX_JOB_NAME)
+        digest = short_hash(f"{inputs_hash}\0{operation}\0{attempt}\0", 6)
+        pattern = f"captf-{_SHORT_KINDS[self.kind]}-{{}}-{operation}-a{attempt}-{digest}"
+        return self._format_name(pattern, _MAX_JOB_NAME)
 
-    def _fit_name(self, pattern: str, limit: int) -> str:
+    def _format_name(self, pattern: str, limit: int) -> str:
         """Insert the name into `pattern`, or its hash if the result exceeds `limit` characters."""
         name = pattern.format(self.name)
         return name if len(name) <= limit else pattern.format(short_hash(self.name))

@@ -64,7 +64,7 @@ class Plan:
 
     @property
     def phase(self) -> Phase:
-        """The phase by label and spec. The status isn't used: `clusterctl move` drops it."""
+        """The phase, derived from label and spec because `clusterctl move` drops the status."""
         if self.phase_label in TERMINAL:
             return Phase(self.phase_label)
         return Phase.APPROVED if self.approved_by else Phase.PENDING

@@ -38,7 +38,7 @@ from foretell.kit.scratch import get_scratch_folder
 from foretell.kit.terraform.cli import find_terraform
 from foretell.kit.terraform.fingerprints import load_fingerprint, save_fingerprint
 from foretell.runner.masking import Masker
-from foretell.runner.operations import ERRORED_STATE, Operation, Request, Run
+from foretell.runner.operations import ERRORED_STATE, Operation, Request, Runner
 from foretell.runner.steps import RunControl, Terraform
 from foretell.settings import PREFIX, read_settings
 
@@ -116,7 +116,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     async def plan_and_apply() -> tuple[RunResult, Plan | None]:
         control = RunControl(log, stop_timeout, stop_on_signal(on_hangup=True))
         terraform = Terraform((str(runtime.path),), folder, environment, masker, control)
-        run = Run(request, terraform, key, get_scratch_folder())
+        run = Runner(request, terraform, key, get_scratch_folder())
         return await run.execute(), run.plan
 
     result, plan = asyncio.run(plan_and_apply())

@@ -22,7 +22,7 @@ from foretell.ports import Clock
 
 NAME: Final = "captf-webhook"
 """The name of both the Secret and the ValidatingWebhookConfiguration."""
-_VALID_FOR: Final = timedelta(days=90)
+_LIFETIME: Final = timedelta(days=90)
 _RENEW_BEFORE: Final = timedelta(days=30)
 _CHECK_SECONDS: Final = 60
 
@@ -53,7 +53,8 @@ class Certificate:
         except Conflict:  # another replica was faster
             return await self.refresh()
         # Serve a new certificate one check later, when every API server trusts it.
-        served, self._published = self._published or data, data
+        served = self._published or data
+        self._published = data
         load_key_pair(self.tls, served["tls.crt"].decode(), served["tls.key"].decode())
 
     async def _sync_webhook_certificate(self) -> dict[str, bytes]:
@@ -64,11 +65,11 @@ class Certificate:
                 f"the webhook {NAME} isn't installed: apply the output of "
                 "`foretell operator manifests`"
             )
-        address = configuration["webhooks"][0]["clientConfig"]
-        data = await self._renew_if_needed(_parse_webhook_host(address))
+        client_config = configuration["webhooks"][0]["clientConfig"]
+        data = await self._renew_if_needed(_parse_webhook_host(client_config))
         bundle = base64.b64encode(data["ca.crt"]).decode()
-        if address.get("caBundle") != bundle:
-            address["caBundle"] = bundle
+        if client_config.get("caBundle") != bundle:
+            client_config["caBundle"] = bundle
             await self._client.patch(configuration, {"webhooks": configuration["webhooks"]})
         return data
 
@@ -89,10 +90,10 @@ class Certificate:
         return data
 
 
-def _parse_webhook_host(address: Object) -> x509.GeneralName:
-    if service := address.get("service"):
+def _parse_webhook_host(client_config: Object) -> x509.GeneralName:
+    if service := client_config.get("service"):
         return x509.DNSName(f"{service['name']}.{service['namespace']}.svc")
-    host = urlsplit(address["url"]).hostname or ""
+    host = urlsplit(client_config["url"]).hostname or ""
     try:
         return x509.IPAddress(ip_address(host))
     except ValueError:
@@ -104,8 +105,8 @@ def _issue_certificate(host: x509.GeneralName, now: datetime) -> tuple[bytes, by
     name = x509.Name.from_rfc4514_string(f"CN={NAME}-{now:%Y%m%d%H%M%S}")
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
-        .not_valid_before(now - timedelta(hours=1))  # clocks differ
-        .not_valid_after(now + _VALID_FOR)
+        .not_valid_before(now - timedelta(hours=1))  # allow for clock skew
+        .not_valid_after(now + _LIFETIME)
         .add_extension(x509.SubjectAlternativeName([host]), critical=False)
         .sign(key, hashes.SHA256())
     )

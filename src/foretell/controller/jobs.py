@@ -61,12 +61,12 @@ class Jobs:
     async def read_run(self, job: Job) -> Run | None:
         """Return the result of a Job, or None while it runs."""
         document = self.documents.get(job.name)
-        end = find_final_condition(document) if document else None
-        if document and not end:
+        final_condition = find_final_condition(document) if document else None
+        if document and not final_condition:
             return None
         pods = await self._list_pods(job)
-        if end:
-            return _parse_run(job, end, pods[0] if pods else None)
+        if final_condition:
+            return _parse_run(job, final_condition, pods[0] if pods else None)
         # The pod of a deleted Job has a grace period to stop Terraform and save the state.
         is_stopping = any(pod["status"]["phase"] == "Running" for pod in pods)
         return None if is_stopping else Run(job, Outcome.VANISHED, self._scope.now)
@@ -103,16 +103,16 @@ class Jobs:
     async def delete(self, name: str) -> None:
         await self._scope.client.delete(self.documents.pop(name))
 
-    async def prune(self, failed_limit: int) -> None:
+    async def prune(self, failed_jobs_limit: int) -> None:
         """Delete old finished Jobs. Refresh Jobs are frequent, so they have their own limits."""
-        limits = {"Complete": _KEPT_SUCCESSFUL_JOBS, "Failed": max(failed_limit, 1)}
+        limits = {"Complete": _KEPT_SUCCESSFUL_JOBS, "Failed": max(failed_jobs_limit, 1)}
         groups: defaultdict[tuple[str, bool], list[str]] = defaultdict(list)
         for name, document in self.documents.items():
-            if end := find_final_condition(document):
+            if final_condition := find_final_condition(document):
                 is_refresh = _parse_job(document).operation is Operation.REFRESH
-                groups[end["type"], is_refresh].append(name)
-        for (end_type, _), names in groups.items():
-            for name in names[: -limits[end_type]]:
+                groups[final_condition["type"], is_refresh].append(name)
+        for (condition_type, _), names in groups.items():
+            for name in names[: -limits[condition_type]]:
                 await self.delete(name)
 
     async def _list_pods(self, job: Job) -> list[Object]:
@@ -139,15 +139,15 @@ def _parse_job(document: Object) -> Job:
     return Job(name, Operation(labels[OPERATION_LABEL]), int(labels[ATTEMPT_LABEL]), "")
 
 
-def _parse_run(job: Job, end: Object, pod: Object | None) -> Run:
+def _parse_run(job: Job, final_condition: Object, pod: Object | None) -> Run:
     """Return a finished Job's result from its final condition and its pod's termination message."""
     statuses = get_field(pod, "status", "containerStatuses") or ()
     container: Object = next((status for status in statuses if status["name"] == CONTAINER), {})
     state, image = container.get("state", {}), container.get("imageID", "")
     run = Run(
         job,
-        Outcome.SUCCEEDED if end["type"] == "Complete" else Outcome.FAILED,
-        datetime.fromisoformat(end["lastTransitionTime"]),
+        Outcome.SUCCEEDED if final_condition["type"] == "Complete" else Outcome.FAILED,
+        datetime.fromisoformat(final_condition["lastTransitionTime"]),
         may_have_applied=pod is None or "running" in state or "terminated" in state,
         image_digest=image.rpartition("://")[2] if "@sha256:" in image else "",
     )
@@ -155,11 +155,15 @@ def _parse_run(job: Job, end: Object, pod: Object | None) -> Run:
         run = _add_result(run, parse_result(get_field(state, "terminated", "message") or ""))
     except InvalidRequest as error:
         if run.outcome is Outcome.FAILED or job.operation in (Operation.PLAN, Operation.DRIFT):
-            cause = get_field(state, "terminated", "reason") or end.get("reason") or end["type"]
+            cause = (
+                get_field(state, "terminated", "reason")
+                or final_condition.get("reason")
+                or final_condition["type"]
+            )
             cause = _describe_init_failure(pod) or cause
             summary = truncate(f"{error.message} ({cause})", MAX_TAIL_BYTES)
             return replace(run, outcome=Outcome.FAILED, error={"summary": summary})
-    if run.outcome is Outcome.INTERRUPTED and end.get("reason") == "DeadlineExceeded":
+    if run.outcome is Outcome.INTERRUPTED and final_condition.get("reason") == "DeadlineExceeded":
         return replace(run, outcome=Outcome.FAILED)
     return run
 
@@ -192,7 +196,8 @@ def _add_result(run: Run, result: RunResult) -> Run:
         }
         details = {name: value for name, value in fields.items() if value}
         return replace(run, outcome=_OUTCOMES.get(error.kind, Outcome.FAILED), error=details)
-    reports = {Operation.PLAN: run.plan_hash, Operation.DRIFT: result.drift}
-    if not reports.get(run.job.operation, True):
+    lacks_plan = run.job.operation is Operation.PLAN and not run.plan_hash
+    lacks_drift = run.job.operation is Operation.DRIFT and not result.drift
+    if lacks_plan or lacks_drift:
         raise InvalidRequest(f"the runner's result has no {run.job.operation}")
     return replace(run, has_drift=bool(result.drift and result.drift.detected))

@@ -34,7 +34,7 @@ class Manager:
     def __init__(self, client: Client, clock: Clock, runner_image: str) -> None:
         self._client, self._clock, self._runner_image = client, clock, runner_image
         self._queue: asyncio.Queue[Target] = asyncio.Queue()
-        self._due: set[Target] = set()
+        self._dirty: set[Target] = set()
         self._running: set[Target] = set()
         self._timers: dict[Target, asyncio.TimerHandle] = {}
         self._failures: Counter[Target] = Counter()
@@ -97,20 +97,20 @@ class Manager:
     def _enqueue(self, target: Target) -> None:
         if timer := self._timers.pop(target, None):
             timer.cancel()
-        if target not in self._due and target not in self._running:
+        if target not in self._dirty and target not in self._running:
             self._queue.put_nowait(target)
-        self._due.add(target)
+        self._dirty.add(target)
 
     async def _run_worker(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
             target = await self._queue.get()
-            self._due.remove(target)
+            self._dirty.remove(target)
             self._running.add(target)
             with structlog.contextvars.bound_contextvars(target="/".join(target)):
                 delay = await self._try_reconcile(target)
             self._running.remove(target)
-            if target in self._due:
+            if target in self._dirty:
                 self._queue.put_nowait(target)
             elif delay is not None:
                 self._timers[target] = loop.call_later(delay.total_seconds(), self._enqueue, target)

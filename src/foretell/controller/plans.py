@@ -6,7 +6,7 @@ from typing import Final, Self
 import structlog
 
 from foretell.approval.history import Run
-from foretell.approval.lifecycle import find_live_plan, select_pruned, supersede, sync_plans
+from foretell.approval.lifecycle import find_live_plan, select_plans_to_prune, supersede, sync_plans
 from foretell.approval.messages import describe_transition
 from foretell.approval.plan import PHASE_LABEL, Phase, Plan
 from foretell.controller import metrics
@@ -59,7 +59,7 @@ class Plans:
 
     async def prune(self) -> None:
         """Delete old finished plans."""
-        for plan in select_pruned(self._newest_first):
+        for plan in select_plans_to_prune(self._newest_first):
             await self._scope.client.delete(self._stored.pop(plan.name).document)
             _log.info("plan.pruned", plan=plan.name)
 
@@ -91,9 +91,8 @@ class Plans:
     async def _update_phase_label(self, stored: StoredPlan, plan: Plan, cause: str) -> Object:
         document, has_changed = stored.document, stored.plan.phase_label != plan.phase
         previous_reason = find_condition(document, "Approved").get("reason")
-        is_late_approval = (
-            plan.conditions["Approved"].reason == "ApprovalIgnored" != previous_reason
-        )
+        reason = plan.conditions["Approved"].reason
+        is_late_approval = reason == "ApprovalIgnored" and reason != previous_reason
         # Emit the event before changing the label, so that a crash between them can't lose it.
         if (has_changed or is_late_approval) and (event := describe_transition(plan, cause)):
             await self._scope.emit(event, plan.name, document)

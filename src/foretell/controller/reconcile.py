@@ -10,7 +10,7 @@ from typing import Final
 
 import structlog
 
-from foretell.approval.decision import Decision, Situation, decide
+from foretell.approval.decision import Decision, Snapshot, decide
 from foretell.approval.exports import Exports
 from foretell.approval.history import Job, Operation, Outcome, Run, record_start
 from foretell.approval.lifecycle import find_supersede_reason, make_job
@@ -69,30 +69,30 @@ class _Reconcile:
         scope = self.scope
         await self._record_results()
         state = await storage.read_state(scope)
-        situation = await self._add_inputs(await self._read_situation(state))
-        decision = decide(situation)
+        snapshot = await self._add_inputs(await self._read_snapshot(state))
+        decision = decide(snapshot)
         metrics.DECISIONS.labels(
             scope.target.kind, decision.operation or "none", decision.reason
         ).inc()
         if decision.removes_finalizer:
-            await self._finalize(situation)
-            return decision.wait_for
-        await self._adopt_secrets(situation, state)
-        if cause := find_supersede_reason(situation, decision):
+            await self._finalize(snapshot)
+            return decision.requeue_after
+        await self._adopt_secrets(snapshot, state)
+        if cause := find_supersede_reason(snapshot, decision):
             await self.plans.supersede_live(cause)
-        if decision.is_conclusive:
+        if decision.inputs_compared:
             await self.plans.prune()
-        if job := make_job(scope.target, situation, decision):
-            situation = await self._try_start(job, situation, decision)
-        if job or decision.is_conclusive:
-            await self.jobs.prune(situation.failed_limit)
+        if job := make_job(scope.target, snapshot, decision):
+            snapshot = await self._try_start(job, snapshot, decision)
+        if job or decision.inputs_compared:
+            await self.jobs.prune(snapshot.failed_jobs_limit)
         if not job:
-            await self._update_metadata(situation, blocks_move=bool(situation.history.active))
-        situation = replace(situation, plan=self.plans.live)
+            await self._update_metadata(snapshot, blocks_move=bool(snapshot.history.active))
+        snapshot = replace(snapshot, plan=self.plans.live)
         await self.store.annotate(self.plans.live)
-        await write_target_status(scope, situation, self.jobs, self.blocker)
+        await write_target_status(scope, snapshot, self.jobs, self.blocker)
         await self._clean_up_last_job()
-        return _RETRY_START_AFTER if job and not situation.history.active else decision.wait_for
+        return _RETRY_START_AFTER if job and not snapshot.history.active else decision.requeue_after
 
     async def _record_results(self) -> None:
         """Save a finished Job's result, update the plans, and delete a Job that can't start."""
@@ -125,14 +125,14 @@ class _Reconcile:
             metrics.JOB_ERRORS.labels(scope.target.kind, run.error.get("kind", "unknown")).inc()
         _log.info("job.finished", job=job.name, outcome=str(run.outcome))
 
-    async def _read_situation(self, state: Object | None) -> Situation:
+    async def _read_snapshot(self, state: Object | None) -> Snapshot:
         """Collect the target's settings, state and Job history for `decide`, without inputs."""
         scope, history = self.scope, self.store.record.history
         # After a crash, there can be a Job that the record doesn't have.
         active = history.active or self.jobs.unfinished
         attempt = max(history.attempt, self.jobs.last_attempt)
         refresh_seconds = scope.get_setting("membershipRefreshIntervalSeconds", 0)
-        return Situation(
+        return Snapshot(
             now=scope.now,
             inputs_hash="",
             state_hash=storage.get_inputs_hash(state) if state else None,
@@ -145,58 +145,58 @@ class _Reconcile:
             should_remediate=scope.get_setting("drift.action") == "Remediate",
             drift_interval=timedelta(seconds=scope.get_setting("drift.intervalSeconds", 1800)),
             refresh_interval=timedelta(seconds=refresh_seconds),
-            failed_limit=scope.get_setting("jobs.failedJobsHistoryLimit", 3),
+            failed_jobs_limit=scope.get_setting("jobs.failedJobsHistoryLimit", 3),
         )
 
-    async def _add_inputs(self, situation: Situation) -> Situation:
-        """Return `situation` with hashes of the Terraform inputs. On failure, set `blocker`."""
+    async def _add_inputs(self, snapshot: Snapshot) -> Snapshot:
+        """Return `snapshot` with hashes of the Terraform inputs. On failure, set `blocker`."""
         record = self.store.record
         try:
             # When a target is deleted, the sources of its inputs are often gone already.
-            recorded = record.inputs if situation.is_deleting else None
+            recorded = record.inputs if snapshot.is_deleting else None
             inputs = recorded or await build_inputs(self.scope)
-            situation = replace(situation, inputs_hash=hash_inputs(inputs))
+            snapshot = replace(snapshot, inputs_hash=hash_inputs(inputs))
         except InvalidRequest as error:
             self.blocker = Condition(False, "InputsUnavailable", error.message)
-            return situation
+            return snapshot
         self.inputs = inputs
         if EXPORTS not in inputs.values:
-            return situation
+            return snapshot
         exports = Exports(hash_exports(inputs.values[EXPORTS]), hash_for_approval(inputs))
         if record.applied_exports is not None:
             self.held_inputs = inputs.with_values(**{EXPORTS: record.applied_exports})
             exports = replace(exports, held_inputs_hash=hash_inputs(self.held_inputs))
-        return replace(situation, exports=exports)
+        return replace(snapshot, exports=exports)
 
-    async def _adopt_secrets(self, situation: Situation, state: Object | None) -> None:
+    async def _adopt_secrets(self, snapshot: Snapshot, state: Object | None) -> None:
         """Adopt a retained or restored state and record, so that they move with the target."""
-        if situation.is_paused or situation.history.active:
+        if snapshot.is_paused or snapshot.history.active:
             return
         if state and not storage.is_adopted(self.scope, state):
             await storage.adopt_state(self.scope)
         # If the state is lost, users must be able to delete the record and start over.
-        await self.store.adopt(is_protected=not situation.is_state_lost)
+        await self.store.adopt(has_finalizer=not snapshot.is_state_lost)
 
-    async def _try_start(self, job: Job, situation: Situation, decision: Decision) -> Situation:
-        """Start a Job, or set `blocker`. Return the situation afterward."""
+    async def _try_start(self, job: Job, snapshot: Snapshot, decision: Decision) -> Snapshot:
+        """Start a Job, or set `blocker`. Return the snapshot afterward."""
         inputs = self.held_inputs if job.is_held else self.inputs
         if inputs is None:
-            return situation
+            return snapshot
         try:
             self.blocker = await self._prepare_start(job)
             if self.blocker:
-                return situation
+                return snapshot
             # `clusterctl move` pauses and then checks the annotation, so use the opposite order.
-            await self._update_metadata(situation, blocks_move=True)
+            await self._update_metadata(snapshot, blocks_move=True)
             if await self.scope.is_paused():
-                return situation
-            await self._emit_start_event(job, situation, decision)
-            if situation.state_hash is None:
+                return snapshot
+            await self._emit_start_event(job, snapshot, decision)
+            if snapshot.state_hash is None:
                 await storage.ensure_state_secret(self.scope)
             await self._start(job, inputs)
         except (Forbidden, InvalidRequest) as error:
             self.blocker = Condition(False, "JobNotCreated", error.message)
-        return replace(situation, history=self.store.record.history)
+        return replace(snapshot, history=self.store.record.history)
 
     async def _prepare_start(self, job: Job) -> Condition | None:
         """Take the leases for a Job, or return why it can't start."""
@@ -213,8 +213,8 @@ class _Reconcile:
             return Condition(None, "WaitingForLease", f"Waiting for Job {holder}")
         return None
 
-    async def _emit_start_event(self, job: Job, situation: Situation, decision: Decision) -> None:
-        scope, history = self.scope, situation.history
+    async def _emit_start_event(self, job: Job, snapshot: Snapshot, decision: Decision) -> None:
+        scope, history = self.scope, snapshot.history
         if job.is_remediation:
             event = Event("DriftRemediationStarted", f"Job {job.name} corrects the drift")
             await scope.emit(event, job.name)
@@ -225,7 +225,7 @@ class _Reconcile:
                 metrics.INPUT_CHANGES.labels(scope.target.kind).inc()
 
     async def _start(self, job: Job, inputs: Inputs) -> None:
-        """Create a Job. Its pod needs the Secret, so it can't run before it's in the record."""
+        """Create a Job. Its Secret is created last, so the pod can't start unrecorded."""
         scope, image = self.scope, inputs.image
         record = replace(self.store.record, defaults=scope.defaults)
         if job_spec.needs_plan_key(scope, job):
@@ -249,24 +249,24 @@ class _Reconcile:
         await scope.client.create("Secret", {"metadata": metadata, "data": data, "immutable": True})
         _log.info("job.created", job=job.name, plan=job.plan)
 
-    async def _finalize(self, situation: Situation) -> None:
+    async def _finalize(self, snapshot: Snapshot) -> None:
         """Delete or retain the Terraform state of a deleted target, and remove its finalizer."""
         await self._clean_up_last_job()
-        if situation.should_retain:
+        if snapshot.should_retain:
             await storage.release_state(self.scope)
         else:
             await storage.delete_state(self.scope)
         await self.store.delete()
-        await self._update_metadata(situation, has_finalizer=False, blocks_move=False)
+        await self._update_metadata(snapshot, has_finalizer=False, blocks_move=False)
 
     async def _update_metadata(
-        self, situation: Situation, *, blocks_move: bool, has_finalizer: bool = True
+        self, snapshot: Snapshot, *, blocks_move: bool, has_finalizer: bool = True
     ) -> None:
         """Set or remove the finalizer, and the annotation that blocks `clusterctl move`."""
         scope, metadata = self.scope, self.scope.document["metadata"]
         finalizers = current = metadata.get("finalizers")
-        if not situation.is_paused:  # `clusterctl move` removes the finalizer to delete the target
-            finalizers = make_finalizers(scope.document, is_protected=has_finalizer)
+        if not snapshot.is_paused:  # `clusterctl move` removes the finalizer to delete the target
+            finalizers = make_finalizers(scope.document, has_finalizer=has_finalizer)
         annotation = "true" if blocks_move else None
         if (finalizers, annotation) != (current, get_field(metadata, "annotations", BLOCK_MOVE)):
             changes = {"finalizers": finalizers, "annotations": {BLOCK_MOVE: annotation}}

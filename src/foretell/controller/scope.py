@@ -187,10 +187,10 @@ def is_terminating(document: Object) -> bool:
     return "deletionTimestamp" in document["metadata"]
 
 
-def make_finalizers(document: Object, *, is_protected: bool) -> list[str] | None:
-    """Return an object's finalizers with or without the operator's, or None for none."""
+def make_finalizers(document: Object, *, has_finalizer: bool) -> list[str] | None:
+    """Return an object's finalizers with the operator's added or removed, or None if empty."""
     names = document["metadata"].get("finalizers", [])
-    if not is_protected:
+    if not has_finalizer:
         names = [name for name in names if name != FINALIZER]
     elif FINALIZER not in names and not is_terminating(document):  # Kubernetes would refuse it
         names = [*names, FINALIZER]

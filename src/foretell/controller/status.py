@@ -3,7 +3,7 @@
 import json
 from typing import Any, Final
 
-from foretell.approval.decision import Situation
+from foretell.approval.decision import Snapshot
 from foretell.approval.messages import Event, describe_apply, describe_drift
 from foretell.approval.names import CLUSTER, POOL
 from foretell.approval.plan import Condition
@@ -17,13 +17,13 @@ _MAX_EXPORTS_BYTES: Final = 64 * 1024
 
 
 async def write_target_status(
-    scope: Scope, situation: Situation, jobs: Jobs, blocker: Condition | None
+    scope: Scope, snapshot: Snapshot, jobs: Jobs, blocker: Condition | None
 ) -> None:
     """Write the status. `blocker` says why no Job can start."""
-    history, stored = situation.history, scope.document.get("status", {})
+    history, stored = snapshot.history, scope.document.get("status", {})
     fields: Object = {
-        "initialization": {"provisioned": bool(situation.state_hash or history.applied)},
-        "pendingPlanRef": situation.plan and {"name": situation.plan.name},
+        "initialization": {"provisioned": bool(snapshot.state_hash or history.applied)},
+        "pendingPlanRef": snapshot.plan and {"name": snapshot.plan.name},
         "activeJob": None,
         "lastRun": None,
     }
@@ -35,15 +35,15 @@ async def write_target_status(
         error = {"error": run.error} if run.error else {}
         fields["lastRun"] = {"job": run.job.name, "operation": run.job.operation, **error}
     has_new_run = fields["lastRun"] != stored.get("lastRun")
-    if scope.target.kind == CLUSTER and situation.state_hash:
+    if scope.target.kind == CLUSTER and snapshot.state_hash:
         is_current = "exports" in stored and not has_new_run
         fields["exports"] = (
             stored.get("exports")
             if is_current
-            else await _load_exports(scope, has_new_run and not situation.is_deleting)
+            else await _load_exports(scope, has_new_run and not snapshot.is_deleting)
         )
-    apply = describe_apply(scope.target, situation, jobs.documents)
-    conditions = _make_conditions(scope, situation, apply, blocker, has_new_run)
+    apply = describe_apply(scope.target, snapshot, jobs.documents)
+    conditions = _make_conditions(scope, snapshot, apply, blocker, has_new_run)
     scope.document = await scope.write_status(scope.document, fields, conditions)
 
 
@@ -60,39 +60,39 @@ async def _load_exports(scope: Scope, should_warn: bool) -> Any:
 
 def _make_conditions(
     scope: Scope,
-    situation: Situation,
+    snapshot: Snapshot,
     apply: Condition,
     blocker: Condition | None,
     has_new_run: bool,
 ) -> dict[str, Condition]:
     previous = find_condition(scope.document, _APPLY)
-    if situation.inputs_hash:
+    if snapshot.inputs_hash:
         apply = blocker or apply
-    elif previous and not (has_new_run or situation.is_deleting):
+    elif previous and not (has_new_run or snapshot.is_deleting):
         # Without inputs, it's unknown whether an apply is due.
         status = {"True": True, "False": False}.get(previous["status"])
         apply = Condition(status, previous["reason"], previous["message"])
-    paused = Condition(situation.is_paused, "Paused" if situation.is_paused else "NotPaused")
-    ready = _describe_readiness(scope, situation, apply)
+    paused = Condition(snapshot.is_paused, "Paused" if snapshot.is_paused else "NotPaused")
+    ready = _describe_readiness(scope, snapshot, apply)
     if blocker and blocker.status is False:
         ready = blocker
     return {
         "Ready": ready,
         _APPLY: apply,
-        "DriftDetected": describe_drift(situation),
+        "DriftDetected": describe_drift(snapshot),
         "Paused": paused,
     }
 
 
-def _describe_readiness(scope: Scope, situation: Situation, apply: Condition) -> Condition:
-    if situation.is_state_lost:
+def _describe_readiness(scope: Scope, snapshot: Snapshot, apply: Condition) -> Condition:
+    if snapshot.is_state_lost:
         message = (
             f"Secret tfstate-default-{scope.target.state_suffix} is missing: restore it. To create "
             f"everything again instead, delete Secret {scope.target.make_secret_name('inputs')}"
         )
         return Condition(False, "StateLost", message)
-    if situation.is_deleting:
+    if snapshot.is_deleting:
         return Condition(False, "Deleting")
-    if apply.status is False and (scope.target.kind == POOL or not situation.state_hash):
+    if apply.status is False and (scope.target.kind == POOL or not snapshot.state_hash):
         return apply
-    return Condition(True, "Ready") if situation.state_hash else Condition(False, "Provisioning")
+    return Condition(True, "Ready") if snapshot.state_hash else Condition(False, "Provisioning")

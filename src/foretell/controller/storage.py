@@ -82,11 +82,8 @@ class Record:
 
     def make_annotations(self, live_plan: Plan | None) -> dict[str, str | None]:
         """Return the annotations that summarize the record for other tools. None removes one."""
-        applied, partial, vanished = (
-            self.history.applied,
-            self.history.partial,
-            self.history.vanished,
-        )
+        history = self.history
+        applied, partial, vanished = history.applied, history.partial, history.vanished
         image = self.inputs.image if self.inputs else ""
         values = {
             "applied": "true" if applied else "",
@@ -157,10 +154,12 @@ class RecordStore:
                 self._scope, self._secret, annotations=annotations
             )
 
-    async def adopt(self, *, is_protected: bool) -> None:
+    async def adopt(self, *, has_finalizer: bool) -> None:
         """Make the target the owner of the Secret, and add or remove the finalizer."""
         if self._secret:
-            self._secret = await _adopt_secret(self._scope, self._secret, is_protected=is_protected)
+            self._secret = await _adopt_secret(
+                self._scope, self._secret, has_finalizer=has_finalizer
+            )
 
     async def delete(self) -> None:
         if self._secret:
@@ -215,29 +214,29 @@ async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
 
     No Job may be running: Terraform fails to save a state that changes at the same time.
     """
-    chunks = await _list_chunks(scope)
+    chunks = await _list_state_chunks(scope)
     # Terraform deletes chunks when a state shrinks, and can't read it until they are gone.
     used = _count_used_chunks(chunks) if any(map(is_terminating, chunks[1:])) else len(chunks)
     changes = {"annotations": {_INPUTS_HASH: inputs_hash}} if inputs_hash else {}
     for index in reversed(range(len(chunks))):  # `is_adopted` checks only the first chunk
-        await _adopt_secret(scope, chunks[index], is_protected=index < used, **changes)
+        await _adopt_secret(scope, chunks[index], has_finalizer=index < used, **changes)
 
 
 async def release_state(scope: Scope) -> None:
     """Remove the state's owner and finalizer. A terminating Secret keeps its finalizer."""
-    for chunk in await _list_chunks(scope):
-        finalizers = make_finalizers(chunk, is_protected=is_terminating(chunk))
+    for chunk in await _list_state_chunks(scope):
+        finalizers = make_finalizers(chunk, has_finalizer=is_terminating(chunk))
         await _update_metadata(scope, chunk, ownerReferences=None, finalizers=finalizers)
 
 
 async def delete_state(scope: Scope) -> None:
-    for chunk in reversed(await _list_chunks(scope)):  # a gap would hide the later chunks
+    for chunk in reversed(await _list_state_chunks(scope)):  # a gap would hide the later chunks
         await _remove_finalizer_and_delete(scope, chunk)
 
 
 async def read_exports(scope: Scope) -> Any:
     """Return the output `exports` of the state, or None if it's unreadable or sensitive."""
-    chunks = [decode_data(chunk).get("tfstate", b"") for chunk in await _list_chunks(scope)]
+    chunks = [decode_data(chunk).get("tfstate", b"") for chunk in await _list_state_chunks(scope)]
     try:
         with gzip.open(io.BytesIO(b"".join(chunks))) as file:
             output = get_field(json.loads(file.read(_MAX_STATE_BYTES)), "outputs", "exports")
@@ -258,7 +257,7 @@ def _make_state_name(scope: Scope) -> str:
     return f"tfstate-default-{scope.target.state_suffix}"
 
 
-async def _list_chunks(scope: Scope) -> list[Object]:
+async def _list_state_chunks(scope: Scope) -> list[Object]:
     """Return the Secrets of the state in order. Terraform splits a large one."""
     name = _make_state_name(scope)
     chunks: list[Object] = []
@@ -279,17 +278,17 @@ def _count_used_chunks(chunks: list[Object]) -> int:
 
 
 async def _adopt_secret(
-    scope: Scope, secret: Object, *, is_protected: bool, **changes: Any
+    scope: Scope, secret: Object, *, has_finalizer: bool, **changes: Any
 ) -> Object:
-    """Make the target the Secret's owner. It has the finalizer only if `is_protected`."""
+    """Make the target the Secret's owner. It has the finalizer only if `has_finalizer`."""
     if not scope.owns(secret):
         changes["ownerReferences"] = [make_owner_reference(scope.document)]
-    finalizers = make_finalizers(secret, is_protected=is_protected)
+    finalizers = make_finalizers(secret, has_finalizer=has_finalizer)
     return await _update_metadata(scope, secret, finalizers=finalizers, **changes)
 
 
 async def _remove_finalizer_and_delete(scope: Scope, secret: Object) -> None:
-    await _update_metadata(scope, secret, finalizers=make_finalizers(secret, is_protected=False))
+    await _update_metadata(scope, secret, finalizers=make_finalizers(secret, has_finalizer=False))
     await scope.client.delete(secret)
 
 

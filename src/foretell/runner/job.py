@@ -17,7 +17,7 @@ from foretell.formats.tfplan.redaction import MaskingRules, get_object_at, list_
 from foretell.kit.terraform.cli import AUTOMATION_ENV
 from foretell.kit.terraform.plan_key import read_key_file
 from foretell.runner.masking import Masker, find_marked_strings
-from foretell.runner.operations import Operation, Request, Run
+from foretell.runner.operations import Operation, Request, Runner
 from foretell.runner.provisioners import MODULE_SUFFIXES
 from foretell.runner.steps import RunControl, RunFailed, Terraform
 
@@ -54,24 +54,26 @@ async def run_job(
     return structs.replace(result, image=Image(pod.image, pod.providers.is_dir()))
 
 
-def _prepare(request: Request, pod: Pod, inherited: Mapping[str, str], control: RunControl) -> Run:
+def _prepare(
+    request: Request, pod: Pod, parent_env: Mapping[str, str], control: RunControl
+) -> Runner:
     """Check the module, and set up the working folder, environment and masking for a run."""
     _check_module(pod.module)
     command = _find_runtime(pod.command[0]), *pod.command[1:]
     root = pod.workdir / "root"
     needs_key = request.operation is Operation.PLAN or request.is_guarded_apply
     try:
-        key = read_key_file(pod.plan_key_file) if needs_key else b""
+        plan_key = read_key_file(pod.plan_key_file) if needs_key else b""
         _copy_config(pod.config, root)
         rules = MaskingRules(secrets=frozenset(_find_sensitive_inputs(root)))
-        masker = Masker({**inherited, **request.backend_values}, rules)
-        environment = _filter_environment(inherited, control) | _configure_runtime(pod)
+        masker = Masker({**parent_env, **request.backend_values}, rules)
+        environment = _filter_environment(parent_env, control) | _configure_runtime(pod)
     except (InvalidRequest, OSError) as error:
         raise RunFailed(ErrorKind.STEP, str(error), "prepare") from error
     if (root / _VARIABLES).exists():
         request = replace(request, plan_options=(f"-var-file={_VARIABLES}",))
     terraform = Terraform(command, root, environment, masker, control)
-    return Run(request, terraform, key, pod.workdir)
+    return Runner(request, terraform, plan_key, pod.workdir)
 
 
 def _check_module(module: Path) -> None:
@@ -119,11 +121,11 @@ def _read_json_object(file: Path) -> Mapping[str, Any]:
         raise InvalidRequest(f"{file.name} is not JSON: {error}") from None
 
 
-def _filter_environment(inherited: Mapping[str, str], control: RunControl) -> dict[str, str]:
-    restricted = {name for name in inherited if name.startswith(_RESTRICTED_PREFIXES)}
+def _filter_environment(parent_env: Mapping[str, str], control: RunControl) -> dict[str, str]:
+    restricted = {name for name in parent_env if name.startswith(_RESTRICTED_PREFIXES)}
     if dropped := restricted - _ALLOWED_VARIABLES:
         control.log(f"Ignoring environment variables: {', '.join(sorted(dropped))}")
-    return {name: value for name, value in inherited.items() if name not in dropped}
+    return {name: value for name, value in parent_env.items() if name not in dropped}
 
 
 def _configure_runtime(pod: Pod) -> dict[str, str]:

@@ -98,8 +98,8 @@ def find_marked_strings(value: Any, mark: Mark) -> Iterator[str]:
     if isinstance(value, str) and mark is True:
         yield value
     elif isinstance(value, dict | list) and mark:
-        for step, member in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from find_marked_strings(member, mark is True or get_child_mark(mark, step))
+        for key, child in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from find_marked_strings(child, mark is True or get_child_mark(mark, key))
 
 
 def _find_strings(text: str) -> Iterator[str]:

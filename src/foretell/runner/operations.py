@@ -17,7 +17,7 @@ from foretell.formats.runner_result import Changes, ErrorKind, RunResult, Runtim
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.plan import Plan
 from foretell.kit.terraform.cli import EXIT_CODE_CHANGES, read_version
-from foretell.runner.provisioners import find_provisioned
+from foretell.runner.provisioners import find_resources_with_provisioners
 from foretell.runner.steps import RunFailed, Terraform
 from foretell.runner.summary import (
     describe_deletions,
@@ -80,17 +80,17 @@ class Request:
         return dict(entry.split("=", 1) for entry in self.backend_config if "=" in entry)
 
 
-class Run:
+class Runner:
     """One operation. Its plan file is in `plan_folder` until the run ends.
 
     Only plans and guarded applies use `key`. After the run, `plan` is the unmasked plan, or None.
     """
 
     def __init__(
-        self, request: Request, terraform: Terraform, key: bytes, plan_folder: Path
+        self, request: Request, terraform: Terraform, plan_key: bytes, plan_folder: Path
     ) -> None:
         self.plan: Plan | None = None
-        self._request, self._terraform, self._key = request, terraform, key
+        self._request, self._terraform, self._plan_key = request, terraform, plan_key
         self._log, self._mask = terraform.control.log, terraform.masker.mask_address
         self._plan_file = plan_folder / f"{request.operation}.tfplan"
         self._lock_timeout = f"-lock-timeout={request.lock_timeout.total_seconds():.0f}s"
@@ -119,7 +119,7 @@ class Run:
             arguments = "force-unlock", "-force", "-no-color", lock_id
             completed = await terraform.try_step("force-unlock", *arguments)
             if completed.returncode != 0 and not _LOCK_IS_GONE.search(completed.stderr):
-                raise terraform.explain_failure("force-unlock", completed)
+                raise terraform.make_step_error("force-unlock", completed)
         if self._request.operation in (Operation.PLAN, Operation.APPLY):
             await terraform.run_step("validate", "validate", "-json", "-no-color")
 
@@ -131,9 +131,11 @@ class Run:
             case Operation.APPLY if self._request.is_guarded_apply:
                 await self._apply_guarded()
             case Operation.APPLY | Operation.DESTROY as command:
-                await self._change_resources(command, *unguarded)
+                await self._apply_or_destroy(command, *unguarded)
             case Operation.REFRESH | Operation.DRIFT:
-                await self._write_state("apply-refresh-only", "apply", "-refresh-only", *unguarded)
+                await self._run_mutating_step(
+                    "apply-refresh-only", "apply", "-refresh-only", *unguarded
+                )
         if self._request.operation is Operation.DRIFT:
             drift = summarize_drift(await self._make_plan("-refresh=false"), self._mask)
             self._result = replace(self._result, drift=drift)
@@ -153,7 +155,7 @@ class Run:
             self._result = replace(self._result, changes=Changes(0, 0, 0))
         else:
             options = self._request.apply_options
-            await self._change_resources("apply", *options, str(self._plan_file))
+            await self._apply_or_destroy("apply", *options, str(self._plan_file))
 
     def _check_approval(self, plan: Plan, actual_hash: str) -> None:
         """Raise RunFailed unless the plan has the approved hash and no forbidden side effects."""
@@ -172,7 +174,7 @@ class Run:
     def _check_provisioners(self, plan: Plan) -> None:
         root = self._terraform.folder
         data_dir = root / (self._terraform.environment.get("TF_DATA_DIR") or ".terraform")
-        if addresses := find_provisioned(plan, root, data_dir):
+        if addresses := find_resources_with_provisioners(plan, root, data_dir):
             lines = (
                 "these resources may run provisioners, which the plan hash doesn't cover:",
                 *(f"  {self._mask(address)}" for address in addresses),
@@ -186,7 +188,7 @@ class Run:
 
     def _report_plan(self, plan: Plan) -> str:
         """Add the plan to the result and the log, and return its hash."""
-        summary = summarize_plan(plan, self._key, self._mask)
+        summary = summarize_plan(plan, self._plan_key, self._mask)
         self.plan, self._result = plan, replace(self._result, plan=summary)
         self._log(f"Plan computed: {summary.hash}\n  {describe_counts(to_builtins(summary))}")
         return summary.hash
@@ -201,12 +203,12 @@ class Run:
         show = "show", "-json", "-no-color", str(self._plan_file)
         # A Go program that crashes exits with 2 as well, but leaves no plan.
         if not self._plan_file.exists():
-            raise terraform.explain_failure("plan", completed)
+            raise terraform.make_step_error("plan", completed)
         if completed.returncode not in (0, EXIT_CODE_CHANGES):
             # The incomplete plan shows which values of the error message are sensitive.
             with suppress(RunFailed):
                 self._read_plan((await terraform.call(*show, stoppable=False)).stdout)
-            raise terraform.explain_failure("plan", completed)
+            raise terraform.make_step_error("plan", completed)
         return self._read_plan((await terraform.run_step("show-json", *show)).stdout)
 
     def _read_plan(self, document: bytes) -> Plan:
@@ -219,20 +221,20 @@ class Run:
         self._terraform.masker.add_plan(plan)
         return plan
 
-    async def _change_resources(self, command: str, *arguments: str) -> None:
+    async def _apply_or_destroy(self, command: str, *arguments: str) -> None:
         """Run `apply` or `destroy`, and add its resource counts to the result."""
-        output = await self._write_state(command, command, *arguments)
+        output = await self._run_mutating_step(command, command, *arguments)
         self._result = replace(self._result, changes=read_changes(output))
 
-    async def _write_state(self, step: str, command: str, *arguments: str) -> bytes:
+    async def _run_mutating_step(self, step: str, command: str, *arguments: str) -> bytes:
         """Run a step that writes the state, and return its standard output."""
         completed = await self._terraform.try_step(step, command, *self._options, *arguments)
         if completed.returncode != 0:
-            raise self._terraform.explain_failure(step, completed, await self._push_errored_state())
+            raise self._terraform.make_step_error(step, completed, await self._push_errored_state())
         return completed.stdout
 
     async def _push_errored_state(self) -> str:
-        """Push a state that couldn't be saved, even while stopping. Return a line about it."""
+        """Push `errored.tfstate` if it exists, even during shutdown. Return a status message."""
         file = self._terraform.folder / ERRORED_STATE
         if not file.exists():
             return ""

@@ -62,7 +62,7 @@ class Terraform:
         """Run and record a step. Raises RunFailed unless it exits with 0."""
         completed = await self.try_step(name, *arguments)
         if completed.returncode != 0:
-            raise self.explain_failure(name, completed)
+            raise self.make_step_error(name, completed)
         return completed
 
     async def try_step(
@@ -98,7 +98,7 @@ class Terraform:
         except (ProcessError, OSError) as error:
             return CompletedProcess(1, b"", str(error).encode(), 0)
 
-    def explain_failure(
+    def make_step_error(
         self, step: str, completed: CompletedProcess, preface: str = ""
     ) -> RunFailed:
         """Return the error for a failed step, with the runtime's masked message."""

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from foretell.approval.decision import MINUTE, Decision, Situation, compute_retry_delay, decide
+from foretell.approval.decision import MINUTE, Decision, Snapshot, compute_retry_delay, decide
 from foretell.approval.exports import Exports
 from foretell.approval.history import Failures, History, Job, Operation, Outcome, Run, record_run
 from foretell.approval.lifecycle import find_supersede_reason, sync_plans
@@ -17,11 +17,11 @@ JOB = Job("j", APPLY, 1, "new", exports_hash="applied", approval_hash="approval"
 FAILURE = Failures(1, NOW - timedelta(seconds=20))
 
 
-def change(situation: Situation, **changes: Any) -> Situation:
-    """Change fields of a situation or of its history."""
+def change(snapshot: Snapshot, **changes: Any) -> Snapshot:
+    """Change fields of a snapshot or of its history."""
     names = {field.name for field in fields(History)} & set(changes)
-    history = replace(situation.history, **{name: changes.pop(name) for name in names})
-    return replace(situation, history=history, **changes)
+    history = replace(snapshot.history, **{name: changes.pop(name) for name in names})
+    return replace(snapshot, history=history, **changes)
 
 
 def pending(reason: str, inputs_hash: str = "new") -> Plan:
@@ -37,13 +37,13 @@ def blocked(minutes_ago: int) -> Run:
 
 
 # In all of these, a drift check is due.
-AUTOMATIC = Situation(NOW, "new", "old", drift_interval=30 * MINUTE)
+AUTOMATIC = Snapshot(NOW, "new", "old", drift_interval=30 * MINUTE)
 MANUAL = change(AUTOMATIC, is_manual=True)
 DRIFTED = change(AUTOMATIC, state_hash="new", should_remediate=True, has_drift=True)
 MANUAL_DRIFTED = change(DRIFTED, is_manual=True)
 DELETING = change(DRIFTED, inputs_hash="newer", is_deleting=True)
 POOL = change(AUTOMATIC, applied=JOB, exports=Exports("changed", "approval", "held"))
-UNHELD = change(POOL, partial=JOB, stopped=blocked(0))
+NO_FALLBACK = change(POOL, partial=JOB, stopped=blocked(0))
 REFRESHING = change(DRIFTED, plan=pending("Destructive"), refresh_interval=MINUTE)
 CHECKED_AT = NOW - 26 * MINUTE
 
@@ -51,11 +51,11 @@ APPLIES = Decision("InputsChanged", APPLY)
 PLANS = Decision("InputsChanged", PLAN)
 EXPECTS = replace(APPLIES, plan="p", expect_plan="p2:x")
 ALLOWS = replace(APPLIES, plan="p", allow_deletes_hash="approval")
-AWAITS = Decision("PlanAwaitingApproval", wait_for=10 * MINUTE, plan="p")
+AWAITS = Decision("PlanAwaitingApproval", requeue_after=10 * MINUTE, plan="p")
 BLOCKS = replace(AWAITS, reason="DestructivePlanBlocked")
 CHECKS = Decision("DriftCheckDue", DRIFT, plan="p")
 REFRESHES = Decision("RefreshDue", Operation.REFRESH, plan="p")
-BACKS_OFF = Decision("Backoff", wait_for=timedelta(seconds=40))
+BACKS_OFF = Decision("Backoff", requeue_after=timedelta(seconds=40))
 
 DECISIONS = {
     "automatic": (AUTOMATIC, APPLIES),
@@ -78,11 +78,11 @@ DECISIONS = {
     "manual drift, check due": (change(MANUAL_DRIFTED, plan=pending("Manual")), CHECKS),
     "manual drift, check soon": (
         change(MANUAL_DRIFTED, plan=pending("Manual"), drift_checked_at=CHECKED_AT),
-        replace(AWAITS, wait_for=4 * MINUTE),
+        replace(AWAITS, requeue_after=4 * MINUTE),
     ),
     "leftover plan": (
         change(MANUAL, state_hash="new", plan=pending("Manual"), drift_checked_at=NOW),
-        Decision("UpToDate", wait_for=10 * MINUTE),
+        Decision("UpToDate", requeue_after=10 * MINUTE),
     ),
     "blocked": (change(AUTOMATIC, plan=pending("Destructive"), stopped=blocked(1)), BLOCKS),
     "blocked, moved": (change(AUTOMATIC, plan=pending("Destructive")), BLOCKS),
@@ -90,14 +90,14 @@ DECISIONS = {
     "blocked, other inputs": (change(AUTOMATIC, plan=approved("Destructive", "other")), APPLIES),
     "blocked, no plan": (
         change(AUTOMATIC, stopped=blocked(4)),
-        replace(BLOCKS, plan="", wait_for=6 * MINUTE),
+        replace(BLOCKS, plan="", requeue_after=6 * MINUTE),
     ),
     "blocked long ago": (change(AUTOMATIC, stopped=blocked(10)), APPLIES),
     "blocked, no state": (change(AUTOMATIC, state_hash=None, plan=pending("Destructive")), BLOCKS),
     "blocked drift, check due": (change(DRIFTED, plan=pending("Destructive")), CHECKS),
     "blocked drift, check soon": (
         change(DRIFTED, plan=pending("Destructive"), drift_checked_at=CHECKED_AT),
-        replace(BLOCKS, wait_for=4 * MINUTE),
+        replace(BLOCKS, requeue_after=4 * MINUTE),
     ),
     "blocked drift, approved": (
         change(DRIFTED, plan=approved("Destructive")),
@@ -107,11 +107,11 @@ DECISIONS = {
     "pool, approved": (change(POOL, plan=approved("ExportsChange", "approval")), ALLOWS),
     "pool, held": (change(POOL, plan=pending("ExportsChange", "approval")), APPLIES),
     "pool, rotated": (change(POOL, inputs_hash="rotated", stopped=blocked(0)), APPLIES),
-    "unheld": (change(UNHELD, plan=pending("ExportsChange", "approval")), BLOCKS),
-    "unheld, rotated": (change(UNHELD, inputs_hash="rotated"), replace(BLOCKS, plan="")),
-    "unheld, edited": (change(UNHELD, exports=Exports("changed", "other")), APPLIES),
+    "unheld": (change(NO_FALLBACK, plan=pending("ExportsChange", "approval")), BLOCKS),
+    "unheld, rotated": (change(NO_FALLBACK, inputs_hash="rotated"), replace(BLOCKS, plan="")),
+    "unheld, edited": (change(NO_FALLBACK, exports=Exports("changed", "other")), APPLIES),
     "unheld, rotated, approved": (
-        change(UNHELD, inputs_hash="rotated", plan=approved("ExportsChange", "approval")),
+        change(NO_FALLBACK, inputs_hash="rotated", plan=approved("ExportsChange", "approval")),
         ALLOWS,
     ),
     "drift check before refresh": (REFRESHING, CHECKS),
@@ -124,16 +124,16 @@ DECISIONS = {
 }
 
 
-@pytest.mark.parametrize(("situation", "decision"), DECISIONS.values(), ids=DECISIONS)
-def test_decision(situation, decision):
-    assert decide(situation) == decision
+@pytest.mark.parametrize(("snapshot", "decision"), DECISIONS.values(), ids=DECISIONS)
+def test_decision(snapshot, decision):
+    assert decide(snapshot) == decision
 
 
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
         ({"active": JOB, "should_retain": True}, Decision("JobActive")),
-        ({"is_paused": True}, Decision("Paused", wait_for=10 * MINUTE)),
+        ({"is_paused": True}, Decision("Paused", requeue_after=10 * MINUTE)),
         (
             {"should_retain": True, "should_restore": True},
             Decision("Retained", removes_finalizer=True),
@@ -146,9 +146,9 @@ def test_decision(situation, decision):
     ],
 )
 def test_decisions_that_outrank_an_apply_keep_the_plan(changes, expected):
-    situation = change(DELETING, plan=pending("Manual"), **changes)
-    assert decide(situation) == replace(expected, is_conclusive=False)
-    assert not find_supersede_reason(situation, decide(situation))
+    snapshot = change(DELETING, plan=pending("Manual"), **changes)
+    assert decide(snapshot) == replace(expected, inputs_compared=False)
+    assert not find_supersede_reason(snapshot, decide(snapshot))
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,7 @@ def test_retry_delay(failures, limit, minutes):
 
 
 @pytest.mark.parametrize(
-    ("situation", "plan", "reason"),
+    ("snapshot", "plan", "reason"),
     [
         (AUTOMATIC, pending("Manual", "other"), "no longer Manual"),
         (MANUAL, pending("Destructive", "other"), "Manual now"),
@@ -170,9 +170,9 @@ def test_retry_delay(failures, limit, minutes):
         (change(POOL, exports=Exports("applied", "new")), pending("ExportsChange"), "withdrawn"),
     ],
 )
-def test_why_a_plan_is_superseded(situation, plan, reason):
-    situation = change(situation, plan=plan)
-    assert reason in find_supersede_reason(situation, decide(situation))
+def test_why_a_plan_is_superseded(snapshot, plan, reason):
+    snapshot = change(snapshot, plan=plan)
+    assert reason in find_supersede_reason(snapshot, decide(snapshot))
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from foretell.approval.admission import check_write
-from foretell.approval.decision import MAX_WAIT, Situation, decide
+from foretell.approval.decision import MAX_DELAY, Snapshot, decide
 from foretell.approval.exports import Exports
 from foretell.approval.history import (
     History,
@@ -36,25 +36,23 @@ Event = tuple[str, int]
 
 @dataclass(frozen=True)
 class World:
-    situation: Situation
+    snapshot: Snapshot
     plans: tuple[Plan, ...] = ()
 
 
 def reconcile(world: World, run: Run | None) -> World:
-    situation = world.situation
-    plans = sync_plans(TARGET, world.plans, run, is_manual=situation.is_manual)
-    history = record_run(situation.history, run) if run else situation.history
+    snapshot = world.snapshot
+    plans = sync_plans(TARGET, world.plans, run, is_manual=snapshot.is_manual)
+    history = record_run(snapshot.history, run) if run else snapshot.history
     assert history.applied
     state_hash = history.applied.inputs_hash
-    situation = replace(
-        situation, history=history, state_hash=state_hash, plan=find_live_plan(plans)
-    )
-    decision = decide(situation)
-    if find_supersede_reason(situation, decision):
+    snapshot = replace(snapshot, history=history, state_hash=state_hash, plan=find_live_plan(plans))
+    decision = decide(snapshot)
+    if find_supersede_reason(snapshot, decision):
         plans = [supersede(plan) for plan in plans]
-    if job := make_job(TARGET, situation, decision):
+    if job := make_job(TARGET, snapshot, decision):
         history = record_start(history, job)
-    return World(replace(situation, history=history, plan=None), tuple(plans))
+    return World(replace(snapshot, history=history, plan=None), tuple(plans))
 
 
 def finish(job: Job, event: Event, now: datetime) -> Run:
@@ -76,23 +74,23 @@ def approve(plan: Plan, user: str) -> Plan:
 
 def advance(world: World, event: Event) -> World:
     action, choice = event
-    situation = replace(world.situation, now=world.situation.now + MAX_WAIT)
+    snapshot = replace(world.snapshot, now=world.snapshot.now + MAX_DELAY)
     plans, run = world.plans, None
     if action == "edit":
-        exports = situation.exports and Exports(f"e{choice}", f"a{choice}", "held")
-        situation = replace(situation, inputs_hash=f"h{choice}", exports=exports)
+        exports = snapshot.exports and Exports(f"e{choice}", f"a{choice}", "held")
+        snapshot = replace(snapshot, inputs_hash=f"h{choice}", exports=exports)
     elif action == "configure":
-        is_manual = choice == 0 and not situation.exports
-        situation = replace(situation, is_manual=is_manual, is_paused=choice == 2)
+        is_manual = choice == 0 and not snapshot.exports
+        snapshot = replace(snapshot, is_manual=is_manual, is_paused=choice == 2)
     elif action == "approve":
         plans = tuple(approve(plan, ("alice", "bob", "")[choice]) for plan in plans)
-    elif job := situation.history.active:
-        run = finish(job, event, situation.now)
-    return reconcile(World(situation, plans), run)
+    elif job := snapshot.history.active:
+        run = finish(job, event, snapshot.now)
+    return reconcile(World(snapshot, plans), run)
 
 
 APPLIED = History(applied=Job("first", Operation.APPLY, 0, "h0", exports_hash="e0"))
-AUTOMATIC = Situation(datetime(2026, 1, 1, tzinfo=UTC), "h1", "h0", APPLIED)
+AUTOMATIC = Snapshot(datetime(2026, 1, 1, tzinfo=UTC), "h1", "h0", APPLIED)
 STARTS = [
     AUTOMATIC,
     replace(AUTOMATIC, is_manual=True),
@@ -136,30 +134,30 @@ def test_at_most_one_plan_is_live(before, after):
 
 @for_every_step
 def test_no_apply_starts_that_the_approval_does_not_cover(before, after):
-    situation, job = after.situation, after.situation.history.active
-    if job in (None, before.situation.history.active) or job.operation is not Operation.APPLY:
+    snapshot, job = after.snapshot, after.snapshot.history.active
+    if job in (None, before.snapshot.history.active) or job.operation is not Operation.APPLY:
         return
-    assert not situation.is_paused
-    if situation.exports and job.exports_hash != situation.history.applied.exports_hash:
-        assert job.approval_hash == situation.exports.approval_hash
+    assert not snapshot.is_paused
+    if snapshot.exports and job.exports_hash != snapshot.history.applied.exports_hash:
+        assert job.approval_hash == snapshot.exports.approval_hash
     if not job.plan:
         assert not job.allow_deletes_hash
-        assert job.expect_plan == (EMPTY_HASH if situation.is_manual else "")
+        assert job.expect_plan == (EMPTY_HASH if snapshot.is_manual else "")
         return
     [plan] = [plan for plan in after.plans if plan.name == job.plan]
     assert plan.phase is Phase.APPROVED
-    if situation.exports:
-        assert job.allow_deletes_hash == plan.inputs_hash == situation.exports.approval_hash
+    if snapshot.exports:
+        assert job.allow_deletes_hash == plan.inputs_hash == snapshot.exports.approval_hash
     else:
         assert (job.expect_plan, job.inputs_hash) == (plan.plan_hash, plan.inputs_hash)
 
 
 @for_every_step
 def test_replaying_results_gives_the_same_state(before, after):
-    run = after.situation.history.last_run
+    run = after.snapshot.history.last_run
     assert reconcile(after, None) == after
-    if run != before.situation.history.last_run:
+    if run != before.snapshot.history.last_run:
         assert reconcile(after, run) == after
         # As after a crash: the plans were saved, but the history wasn't.
-        situation = replace(before.situation, now=after.situation.now)
-        assert reconcile(World(situation, after.plans), run) == after
+        snapshot = replace(before.snapshot, now=after.snapshot.now)
+        assert reconcile(World(snapshot, after.plans), run) == after

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.runner.provisioners import find_provisioned
+from foretell.runner.provisioners import find_resources_with_provisioners
 from tests.unit.formats.plan_samples import change, plan
 
 
@@ -16,7 +16,10 @@ def test_only_creations_and_deletions_run_provisioners(tmp_path: Path) -> None:
         change("a.plain", "create"),
         configuration={"root_module": {"resources": resources}},
     )
-    assert find_provisioned(planned, tmp_path, tmp_path) == ['a.b["create"]', 'a.b["delete"]']
+    assert find_resources_with_provisioners(planned, tmp_path, tmp_path) == [
+        'a.b["create"]',
+        'a.b["delete"]',
+    ]
 
 
 @pytest.mark.parametrize(
@@ -32,4 +35,7 @@ def test_only_creations_and_deletions_run_provisioners(tmp_path: Path) -> None:
 def test_removed_blocks(tmp_path: Path, file: str, text: str, expected: list[str]) -> None:
     (tmp_path / "modules").mkdir()
     (tmp_path / file).write_text(text)
-    assert find_provisioned(plan(change("a.b", "delete")), tmp_path, tmp_path) == expected
+    assert (
+        find_resources_with_provisioners(plan(change("a.b", "delete")), tmp_path, tmp_path)
+        == expected
+    )
