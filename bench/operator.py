@@ -13,7 +13,7 @@ import httpx
 
 from bench import Line
 from foretell.approval.names import CLUSTER, Target
-from foretell.controller.scope import CLUSTER_LABEL, encode_data
+from foretell.controller.scope import CLUSTER_LABEL, encode_secret_data
 from foretell.kit.clock import SystemClock
 from tests.real.operator_cluster import Cluster, Namespace, start_cluster
 from tests.real.operator_scenario import SPEC, UPDATES, encode_state, format_result
@@ -49,7 +49,9 @@ def _measure(targets: int) -> Cost:
         )
         for name in (f"cluster-{number}" for number in range(targets)):
             state = f"tfstate-default-{Target(CLUSTER, namespace.name, name).state_suffix}"
-            namespace.create("Secret", state, data=encode_data({"tfstate": encode_state({})}))
+            namespace.create(
+                "Secret", state, data=encode_secret_data({"tfstate": encode_state({})})
+            )
             spec = SPEC | {"applyPolicy": "Manual"}
             namespace.create(CLUSTER, name, {"labels": {CLUSTER_LABEL: name}}, spec=spec)
         _finish_jobs(cluster, namespace, targets, format_result(plan=UPDATES))

@@ -19,7 +19,7 @@ from typing import Any
 import yaml
 
 from foretell.controller.manifests import render_manifests
-from foretell.controller.scope import decode_data, make_owner_reference
+from foretell.controller.scope import decode_secret_data, make_owner_reference
 from foretell.kit.clock import SystemClock
 from foretell.kit.kubernetes.client import API_VERSIONS, Object
 from foretell.kit.kubernetes.config import Context, load_context
@@ -81,7 +81,7 @@ class Namespace:
             folder, source = root / mount["mountPath"][1:], secrets[mount["name"]]
             folder.mkdir()
             secret = source and self.get("Secret", source["secretName"])
-            for name, content in decode_data(secret).items():
+            for name, content in decode_secret_data(secret).items():
                 (folder / name).write_bytes(content)
 
     def create_pod(self, job: Object, phase: str, state: Object | None) -> None:

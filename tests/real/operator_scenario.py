@@ -15,7 +15,7 @@ from foretell.approval.plan import format_approve_command
 from foretell.controller.manager import Manager
 from foretell.controller.scope import (
     CLUSTER_LABEL,
-    decode_data,
+    decode_secret_data,
     find_condition,
     get_field,
     make_owner_reference,
@@ -261,7 +261,7 @@ class Scenario:
     @property
     def variables(self) -> Object:
         secret = self.namespace.get("Secret", f"captf-run-{self.job_name}")
-        return json.loads(decode_data(secret)["terraform.tfvars.json"])
+        return json.loads(decode_secret_data(secret)["terraform.tfvars.json"])
 
     @property
     def network(self) -> str:
@@ -270,7 +270,7 @@ class Scenario:
     @property
     def record(self) -> Object:
         secret = self.namespace.get("Secret", self.target.make_secret_name("inputs"))
-        return json.loads(decode_data(secret)["record.json"])
+        return json.loads(decode_secret_data(secret)["record.json"])
 
     @property
     def message(self) -> str:

@@ -9,7 +9,7 @@ import pytest
 from foretell.api.approvals import Approvals
 from foretell.approval.names import POOL
 from foretell.approval.plan import format_approve_command
-from foretell.controller.scope import decode_data
+from foretell.controller.scope import decode_secret_data
 from foretell.kit.kubernetes.client import connect
 from foretell.kit.kubernetes.config import Context
 from foretell.settings import make_settings
@@ -68,11 +68,11 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
     await pool.create(source={"image": "pool"}, variables={})
     cluster.run_jobs(namespace)
     await pool.export("new")
-    files = decode_data(namespace.get("Secret", f"captf-run-{pool.job_name}"))
+    files = decode_secret_data(namespace.get("Secret", f"captf-run-{pool.job_name}"))
     cluster.run_jobs(namespace)
     await pool.reconcile()
 
-    key = decode_data(namespace.get("Secret", "captf-plankey-mp-demo"))["key"].decode()
+    key = decode_secret_data(namespace.get("Secret", "captf-plankey-mp-demo"))["key"].decode()
     settings = make_settings(terraform=tofu, cache_dir=tmp_path / "cache")
     async with agent_tools(settings, trusted=True, environ={"PLAN_KEY": key}) as tools:
         world = World(tofu, tmp_path, tools)

@@ -10,7 +10,12 @@ from foretell.approval.decision import MINUTE
 from foretell.approval.names import CLUSTER
 from foretell.approval.plan import EMPTY_HASH
 from foretell.controller.reconcile import BLOCK_MOVE
-from foretell.controller.scope import FINALIZER, encode_data, find_condition, make_owner_reference
+from foretell.controller.scope import (
+    FINALIZER,
+    encode_secret_data,
+    find_condition,
+    make_owner_reference,
+)
 from foretell.domain.errors import Conflict, InvalidRequest
 from tests import admission_cases
 from tests.real.operator_scenario import (
@@ -617,9 +622,9 @@ async def test_a_target_says_why_nothing_runs(new, spec, message):
 
 async def test_exports_are_read_from_all_chunks_and_cleared_if_too_large(automatic):
     namespace, state = automatic.namespace, encode_state({"zones": ["a"], "vpn": None})
-    namespace.patch("Secret", automatic.state, data=encode_data({"tfstate": state[:20]}))
+    namespace.patch("Secret", automatic.state, data=encode_secret_data({"tfstate": state[:20]}))
     namespace.create(
-        "Secret", f"{automatic.state}-part-1", data=encode_data({"tfstate": state[20:]})
+        "Secret", f"{automatic.state}-part-1", data=encode_secret_data({"tfstate": state[20:]})
     )
     await automatic.fake_result()
     assert automatic.document["status"]["exports"] == {"zones": ["a"], "vpn": None}
@@ -629,7 +634,9 @@ async def test_exports_are_read_from_all_chunks_and_cleared_if_too_large(automat
     assert f"{automatic.state}-part-1" in namespace.select("Secret")  # the state still needs it
     await automatic.resize(4)
     namespace.patch(
-        "Secret", automatic.state, data=encode_data({"tfstate": encode_state({"a": "a" * 66_000})})
+        "Secret",
+        automatic.state,
+        data=encode_secret_data({"tfstate": encode_state({"a": "a" * 66_000})}),
     )
     await automatic.fake_result()
     assert "exports" not in automatic.document["status"]

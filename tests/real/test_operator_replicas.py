@@ -11,7 +11,7 @@ import yaml
 from foretell.api.server import serve_app
 from foretell.controller.certificate import NAME, Certificate
 from foretell.controller.election import LEASE, LEASE_DURATION, Election
-from foretell.controller.endpoints import make_webhook
+from foretell.controller.endpoints import make_webhook_app
 from foretell.controller.manifests import render_manifests
 from foretell.domain.errors import NotFound
 from foretell.kit.clock import SystemClock
@@ -79,7 +79,7 @@ async def test_a_new_certificate_is_trusted_before_it_is_served(cluster, manager
         await writer.wait_closed()
         return serial
 
-    async with serve_app(make_webhook(""), "127.0.0.1", 0, first.tls) as url:
+    async with serve_app(make_webhook_app(""), "127.0.0.1", 0, first.tls) as url:
         old = await refresh_and_connect(url)
         clock.advance(timedelta(61))
         assert await refresh_and_connect(url) == old

@@ -17,7 +17,9 @@ class Violation(NamedTuple):
     type: Literal["Forbidden", "Required"] = "Forbidden"
 
 
-def check_write(old: _Object | None, new: _Object, user: str, manager: str) -> list[Violation]:
+def validate_admission(
+    old: _Object | None, new: _Object, user: str, manager: str
+) -> list[Violation]:
     """Return all violations of a create (`old` is None) or an update by `user`.
 
     The objects must match the CRD's schema. `manager` is the manager's username. If it's empty,

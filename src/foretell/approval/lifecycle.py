@@ -13,7 +13,7 @@ from foretell.approval.history import Job, Operation, Outcome, Run
 from foretell.approval.names import Target
 from foretell.approval.plan import Phase, Plan, Reason
 
-KEPT_PLANS: Final = 10
+PLAN_HISTORY_LIMIT: Final = 10
 _FINAL_PHASES: Final = {Outcome.SUCCEEDED: Phase.APPLIED, Outcome.PLAN_CHANGED: Phase.FAILED}
 
 
@@ -87,7 +87,7 @@ def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str:
 
 def select_plans_to_prune(plans: Sequence[Plan]) -> list[Plan]:
     """Return the finished plans except the 10 newest."""
-    return [plan for plan in plans if not plan.is_live][KEPT_PLANS:]
+    return [plan for plan in plans if not plan.is_live][PLAN_HISTORY_LIMIT:]
 
 
 def make_job(target: Target, snapshot: Snapshot, decision: Decision) -> Job | None:

@@ -12,9 +12,9 @@ _MAX_LABEL: Final = 63
 _MAX_JOB_NAME: Final = 57  # the names of its pods are 6 characters longer
 
 
-def short_hash(text: str, digest: int = 16) -> str:
-    """Return the first hex digest of the SHA-256."""
-    return hashlib.sha256(text.encode()).hexdigest()[:digest]
+def short_hash(text: str, length: int = 16) -> str:
+    """Return the first hex digits of the SHA-256."""
+    return hashlib.sha256(text.encode()).hexdigest()[:length]
 
 
 class Target(NamedTuple):

@@ -111,7 +111,7 @@ def summarize(reported: Mapping[str, Any]) -> Summary:
 
 
 def describe_counts(summary: Summary) -> str:
-    """Return "1 to create, 0 to update, 0 to replace, 0 to delete", and other counts above 0."""
+    """Format the change counts as "1 to create, 0 to update, …". Omit optional counts of 0."""
     parts = [f"{summary.get(name, 0)} to {name}" for name in _COUNTS]
     parts += [
         f"{summary[key]} {text}" for key, text in _OPTIONAL_COUNTS.items() if summary.get(key)

@@ -116,8 +116,8 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     async def plan_and_apply() -> tuple[RunResult, Plan | None]:
         control = RunControl(log, stop_timeout, stop_on_signal(on_hangup=True))
         terraform = Terraform((str(runtime.path),), folder, environment, masker, control)
-        run = Runner(request, terraform, key, get_scratch_folder())
-        return await run.execute(), run.plan
+        runner = Runner(request, terraform, key, get_scratch_folder())
+        return await runner.execute(), runner.plan
 
     result, plan = asyncio.run(plan_and_apply())
     if result.error is None:

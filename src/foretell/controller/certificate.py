@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from foretell.controller.scope import decode_data, encode_data
+from foretell.controller.scope import decode_secret_data, encode_secret_data
 from foretell.domain.errors import Conflict, ForetellError, NotFound
 from foretell.kit.kubernetes.client import Client, Object
 from foretell.kit.kubernetes.config import load_key_pair
@@ -76,7 +76,7 @@ class Certificate:
     async def _renew_if_needed(self, host: x509.GeneralName) -> dict[str, bytes]:
         """Return the TLS Secret's data, reissued if missing, expiring, or for another host."""
         secret, now = await self._client.get("Secret", self._namespace, NAME), self._clock.now()
-        data = decode_data(secret)
+        data = decode_secret_data(secret)
         if previous := data.get("tls.crt", b""):
             current = x509.load_pem_x509_certificate(previous)
             hosts = current.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -84,7 +84,10 @@ class Certificate:
                 return data
         certificate, key = _issue_certificate(host, now)
         data = {"tls.crt": certificate, "tls.key": key, "ca.crt": certificate + previous}
-        body = {"metadata": {"name": NAME, "namespace": self._namespace}, "data": encode_data(data)}
+        body = {
+            "metadata": {"name": NAME, "namespace": self._namespace},
+            "data": encode_secret_data(data),
+        }
         await (self._client.patch(secret, body) if secret else self._client.create("Secret", body))
         _log.info("certificate.issued")
         return data

@@ -6,14 +6,14 @@ from typing import Final
 from fastapi import FastAPI, HTTPException, Request, Response
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
-from foretell.approval.admission import check_write
+from foretell.approval.admission import validate_admission
 from foretell.controller.scope import get_field
 from foretell.kit.kubernetes.client import Object
 
 _MAX_REVIEW_BYTES: Final = 7 * 1024**2  # two objects of the largest size that Kubernetes accepts
 
 
-def make_webhook(manager: str) -> FastAPI:
+def make_webhook_app(manager: str) -> FastAPI:
     """Return the webhook for TerraformPlans. `manager` is the operator's username."""
     app = FastAPI(openapi_url=None)
 
@@ -45,7 +45,7 @@ def _find_denial(admission: Object, manager: str) -> Object | None:
         return {"code": 500, "reason": "InternalError", "message": "the request has no user"}
     causes = [
         {"field": field, "reason": f"FieldValue{kind}", "message": f"{kind}: {message}"}
-        for field, message, kind in check_write(
+        for field, message, kind in validate_admission(
             admission.get("oldObject"), admission["object"], user, manager
         )
     ]
@@ -59,7 +59,7 @@ def _find_denial(admission: Object, manager: str) -> Object | None:
     }
 
 
-def make_monitoring() -> FastAPI:
+def make_monitoring_app() -> FastAPI:
     """Return `/healthz` and `/metrics`."""
     app = FastAPI(openapi_url=None)
     app.add_route("/healthz", lambda _: Response("ok"))

@@ -5,7 +5,7 @@ import re
 from typing import Any, Final
 
 from foretell.approval.names import CLUSTER
-from foretell.controller.scope import CLUSTER_LABEL, Scope, decode_data, get_field
+from foretell.controller.scope import CLUSTER_LABEL, Scope, decode_secret_data, get_field
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.tfplan.inputs import CONTRACT, Inputs
 from foretell.kit.kubernetes.client import Object
@@ -13,7 +13,7 @@ from foretell.kit.kubernetes.client import Object
 EXPORTS: Final = "captf_cluster_outputs"
 _IDENTIFIER: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 _META_ARGUMENTS: Final = {"source", "version", "providers", "count", "for_each", "depends_on"}
-_TEMPLATE: Final = "cluster.x-k8s.io/cloned-from-name"
+_TEMPLATE_ANNOTATION: Final = "cluster.x-k8s.io/cloned-from-name"
 
 
 async def build_inputs(scope: Scope) -> Inputs:
@@ -21,7 +21,7 @@ async def build_inputs(scope: Scope) -> Inputs:
     if not scope.cluster_name:
         raise InvalidRequest(f"waiting for the label {CLUSTER_LABEL}, which names the Cluster")
     is_cluster = scope.target.kind == CLUSTER
-    values = _describe_target(scope)
+    values = _make_target_variables(scope)
     if not is_cluster:
         values |= {EXPORTS: _get_exports(scope), **await _read_machine_pool(scope)}
     elif endpoint := scope.get_setting("controlPlaneEndpoint"):
@@ -51,10 +51,10 @@ def render_root_module(inputs: Inputs) -> dict[str, bytes]:
     return {name: json.dumps(content).encode() for name, content in files.items()}
 
 
-def _describe_target(scope: Scope) -> dict[str, Any]:
+def _make_target_variables(scope: Scope) -> dict[str, Any]:
     """Return the `captf_*` Terraform variables that identify the target and its cluster."""
     identity = scope.target._asdict()
-    template = get_field(scope.document, "metadata", "annotations", _TEMPLATE) or ""
+    template = get_field(scope.document, "metadata", "annotations", _TEMPLATE_ANNOTATION) or ""
     tags = identity | {"cluster": scope.cluster_name, "managed-by": "captf", "template": template}
     return {
         "captf_contract": CONTRACT,
@@ -78,16 +78,15 @@ async def _read_variables(scope: Scope) -> tuple[dict[str, Any], tuple[str, ...]
     sensitive: set[str] = set()
     for source in scope.get_setting("variablesFrom", ()):
         if name := get_field(source, "secretRef", "name"):
-            data = decode_data(await _get_required_object(scope, "Secret", name))
+            data = decode_secret_data(await _get_required_object(scope, "Secret", name))
             try:
                 variables |= {key: value.decode() for key, value in data.items()}
             except UnicodeDecodeError:
                 raise InvalidRequest(f"Secret {name}: expected UTF-8 text in every key") from None
             sensitive.update(data)
         else:
-            config_map = await _get_required_object(
-                scope, "ConfigMap", source["configMapRef"]["name"]
-            )
+            name = source["configMapRef"]["name"]
+            config_map = await _get_required_object(scope, "ConfigMap", name)
             variables |= config_map.get("data", {})
     return variables | scope.get_setting("variables", {}), tuple(sorted(sensitive))
 
@@ -116,5 +115,5 @@ async def _read_machine_pool(scope: Scope) -> dict[str, Any]:
         "replicas": pool["spec"].get("replicas", 1),
         "kubernetes_version": machine.get("version", ""),
         "bootstrap_data": bootstrap_data,
-        "bootstrap_format": decode_data(secret).get("format", b"cloud-config").decode(),
+        "bootstrap_format": decode_secret_data(secret).get("format", b"cloud-config").decode(),
     }

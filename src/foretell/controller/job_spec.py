@@ -25,7 +25,7 @@ _MOUNTS: Final = {
 }
 _RESERVED_PREFIXES: Final = ("TF_", "KUBE_", "KUBERNETES_")
 _RESOURCES: Final = {"requests": {"cpu": "250m", "memory": "2Gi"}, "limits": {"memory": "2Gi"}}
-_RESTRICTIONS: Final = {
+_SECURITY_CONTEXT: Final = {
     "allowPrivilegeEscalation": False,
     "readOnlyRootFilesystem": True,
     "capabilities": {"drop": ["ALL"]},
@@ -78,7 +78,7 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock: 
         ],
         "resources": scope.get_setting("jobs.resources", _RESOURCES),
         "terminationMessagePolicy": "File",
-        "securityContext": _RESTRICTIONS,
+        "securityContext": _SECURITY_CONTEXT,
     }
     pod = {
         "restartPolicy": "Never",
@@ -117,7 +117,7 @@ def _build_init_container(scope: Scope) -> Object:
         "volumeMounts": [{"name": "runner", "mountPath": _MOUNTS["runner"]}],
         "resources": scope.get_setting("jobs.resources", _RESOURCES),
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "securityContext": _RESTRICTIONS,
+        "securityContext": _SECURITY_CONTEXT,
     }
 
 

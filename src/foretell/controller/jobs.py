@@ -23,7 +23,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.runner_result import MAX_TAIL_BYTES, ErrorKind, RunResult, parse_result
 from foretell.kit.kubernetes.client import Object
 
-_KEPT_SUCCESSFUL_JOBS: Final = 3
+_SUCCESSFUL_JOBS_LIMIT: Final = 3
 _OUTCOMES: Final = {
     ErrorKind.BLOCKED: Outcome.BLOCKED,
     ErrorKind.PLAN_CHANGED: Outcome.PLAN_CHANGED,
@@ -61,12 +61,12 @@ class Jobs:
     async def read_run(self, job: Job) -> Run | None:
         """Return the result of a Job, or None while it runs."""
         document = self.documents.get(job.name)
-        final_condition = find_final_condition(document) if document else None
-        if document and not final_condition:
+        condition = find_final_condition(document) if document else None
+        if document and not condition:
             return None
         pods = await self._list_pods(job)
-        if final_condition:
-            return _parse_run(job, final_condition, pods[0] if pods else None)
+        if condition:
+            return _parse_run(job, condition, pods[0] if pods else None)
         # The pod of a deleted Job has a grace period to stop Terraform and save the state.
         is_stopping = any(pod["status"]["phase"] == "Running" for pod in pods)
         return None if is_stopping else Run(job, Outcome.VANISHED, self._scope.now)
@@ -105,12 +105,12 @@ class Jobs:
 
     async def prune(self, failed_jobs_limit: int) -> None:
         """Delete old finished Jobs. Refresh Jobs are frequent, so they have their own limits."""
-        limits = {"Complete": _KEPT_SUCCESSFUL_JOBS, "Failed": max(failed_jobs_limit, 1)}
+        limits = {"Complete": _SUCCESSFUL_JOBS_LIMIT, "Failed": max(failed_jobs_limit, 1)}
         groups: defaultdict[tuple[str, bool], list[str]] = defaultdict(list)
         for name, document in self.documents.items():
-            if final_condition := find_final_condition(document):
+            if condition := find_final_condition(document):
                 is_refresh = _parse_job(document).operation is Operation.REFRESH
-                groups[final_condition["type"], is_refresh].append(name)
+                groups[condition["type"], is_refresh].append(name)
         for (condition_type, _), names in groups.items():
             for name in names[: -limits[condition_type]]:
                 await self.delete(name)
@@ -139,15 +139,15 @@ def _parse_job(document: Object) -> Job:
     return Job(name, Operation(labels[OPERATION_LABEL]), int(labels[ATTEMPT_LABEL]), "")
 
 
-def _parse_run(job: Job, final_condition: Object, pod: Object | None) -> Run:
+def _parse_run(job: Job, condition: Object, pod: Object | None) -> Run:
     """Return a finished Job's result from its final condition and its pod's termination message."""
     statuses = get_field(pod, "status", "containerStatuses") or ()
     container: Object = next((status for status in statuses if status["name"] == CONTAINER), {})
     state, image = container.get("state", {}), container.get("imageID", "")
     run = Run(
         job,
-        Outcome.SUCCEEDED if final_condition["type"] == "Complete" else Outcome.FAILED,
-        datetime.fromisoformat(final_condition["lastTransitionTime"]),
+        Outcome.SUCCEEDED if condition["type"] == "Complete" else Outcome.FAILED,
+        datetime.fromisoformat(condition["lastTransitionTime"]),
         may_have_applied=pod is None or "running" in state or "terminated" in state,
         image_digest=image.rpartition("://")[2] if "@sha256:" in image else "",
     )
@@ -157,13 +157,13 @@ def _parse_run(job: Job, final_condition: Object, pod: Object | None) -> Run:
         if run.outcome is Outcome.FAILED or job.operation in (Operation.PLAN, Operation.DRIFT):
             cause = (
                 get_field(state, "terminated", "reason")
-                or final_condition.get("reason")
-                or final_condition["type"]
+                or condition.get("reason")
+                or condition["type"]
             )
             cause = _describe_init_failure(pod) or cause
             summary = truncate(f"{error.message} ({cause})", MAX_TAIL_BYTES)
             return replace(run, outcome=Outcome.FAILED, error={"summary": summary})
-    if run.outcome is Outcome.INTERRUPTED and final_condition.get("reason") == "DeadlineExceeded":
+    if run.outcome is Outcome.INTERRUPTED and condition.get("reason") == "DeadlineExceeded":
         return replace(run, outcome=Outcome.FAILED)
     return run
 

@@ -19,11 +19,11 @@ from foretell.kit.http import RetryPolicy
 from foretell.kit.kubernetes.client import Client, Object
 from foretell.ports import Clock
 
-_TARGETS: Final = (CLUSTER, POOL)
-_OWNED: Final = ("TerraformPlan", "Job")
-_SOURCES: Final = ("Cluster", "MachinePool", "Secret", "ConfigMap")
+_TARGET_KINDS: Final = (CLUSTER, POOL)
+_OWNED_KINDS: Final = ("TerraformPlan", "Job")
+_INPUT_KINDS: Final = ("Cluster", "MachinePool", "Secret", "ConfigMap")
 _WORKERS: Final = 8
-_RETRIES: Final = RetryPolicy(max_delay=timedelta(minutes=1))
+_BACKOFF: Final = RetryPolicy(max_delay=timedelta(minutes=1))
 
 _log = structlog.get_logger()
 
@@ -44,7 +44,7 @@ class Manager:
         """Run until canceled."""
         try:
             async with asyncio.TaskGroup() as group:
-                for kind in (*_TARGETS, *_OWNED, *_SOURCES):
+                for kind in (*_TARGET_KINDS, *_OWNED_KINDS, *_INPUT_KINDS):
                     group.create_task(self._watch(kind))
                 for _ in range(_WORKERS):
                     group.create_task(self._run_worker())
@@ -75,21 +75,25 @@ class Manager:
             except (ForetellError, ValueError) as error:
                 version, failures = "", failures + 1
                 # The first watch of a kind often gets a 429, and Cluster API is optional.
-                if failures > 1 and not (isinstance(error, NotFound) and kind in _SOURCES):
+                if failures > 1 and not (isinstance(error, NotFound) and kind in _INPUT_KINDS):
                     _log.warning("watch.failed", kind=kind, error=str(error))
-            await asyncio.sleep(_RETRIES.compute_delay(failures))
+            await asyncio.sleep(_BACKOFF.compute_delay(failures))
 
     def _enqueue_affected_targets(self, kind: str, metadata: Object) -> None:
         """Enqueue the targets that are, own, or depend on the changed object."""
         namespace, name = metadata["namespace"], metadata["name"]
         # Each reconcile subscribes again.
         targets = self._subscribers.pop((kind, namespace, name), set())
-        if kind in _TARGETS:
+        if kind in _TARGET_KINDS:
             targets.add(Target(kind, namespace, name))
         if kind == CLUSTER:  # its pools read its exports
             cluster = metadata.get("labels", {}).get(CLUSTER_LABEL)
             targets |= self._subscribers.pop(("Cluster", namespace, cluster), set())
-        if kind in _OWNED and (owner := find_controller(metadata)) and owner["kind"] in _TARGETS:
+        if (
+            kind in _OWNED_KINDS
+            and (owner := find_controller(metadata))
+            and owner["kind"] in _TARGET_KINDS
+        ):
             targets.add(Target(owner["kind"], namespace, owner["name"]))
         for target in targets:
             self._enqueue(target)
@@ -129,4 +133,4 @@ class Manager:
             del self._failures[target]
             return delay
         self._failures[target] += 1
-        return timedelta(seconds=_RETRIES.compute_delay(self._failures[target]))
+        return timedelta(seconds=_BACKOFF.compute_delay(self._failures[target]))

@@ -24,7 +24,7 @@ from foretell.controller.leases import acquire_leases
 from foretell.controller.plans import Plans
 from foretell.controller.scope import (
     Scope,
-    encode_data,
+    encode_secret_data,
     get_field,
     make_finalizers,
     make_owner_reference,
@@ -35,7 +35,7 @@ from foretell.formats.tfplan.inputs import Inputs, hash_exports, hash_for_approv
 from foretell.kit.kubernetes.client import Object
 
 BLOCK_MOVE: Final = "clusterctl.cluster.x-k8s.io/block-move"
-_RETRY_START_AFTER: Final = timedelta(seconds=30)
+_START_RETRY_DELAY: Final = timedelta(seconds=30)
 
 _log = structlog.get_logger()
 
@@ -47,11 +47,11 @@ async def reconcile(scope: Scope) -> timedelta:
         await scope.load_terraform_cluster()
         if scope.terraform_cluster is None:  # it may be deleted before its pools are destroyed
             scope.defaults = store.record.defaults
-    return await _Reconcile(scope, store, await Jobs.load(scope), await Plans.load(scope)).run()
+    return await _Reconciler(scope, store, await Jobs.load(scope), await Plans.load(scope)).run()
 
 
 @dataclass(slots=True)
-class _Reconcile:
+class _Reconciler:
     scope: Scope
     store: storage.RecordStore
     jobs: Jobs
@@ -92,7 +92,7 @@ class _Reconcile:
         await self.store.annotate(self.plans.live)
         await write_target_status(scope, snapshot, self.jobs, self.blocker)
         await self._clean_up_last_job()
-        return _RETRY_START_AFTER if job and not snapshot.history.active else decision.requeue_after
+        return _START_RETRY_DELAY if job and not snapshot.history.active else decision.requeue_after
 
     async def _record_results(self) -> None:
         """Save a finished Job's result, update the plans, and delete a Job that can't start."""
@@ -245,7 +245,7 @@ class _Reconcile:
         await self.store.save(replace(record, history=record_start(record.history, job)))
         metadata = scope.make_metadata(job_spec.make_run_secret_name(job.name))
         metadata["ownerReferences"] = [make_owner_reference(document)]
-        data = encode_data(render_root_module(inputs))
+        data = encode_secret_data(render_root_module(inputs))
         await scope.client.create("Secret", {"metadata": metadata, "data": data, "immutable": True})
         _log.info("job.created", job=job.name, plan=job.plan)
 

@@ -207,11 +207,11 @@ def _make_reference(document: Object) -> Object:
     return {"apiVersion": document["apiVersion"], "kind": document["kind"], **identity}
 
 
-def encode_data(data: Mapping[str, bytes]) -> dict[str, str]:
+def encode_secret_data(data: Mapping[str, bytes]) -> dict[str, str]:
     """Return the `data` of a Secret."""
     return {key: base64.b64encode(value).decode() for key, value in data.items()}
 
 
-def decode_data(secret: Object | None) -> dict[str, bytes]:
+def decode_secret_data(secret: Object | None) -> dict[str, bytes]:
     """Return the values of a Secret."""
     return {key: base64.b64decode(text) for key, text in (get_field(secret, "data") or {}).items()}

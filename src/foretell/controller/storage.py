@@ -21,8 +21,8 @@ from foretell.controller.inputs import EXPORTS
 from foretell.controller.scope import (
     FINALIZER,
     Scope,
-    decode_data,
-    encode_data,
+    decode_secret_data,
+    encode_secret_data,
     find_controller,
     get_field,
     is_terminating,
@@ -34,7 +34,7 @@ from foretell.domain.errors import Conflict, InvalidRequest
 from foretell.formats.tfplan.inputs import Inputs, hash_inputs
 from foretell.kit.kubernetes.client import Object
 
-_INPUTS_HASH: Final = "captf.io/inputs-hash"
+_INPUTS_HASH_ANNOTATION: Final = "captf.io/inputs-hash"
 _RECORD_KEY: Final = "record.json"
 _MAX_RECORD_BYTES: Final = 1_000_000  # a Secret holds 1 MiB
 _MAX_STATE_BYTES: Final = 64 * 1024**2
@@ -117,7 +117,7 @@ class RecordStore:
         self._scope, self._secret = scope, secret
         try:
             self.record = msgspec.json.decode(
-                decode_data(secret).get(_RECORD_KEY, b"{}"), type=Record
+                decode_secret_data(secret).get(_RECORD_KEY, b"{}"), type=Record
             )
         except msgspec.DecodeError as error:
             name = scope.target.make_secret_name("inputs")
@@ -136,7 +136,7 @@ class RecordStore:
             record = replace(record, applied_exports=None)
         body: Object = {
             "metadata": scope.make_metadata(scope.target.make_secret_name("inputs")),
-            "data": encode_data({_RECORD_KEY: msgspec.json.encode(record)}),
+            "data": encode_secret_data({_RECORD_KEY: msgspec.json.encode(record)}),
         }
         if self._secret:
             self._secret = await scope.client.patch(self._secret, body)
@@ -171,7 +171,7 @@ async def ensure_plan_key(scope: Scope) -> None:
     name = scope.target.make_secret_name("plankey")
     if await _read_secret(scope, name) is None:
         # As text, so that it also works as the `planKey` of an agent.
-        data = encode_data({"key": secrets.token_hex(MIN_KEY_BYTES).encode()})
+        data = encode_secret_data({"key": secrets.token_hex(MIN_KEY_BYTES).encode()})
         with suppress(Conflict):
             await scope.client.create(
                 "Secret", {"metadata": scope.make_metadata(name), "data": data}
@@ -201,7 +201,7 @@ async def ensure_state_secret(scope: Scope) -> None:
 
 def get_inputs_hash(state: Object) -> str:
     """Return the inputs hash of the newest successful apply, or ""."""
-    return get_field(state, "metadata", "annotations", _INPUTS_HASH) or ""
+    return get_field(state, "metadata", "annotations", _INPUTS_HASH_ANNOTATION) or ""
 
 
 def is_adopted(scope: Scope, state: Object) -> bool:
@@ -217,7 +217,7 @@ async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
     chunks = await _list_state_chunks(scope)
     # Terraform deletes chunks when a state shrinks, and can't read it until they are gone.
     used = _count_used_chunks(chunks) if any(map(is_terminating, chunks[1:])) else len(chunks)
-    changes = {"annotations": {_INPUTS_HASH: inputs_hash}} if inputs_hash else {}
+    changes = {"annotations": {_INPUTS_HASH_ANNOTATION: inputs_hash}} if inputs_hash else {}
     for index in reversed(range(len(chunks))):  # `is_adopted` checks only the first chunk
         await _adopt_secret(scope, chunks[index], has_finalizer=index < used, **changes)
 
@@ -236,7 +236,9 @@ async def delete_state(scope: Scope) -> None:
 
 async def read_exports(scope: Scope) -> Any:
     """Return the output `exports` of the state, or None if it's unreadable or sensitive."""
-    chunks = [decode_data(chunk).get("tfstate", b"") for chunk in await _list_state_chunks(scope)]
+    chunks = [
+        decode_secret_data(chunk).get("tfstate", b"") for chunk in await _list_state_chunks(scope)
+    ]
     try:
         with gzip.open(io.BytesIO(b"".join(chunks))) as file:
             output = get_field(json.loads(file.read(_MAX_STATE_BYTES)), "outputs", "exports")
@@ -271,7 +273,7 @@ def _count_used_chunks(chunks: list[Object]) -> int:
     stream = zlib.decompressobj(_GZIP_WINDOW_BITS)
     with suppress(zlib.error):
         for count, chunk in enumerate(chunks, 1):
-            stream.decompress(decode_data(chunk).get("tfstate", b""), _MAX_STATE_BYTES)
+            stream.decompress(decode_secret_data(chunk).get("tfstate", b""), _MAX_STATE_BYTES)
             if stream.eof:
                 return count
     return len(chunks)
@@ -280,7 +282,7 @@ def _count_used_chunks(chunks: list[Object]) -> int:
 async def _adopt_secret(
     scope: Scope, secret: Object, *, has_finalizer: bool, **changes: Any
 ) -> Object:
-    """Make the target the Secret's owner. It has the finalizer only if `has_finalizer`."""
+    """Make the target the Secret's owner, and add or remove the finalizer."""
     if not scope.owns(secret):
         changes["ownerReferences"] = [make_owner_reference(scope.document)]
     finalizers = make_finalizers(secret, has_finalizer=has_finalizer)

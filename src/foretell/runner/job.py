@@ -46,11 +46,11 @@ async def run_job(
 ) -> RunResult:
     """Run the operation and return its result, even if it fails."""
     try:
-        run = _prepare(request, pod, environment, control)
+        runner = _prepare(request, pod, environment, control)
     except RunFailed as failure:
         result = make_result(request.operation, failure.error)
     else:
-        result = await run.execute()
+        result = await runner.execute()
     return structs.replace(result, image=Image(pod.image, pod.providers.is_dir()))
 
 

@@ -124,17 +124,17 @@ class Runner:
             await terraform.run_step("validate", "validate", "-json", "-no-color")
 
     async def _run_operation(self) -> None:
-        unguarded = "-auto-approve", *self._request.plan_options
+        options = "-auto-approve", *self._request.plan_options
         match self._request.operation:
             case Operation.PLAN:
                 self._report_plan(await self._make_plan())
             case Operation.APPLY if self._request.is_guarded_apply:
                 await self._apply_guarded()
             case Operation.APPLY | Operation.DESTROY as command:
-                await self._apply_or_destroy(command, *unguarded)
+                await self._apply_or_destroy(command, *options)
             case Operation.REFRESH | Operation.DRIFT:
                 await self._run_mutating_step(
-                    "apply-refresh-only", "apply", "-refresh-only", *unguarded
+                    "apply-refresh-only", "apply", "-refresh-only", *options
                 )
         if self._request.operation is Operation.DRIFT:
             drift = summarize_drift(await self._make_plan("-refresh=false"), self._mask)

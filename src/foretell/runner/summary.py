@@ -19,14 +19,14 @@ _DRIFT_ACTIONS: Final = frozenset({"create", "update", "delete"})
 _SUMMARY_LINE: Final = re.compile(rb"(?m)^(?:Apply|Destroy) complete! Resources: (.*)")
 
 
-def summarize_plan(plan: Plan, key: bytes, mask: Mask) -> PlanSummary:
+def summarize_plan(plan: Plan, plan_key: bytes, mask: Mask) -> PlanSummary:
     """Return the hash, the counts, and the first 50 changes by address."""
     counts = count_changes(plan)
     changes = sorted(
         (change for change in plan.changes if change.has_effect), key=lambda change: change.address
     )
     return PlanSummary(
-        hash=hash_plan(plan, key),
+        hash=hash_plan(plan, plan_key),
         create=counts.create,
         update=counts.update,
         replace=counts.replace,
@@ -58,7 +58,7 @@ def summarize_drift(plan: Plan, mask: Mask) -> Drift:
 
 
 def describe_deletions(deletions: Sequence[Change], mask: Mask) -> str:
-    """Return the number of deletions, and as many addresses as fit into an error's tail."""
+    """Return the number of deletions, and as many addresses as fit into an error message."""
     heading = description = f"the plan deletes or replaces {len(deletions)} resource(s)"
     entries = []
     for change in deletions:

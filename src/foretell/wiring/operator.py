@@ -9,7 +9,7 @@ import structlog
 from foretell.api.server import serve_app
 from foretell.controller.certificate import Certificate
 from foretell.controller.election import Election
-from foretell.controller.endpoints import make_monitoring, make_webhook
+from foretell.controller.endpoints import make_monitoring_app, make_webhook_app
 from foretell.controller.manager import Manager
 from foretell.kit.clock import RandomIds, SystemClock
 from foretell.kit.kubernetes.client import connect
@@ -38,8 +38,10 @@ async def run_operator(context: Context, options: OperatorOptions, stopping: asy
         certificate = Certificate(client, clock, options.namespace)
         await certificate.refresh()
         async with (
-            serve_app(make_webhook(user), options.host, options.port, certificate.tls) as webhook,
-            serve_app(make_monitoring(), options.host, options.metrics_port) as monitoring,
+            serve_app(
+                make_webhook_app(user), options.host, options.port, certificate.tls
+            ) as webhook,
+            serve_app(make_monitoring_app(), options.host, options.metrics_port) as monitoring,
             asyncio.TaskGroup() as group,
         ):
             _log.info("operator.started", user=user, webhook=webhook, monitoring=monitoring)

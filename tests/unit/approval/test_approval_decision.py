@@ -107,10 +107,10 @@ DECISIONS = {
     "pool, approved": (change(POOL, plan=approved("ExportsChange", "approval")), ALLOWS),
     "pool, held": (change(POOL, plan=pending("ExportsChange", "approval")), APPLIES),
     "pool, rotated": (change(POOL, inputs_hash="rotated", stopped=blocked(0)), APPLIES),
-    "unheld": (change(NO_FALLBACK, plan=pending("ExportsChange", "approval")), BLOCKS),
-    "unheld, rotated": (change(NO_FALLBACK, inputs_hash="rotated"), replace(BLOCKS, plan="")),
-    "unheld, edited": (change(NO_FALLBACK, exports=Exports("changed", "other")), APPLIES),
-    "unheld, rotated, approved": (
+    "no fallback": (change(NO_FALLBACK, plan=pending("ExportsChange", "approval")), BLOCKS),
+    "no fallback, rotated": (change(NO_FALLBACK, inputs_hash="rotated"), replace(BLOCKS, plan="")),
+    "no fallback, edited": (change(NO_FALLBACK, exports=Exports("changed", "other")), APPLIES),
+    "no fallback, rotated, approved": (
         change(NO_FALLBACK, inputs_hash="rotated", plan=approved("ExportsChange", "approval")),
         ALLOWS,
     ),

@@ -7,7 +7,7 @@ from itertools import accumulate, pairwise
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from foretell.approval.admission import check_write
+from foretell.approval.admission import validate_admission
 from foretell.approval.decision import MAX_DELAY, Snapshot, decide
 from foretell.approval.exports import Exports
 from foretell.approval.history import (
@@ -69,7 +69,9 @@ def approve(plan: Plan, user: str) -> Plan:
     """Approve a plan if admission allows it. An empty user tries to withdraw the approval."""
     old = admission_cases.plan(plan.phase_label, plan.approved_by)
     new = admission_cases.plan(plan.phase_label, user)
-    return plan if check_write(old, new, user, "manager") else replace(plan, approved_by=user)
+    return (
+        plan if validate_admission(old, new, user, "manager") else replace(plan, approved_by=user)
+    )
 
 
 def advance(world: World, event: Event) -> World:
