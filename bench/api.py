@@ -19,7 +19,7 @@ from foretell.api import create_app
 from foretell.api.server import serve_app
 from foretell.api.services import Services
 from foretell.auth.tokens import Grant, create_token
-from foretell.cli.log import start_log
+from foretell.cli.log import configure_logging
 from foretell.cli.memory import restart_with_system_allocator
 from foretell.domain.context import DispatchContext
 from foretell.domain.diff import diff_texts
@@ -264,7 +264,7 @@ def _serve_from_memory(document: bytes) -> Any:
 
 
 async def _serve(kind: str, argument: str) -> None:
-    start_log(read_settings())
+    configure_logging(read_settings())
     async with _open_app(kind, argument) as app, serve_app(app, "127.0.0.1", 0) as url:
         gc.freeze()  # as `foretell serve` does
         print(urlsplit(url).port, flush=True)

@@ -17,7 +17,7 @@ from foretell.domain.result import Done
 from foretell.formats.tfplan.hash import EMPTY_HASH, hash_plan
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.kit.tree import remove
 from foretell.settings import make_settings
 from foretell.testing.agents import (
@@ -427,7 +427,7 @@ def a_provider(folder: Path) -> str:
 @pytest.fixture
 def with_provider(world: World, tmp_path: Path) -> World:
     environ = {"TF_CLI_CONFIG_FILE": str(tmp_path / "registry" / "cli.tfrc")}
-    tools = replace(world.tools, secrets=References(environ, None))
+    tools = replace(world.tools, secrets=SecretResolver(environ, None))
     return World(world.program, tmp_path, tools)
 
 

@@ -29,13 +29,13 @@ from foretell.formats.kubernetes import (
 from foretell.formats.kubernetes.comparison import deletes_from_cluster
 from foretell.formats.secrets.masking import Secrets
 from foretell.inventory.agent_config import ConfigReader
-from foretell.inventory.ignore import choose_names, open_compare_options
+from foretell.inventory.ignore import get_name_patterns, open_compare_options
 from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import mask_errors, reject_unreachable_hosts
 from foretell.kit.clock import PhaseTimer
 from foretell.kit.renders import await_both_sides
 from foretell.kit.sources import Sources
-from foretell.ports import Agent, AgentTools, HiddenSecret
+from foretell.ports import Agent, AgentTools, MaskedSecret
 
 C = TypeVar("C", bound=BaseModel)
 
@@ -167,7 +167,7 @@ def compare_renders(
     if diff_config.settings.ignore:
         diff = asyncio.run(compare_with_rules())
     else:
-        options = CompareOptions(names=choose_names(diff_config.settings))
+        options = CompareOptions(names=get_name_patterns(diff_config.settings))
         diff = _diff_manifests(current, proposed, diff_config, options, hmac_key)
     return replace(diff, result=replace(diff.result, has_changes=False)) if is_same_render else diff
 
@@ -235,7 +235,7 @@ class ConfiguredSide(Generic[C]):
     raw: Side
     context: DispatchContext
     secrets: frozenset[str] = field(repr=False)
-    placeholders: Mapping[str, HiddenSecret] = field(repr=False)
+    placeholders: Mapping[str, MaskedSecret] = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -342,9 +342,9 @@ class ManifestAgent(Agent, Generic[C]):
         if side is None:
             return None
         with mask_errors(prefix=error_prefix):
-            revealed = await self.config_reader.reveal(side, self.tools, context.workspace_id)
-            config = self.config_reader.read(revealed.value)
-        return ConfiguredSide(config, side, context, revealed.secrets, revealed.hidden)
+            resolved = await self.config_reader.resolve(side, self.tools, context.workspace_id)
+            config = self.config_reader.read(resolved.value)
+        return ConfiguredSide(config, side, context, resolved.secrets, resolved.placeholders)
 
     async def _render_current(
         self, current: ConfiguredSide[C] | None, proposed: ConfiguredSide[C] | None

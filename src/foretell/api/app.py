@@ -21,7 +21,7 @@ from foretell.api.services import Services
 from foretell.auth.dependencies import Authentication
 from foretell.auth.oidc import Oidc
 from foretell.domain.errors import InvalidRequest
-from foretell.inventory.load.schema import InventoryPart
+from foretell.inventory.load.schema import InventoryModel
 
 _DESCRIPTION = """\
 Shows what a deployment will change before it happens. Bodies are JSON with camelCase keys, times \
@@ -33,7 +33,7 @@ _BODIES: tuple[type[BaseModel], ...] = (
     requests.CurrentBody,
     requests.OverrideBody,
     requests.WorkspaceBody,
-    InventoryPart,
+    InventoryModel,
     *MODELS.values(),
 )
 """The routes read these bodies themselves, so FastAPI doesn't know them."""

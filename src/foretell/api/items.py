@@ -28,21 +28,21 @@ from foretell.inventory.changes import ItemAction, ItemChange, compare_inventori
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load import LoadedInventory, parse_untrusted_inventory
 from foretell.inventory.load.schema import (
-    AgentPart,
-    DeploymentPart,
-    EnvironmentPart,
-    PolicyPart,
-    ResourcePart,
+    AgentModel,
+    DeploymentModel,
+    EnvironmentModel,
+    PolicyModel,
+    ResourceModel,
 )
 from foretell.inventory.validation import format_duration
 from foretell.ports import InventoryItem, InventoryKind, Tx, Workspace
 
 MODELS: Mapping[InventoryKind, type[BaseModel]] = {
-    InventoryKind.DEPLOYMENT: DeploymentPart,
-    InventoryKind.ENVIRONMENT: EnvironmentPart,
-    InventoryKind.RESOURCE: ResourcePart,
-    InventoryKind.AGENT: AgentPart,
-    InventoryKind.POLICY: PolicyPart,
+    InventoryKind.DEPLOYMENT: DeploymentModel,
+    InventoryKind.ENVIRONMENT: EnvironmentModel,
+    InventoryKind.RESOURCE: ResourceModel,
+    InventoryKind.AGENT: AgentModel,
+    InventoryKind.POLICY: PolicyModel,
 }
 _FILE_KEYS = {
     InventoryKind.DEPLOYMENT: "deployments",

@@ -16,7 +16,7 @@ from pydantic_core import PydanticCustomError
 from foretell.domain.context import Deployed, Version
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.plan import CommitRef, JsonObject, PlanRequest
-from foretell.inventory.load.schema import Map, Name, Part, Slug
+from foretell.inventory.load.schema import JsonMap, Name, Slug, StrictModel
 from foretell.inventory.validation import describe_field_errors
 
 MAX_BYTES = 5_000_000
@@ -223,7 +223,7 @@ Sha = Annotated[str, AfterValidator(_check_sha)]
 Reason = Annotated[str, AfterValidator(_check_reason)]
 
 
-class GithubBody(Part):
+class GithubBody(StrictModel):
     """The commit and the pull request on which the plan is reported."""
 
     owner: GithubName
@@ -236,17 +236,17 @@ class GithubBody(Part):
         return CommitRef(self.owner, self.repo, self.sha, self.pr_number)
 
 
-class VersionBody(Part):
+class VersionBody(StrictModel):
     """A version that doesn't exist yet."""
 
     tag: Name
     name: str = ""
-    config: Map = Field(default_factory=dict)
-    job_agent_config: Map = Field(default_factory=dict)
-    metadata: Map = Field(default_factory=dict)
+    config: JsonMap = Field(default_factory=dict)
+    job_agent_config: JsonMap = Field(default_factory=dict)
+    metadata: JsonMap = Field(default_factory=dict)
 
 
-class _PlanOptions(Part):
+class _PlanOptions(StrictModel):
     github: GithubBody | None = None
     environment_selector: str = ""
     resource_selector: str = ""
@@ -264,7 +264,7 @@ class NestedPlanBody(_PlanOptions):
     """A request for a plan with the version in its own object. The outer `metadata` wins."""
 
     version: VersionBody
-    metadata: Map = Field(default_factory=dict)
+    metadata: JsonMap = Field(default_factory=dict)
 
     def to_domain(self) -> PlanRequest:
         """Convert the body to its domain type."""
@@ -319,14 +319,14 @@ def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
         ) from error
 
 
-class CurrentBody(Part):
+class CurrentBody(StrictModel):
     """The version deployed on a target. If `variables` is null, the inventory's are used."""
 
     tag: Name
     name: str = ""
-    config: Map = Field(default_factory=dict)
-    metadata: Map = Field(default_factory=dict)
-    variables: Map | None = None
+    config: JsonMap = Field(default_factory=dict)
+    metadata: JsonMap = Field(default_factory=dict)
+    variables: JsonMap | None = None
     content_hash: str = Field(default="", max_length=200)
 
     def to_domain(self) -> Deployed:
@@ -335,7 +335,7 @@ class CurrentBody(Part):
         return Deployed(version, self.variables, self.content_hash)
 
 
-class OverrideBody(Part):
+class OverrideBody(StrictModel):
     """An override of a denial. `policy` is required if two policies have a rule of this name."""
 
     rule: Name
@@ -344,7 +344,7 @@ class OverrideBody(Part):
     target: str = ""
 
 
-class WorkspaceBody(Part):
+class WorkspaceBody(StrictModel):
     """A workspace. `slug` defaults to the one in the URL. A different one renames it."""
 
     name: Name | None = None

@@ -9,8 +9,8 @@ from foretell.settings import read_settings
 def agents() -> None:
     """List the installed agents.
 
-    Also shows how their programs are isolated from the network. Exits 1 if an agent can't
-    be loaded. The others still work.
+    Also shows how helm and other tools are isolated from the network. Exits with 1 if an agent
+    can't be loaded. The other agents still work.
     """
     from foretell.kit.process import describe_network_isolation
     from foretell.wiring.local import find_installed_agents

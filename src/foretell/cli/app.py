@@ -22,7 +22,7 @@ COMMANDS: Final = {
     "plan": ("plan.command", "Show what a version would change on every target."),
     "show": ("show", "Show a plan that is stored on a server."),
     "apply": ("apply", "Apply exactly the Terraform or OpenTofu plan that was approved."),
-    "serve": ("service", "Run the API, the pages and a worker in one process."),
+    "serve": ("service", "Run the API, the web UI and a worker in one process."),
     "worker": ("service", "Run an additional worker for a server."),
     "migrate": ("service", "Migrate the database schema."),
     "agents": ("agents", "List the installed agents."),
@@ -133,7 +133,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
     except SystemExit as error:
         return _convert_exit_code(error)
     except ForetellError as error:
-        typer.echo(_escape_control_characters(error), err=True)
+        typer.echo(_format_error(error), err=True)
         return FAILED
     except BrokenPipeError:
         # The reader has closed the pipe (`| head`). Python would print an error at exit.
@@ -142,19 +142,19 @@ def run(arguments: Sequence[str] | None = None) -> int:
     except Exception as error:
         if sys.flags.dev_mode:
             raise
-        typer.echo(_escape_control_characters(_describe_bug(error)), err=True)
+        typer.echo(_format_error(_describe_unexpected_error(error)), err=True)
         return FAILED
     return 0
 
 
-def _escape_control_characters(error: object) -> str:
-    """Escape control characters: a message may quote files and other programs."""
+def _format_error(error: object) -> str:
+    """Return the message with control characters escaped: it may quote untrusted input."""
     from foretell.formats.invisible import escape_invisible
 
     return "\n".join(escape_invisible(line) for line in f"foretell: {error}".split("\n"))
 
 
-def _describe_bug(error: Exception) -> object:
+def _describe_unexpected_error(error: Exception) -> object:
     """Return the error's type and location, without its message, which may contain a secret."""
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
@@ -165,8 +165,9 @@ def _describe_bug(error: Exception) -> object:
         for frame in extract_tb(error.__traceback__)
         if "/foretell/" in frame.filename
     ]
+    location = " < ".join(reversed(frames[-3:])) or "a library"
     return (
-        f"internal error: {type(error).__name__} in {' < '.join(frames[:-4:-1]) or 'a library'}. "
+        f"internal error: {type(error).__name__} in {location}. "
         "This is a bug. Please report it with this line"
     )
 

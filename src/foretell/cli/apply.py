@@ -23,8 +23,8 @@ from foretell.cli.tfplan import (
     Output,
     Schemas,
     format_plan,
+    make_masking_rules,
     read_key,
-    read_rules,
 )
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.invisible import escape_invisible
@@ -62,9 +62,10 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         bool,
         typer.Option("--allow-provisioners", help="Run provisioners. The hash doesn't cover them."),
     ] = False,
-    program: Annotated[
+    executable: Annotated[
         str,
         typer.Option(
+            "--program",
             envvar="FORETELL_TERRAFORM",
             help="Name or path of terraform or tofu. Default: the one on PATH.",
         ),
@@ -90,32 +91,34 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     """
     _check_arguments(folder, expect_plan)
     key, cache_dir = read_key(key_file, key_env), read_settings().cache_dir
-    runtime = asyncio.run(find_terraform(program))
-    variables = tuple(f"-var-file={name}" for name in var_file or ())
+    runtime = asyncio.run(find_terraform(executable))
+    var_file_options = tuple(f"-var-file={name}" for name in var_file or ())
     request = Request(
         Operation.APPLY,
         lock_timeout,
         backend_config=tuple(backend_config or ()),
-        plan_options=(*variables, "-destroy") if destroy else variables,
-        apply_options=variables if runtime.reads_variables_on_apply else (),
+        plan_options=(*var_file_options, "-destroy") if destroy else var_file_options,
+        apply_options=var_file_options if runtime.reads_variables_on_apply else (),
         expect_plan=expect_plan,
         guard_provisioners=not allow_provisioners,
         verify_empty_plan=True,
     )
     # Providers don't need Foretell's secrets, and Terraform's debug log has unmasked values.
-    environment = {
+    env = {
         name: value
         for name, value in os.environ.items()
         if name != key_env and not name.startswith((PREFIX, "TF_LOG"))
     }
-    rules = replace(read_rules(mask_env, mask, hide, schemas), names=Names(tuple(mask_names or ())))
-    masker = Masker(environment | request.backend_values, rules)
+    rules = replace(
+        make_masking_rules(mask_env, mask, hide, schemas), names=Names(tuple(mask_names or ()))
+    )
+    masker = Masker(env | request.backend_values, rules)
     for text in _read_input_files(folder, [*(var_file or ()), *request.backend_config]):
         masker.add_input_file(text)
 
     async def plan_and_apply() -> tuple[RunResult, Plan | None]:
         control = RunControl(log, stop_timeout, stop_on_signal(on_hangup=True))
-        terraform = Terraform((str(runtime.path),), folder, environment, masker, control)
+        terraform = Terraform((str(runtime.path),), folder, env, masker, control)
         runner = Runner(request, terraform, key, get_scratch_folder())
         return await runner.execute(), runner.plan
 
@@ -124,7 +127,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         typer.echo(_describe_success(result.changes))
         return
     if result.error.kind is ErrorKind.PLAN_CHANGED and plan is not None:
-        _explain_refusal(expect_plan, plan, key, masker.rules, cache_dir)
+        _print_plan_mismatch(expect_plan, plan, key, masker.rules, cache_dir)
     else:
         log(describe_error(result.error))
     raise CommandExit(FAILED)
@@ -145,8 +148,8 @@ def _check_arguments(folder: Path, expect_plan: str) -> None:
 
 def _read_input_files(folder: Path, names: list[str]) -> Iterator[str]:
     """Yield the text of the named files, and of the variables files that load automatically."""
-    automatic = *folder.glob("terraform.tfvars*"), *folder.glob("*.auto.tfvars*")
-    for file in (*automatic, *(folder / name for name in names)):
+    auto_loaded = *folder.glob("terraform.tfvars*"), *folder.glob("*.auto.tfvars*")
+    for file in (*auto_loaded, *(folder / name for name in names)):
         with suppress(OSError):  # Terraform reports it
             if file.is_file():  # a pipe can be read only once
                 yield file.read_text("utf-8", "replace")
@@ -160,7 +163,7 @@ def _describe_success(changes: Changes | None) -> str:
     return f"Applied the approved plan: {counts}{imported}."
 
 
-def _explain_refusal(
+def _print_plan_mismatch(
     expected: str, plan: Plan, key: bytes, rules: MaskingRules, cache_dir: Path
 ) -> None:
     """Print the new plan, how it differs from the approved one, and its hash."""

@@ -28,9 +28,9 @@ class ArgoServer:
 
 
 def find_argo_server(
-    address: str, ca_file: str = "", environ: Mapping[str, str] = os.environ
+    url_or_host: str, ca_file: str = "", environ: Mapping[str, str] = os.environ
 ) -> ArgoServer:
-    """Return the server at `address`. `https://` is optional, as in the `argocd` CLI.
+    """Return the server at `url_or_host`. `https://` is optional, as in the `argocd` CLI.
 
     Raises InvalidRequest if the environment has no token. There is no option for the token, because
     everybody on the machine can read command lines.
@@ -41,7 +41,7 @@ def find_argo_server(
             f"{TOKEN_VARIABLE} is not set. Set it to a token of an Argo CD account that may read "
             "Applications"
         )
-    url = address if "://" in address else f"https://{address}"
+    url = url_or_host if "://" in url_or_host else f"https://{url_or_host}"
     return ArgoServer(url.rstrip("/"), token, os.path.abspath(ca_file) if ca_file else "")
 
 

@@ -73,18 +73,15 @@ class Client:
         deployment: DeploymentRef,
         body: Mapping[str, Any],
         *,
-        key: str,
+        idempotency_key: str,
         wait_seconds: int = 0,
     ) -> PlanReport:
-        """Request a plan and return it, finished or not, after at most `wait_seconds`.
-
-        `key` is the idempotency key: repeating the request doesn't start a second plan.
-        """
+        """Request a plan and return it, finished or not, after at most `wait_seconds`."""
         response = await self._http.request(
             "POST",
             f"{deployment.path}/plan",
             body=dict(body),
-            headers={"Idempotency-Key": key, "Prefer": f"wait={wait_seconds}"},
+            headers={"Idempotency-Key": idempotency_key, "Prefer": f"wait={wait_seconds}"},
             idempotent=True,
         )
         return _read_plan(response)
@@ -100,7 +97,7 @@ class Client:
     async def read_changes(
         self, deployment: DeploymentRef, plan_id: PlanId, result_id: ResultId
     ) -> tuple[ResourceChange, ...]:
-        """Return the changes of one result with their texts before and after."""
+        """Return the changes of one result, with the full objects before and after."""
         path = f"{deployment.make_plan_path(plan_id)}/results/{quote(result_id, safe='')}"
         return read_changes(_read_json_or_raise(await self._http.request("GET", path)))
 
@@ -165,12 +162,8 @@ class Client:
 
     async def _read_stream(self, path: str, last_id: str) -> AsyncIterator[Event]:
         headers = {"Accept": "text/event-stream", **({"Last-Event-ID": last_id} if last_id else {})}
-        async with self._http.stream_lines(
-            path, headers=headers, read_timeout=STREAM_IDLE_TIMEOUT
-        ) as (
-            status,
-            lines,
-        ):
+        stream = self._http.stream_lines(path, headers=headers, read_timeout=STREAM_IDLE_TIMEOUT)
+        async with stream as (status, lines):
             if status != 200:
                 body = "\n".join([line async for line in lines])
                 raise make_error(Response(status, {}, body.encode()))
@@ -179,15 +172,15 @@ class Client:
 
 
 @asynccontextmanager
-async def open_client(address: str, token: str) -> AsyncIterator[Client]:
-    """Yield a client for the server at `address`. Raises InvalidRequest without a token."""
+async def open_client(url: str, token: str) -> AsyncIterator[Client]:
+    """Yield a client for the server at `url`. Raises InvalidRequest without a token."""
     if not token:
         raise InvalidRequest(
             "the server needs a token: set FORETELL_TOKEN. On the server's machine, "
             "`foretell token create` creates one"
         )
     options = HttpOptions(headers={"Authorization": f"Bearer {token}"}, secrets=frozenset({token}))
-    async with HttpClient(address, options) as http:
+    async with HttpClient(url, options) as http:
         try:
             yield Client(http)
         except Unavailable as error:
@@ -238,7 +231,7 @@ _ERRORS: Mapping[int, type[ForetellError]] = {
 
 
 def make_error(response: Response) -> ForetellError:
-    """Return the error that the server's problem document describes."""
+    """Return the error that the server's problem details (RFC 9457) describe."""
     problem = _read_problem(response)
     detail = str(problem.get("detail") or _explain_unknown_response(response))
     if response.status == 429:

@@ -17,7 +17,7 @@ _REQUEST_ID = "request"
 _PLAIN_VALUE = re.compile(r"[^\s='\"]+")
 
 
-def start_log(settings: Settings) -> None:
+def configure_logging(settings: Settings) -> None:
     """Set up logging for this process.
 
     Uses plain tracebacks, because structlog's own print local variables, which may contain secrets.
@@ -29,13 +29,13 @@ def start_log(settings: Settings) -> None:
     secrets = Secrets(values=settings.list_secrets())
 
     @lru_cache(maxsize=256)  # most texts repeat: events, routes and ids
-    def clean_text(text: str) -> str:
+    def sanitize(text: str) -> str:
         # Anyone can send control characters, in the path of a request.
         return escape_invisible(secrets.mask_text(text))
 
-    def clean_texts(_logger: object, _level: str, event: EventDict) -> EventDict:
+    def sanitize_event(_logger: object, _level: str, event: EventDict) -> EventDict:
         return {
-            key: clean_text(value) if isinstance(value, str) and key != _REQUEST_ID else value
+            key: sanitize(value) if isinstance(value, str) and key != _REQUEST_ID else value
             for key, value in event.items()
         }
 
@@ -43,7 +43,7 @@ def start_log(settings: Settings) -> None:
         processors=[
             structlog.contextvars.merge_contextvars,
             structlog.processors.format_exc_info,
-            clean_texts,
+            sanitize_event,
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
             _choose_renderer(settings),

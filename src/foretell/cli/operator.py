@@ -5,7 +5,7 @@ from typing import Annotated, Final
 
 import typer
 
-from foretell.cli.log import start_log
+from foretell.cli.log import configure_logging
 from foretell.cli.signals import stop_on_signal
 from foretell.controller.manifests import render_manifests
 from foretell.domain.errors import InvalidRequest
@@ -20,7 +20,7 @@ Namespace = Annotated[str, typer.Option("--namespace", "-n", help="The operator'
 
 @app.callback(invoke_without_command=True)
 def operator(  # noqa: PLR0913 - a command's options are its parameters
-    invocation: typer.Context,
+    ctx: typer.Context,
     *,
     runner_image: Annotated[
         str, typer.Option(help="Foretell's image. Jobs copy the runner from it. Required.")
@@ -39,7 +39,7 @@ def operator(  # noqa: PLR0913 - a command's options are its parameters
 
     Example:  foretell operator --runner-image registry.example.com/foretell --host 0.0.0.0
     """
-    if invocation.invoked_subcommand:
+    if ctx.invoked_subcommand:
         return
     if not runner_image:
         raise InvalidRequest("--runner-image is missing: pass Foretell's image, which Jobs need")
@@ -49,7 +49,7 @@ def operator(  # noqa: PLR0913 - a command's options are its parameters
         options = OperatorOptions(namespace, runner_image, host, port, metrics_port)
         await run_operator(load_context(context), options, stop_on_signal())
 
-    start_log(read_settings())
+    configure_logging(read_settings())
     asyncio.run(run())
 
 

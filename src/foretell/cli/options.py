@@ -81,7 +81,7 @@ class CommandExit(Exception):
         self.code = code
 
 
-def find_program_name(*, absolute: bool = False) -> str:
+def get_command_name(*, absolute: bool = False) -> str:
     """Return the command that runs this program: its name if it's on PATH, otherwise its path.
 
     Set `absolute` if the command has to work in another folder.

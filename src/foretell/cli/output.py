@@ -32,14 +32,14 @@ from foretell.formats.report import (
 R = TypeVar("R")
 
 
-LINES_SHOWN = 500
+MAX_DIFF_LINES = 500
 """The maximum number of lines per diff that `--output table` prints."""
 MAX_LISTED_TARGETS = 10
 """The maximum number of targets listed for a diff or finding. The table lists all."""
 PIPE_WIDTH = 160
 """Width of tables outside a terminal. Rich's default, 80, would wrap names."""
 
-_TONES = {
+_STYLE_BY_TONE = {
     "changed": "yellow",
     "errored": "bold red",
     "unknown": "magenta",
@@ -120,8 +120,10 @@ def _print_section(console: Console, section: Section, omitted: Container[Findin
     if findings:
         console.print(Text(f"\n{section.title}", style="bold"))
     for finding in findings:
-        text = Text(escape_invisible(section.format_finding(finding)), style=_TONES[finding.tone])
-        console.print(text + Text(_list_target_names(section.findings[finding]), style="dim"))
+        text = Text(
+            escape_invisible(section.format_finding(finding)), style=_STYLE_BY_TONE[finding.tone]
+        )
+        console.print(text + Text(_format_target_suffix(section.findings[finding]), style="dim"))
 
 
 def _print_report(
@@ -170,7 +172,7 @@ def print_table(console: Console, columns: Sequence[Column[R]], rows: Iterable[R
 
 def _format_cell(cell: Cell) -> Text:
     parts = map(str, cell.parts)
-    return Text(escape_invisible(", ".join(parts)) or "—", style=_TONES.get(cell.tone, ""))
+    return Text(escape_invisible(", ".join(parts)) or "—", style=_STYLE_BY_TONE.get(cell.tone, ""))
 
 
 def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str) -> None:
@@ -180,16 +182,16 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str)
             continue
         title = Text(f"\n{escape_invisible(group.title)}", style="bold underline")
         if group.target_names:
-            title += Text(_list_target_names(group.target_names), style="dim not underline")
+            title += Text(_format_target_suffix(group.target_names), style="dim not underline")
         console.print(title)
-        lines, missing = format_diff_lines(group.diff, 0 if group.is_collapsed else LINES_SHOWN)
+        lines, omitted = format_diff_lines(group.diff, 0 if group.is_collapsed else MAX_DIFF_LINES)
         for line in lines:
             console.print(_format_line(line))
         if group.is_collapsed:
-            folded = f"{format_count(missing, 'line')} folded; --output {full_output} shows all"
-            console.print(Text(folded, style="dim"))
+            hint = f"{format_count(omitted, 'line')} folded; --output {full_output} shows all"
+            console.print(Text(hint, style="dim"))
         else:
-            print_missing_lines(console, missing, full_output)
+            print_omitted_line_count(console, omitted, full_output)
         if group.note:
             console.print(Text(escape_invisible(group.note), style="bold"))
     targets = {name for group in groups if group.is_helm_values for name in group.target_names}
@@ -205,7 +207,7 @@ def _format_line(line: DiffLine) -> Text:
     return text
 
 
-def print_missing_lines(console: Console, count: int, full_output: str) -> None:
+def print_omitted_line_count(console: Console, count: int, full_output: str) -> None:
     """Print the number of omitted lines, and the output format that shows them."""
     if count:
         console.print(
@@ -213,8 +215,8 @@ def print_missing_lines(console: Console, count: int, full_output: str) -> None:
         )
 
 
-def _list_target_names(target_names: Sequence[str]) -> str:
-    """Return `  in production / eu, us; staging / eu`."""
+def _format_target_suffix(target_names: Sequence[str]) -> str:
+    """List targets grouped by environment, such as `  in production / eu, us; staging / eu`."""
     omitted = len(target_names) - MAX_LISTED_TARGETS
     environments = groupby(
         target_names[:MAX_LISTED_TARGETS], key=lambda name: "".join(name.rpartition(" / ")[:2])

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 ProgressCallback = Callable[[str, int, int, str], None]
 """Takes the deployment's name, the settled and total invocations, and a wait reason or ""."""
-_LINES = 4
+_MAX_LINES = 4
 """How many lines a plan prints outside a terminal."""
 
 
@@ -23,16 +23,16 @@ def show_progress() -> Iterator[ProgressCallback]:
     """Yield the callback that shows the progress."""
     console = make_console(stderr=True)
     if not console.is_terminal:
-        yield _Lines(console).update
+        yield _PlainProgress(console).update
         return
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
 
     columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn())
     with Progress(*columns, console=console, transient=True) as progress:
-        yield _Bars(progress).update
+        yield _TerminalProgress(progress).update
 
 
-class _Bars:
+class _TerminalProgress:
     def __init__(self, progress: "Progress") -> None:
         self._progress = progress
         self._tasks: dict[str, TaskID] = {}
@@ -45,16 +45,16 @@ class _Bars:
         self._wait_reasons.print(name, wait_reason)
 
 
-class _Lines:
+class _PlainProgress:
     def __init__(self, console: Console) -> None:
         self._console = console
-        self._printed_parts: dict[str, int] = {}
+        self._printed_steps: dict[str, int] = {}
         self._wait_reasons = _WaitReasons(console)
 
     def update(self, name: str, done: int, total: int, wait_reason: str) -> None:
-        part = done * _LINES // total if total else 0
-        if part > self._printed_parts.get(name, 0):
-            self._printed_parts[name] = part
+        step = done * _MAX_LINES // total if total else 0
+        if step > self._printed_steps.get(name, 0):
+            self._printed_steps[name] = step
             self._console.print(f"{name}: {done} of {total} targets")
         self._wait_reasons.print(name, wait_reason)
 

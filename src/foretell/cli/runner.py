@@ -29,7 +29,7 @@ from foretell.runner.steps import RunControl
 
 FAILED: Final = 1
 USAGE_ERROR: Final = 2
-_IMAGE: Final = Path("/captf")
+_IMAGE_ROOT: Final = Path("/captf")
 _TERMINATION_LOG: Final = Path("/dev/termination-log")
 _HEADINGS: Final = {
     ErrorKind.IMAGE_LAYOUT: "Cannot use the image",
@@ -69,7 +69,8 @@ class _RunnerCommand(TyperCommand):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         # The parser stops at the first error, which may come before --result.
-        flags = dict(pairwise(word for argument in args for word in argument.split("=", 1)))
+        tokens = [token for argument in args for token in argument.split("=", 1)]
+        flags = dict(pairwise(tokens))  # maps each flag to the token after it
         try:
             remaining = super().parse_args(ctx, args)
             _check_guards(ctx.params)
@@ -106,11 +107,15 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
         list[str] | None,
         typer.Option("--bin", help="Path of terraform or tofu. Repeat it to add arguments."),
     ] = None,
-    module: Annotated[Path, typer.Option(help="The image's module.")] = _IMAGE / "module",
-    providers: Annotated[Path, typer.Option(help="The provider mirror.")] = _IMAGE / "providers",
-    workdir: Annotated[Path, typer.Option(help="An empty, writable folder.")] = _IMAGE / "work",
-    config: Annotated[Path, typer.Option(help="The root module and inputs.")] = _IMAGE / "config",
-    plan_key_file: Annotated[Path, typer.Option(help="The plan key.")] = _IMAGE / "plan-key/key",
+    module: Annotated[Path, typer.Option(help="The image's module.")] = _IMAGE_ROOT / "module",
+    providers: Annotated[Path, typer.Option(help="The provider mirror.")] = _IMAGE_ROOT
+    / "providers",
+    workdir: Annotated[Path, typer.Option(help="An empty, writable folder.")] = _IMAGE_ROOT
+    / "work",
+    config: Annotated[Path, typer.Option(help="The root module and inputs.")] = _IMAGE_ROOT
+    / "config",
+    plan_key_file: Annotated[Path, typer.Option(help="The plan key.")] = _IMAGE_ROOT
+    / "plan-key/key",
     result: Annotated[Path, typer.Option(help="The file for the result.")] = _TERMINATION_LOG,
     image: Annotated[str, typer.Option(help="The image's name, for the result.")] = "",
     backend_config: BackendConfig = None,
@@ -149,7 +154,7 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
         allow_deletes_hash=allow_deletes_hash,
     )
     paths = (path.absolute() for path in (module, providers, workdir, config, plan_key_file))
-    pod = Pod(image, tuple(command or [str(_IMAGE / "runtime")]), *paths)
+    pod = Pod(image, tuple(command or [str(_IMAGE_ROOT / "runtime")]), *paths)
     if job_name or event_object:
         log(f"Job: {job_name}, target: {event_object}")
 

@@ -10,10 +10,10 @@ import typer
 from foretell.cli.demo.server import (
     allow_demo_repository,
     create_example,
+    format_next_steps,
     start_demo_plan,
-    write_next_steps,
 )
-from foretell.cli.log import start_log
+from foretell.cli.log import configure_logging
 from foretell.cli.memory import release_memory
 from foretell.cli.signals import stop_on_signal
 from foretell.domain.errors import ForetellError, InvalidRequest
@@ -72,7 +72,7 @@ def serve(
         typer.Option(help="Create and print an admin token if the database never had a token."),
     ] = True,
 ) -> None:
-    """Run the API, the pages and a worker in one process.
+    """Run the API, the web UI and a worker in one process.
 
     Without FORETELL_DATABASE_URL, it starts an embedded database. The first start prints
     an admin token. To add workers, run `foretell worker` on other machines.
@@ -84,8 +84,8 @@ def serve(
       foretell serve --demo
     """
     options = {"host": host, "port": port}
-    changes = {name: value for name, value in options.items() if value is not None}
-    settings = read_settings().model_copy(update=changes)
+    overrides = {name: value for name, value in options.items() if value is not None}
+    settings = read_settings().model_copy(update=overrides)
     asyncio.run(_serve(settings, demo=demo, first_token=first_token))
 
 
@@ -93,18 +93,18 @@ async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
     from foretell.auth.tokens import ensure_first_token
     from foretell.wiring.server import open_backend, serve_api
 
-    start_log(settings)
+    configure_logging(settings)
     if demo:
         settings = await allow_demo_repository(settings)
     # Listen first: if the port is in use, no token is created and no example is changed.
-    async with open_backend(settings) as backend, serve_api(backend) as address:
+    async with open_backend(settings) as backend, serve_api(backend) as url:
         token = await ensure_first_token(backend.store, backend.clock) if first_token else None
         if token is not None and not demo:
             typer.echo(f"The first admin token, shown only once:\n\n    {token}\n")
-        typer.echo(f"Foretell listens on {address}")
+        typer.echo(f"Foretell listens on {url}")
         if demo:
-            typer.echo(write_next_steps(address, token, await create_example(backend)))
-            link = (settings.public_url or address) + await start_demo_plan(backend)
+            typer.echo(format_next_steps(url, token, await create_example(backend)))
+            link = (settings.public_url or url) + await start_demo_plan(backend)
             typer.echo(
                 f"Open the plan in your browser. This link signs you in once:\n\n    {link}\n"
             )
@@ -129,7 +129,7 @@ def worker() -> None:
 async def _run_worker(settings: Settings) -> None:
     from foretell.wiring.server import open_backend
 
-    start_log(settings)
+    configure_logging(settings)
     async with open_backend(settings) as backend:
         typer.echo("The worker is running. Press Ctrl-C to stop")
         await run_service(backend)

@@ -62,17 +62,18 @@ app = typer.Typer(
     help="Show, hash and compare Terraform and OpenTofu plans.",
     no_args_is_help=True,
 )
-Source = Annotated[
+PlanArgument = Annotated[
     str,
     typer.Argument(
         metavar="PLAN",
         help="A plan file, or the output of `terraform show -json` (- for standard input).",
     ),
 ]
-TerraformCli = Annotated[
+ExecutableOption = Annotated[
     str,
     typer.Option(
-        help="The terraform or tofu that reads a binary plan file. Default: the one on PATH."
+        "--program",
+        help="Name or path of terraform or tofu, for binary plans. Default: the one on PATH.",
     ),
 ]
 MaskEnvOption = Annotated[
@@ -82,7 +83,8 @@ MaskOption = Annotated[
     list[str], typer.Option("--mask", help="Mask everything that this regular expression matches.")
 ]
 HideOption = Annotated[
-    list[str], typer.Option("--hide", help="Mask an attribute: TYPE.attribute.*.member")
+    list[str],
+    typer.Option("--hide", help="Mask the attribute at this path: TYPE.attribute.*.field"),
 ]
 Schemas = Annotated[
     Path | None,
@@ -101,7 +103,7 @@ KeyEnv = Annotated[
 
 def read_key(file: Path | None, variable: str) -> bytes:
     """Return the plan key of `--key-file` or `--key-env`. Raises InvalidRequest without one."""
-    if (file is None) == (not variable):
+    if bool(file) == bool(variable):
         raise InvalidRequest("pass the plan key with either --key-file or --key-env")
     if file is not None:
         return read_key_file(file)
@@ -111,11 +113,11 @@ def read_key(file: Path | None, variable: str) -> bytes:
     return check_key(os.fsencode(os.environ[variable]), variable)
 
 
-def read_plan(source: str, program: str = "") -> Plan:
+def read_plan(source: str, executable: str = "") -> Plan:
     """Read a plan from a file, or from standard input for "-".
 
-    A binary plan file is read with `program`, by default terraform or tofu. `terraform init` must
-    have run in the current folder or in the plan's folder. Raises InvalidRequest with the reason.
+    A binary plan file is read with `executable`, by default terraform or tofu. `terraform init`
+    must have run in the current folder or in the plan's folder. Raises InvalidRequest on failure.
     """
     content = sys.stdin.buffer.read() if source == "-" else read_file(Path(source), "plan")
     if not content.startswith(BINARY_PLAN):
@@ -124,7 +126,7 @@ def read_plan(source: str, program: str = "") -> Plan:
         raise InvalidRequest(
             "a binary plan can't come from standard input: pass the name of its file"
         )
-    return parse(_read_binary_plan(Path(source), program))
+    return parse(_read_binary_plan(Path(source), executable))
 
 
 def _parse(content: bytes, name: str) -> Plan:
@@ -142,15 +144,17 @@ def read_file(path: Path, description: str) -> bytes:
         raise InvalidRequest(f"the {description} {path} can't be read: {error.strerror}") from None
 
 
-def _read_binary_plan(path: Path, program: str) -> bytes:
-    programs = [program] if program else [name for name in EXECUTABLE_NAMES if shutil.which(name)]
-    if not programs:
+def _read_binary_plan(path: Path, executable: str) -> bytes:
+    executables = (
+        [executable] if executable else [name for name in EXECUTABLE_NAMES if shutil.which(name)]
+    )
+    if not executables:
         raise InvalidRequest(
             f"{path} is a binary plan file, but neither terraform nor tofu is on PATH: set "
             "--program, or pass the output of `show -json`"
         )
     failures = []
-    for name in programs:
+    for name in executables:
         completed = asyncio.run(_run_show_json(path, name))
         if completed.returncode == 0:
             return completed.stdout
@@ -159,27 +163,27 @@ def _read_binary_plan(path: Path, program: str) -> bytes:
     raise InvalidRequest(f"{path} can't be read; " + "; ".join(failures))
 
 
-async def _run_show_json(path: Path, program: str) -> CompletedProcess:
+async def _run_show_json(path: Path, executable: str) -> CompletedProcess:
     """Run `show -json`. Warnings go to standard error, which keeps the JSON valid."""
-    environment = {name: os.environ[name] for name in _INHERITED_ENV_VARS if name in os.environ}
-    command = program if Path(program).name == program else str(Path(program).absolute())
+    env = {name: os.environ[name] for name in _INHERITED_ENV_VARS if name in os.environ}
+    command = (
+        executable if Path(executable).name == executable else str(Path(executable).absolute())
+    )
     argv = [command, "show", "-no-color", "-json", str(path.absolute())]
     return await run(
         argv,
         limits=_LIMITS,
         cwd=_find_initialized_folder(path),
-        env={**environment, "TF_IN_AUTOMATION": "1"},
+        env={**env, "TF_IN_AUTOMATION": "1"},
     )
 
 
 def _find_initialized_folder(plan: Path) -> Path:
     """Return the folder with the providers: the current one, or that of the plan."""
     current, plan_folder = Path.cwd(), plan.absolute().parent
-    return (
-        plan_folder
-        if (plan_folder / ".terraform").exists() and not (current / ".terraform").exists()
-        else current
-    )
+    if (plan_folder / ".terraform").exists() and not (current / ".terraform").exists():
+        return plan_folder
+    return current
 
 
 class CompareOutput(StrEnum):
@@ -199,7 +203,7 @@ class Output(StrEnum):
 
 
 @app.callback()
-def disable_collector(context: typer.Context) -> None:
+def disable_gc(context: typer.Context) -> None:
     """Disable the garbage collector, which takes a quarter of the time on large plans."""
     gc.disable()
     context.call_on_close(gc.enable)
@@ -207,13 +211,13 @@ def disable_collector(context: typer.Context) -> None:
 
 @app.command("show")
 def show(  # noqa: PLR0913 - a command's options are its parameters
-    plan: Source,
+    plan: PlanArgument,
     output: Annotated[Output, typer.Option("--output", "-o")] = Output.TEXT,
     detailed_exitcode: Annotated[
         bool,
         typer.Option("--detailed-exitcode", help="Exit with 2 if there are or may be changes."),
     ] = False,
-    program: TerraformCli = "",
+    executable: ExecutableOption = "",
     mask_env: MaskEnvOption = [],  # noqa: B006 - typer copies the list
     mask: MaskOption = [],  # noqa: B006
     hide: HideOption = [],  # noqa: B006
@@ -232,14 +236,14 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
 
       foretell tfplan show plan.json --output markdown --mask-env DB_PASSWORD
     """
-    rules = read_rules(mask_env, mask, hide, schemas)
-    source_plan = read_plan(plan, program)
-    verdict = classify_plan(source_plan)
-    _write(format_plan(redact(source_plan, rules, for_policies=False), verdict, output))
+    rules = make_masking_rules(mask_env, mask, hide, schemas)
+    unmasked_plan = read_plan(plan, executable)
+    verdict = classify_plan(unmasked_plan)
+    _write(format_plan(redact(unmasked_plan, rules, for_policies=False), verdict, output))
     raise CommandExit(_choose_exit_code(verdict, detailed=detailed_exitcode))
 
 
-def read_rules(
+def make_masking_rules(
     mask_env: MaskEnvOption, mask: MaskOption, hide: HideOption, schemas: Schemas
 ) -> MaskingRules:
     """Return the masking rules that the options describe."""
@@ -261,7 +265,7 @@ def _read_environment_values(names: list[str]) -> Iterator[str]:
 
 
 def _make_word_pattern(value: str) -> str:
-    """Return a pattern for the value, so that it's masked even if it's short."""
+    """Return a regex for the value as a whole word, so that it's masked even if it's short."""
     return rf"(?<!\w){re.escape(value)}(?!\w)"
 
 
@@ -300,10 +304,10 @@ def _choose_exit_code(verdict: PlanVerdict, *, detailed: bool) -> int:
 
 @app.command("hash")
 def print_hash(
-    plan: Source,
+    plan: PlanArgument,
     key_file: KeyFile = None,
     key_env: KeyEnv = "",
-    program: TerraformCli = "",
+    executable: ExecutableOption = "",
 ) -> None:
     """Print a hash of a plan's changes.
 
@@ -314,7 +318,7 @@ def print_hash(
     """
     from foretell.settings import read_settings  # slow to import
 
-    fingerprint = make_fingerprint(read_plan(plan, program), read_key(key_file, key_env))
+    fingerprint = make_fingerprint(read_plan(plan, executable), read_key(key_file, key_env))
     save_fingerprint(read_settings().cache_dir, fingerprint)
     _write(fingerprint.hash + "\n")
 
@@ -324,7 +328,7 @@ def compare_plans(
     first: Annotated[str, typer.Argument(metavar="A", help="The plan that was reviewed.")],
     second: Annotated[str, typer.Argument(metavar="B", help="The plan to compare with it.")],
     output: Annotated[CompareOutput, typer.Option("--output", "-o")] = CompareOutput.TEXT,
-    program: TerraformCli = "",
+    executable: ExecutableOption = "",
 ) -> None:
     """Check whether two plans make the same changes.
 
@@ -336,10 +340,15 @@ def compare_plans(
     """
     if first == second == "-":
         raise InvalidRequest("only one of the two plans can come from standard input")
-    differences = compare(read_plan(first, program), read_plan(second, program))
+    differences = compare(read_plan(first, executable), read_plan(second, executable))
     if output is CompareOutput.JSON:
         rows = [
-            {"address": d.address, "what": d.description, "paths": d.paths} for d in differences
+            {
+                "address": difference.address,
+                "what": difference.description,
+                "paths": difference.paths,
+            }
+            for difference in differences
         ]
         _write(orjson.dumps({"same": not rows, "differences": rows}).decode() + "\n")
     else:

@@ -71,32 +71,32 @@ def revoke(
     typer.echo(f"revoked {token_id}")
 
 
-def _run_with_store(work: Callable[[Store], Awaitable[T]]) -> T:
+def _run_with_store(operation: Callable[[Store], Awaitable[T]]) -> T:
     async def run() -> T:
         from foretell.store.postgres import open_database
 
         async with open_database(read_settings()) as (_, store):
-            return await work(store)
+            return await operation(store)
 
     return asyncio.run(run())
 
 
 async def _create_token(
-    store: Store, name: str, role: Role, workspace: str, lifetime: timedelta | None
+    store: Store, name: str, role: Role, workspace_ref: str, lifetime: timedelta | None
 ) -> str:
     from foretell.auth.tokens import Grant, create_token
 
-    if not workspace and role is not Role.ADMIN:
+    if not workspace_ref and role is not Role.ADMIN:
         raise InvalidRequest(
             "--workspace is missing: only tokens with the role admin can be valid for the whole "
             "instance"
         )
     async with store.begin() as tx:
-        owner = await _find_workspace(tx, workspace)
+        workspace = await _find_workspace(tx, workspace_ref)
     expires_at = None if lifetime is None else store.clock.now() + lifetime
-    grant = Grant(name, role, owner.id if owner else None, expires_at)
-    text, _ = await create_token(store, store.clock, RandomIds(), grant)
-    return text
+    grant = Grant(name, role, workspace.id if workspace else None, expires_at)
+    secret, _ = await create_token(store, store.clock, RandomIds(), grant)
+    return secret
 
 
 async def _find_workspace(tx: Tx, ref: str) -> Workspace | None:
@@ -109,11 +109,11 @@ async def _find_workspace(tx: Tx, ref: str) -> Workspace | None:
     return workspace
 
 
-async def _fetch_tokens(store: Store, workspace: str) -> tuple[list[Token], dict[str, str]]:
+async def _fetch_tokens(store: Store, workspace_ref: str) -> tuple[list[Token], dict[str, str]]:
     async with store.begin() as tx:
-        owner = await _find_workspace(tx, workspace)
+        workspace = await _find_workspace(tx, workspace_ref)
         slugs = {str(existing.id): existing.slug for existing in await tx.list_workspaces()}
-        return list(await tx.list_tokens(owner.id if owner else None)), slugs
+        return list(await tx.list_tokens(workspace.id if workspace else None)), slugs
 
 
 def _print_tokens(tokens: list[Token], slugs: dict[str, str]) -> None:

@@ -58,7 +58,7 @@ async def sweep_agents(
         if agent is None:
             continue
         try:
-            leftovers = await agent.sweep(secrets.reveal(spec.config).value, plan_ttl, running_ids)
+            leftovers = await agent.sweep(secrets.resolve(spec.config).value, plan_ttl, running_ids)
         except ForetellError as error:
             stuck.append(f"{spec.name}: {error.message}")
         except Exception as error:  # a bug in a plug-in

@@ -60,7 +60,7 @@ def select_rules(
     can't disable a policy.
     """
     scope = make_selector_scope(invocation.context)
-    return find_rules(policies, scope, selectors.make_matcher(absent=True))
+    return find_rules(policies, scope, selectors.make_matcher(on_missing_key=True))
 
 
 async def evaluate_invocation(

@@ -20,16 +20,16 @@ from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.plan import JsonObject, WorkspaceId
 from foretell.domain.secret_reference import read_secret_reference
 from foretell.formats.address import parse_address
-from foretell.inventory.addresses import UNKNOWN_VERSION, check_addresses
-from foretell.inventory.placeholders import Placeholders
+from foretell.inventory.placeholders import Placeholders, map_strings
+from foretell.inventory.protected_fields import UNKNOWN_VERSION, check_protected_fields
 from foretell.inventory.validation import FieldError, describe_field_errors
-from foretell.ports import AgentTools, Revealed
+from foretell.ports import AgentTools, ResolvedValue
 
 M = TypeVar("M", bound=BaseModel)
 JsonMap = dict[str, Any]
-_TEMPLATE_MARKS = ("{{", "{%")
-_PLAIN_TAG = re.compile(r"\w(?:[\w+-]|\.(?!\.))*")
-"""A tag that is safe inside an address or a path: it has no slashes, spaces or `..`."""
+_TEMPLATE_DELIMITERS = ("{{", "{%")
+_SAFE_TAG = re.compile(r"\w(?:[\w+-]|\.(?!\.))*")
+"""A tag that is safe inside a URL or a path: it has no slashes, spaces or `..`."""
 
 
 class ConfigReader(Generic[M]):
@@ -40,9 +40,9 @@ class ConfigReader(Generic[M]):
     `secrets`. All other keys get a placeholder for each secret. Never add a key whose value a chart
     or another renderer can read.
     `version_keys`: keys whose templates can use all of `version`, which a request chooses. Never
-    add a key that holds an address, a path or a credential, unless `addresses` names it.
-    `addresses`: paths such as `repository.url` that can't use `version` on a server, not even its
-    tag. The same holds for `secrets`, and for a connection key whose value is a URL.
+    add a key that holds a URL, a path or a credential, unless it's in `protected_fields`.
+    `protected_fields`: paths such as `repository.url` that can't use `version` on a server, not
+    even its tag. `secrets`, and connection keys whose value is a URL, are protected too.
     """
 
     def __init__(
@@ -53,12 +53,12 @@ class ConfigReader(Generic[M]):
         version_keys: Collection[str] = (),
         connection_keys: Collection[str] = (),
         *,
-        addresses: Collection[str] = (),
+        protected_fields: Collection[str] = (),
     ) -> None:
         self._agent, self._model = agent, model
-        self._secrets, self._version_keys = secrets, version_keys
+        self._secret_paths, self._version_keys = secrets, version_keys
         self._connection_keys = {*connection_keys, *(path[0] for path in secrets)}
-        self._addresses = {*addresses, *(".".join(path) for path in secrets)}
+        self._protected_fields = {*protected_fields, *(".".join(path) for path in secrets)}
 
     def find_errors(self, config: JsonObject, *, partial: bool) -> list[FieldError]:
         """Return the errors in a config whose templates aren't rendered yet.
@@ -66,25 +66,27 @@ class ConfigReader(Generic[M]):
         A template or a reference may stand for any valid value. If `partial` is set, another layer
         of the config may still add missing keys.
         """
-        plain_secrets = _find_plain_secrets(config, self._secrets)
-        paths = {error.path for error in plain_secrets}
+        secret_errors = _find_plaintext_secrets(config, self._secret_paths)
+        paths = {error.path for error in secret_errors}
         try:
             self._model.model_validate(dict(config))
         except ValidationError as error:
-            return plain_secrets + [
+            return secret_errors + [
                 field_error
                 for field_error in describe_field_errors(error, self._model)
                 if field_error.path not in paths
                 and _is_definite_error(field_error, config, partial)
             ]
-        return plain_secrets
+        return secret_errors
 
     def check_references(self, config: JsonObject) -> None:
         """Raise AgentRejected for a plain-text secret where a reference is required."""
-        if errors := _find_plain_secrets(config, self._secrets):
-            raise self._make_rejection(errors)
+        if errors := _find_plaintext_secrets(config, self._secret_paths):
+            raise self._make_config_error(errors)
 
-    async def reveal(self, side: Side, tools: AgentTools, workspace_id: WorkspaceId) -> Revealed:
+    async def resolve(
+        self, side: Side, tools: AgentTools, workspace_id: WorkspaceId
+    ) -> ResolvedValue:
         """Return the rendered config of a side, with the secrets that its connections need.
 
         Raises AgentRejected, without quoting a secret, for an invalid template or reference.
@@ -94,31 +96,36 @@ class ConfigReader(Generic[M]):
             return dict((await self._render(other_side, tools, workspace_id)).value)
 
         self.check_references(side.agent_config)
-        revealed = await self._render(side, tools, workspace_id)
+        resolved = await self._render(side, tools, workspace_id)
         if not tools.settings.trusted:
             keys = self._connection_keys.difference(self._version_keys)
-            urls = {key for key in keys if "://" in str(revealed.value.get(key))}
-            await check_addresses(side, revealed.value, self._addresses | urls, render)
-        return revealed
+            url_keys = {key for key in keys if "://" in str(resolved.value.get(key))}
+            await check_protected_fields(
+                side, resolved.value, self._protected_fields | url_keys, render
+            )
+        return resolved
 
-    async def _render(self, side: Side, tools: AgentTools, workspace_id: WorkspaceId) -> Revealed:
+    async def _render(
+        self, side: Side, tools: AgentTools, workspace_id: WorkspaceId
+    ) -> ResolvedValue:
         """Render the config with real secrets in connection keys, and placeholders elsewhere."""
-        config = _SideConfig(side, tools, self._version_keys)
-        for_connections = Placeholders.make_for_connections(tools.secrets)
-        for_renderers = Placeholders.make_for_renderers(
+        renderer = _ConfigRenderer(side, tools, self._version_keys)
+        connection_placeholders = Placeholders.make_for_connections(tools.secrets)
+        output_placeholders = Placeholders.make_for_output(
             tools.secrets, tools.secret_key, workspace_id
         )
-        restored: set[str] = set()
-        connections = for_connections.restore(
-            await config.render(for_connections, lambda key: key in self._connection_keys), restored
+        secrets: set[str] = set()
+        connection_config = await renderer.render(
+            connection_placeholders, lambda key: key in self._connection_keys
         )
-        renderer_config = await config.render(
-            for_renderers, lambda key: key not in self._connection_keys
+        connection_config = connection_placeholders.restore(connection_config, secrets)
+        other_config = await renderer.render(
+            output_placeholders, lambda key: key not in self._connection_keys
         )
-        value = config.restore_literals(connections | renderer_config)
-        credentials = {_get_value(value, path) for path in self._secrets}
-        restored |= {secret for secret in credentials if isinstance(secret, str) and secret}
-        return Revealed(value, frozenset(restored), for_renderers.used)
+        value = renderer.unescape_literals(connection_config | other_config)
+        credentials = {_get_value(value, path) for path in self._secret_paths}
+        secrets |= {secret for secret in credentials if isinstance(secret, str) and secret}
+        return ResolvedValue(value, frozenset(secrets), output_placeholders.used)
 
     def read(self, config: JsonObject) -> M:
         """Return the rendered config as the model.
@@ -128,9 +135,9 @@ class ConfigReader(Generic[M]):
         try:
             return self._model.model_validate(dict(config))
         except ValidationError as error:
-            raise self._make_rejection(describe_field_errors(error, self._model)) from None
+            raise self._make_config_error(describe_field_errors(error, self._model)) from None
 
-    def _make_rejection(self, errors: Sequence[FieldError]) -> AgentRejected:
+    def _make_config_error(self, errors: Sequence[FieldError]) -> AgentRejected:
         details = "; ".join(f"{error.field}: {error.message}" for error in errors)
         return AgentRejected(f"the config of the {self._agent} agent is invalid: {details}")
 
@@ -141,17 +148,21 @@ def is_unresolved(value: Any) -> bool:
         return any(is_unresolved(item) for item in value)
     if isinstance(value, Mapping):
         return read_secret_reference(value) is not None
-    return isinstance(value, str) and any(mark in value for mark in _TEMPLATE_MARKS)
+    return isinstance(value, str) and any(delimiter in value for delimiter in _TEMPLATE_DELIMITERS)
 
 
 def _is_definite_error(error: FieldError, config: JsonObject, partial: bool) -> bool:
     """Return whether the error remains however templates render and other layers are merged."""
     if error.unknown:
         return True
-    return not partial if error.missing else not _is_unresolved_at(config, error.path)
+    if error.missing:
+        return not partial
+    return not _is_unresolved_at(config, error.path)
 
 
-def _find_plain_secrets(config: JsonObject, paths: Sequence[tuple[str, ...]]) -> list[FieldError]:
+def _find_plaintext_secrets(
+    config: JsonObject, paths: Sequence[tuple[str, ...]]
+) -> list[FieldError]:
     """Return an error for each path that holds a literal secret instead of a reference."""
     return [
         FieldError(path, "expected a reference: {env: NAME} or {file: PATH}")
@@ -178,18 +189,18 @@ def _is_unresolved_at(config: Any, path: Sequence[str | int]) -> bool:
     return is_unresolved(config)
 
 
-class _SideConfig:
+class _ConfigRenderer:
     """Renders the templates of a side's config.
 
     A request chooses `version`, and a deploy records `variables`. On a server only the templates
-    in `version_keys` can use both. The other keys hold addresses, paths and credentials: they get
-    `version.tag`, if it is plain, and the variables of the inventory.
+    in `version_keys` can use both. The other keys hold URLs, paths and credentials: they get
+    `version.tag`, if it matches `_SAFE_TAG`, and the variables of the inventory.
     """
 
     def __init__(self, side: Side, tools: AgentTools, version_keys: Collection[str]) -> None:
         self._side, self._tools, self._version_keys = side, tools, version_keys
         self._literals: dict[str, str] = {}
-        self._request_config = self._protect_literals(side.request_config)
+        self._request_config = map_strings(side.request_config, self._escape_literal)
 
     async def render(
         self, placeholders: Placeholders, key_filter: Callable[[str], bool]
@@ -212,8 +223,9 @@ class _SideConfig:
         if self._tools.settings.trusted:
             config = await templates.render(config, variables)
             return config
+        # A request must not choose URLs, paths or credentials, so most keys get fewer variables.
         tag = side.version.tag
-        version = {"tag": tag} if _PLAIN_TAG.fullmatch(tag) else {}
+        version = {"tag": tag} if _SAFE_TAG.fullmatch(tag) else {}
         inventory_variables = side.inventory_variables
         restricted = self._make_variables(
             version,
@@ -225,25 +237,17 @@ class _SideConfig:
         rendered = await templates.render(version_config, variables)
         return {**rendered, **await self._render_restricted(other_config, restricted, variables)}
 
-    def restore_literals(self, value: Any) -> Any:
-        """Undo `_protect_literals`: replace each token with the request's original string."""
-        if isinstance(value, Mapping):
-            return {key: self.restore_literals(item) for key, item in value.items()}
-        if isinstance(value, list | tuple):
-            return [self.restore_literals(item) for item in value]
-        return self._literals.get(value, value) if isinstance(value, str) else value
+    def unescape_literals(self, value: Any) -> Any:
+        """Replace each token from `_escape_literal` with the request's original string."""
+        return map_strings(value, lambda text: self._literals.get(text, text))
 
-    def _protect_literals(self, value: Any) -> Any:
-        """Replace each string that looks like a template with a random token."""
-        if isinstance(value, Mapping):
-            return {key: self._protect_literals(item) for key, item in value.items()}
-        if isinstance(value, list | tuple):
-            return [self._protect_literals(item) for item in value]
-        if isinstance(value, str) and "{" in value:
-            name = f"text-{token_hex(16)}"
-            self._literals[name] = value
-            return name
-        return value
+    def _escape_literal(self, text: str) -> str:
+        """Return a random token in place of a string that could be mistaken for a template."""
+        if "{" not in text:
+            return text
+        token = f"text-{token_hex(16)}"
+        self._literals[token] = text
+        return token
 
     def _make_variables(
         self, version: JsonObject | None, variables: JsonObject, placeholders: Placeholders
@@ -305,7 +309,7 @@ def _check_key_length(key: str) -> str:
     return key
 
 
-def _check_address(value: str) -> str:
+def _check_url_or_path(value: str) -> str:
     try:
         parse_address(value)
     except InvalidRequest as error:
@@ -316,8 +320,8 @@ def _check_address(value: str) -> str:
 OneLine = Annotated[
     str, Field(min_length=1, max_length=2048), make_pattern_validator(r"[^\0\n]*", "one line")
 ]
-AddressText = Annotated[OneLine, AfterValidator(_check_address)]
-"""The address of a repository, for `formats.address.parse_address`."""
+UrlOrPath = Annotated[OneLine, AfterValidator(_check_url_or_path)]
+"""The URL or path of a repository, for `formats.address.parse_address`."""
 PlanKey = Annotated[str, AfterValidator(_check_key_length)]
 """`planKey`: the key that is used to hash a Terraform plan."""
 Token = Annotated[str, make_pattern_validator(r"[\x21-\x7e]+", "one word")]

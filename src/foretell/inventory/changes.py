@@ -45,14 +45,14 @@ def compare_inventories(old: Inventory, new: Inventory) -> list[ItemChange]:
 
 def index_items(inventory: Inventory, kind: InventoryKind) -> dict[str, InventoryItem]:
     """Return the items of one kind by ref."""
-    parts: Mapping[InventoryKind, Sequence[InventoryItem]] = {
+    items_by_kind: Mapping[InventoryKind, Sequence[InventoryItem]] = {
         InventoryKind.DEPLOYMENT: inventory.deployments,
         InventoryKind.ENVIRONMENT: inventory.environments,
         InventoryKind.RESOURCE: inventory.resources,
         InventoryKind.AGENT: inventory.agents,
         InventoryKind.POLICY: inventory.policies,
     }
-    return {item.ref: item for item in parts[kind]}
+    return {item.ref: item for item in items_by_kind[kind]}
 
 
 def _find_changes(
@@ -68,27 +68,23 @@ def _find_changes(
 
 
 def _find_differing_keys(old: Mapping[str, Any], new: Mapping[str, Any]) -> set[str]:
+    """Compare values as JSON, because `True == 1` in Python, but not in a chart."""
     return {
         key
         for key in {*old, *new}
-        if key not in old or key not in new or not _is_same(old[key], new[key])
+        if key not in old or key not in new or _dump_json(old[key]) != _dump_json(new[key])
     }
 
 
-def _is_same(old: Any, new: Any) -> bool:
-    """Compare values and their types, because `true` and `1` differ in a chart."""
-    return _dump_json(old) == _dump_json(new)
-
-
 def _dump_json(value: Any) -> str:
-    return json.dumps(value, sort_keys=True, default=_convert_to_plain)
+    return json.dumps(value, sort_keys=True, default=_json_default)
 
 
-def _convert_to_plain(value: Any) -> Any:
+def _json_default(value: Any) -> Any:
     return str(value) if isinstance(value, timedelta) else asdict(value)
 
 
-_NESTED: Mapping[str, str] = {
+_FILE_KEY_BY_FIELD: Mapping[str, str] = {
     "overrides_role": "overrides.role",
     "overrides_count": "overrides.count",
 }
@@ -97,15 +93,18 @@ _NESTED: Mapping[str, str] = {
 def _flatten(item: InventoryItem) -> dict[str, Any]:
     """Return the item's values by their keys in inventory files, with maps flattened one level."""
     flat: dict[str, Any] = {}
-    for part in fields(item):
-        if part.name == "id":
+    for field in fields(item):
+        if field.name == "id":
             continue
-        key, value = _NESTED.get(part.name) or to_camel(part.name), getattr(item, part.name)
+        key, value = (
+            _FILE_KEY_BY_FIELD.get(field.name) or to_camel(field.name),
+            getattr(item, field.name),
+        )
         children = _index_by_name(value)
         if children is None:
             flat[key] = value
         else:
-            flat |= {f"{key}.{name}": inner for name, inner in children.items()}
+            flat |= {f"{key}.{name}": child for name, child in children.items()}
     return flat
 
 
@@ -114,5 +113,5 @@ def _index_by_name(value: Any) -> Mapping[str, Any] | None:
     if isinstance(value, Mapping):
         return value
     if isinstance(value, tuple):
-        return {getattr(part, "key", None) or part.name: part for part in value}
+        return {getattr(item, "key", None) or item.name: item for item in value}
     return None

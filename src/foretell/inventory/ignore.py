@@ -19,12 +19,12 @@ from foretell.formats.kubernetes import CompareOptions, IgnoreRule
 from foretell.formats.kubernetes.path import MISSING, replace_at
 from foretell.formats.secrets.names import Names
 from foretell.inventory.load.build import SourceFile, read_source
-from foretell.inventory.load.schema import IgnorePart
+from foretell.inventory.load.schema import IgnoreModel
 from foretell.inventory.validation import describe_field_errors
 from foretell.kit.process import Limits, ProcessError
 from foretell.kit.sandbox import FunctionFailed, Sandbox
 
-_TARGET: Final = "foretell.inventory.jq_child:select_paths"
+_ENTRY_POINT: Final = "foretell.inventory.jq_child:select_paths"
 DescribeLocation = Callable[[int, int], str]
 """Returns the location of a jq expression, given its rule's index and its index in that rule."""
 
@@ -46,7 +46,7 @@ class IgnoreRules:
 
     def __init__(self, *, limits: Limits = LIMITS) -> None:
         self._limits = limits
-        self._sandbox = Sandbox(_TARGET, limits)
+        self._sandbox = Sandbox(_ENTRY_POINT, limits)
         self._unmatched_objects: dict[str, list[str]] = {}
 
     async def __aenter__(self) -> Self:
@@ -70,17 +70,17 @@ class IgnoreRules:
         Raises InvalidRequest whose `problems` name file, line and field.
         """
         source = read_source(name, text, empty=[])
-        parts, problems = _parse_ignore_entries(source)
-        for rule_index, part in parts:
+        models, problems = _parse_ignore_entries(source)
+        for rule_index, model in models:
             problems += [
                 source.make_problem((rule_index, *path), message)
-                for path, message in part.find_problems()
+                for path, message in model.find_problems()
             ]
             problems += [
                 source.make_problem((rule_index, "jq", index), message)
-                async for index, message in self.check_jq(part.to_domain().jq)
+                async for index, message in self.check_jq(model.to_domain().jq)
             ]
-        _raise_if_any(problems)
+        _raise_for_problems(problems)
 
         def describe(rule_index: int, index: int) -> str:
             location = source.make_problem((rule_index, "jq", index), "")
@@ -88,18 +88,18 @@ class IgnoreRules:
 
         return tuple(
             rule
-            for rule_index, part in parts
-            for rule in self._make_rules(describe, rule_index, part.to_domain())
+            for rule_index, model in models
+            for rule in self._make_rules(describe, rule_index, model.to_domain())
         )
 
-    async def read_inventory(self, entries: Sequence[IgnoreEntry]) -> tuple[IgnoreRule, ...]:
-        """Return the rules of an inventory. Raises InvalidRequest for invalid jq."""
+    async def compile_entries(self, entries: Sequence[IgnoreEntry]) -> tuple[IgnoreRule, ...]:
+        """Return the rules for these entries. Raises InvalidRequest for invalid jq."""
         problems = [
             Problem("the inventory", _describe_location(rule_index, index), message)
             for rule_index, entry in enumerate(entries)
             async for index, message in self.check_jq(entry.jq)
         ]
-        _raise_if_any(problems)
+        _raise_for_problems(problems)
         return tuple(
             rule
             for rule_index, entry in enumerate(entries)
@@ -137,13 +137,13 @@ class IgnoreRules:
         """Return a function that deletes what `expression` selects. Call it in another thread."""
         loop = asyncio.get_running_loop()
 
-        def edit(value: dict[str, Any]) -> dict[str, Any]:
+        def delete_selected(value: dict[str, Any]) -> dict[str, Any]:
             selection = self._select_paths(location, expression, value)
             paths = asyncio.run_coroutine_threadsafe(selection, loop).result()
-            edited: dict[str, Any] = replace_at(value, {tuple(path): MISSING for path in paths})
-            return edited
+            result: dict[str, Any] = replace_at(value, {tuple(path): MISSING for path in paths})
+            return result
 
-        return edit
+        return delete_selected
 
     async def _select_paths(
         self, location: str, expression: str, value: dict[str, Any]
@@ -178,7 +178,7 @@ async def check_jq(expressions: Sequence[tuple[str, Problem]]) -> None:
             for expression, location in expressions
             async for _, message in rules.check_jq([expression])
         ]
-    _raise_if_any(problems)
+    _raise_for_problems(problems)
 
 
 @asynccontextmanager
@@ -191,48 +191,50 @@ async def open_compare_options(
     """
     async with IgnoreRules() as rules:
         try:
-            ignore = await rules.read_inventory(settings.ignore)
+            ignore = await rules.compile_entries(settings.ignore)
         except InvalidRequest as error:
             raise AgentRejected(str(error)) from error
-        yield CompareOptions(ignore=ignore, names=choose_names(settings)), rules
+        yield CompareOptions(ignore=ignore, names=get_name_patterns(settings)), rules
 
 
-def choose_names(settings: CompareSettings) -> Names:
+def get_name_patterns(settings: CompareSettings) -> Names:
     """Return the patterns that decide which names are secret."""
     return Names(settings.mask_names, settings.show_names)
 
 
 def _make_object_title(value: dict[str, Any]) -> str:
     metadata = value.get("metadata") or {}
-    parts = (value.get("kind"), metadata.get("namespace"), metadata.get("name"))
-    return format_object_title(*(str(part or "") for part in parts))
+    fields = (value.get("kind"), metadata.get("namespace"), metadata.get("name"))
+    return format_object_title(*(str(field or "") for field in fields))
 
 
-def _parse_ignore_entries(source: SourceFile) -> tuple[list[tuple[int, IgnorePart]], list[Problem]]:
+def _parse_ignore_entries(
+    source: SourceFile,
+) -> tuple[list[tuple[int, IgnoreModel]], list[Problem]]:
     """Return the valid entries with their indexes, and the problems of the invalid ones."""
     if not isinstance(source.value, list):
         raise InvalidRequest(
             "the ignore rules have a problem",
             [source.make_problem((), "expected a list of rules with pointers, names or jq")],
         )
-    parts: list[tuple[int, IgnorePart]] = []
+    models: list[tuple[int, IgnoreModel]] = []
     problems: list[Problem] = []
     for rule_index, value in enumerate(source.value):
         try:
-            parts.append((rule_index, IgnorePart.model_validate(value)))
+            models.append((rule_index, IgnoreModel.model_validate(value)))
         except ValidationError as error:
             problems += [
                 source.make_problem((rule_index, *field_error.path), field_error.message)
-                for field_error in describe_field_errors(error, IgnorePart)
+                for field_error in describe_field_errors(error, IgnoreModel)
             ]
-    return parts, problems
+    return models, problems
 
 
 def _describe_location(rule_index: int, index: int) -> str:
     return f"plan.ignore[{rule_index}].jq[{index}]"
 
 
-def _raise_if_any(problems: Sequence[Problem]) -> None:
+def _raise_for_problems(problems: Sequence[Problem]) -> None:
     if problems:
         count = "a problem" if len(problems) == 1 else f"{len(problems)} problems"
         raise InvalidRequest(f"the ignore rules have {count}", problems)

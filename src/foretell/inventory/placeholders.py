@@ -6,8 +6,9 @@ place of each secret, and nothing that they do with it can reveal the value.
 
 import re
 import secrets as random
+import string
 from base64 import b64encode
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import cycle
 from typing import Any, Self
 from urllib.parse import quote
@@ -16,13 +17,13 @@ from foretell.domain.digest import MIN_KEY_BYTES, derive_key, digest_with_key
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import WorkspaceId
 from foretell.domain.secret_reference import PLACEHOLDER, read_secret_reference
-from foretell.ports import HiddenSecret, Secrets
+from foretell.ports import MaskedSecret, Secrets
 
 _HASH_DIGITS = 24
 _WILDCARD = re.compile(r"[#?]")
 _MIN_WILDCARDS = 8
 _MIN_WORD_LENGTH = 6
-_OLDER_SECRET = b64encode(b"an older secret, unknown").decode()
+_ROTATED_SECRET_PLACEHOLDER = b64encode(b"an older secret, unknown").decode()
 _DISTINCTIVE = re.compile(r"(?=.*[^A-Za-z])(?=.*\D).{8,}", re.DOTALL)
 """A secret that isn't an ordinary word or a number."""
 
@@ -37,10 +38,10 @@ class Placeholders:
     def __init__(self, secrets: Secrets, key: bytes, prefix: str = "") -> None:
         self._secrets, self._key, self._prefix = secrets, key, prefix
         self._by_reference: dict[tuple[str, str, str], str] = {}
-        self.used: dict[str, HiddenSecret] = {}
+        self.used: dict[str, MaskedSecret] = {}
 
     @classmethod
-    def make_for_renderers(cls, secrets: Secrets, key: bytes, workspace_id: WorkspaceId) -> Self:
+    def make_for_output(cls, secrets: Secrets, key: bytes, workspace_id: WorkspaceId) -> Self:
         """Return placeholders that stay in the rendered text.
 
         They are the same for both sides of a comparison, and different in each workspace.
@@ -67,43 +68,51 @@ class Placeholders:
                 key = (*reference, pattern)
                 if key not in self._by_reference:
                     self._by_reference[key] = self._register_secret(
-                        self._secrets.reveal(value).value, pattern
+                        self._secrets.resolve(value).value, pattern
                     )
                 return self._by_reference[key]
             return {key: self.replace_references(item) for key, item in value.items()}
-        return (
-            [self.replace_references(item) for item in value]
-            if isinstance(value, list | tuple)
-            else value
-        )
+        if isinstance(value, list | tuple):
+            return [self.replace_references(item) for item in value]
+        return value
 
     def restore(self, value: Any, restored: set[str]) -> Any:
         """Return `value` with the secret for each placeholder, and add the secret to `restored`."""
-        if isinstance(value, Mapping):
-            return {key: self.restore(item, restored) for key, item in value.items()}
-        if isinstance(value, list | tuple):
-            return [self.restore(item, restored) for item in value]
-        if not isinstance(value, str) or self._prefix.rstrip(":") not in value:
-            return value
-        for placeholder, secret in self.used.items():
-            plaintext = secret.value
-            for old, new in ((placeholder, plaintext), (quote(placeholder), quote(plaintext))):
-                if old in value:
-                    value = value.replace(old, new)
-                    restored.add(plaintext)
-        return value
+
+        def restore_string(text: str) -> str:
+            if self._prefix.rstrip(":") not in text:
+                return text
+            for placeholder, secret in self.used.items():
+                # A template may have URL-encoded the placeholder.
+                variants = ((placeholder, secret.value), (quote(placeholder), quote(secret.value)))
+                for old, new in variants:
+                    if old in text:
+                        text = text.replace(old, new)
+                        restored.add(secret.value)
+            return text
+
+        return map_strings(value, restore_string)
 
     def _register_secret(self, secret: str, pattern: str) -> str:
         """Return the secret's placeholder, and record in `used` which secret it stands for."""
         placeholder, alternate = (
-            self._prefix + _format_hash(digest_with_key(scheme, self._key, secret), pattern)
+            self._prefix + _format_placeholder(digest_with_key(scheme, self._key, secret), pattern)
             for scheme in ("placeholder", "other-placeholder")
         )
-        self.used[placeholder] = HiddenSecret(secret, alternate)
+        self.used[placeholder] = MaskedSecret(secret, alternate)
         return placeholder
 
 
-def _format_hash(digest: str, pattern: str) -> str:
+def map_strings(value: Any, transform: Callable[[str], str]) -> Any:
+    """Return a copy of nested maps and lists with `transform` applied to each string value."""
+    if isinstance(value, Mapping):
+        return {key: map_strings(item, transform) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [map_strings(item, transform) for item in value]
+    return transform(value) if isinstance(value, str) else value
+
+
+def _format_placeholder(digest: str, pattern: str) -> str:
     """Return `pattern` with digits in place of `#` and letters in place of `?`.
 
     Without a pattern, return letters and digits that are also valid base64 of a text.
@@ -117,24 +126,28 @@ def _format_hash(digest: str, pattern: str) -> str:
             f"{pattern!r}, so that a changed secret gets a different placeholder"
         )
     numbers = cycle(bytes.fromhex(digits))
-    return _WILDCARD.sub(
-        lambda match: str(next(numbers) % 10) if match[0] == "#" else chr(97 + next(numbers) % 26),
-        pattern,
-    )
+
+    def fill_wildcard(match: re.Match[str]) -> str:
+        alphabet = string.digits if match[0] == "#" else string.ascii_lowercase
+        return alphabet[next(numbers) % len(alphabet)]
+
+    return _WILDCARD.sub(fill_wildcard, pattern)
 
 
-def hide_deployed_secrets(deployed: Any, proposed: Any, hidden: Mapping[str, HiddenSecret]) -> Any:
-    """Return `deployed`, which contains secrets, with placeholders wherever `proposed` has some.
+def mask_deployed_secrets(
+    deployed: Any, proposed: Any, placeholders: Mapping[str, MaskedSecret]
+) -> Any:
+    """Replace the secrets in `deployed` with placeholders, to compare it with `proposed`.
 
-    `hidden` has the secret for each placeholder. An older secret gets its own placeholder. Secrets
-    that don't look like ordinary words are hidden everywhere. Other secrets of at least 6
-    characters are also hidden if the proposed text doesn't contain them, because a request can
-    remove a placeholder.
+    A secret is masked where `proposed` has its placeholder. A rotated secret there gets a
+    different placeholder. Secrets that don't look like ordinary words are masked everywhere. So
+    are secrets of at least 6 characters that the proposed string doesn't contain, because a
+    request can remove a placeholder.
     """
     if isinstance(deployed, Mapping):
         counterparts = proposed if isinstance(proposed, Mapping) else {}
         return {
-            key: hide_deployed_secrets(item, counterparts.get(key), hidden)
+            key: mask_deployed_secrets(item, counterparts.get(key), placeholders)
             for key, item in deployed.items()
         }
     if isinstance(deployed, list | tuple):
@@ -142,43 +155,42 @@ def hide_deployed_secrets(deployed: Any, proposed: Any, hidden: Mapping[str, Hid
         items_by_name = {item["name"]: item for item in items if _has_name(item)}
         counterparts = dict(enumerate(items))
         return [
-            hide_deployed_secrets(
+            mask_deployed_secrets(
                 item,
                 items_by_name.get(item["name"]) if _has_name(item) else counterparts.get(index),
-                hidden,
+                placeholders,
             )
             for index, item in enumerate(deployed)
         ]
     if not isinstance(deployed, str):
         return deployed
-    return _hide_in_text(deployed, proposed if isinstance(proposed, str) else "", hidden)
+    return _mask_string(deployed, proposed if isinstance(proposed, str) else "", placeholders)
 
 
 def _has_name(item: Any) -> bool:
     return isinstance(item, Mapping) and isinstance(item.get("name"), str)
 
 
-def _hide_in_text(text: str, proposed: str, hidden: Mapping[str, HiddenSecret]) -> str:
-    """Replace the secrets in a deployed string with placeholders; see `hide_deployed_secrets`."""
-    placeholders = [placeholder for placeholder in hidden if placeholder in proposed]
-    for placeholder, secret in sorted(hidden.items(), key=lambda item: -len(item[1].value)):
+def _mask_string(text: str, proposed: str, placeholders: Mapping[str, MaskedSecret]) -> str:
+    """Replace the secrets in a deployed string with placeholders; see `mask_deployed_secrets`."""
+    expected = [placeholder for placeholder in placeholders if placeholder in proposed]
+    for placeholder, secret in sorted(placeholders.items(), key=lambda item: -len(item[1].value)):
         is_removed = len(secret.value) >= _MIN_WORD_LENGTH and secret.value not in proposed
-        if placeholder in placeholders or is_removed or _DISTINCTIVE.fullmatch(secret.value):
+        if placeholder in expected or is_removed or _DISTINCTIVE.fullmatch(secret.value):
             text = text.replace(secret.value, placeholder)
-    if text == proposed or not placeholders:
+    if text == proposed or not expected:
         return text
+    # A rotated secret has an unknown value. Find it by the text that precedes its placeholder.
     lines = proposed.split("\n")
     prefixes = {
-        line[: _find_first_placeholder(line, placeholders)]
-        for line in lines
-        if _find_first_placeholder(line, placeholders) >= 0
+        line[:start] for line in lines if (start := _find_first_placeholder(line, expected)) >= 0
     }
     if len(lines) > 1:
         prefixes.discard("")  # an empty prefix would match every line
     lengths = sorted({len(prefix) for prefix in prefixes})
     return "\n".join(
-        _hide_older_secret(line, prefixes, lengths)
-        if _find_first_placeholder(line, placeholders) < 0
+        _mask_after_prefix(line, prefixes, lengths)
+        if _find_first_placeholder(line, expected) < 0
         else line
         for line in text.split("\n")
     )
@@ -189,8 +201,8 @@ def _find_first_placeholder(line: str, placeholders: Iterable[str]) -> int:
     return min((line.find(name) for name in placeholders if name in line), default=-1)
 
 
-def _hide_older_secret(line: str, prefixes: Collection[str], lengths: Iterable[int]) -> str:
-    """Hide the rest of a line after a prefix that precedes a placeholder in the proposed text."""
+def _mask_after_prefix(line: str, prefixes: Collection[str], lengths: Iterable[int]) -> str:
+    """Mask the rest of a line that starts with one of `prefixes`, given their sorted `lengths`."""
     candidates = (line[:length] for length in lengths if line[:length] in prefixes)
     prefix = next(candidates, None)
-    return line if prefix is None else prefix + _OLDER_SECRET
+    return line if prefix is None else prefix + _ROTATED_SECRET_PLACEHOLDER

@@ -12,15 +12,15 @@ from typing import Any
 from foretell.domain.errors import AgentRejected
 from foretell.domain.secret_reference import read_secret_reference
 from foretell.kit.tree import is_inside_any
-from foretell.ports import Revealed
+from foretell.ports import ResolvedValue
 
 _RESERVED_PREFIX = "FORETELL_"
 _ENV_VAR_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
 _MAX_FILE_BYTES = 1024 * 1024  # Kubernetes' own limit for a Secret
 
 
-class References:
-    """The Secrets port: environment variables and files of this machine.
+class SecretResolver:
+    """Resolves secret references from this machine's environment variables and files.
 
     Only files in `roots` can be referenced; None allows all files, for local plans.
     Foretell's own variables (`FORETELL_…`) can't be referenced.
@@ -30,34 +30,34 @@ class References:
         self._environ = environ
         self._roots = roots
 
-    def reveal(self, value: Any) -> Revealed:
+    def resolve(self, value: Any) -> ResolvedValue:
         """Return `value` with its references resolved, and the secrets that are now in it.
 
         A file's trailing newline is removed. Raises AgentRejected that names a missing or
         forbidden reference.
         """
         secrets: set[str] = set()
-        return Revealed(self._resolve(value, secrets), frozenset(secrets))
+        return ResolvedValue(self._replace_references(value, secrets), frozenset(secrets))
 
-    def _resolve(self, value: Any, secrets: set[str]) -> Any:
+    def _replace_references(self, value: Any, secrets: set[str]) -> Any:
         """Return `value` with secrets in place of references, and add them to `secrets`."""
         if isinstance(value, Mapping):
             if reference := read_secret_reference(value):
                 secret = self._read_secret(*reference)
                 secrets.add(secret)
                 return secret
-            return {key: self._resolve(item, secrets) for key, item in value.items()}
+            return {key: self._replace_references(item, secrets) for key, item in value.items()}
         if isinstance(value, list | tuple):
-            return [self._resolve(item, secrets) for item in value]
+            return [self._replace_references(item, secrets) for item in value]
         return value
 
     def _read_secret(self, kind: str, name: str) -> str:
-        text = self._read_variable(name) if kind == "env" else self._read_file(name)
+        text = self._read_env_var(name) if kind == "env" else self._read_file(name)
         if not text:
             raise AgentRejected(f"the secret {{{kind}: {name}}} is empty; set its value")
         return text
 
-    def _read_variable(self, name: str) -> str:
+    def _read_env_var(self, name: str) -> str:
         if not _ENV_VAR_NAME.match(name) or name.startswith(_RESERVED_PREFIX):
             raise AgentRejected(
                 f"the secret {{env: {name}}} is not allowed: expected the name of an environment "

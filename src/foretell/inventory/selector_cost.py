@@ -1,4 +1,4 @@
-"""Estimate the cost of a CEL selector, and find the parts of its variables that it uses.
+"""Estimate the cost of a CEL selector, and find the fields of its variables that it uses.
 
 The CEL engine can't be interrupted and blocks the whole process, so an expensive selector has to be
 rejected before it runs. The engine doesn't give access to the syntax tree either, so this module
@@ -16,7 +16,7 @@ from foretell.domain.errors import InvalidRequest
 MAX_TEXT_BYTES: Final = 4096
 MAX_ITEMS: Final = 1000
 # The limit on scalar comparisons across all iterations. Ten million take about a second.
-MAX_WORK: Final = 10_000_000
+MAX_COMPARISONS: Final = 10_000_000
 # `matches` may have to compile its pattern. Each `+` may copy all text before it.
 # `filter` and `map` copy their result for each item, and each `map` may double the result.
 _MAX_COUNTS: Final = {"comprehension": 8, "matches": 8, "+": 16, "map": 1}
@@ -26,11 +26,11 @@ _TOKEN: Final = re.compile(
     r"""
       (?P<skip> \s+ | //[^\n]* )
     | (?P<raw> (?:[rR][bB]?|[bB][rR]) (?: \"{3}.*?\"{3} | '{3}.*?'{3} | "[^"\n]*" | '[^'\n]*' ) )
-    | (?P<text> [bB]? (?: \"{3}(?:\\.|[^\\])*?\"{3} | '{3}(?:\\.|[^\\])*?'{3}
-                        | "(?:\\.|[^"\\\n])*" | '(?:\\.|[^'\\\n])*' ) )
+    | (?P<string> [bB]? (?: \"{3}(?:\\.|[^\\])*?\"{3} | '{3}(?:\\.|[^\\])*?'{3}
+                          | "(?:\\.|[^"\\\n])*" | '(?:\\.|[^'\\\n])*' ) )
     | (?P<number> \d[\w.]* | \.\d\w* )
     | (?P<name> [A-Za-z_]\w* )
-    | (?P<sign> == | != | <= | >= | && | \|\| | [^\w\s"'] )
+    | (?P<operator> == | != | <= | >= | && | \|\| | [^\w\s"'] )
     """,
     re.VERBOSE | re.DOTALL,
 )
@@ -46,32 +46,33 @@ class Token:
 
 
 @dataclass(slots=True)
-class Path:
-    """The part of a value that a selector uses: the whole value, or only some of its keys."""
+class FieldMask:
+    """The fields of a value that a selector uses, as a tree."""
 
-    whole: bool = False
-    children: dict[str, "Path"] = field(default_factory=dict)
+    selects_all: bool = False
+    children: dict[str, "FieldMask"] = field(default_factory=dict)
 
     def select(self, value: Any) -> Any:
         """Return `value` without unused keys."""
-        if self.whole or not isinstance(value, Mapping):
+        if self.selects_all or not isinstance(value, Mapping):
             return convert_to_builtins(value)
-        return {key: path.select(value[key]) for key, path in self.children.items() if key in value}
+        return {key: mask.select(value[key]) for key, mask in self.children.items() if key in value}
 
 
 def convert_to_builtins(value: Any) -> Any:
-    """Return `value` as dicts and lists, which the engine needs."""
+    """Return `value` as dicts and lists, which the CEL engine needs."""
     if isinstance(value, Mapping):
         return {key: convert_to_builtins(item) for key, item in value.items()}
-    return (
-        [convert_to_builtins(item) for item in value] if isinstance(value, (list, tuple)) else value
-    )
+    if isinstance(value, list | tuple):
+        return [convert_to_builtins(item) for item in value]
+    return value
 
 
 def format_position(text: str, offset: int) -> str:
     """Return an index of the text as `line 2, column 5`."""
     line = text.count("\n", 0, offset) + 1
-    return f"line {line}, column {offset - (text.rfind(chr(10), 0, offset) + 1) + 1}"
+    column = offset - text.rfind("\n", 0, offset)
+    return f"line {line}, column {column}"
 
 
 def tokenize(text: str) -> list[Token]:
@@ -89,34 +90,34 @@ def tokenize(text: str) -> list[Token]:
 
 @dataclass(slots=True)
 class Cost:
-    """The estimated cost of a selector.
+    """The estimated cost of a selector."""
 
-    `iterated` counts the costly operations inside comprehensions. `literals` is an upper bound for
-    the number of literal values.
-    """
-
-    iterates: bool = False
-    iterated: int = 0
-    literals: int = 0
+    has_comprehension: bool = False
+    operations_per_iteration: int = 0
+    max_literals: int = 0
 
 
-def measure_cost(text: str, tokens: Sequence[Token]) -> Cost:
+def estimate_cost(text: str, tokens: Sequence[Token]) -> Cost:
     """Return the selector's cost. Raises InvalidRequest, with the position, if it's too high."""
-    cost, counts = Cost(literals=len(tokens)), Counter[str]()
-    open_brackets: list[bool] = []
-    depth = 0
+    cost, counts = Cost(max_literals=len(tokens)), Counter[str]()
+    open_brackets: list[bool] = []  # whether each one belongs to a comprehension
+    depth = 0  # of nested comprehensions
     for index, token in enumerate(tokens):
         macro, call = _is_macro(tokens, index), is_call(tokens, index)
         if depth and (macro or token.text == "+" or (call and token.text == "matches")):
             _raise_too_expensive(text, token, f"{token.text} inside a comprehension")
-        counts.update(_list_operations(token, macro=macro, call=call))
+        if macro:
+            counts["comprehension"] += 1
+        if call or token.text == "+":
+            counts[token.text] += 1
         _check_counts(text, token, counts)
-        cost.iterates |= macro
-        cost.iterated += bool(depth) and (call or token.text in _COSTLY_OPERATORS)
-        if token.kind == "sign" and token.text in "([{":
+        cost.has_comprehension |= macro
+        if depth and (call or token.text in _COSTLY_OPERATORS):
+            cost.operations_per_iteration += 1
+        if token.kind == "operator" and token.text in "([{":
             open_brackets.append(_is_macro(tokens, index - 1))
             depth += open_brackets[-1]
-        elif token.kind == "sign" and token.text in ")]}" and open_brackets:
+        elif token.kind == "operator" and token.text in ")]}" and open_brackets:
             depth -= open_brackets.pop()
     return cost
 
@@ -129,16 +130,8 @@ def is_call(tokens: Sequence[Token], index: int) -> bool:
 
 def _is_macro(tokens: Sequence[Token], index: int) -> bool:
     """Return whether the token at `index` calls a CEL macro, as in `list.exists(...)`."""
-    is_member = index > 0 and tokens[index - 1].text == "."
-    return is_member and tokens[index].text in _MACROS and is_call(tokens, index)
-
-
-def _list_operations(token: Token, *, macro: bool, call: bool) -> Iterator[str]:
-    """Yield the operations that a token counts as: a comprehension, a function, or `+`."""
-    if macro:
-        yield "comprehension"
-    if call or token.text == "+":
-        yield token.text
+    follows_dot = index > 0 and tokens[index - 1].text == "."
+    return follows_dot and tokens[index].text in _MACROS and is_call(tokens, index)
 
 
 def _check_counts(text: str, token: Token, counts: Mapping[str, int]) -> None:
@@ -160,29 +153,29 @@ def find_bound_names(tokens: Sequence[Token]) -> frozenset[str]:
     return frozenset(tokens[index + 2].text for index in macros)
 
 
-def find_paths(tokens: Sequence[Token], names: frozenset[str]) -> dict[str, Path]:
-    """Return the parts of each variable in `names` that the selector uses, if any."""
-    paths: dict[str, Path] = {}
+def find_used_fields(tokens: Sequence[Token], names: frozenset[str]) -> dict[str, FieldMask]:
+    """Return the fields of each variable in `names` that the selector uses, if any."""
+    field_masks: dict[str, FieldMask] = {}
     for index, token in enumerate(tokens):
-        is_member = index > 0 and tokens[index - 1].text == "."
-        if token.kind == "name" and token.text in names and not is_member:
-            path = paths.setdefault(token.text, Path())
-            for key in _read_following_keys(tokens, index + 1):
-                path = path.children.setdefault(key, Path())
-            path.whole = True
-    return paths
+        follows_dot = index > 0 and tokens[index - 1].text == "."
+        if token.kind == "name" and token.text in names and not follows_dot:
+            mask = field_masks.setdefault(token.text, FieldMask())
+            for key in _read_accessed_keys(tokens, index + 1):
+                mask = mask.children.setdefault(key, FieldMask())
+            mask.selects_all = True
+    return field_masks
 
 
-def _read_following_keys(tokens: Sequence[Token], index: int) -> Iterator[str]:
+def _read_accessed_keys(tokens: Sequence[Token], index: int) -> Iterator[str]:
     """Yield the keys after a variable: `.name` without a call, and `["name"]`."""
     while True:
         match [token.text for token in tokens[index : index + 3]]:
-            case [".", name, *following] if tokens[index + 1].kind == "name" and following[:1] != [
-                "("
-            ]:
+            case [".", _, "("]:
+                return
+            case [".", name, *_] if tokens[index + 1].kind == "name":
                 yield name
                 index += 2
-            case ["[", key, "]"] if tokens[index + 1].kind == "text" and _is_plain_string(key):
+            case ["[", key, "]"] if tokens[index + 1].kind == "string" and _is_plain_string(key):
                 yield key[1:-1]
                 index += 3
             case _:
@@ -190,13 +183,14 @@ def _read_following_keys(tokens: Sequence[Token], index: int) -> Iterator[str]:
 
 
 def _is_plain_string(literal: str) -> bool:
+    """Return whether a CEL string literal has no prefix, escapes or triple quotes."""
     quote = literal[0]
     return quote in "\"'" and "\\" not in literal and literal[1:2] != quote
 
 
-def check_work(cost: Cost, variables: Mapping[str, Any]) -> None:
+def check_runtime_cost(cost: Cost, variables: Mapping[str, Any]) -> None:
     """Raise InvalidRequest if iterating over these values could take too long."""
-    if not cost.iterates:
+    if not cost.has_comprehension:
         return
     longest, size = _measure_size(variables)
     if longest > MAX_ITEMS:
@@ -204,8 +198,8 @@ def check_work(cost: Cost, variables: Mapping[str, Any]) -> None:
             f"it iterates over values with a list or map of {longest:,} items, "
             f"the limit is {MAX_ITEMS:,}"
         )
-    longest, size = max(longest, cost.literals), size + cost.literals
-    if cost.iterated * longest * size > MAX_WORK:
+    longest, size = max(longest, cost.max_literals), size + cost.max_literals
+    if cost.operations_per_iteration * longest * size > MAX_COMPARISONS:
         raise InvalidRequest(
             "it may compare too many values: simplify the comprehension, or select by metadata"
         )

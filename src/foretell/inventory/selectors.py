@@ -21,13 +21,13 @@ from foretell.formats.patterns import has_match
 from foretell.inventory.selector_cost import (
     MAX_TEXT_BYTES,
     Cost,
-    Path,
+    FieldMask,
     Token,
-    check_work,
+    check_runtime_cost,
+    estimate_cost,
     find_bound_names,
-    find_paths,
+    find_used_fields,
     is_call,
-    measure_cost,
     tokenize,
 )
 from foretell.inventory.validation import suggest
@@ -45,20 +45,21 @@ KEYS: Final[Mapping[str, frozenset[str]]] = {
     "resource": frozenset(("id", "identifier", "name", "kind", "version", "config", "metadata")),
     "jobAgent": frozenset(("id", "name", "type")),
 }
-"""The keys of each variable, as returned by `describe()` in `domain/inventory.py`."""
+"""The keys of each variable, as returned by `to_dict()` in `domain/inventory.py`."""
 VARIABLES: Final = frozenset(KEYS)
 _TYPES: Final = {"bool", "bytes", "double", "duration", "int", "list", "map", "null_type"} | {
     *("string", "timestamp", "type", "uint")
 }
 _CONVERSIONS: Final = _TYPES - {"list", "map", "null_type"} | {"dyn"}
-_TEXT: Final = {"contains", "endsWith", "matches", "size", "startsWith"}
+_STRING_FUNCTIONS: Final = {"contains", "endsWith", "matches", "size", "startsWith"}
 _EXTENSIONS: Final = {"lowerAscii", "trim", "upperAscii"}
-_TIME: Final = {"getDate", "getDayOfMonth", "getDayOfWeek", "getDayOfYear", "getFullYear"} | {
-    *("getHours", "getMilliseconds", "getMinutes", "getMonth", "getSeconds")
+_TIME_FUNCTIONS: Final = {
+    *("getDate", "getDayOfMonth", "getDayOfWeek", "getDayOfYear", "getFullYear"),
+    *("getHours", "getMilliseconds", "getMinutes", "getMonth", "getSeconds"),
 }
-_FUNCTIONS: Final = _CONVERSIONS | _TEXT | _EXTENSIONS | _TIME
+_FUNCTIONS: Final = _CONVERSIONS | _STRING_FUNCTIONS | _EXTENSIONS | _TIME_FUNCTIONS
 _CEL_NAMES: Final = {"str": "string", "float": "double", "dict": "map", "NoneType": "null"}
-_MATCHES: Final = "matchesWithRe2"
+_RE2_MATCHES: Final = "matchesWithRe2"
 """Replaces `matches`: the built-in function can take seconds to compile a pattern on each call."""
 _SECONDS_PER_CALL: Final = 0.001
 _MAX_EXCESS_SECONDS: Final = 1.0
@@ -76,11 +77,11 @@ class Selector:
     text: str
     references: frozenset[str]
     _program: "cel.Program | None"
-    _paths: Mapping[str, Path]
+    _field_masks: Mapping[str, FieldMask]
     _cost: Cost
 
-    def __call__(self, variables: Mapping[str, Any], *, absent: bool = False) -> bool:
-        """Return whether the variables match, or `absent` if that depends on a missing key.
+    def __call__(self, variables: Mapping[str, Any], *, on_missing_key: bool = False) -> bool:
+        """Return whether the variables match, or `on_missing_key` if that depends on a missing key.
 
         Raises InvalidRequest if the values can't be compared, the result is neither true nor false,
         or there are too many values to iterate over.
@@ -89,17 +90,17 @@ class Selector:
             return True
         for name in self.references - variables.keys():
             _raise_invalid_selector(self.text, f"{name} is not available here")
-        used = {name: path.select(variables[name]) for name, path in self._paths.items()}
+        used = {name: mask.select(variables[name]) for name, mask in self._field_masks.items()}
         try:
-            check_work(self._cost, used)
+            check_runtime_cost(self._cost, used)
         except InvalidRequest as error:
             _raise_invalid_selector(self.text, error.message)
         result = _evaluate(self.text, self._program, used)
-        return absent if result is None else result
+        return on_missing_key if result is None else result
 
 
 class CelSelectors:
-    """The Selectors port."""
+    """Checks and evaluates CEL selectors. Implements the `Selectors` port."""
 
     def __init__(self, isolation: Isolation | None = None) -> None:
         self._isolation = isolation or ThreadIsolation()
@@ -123,12 +124,12 @@ class CelSelectors:
         with reject_expensive_input("the selector"):
             return await isolation.run(_call_with_matcher, function, deployment, inventory, request)
 
-    def make_matcher(self, *, absent: bool = False) -> SelectorMatcher:
+    def make_matcher(self, *, on_missing_key: bool = False) -> SelectorMatcher:
         """Return a function that matches selectors and caches its results.
 
         Use it for one version of an inventory only. A selector that uses only the resource is
-        evaluated once for all environments. `absent` is the result if a key doesn't exist. The
-        function raises InvalidRequest if a selector takes too much CPU time.
+        evaluated once for all environments. The function returns `on_missing_key` if a key doesn't
+        exist, and raises InvalidRequest if a selector takes too much CPU time.
         """
         results: dict[tuple[str, ...], bool] = {}
         excess_seconds = defaultdict[str, float](float)
@@ -147,7 +148,7 @@ class CelSelectors:
                         text, "it takes too long: simplify it, or select by metadata"
                     )
                 started = thread_time()
-                results[key] = selector(scope, absent=absent)
+                results[key] = selector(scope, on_missing_key=on_missing_key)
                 excess_seconds[text] += thread_time() - started - _SECONDS_PER_CALL
             return results[key]
 
@@ -171,7 +172,7 @@ def compile_selector(text: str | None) -> Selector:
         _raise_invalid_selector(text, f"longer than {MAX_TEXT_BYTES:,} bytes")
     try:
         tokens = tokenize(text)
-        cost = measure_cost(text, tokens)
+        cost = estimate_cost(text, tokens)
     except InvalidRequest as error:
         _raise_invalid_selector(text, error.message)
     program = _compile(text)
@@ -183,8 +184,8 @@ def compile_selector(text: str | None) -> Selector:
             _raise_invalid_selector(text, f"unknown function {name!r}")
     if "matches" in program.functions():
         program = _compile(_redirect_matches_calls(text, tokens))
-    paths = find_paths(tokens, VARIABLES)
-    selector = Selector(text, frozenset(paths), program, paths, cost)
+    field_masks = find_used_fields(tokens, VARIABLES)
+    selector = Selector(text, frozenset(field_masks), program, field_masks, cost)
     _check_result_type(selector)
     return selector
 
@@ -193,18 +194,18 @@ def _redirect_matches_calls(text: str, tokens: Sequence[Token]) -> str:
     """Rename calls of CEL's `matches` so that they use Foretell's implementation."""
     for index, token in reversed(list(enumerate(tokens))):
         if token.text == "matches" and is_call(tokens, index):
-            text = text[: token.offset] + _MATCHES + text[token.offset + len(token.text) :]
+            text = text[: token.offset] + _RE2_MATCHES + text[token.offset + len(token.text) :]
     return text
 
 
 def check_selector(text: str | None) -> None:
-    """Check a new selector. Keys that no variable ever has are errors, too.
+    """Compile a selector, and reject unknown keys of its variables.
 
     Raises InvalidRequest as `compile_selector` does.
     """
     selector = compile_selector(text)
-    for name, path in sorted(selector._paths.items()):
-        for key in sorted(path.children.keys() - KEYS[name]):
+    for name, mask in sorted(selector._field_masks.items()):
+        for key in sorted(mask.children.keys() - KEYS[name]):
             _raise_invalid_selector(
                 selector.text, f"{name} has no {key!r}; {suggest(key, sorted(KEYS[name]))}"
             )
@@ -216,7 +217,7 @@ def _check_result_type(selector: Selector) -> None:
     Errors that depend on values, such as a division by zero, are ignored here.
     """
     empty: dict[str, Any] = {name: {} for name in VARIABLES}
-    check_work(selector._cost, empty)
+    check_runtime_cost(selector._cost, empty)
     assert selector._program is not None
     try:
         _evaluate(selector.text, selector._program, empty)
@@ -252,7 +253,7 @@ def _evaluate(text: str, program: "cel.Program", variables: Mapping[str, Any]) -
         return None
     except Exception as error:
         reason = " ".join(str(error).split(". ")[0].split())
-        _raise_invalid_selector(text, reason.replace(_MATCHES, "matches"), error)
+        _raise_invalid_selector(text, reason.replace(_RE2_MATCHES, "matches"), error)
     except BaseException as error:
         # The engine's panics derive from BaseException. So do cancellations, which must propagate.
         if type(error).__name__ != "PanicException":
@@ -275,7 +276,7 @@ def _make_extensions() -> dict[str, Any]:
         "lowerAscii": stdlib.lower_ascii,
         "upperAscii": stdlib.upper_ascii,
         "trim": stdlib.trim,
-        _MATCHES: has_match,
+        _RE2_MATCHES: has_match,
     }
 
 

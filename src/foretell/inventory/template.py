@@ -18,7 +18,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.kit.process import Limits, ProcessError
 from foretell.kit.sandbox import ChildDied, FunctionFailed, Sandbox
 
-Path = tuple[str | int, ...]
+KeyPath = tuple[str | int, ...]
 """The keys and indexes that lead to a string."""
 
 _ENTRY_POINT: Final = "foretell.inventory.template_child:render"
@@ -57,16 +57,16 @@ class Templates:
         `where` is the path of `value` in messages. Each result is limited to 1 MiB. Raises
         AgentRejected with the path of the template and the reason.
         """
-        texts = {_format_path(where, path): text for path, text in _find_templates(value, ())}
-        if not texts:
+        templates = {_format_path(where, path): text for path, text in _find_templates(value, ())}
+        if not templates:
             return value
-        rendered = await self._render_in_sandbox(texts, variables)
+        rendered = await self._render_in_sandbox(templates, variables)
         return _replace_templates(value, where, rendered.__getitem__)
 
     async def _render_in_sandbox(
-        self, texts: Mapping[str, str], variables: Mapping[str, Any]
+        self, templates: Mapping[str, str], variables: Mapping[str, Any]
     ) -> dict[str, Any]:
-        request = {"texts": list(texts.items()), "variables": variables}
+        request = {"templates": list(templates.items()), "variables": variables}
         try:
             values = await self._sandbox.call(request)
         except FunctionFailed as error:
@@ -74,8 +74,8 @@ class Templates:
         except ChildDied as error:
             raise AgentUnavailable(f"cannot render templates: {error.message}") from error
         except ProcessError as error:
-            raise AgentRejected(self._describe_exceeded_limit(list(texts))) from error
-        return dict(zip(texts, values, strict=True))
+            raise AgentRejected(self._describe_exceeded_limit(list(templates))) from error
+        return dict(zip(templates, values, strict=True))
 
     def _describe_exceeded_limit(self, paths: list[str]) -> str:
         location = paths[0] if len(paths) == 1 else f"{paths[0]}, or another one of this config,"
@@ -87,10 +87,10 @@ class Templates:
         )
 
 
-def find_template_problems(value: Any) -> Iterator[tuple[Path, str]]:
+def find_template_problems(value: Any) -> Iterator[tuple[KeyPath, str]]:
     """Yield the path of each template in `value` that can never be rendered, and why.
 
-    A missing key is only found by a plan, which has the values.
+    This only parses the templates, so it doesn't find missing keys.
     """
     for path, text in _find_templates(value, ()):
         from foretell.inventory.template_child import find_problem  # Jinja loads slowly
@@ -99,22 +99,22 @@ def find_template_problems(value: Any) -> Iterator[tuple[Path, str]]:
             yield path, problem
 
 
-def find_absent_template_keys(
+def find_undefined_template_keys(
     value: Any, keys: Mapping[str, frozenset[str]]
-) -> Iterator[tuple[Path, str]]:
-    """Yield the path of each template that uses a key which a variable never has, and the problem.
+) -> Iterator[tuple[KeyPath, str]]:
+    """Yield the path of each template that uses an undefined key, and an error message.
 
     `keys` are the keys of each variable. A variable that isn't listed may have any keys.
     """
     for path, text in _find_templates(value, ()):
-        from foretell.inventory.template_child import find_absent_keys  # Jinja loads slowly
+        from foretell.inventory.template_child import find_undefined_keys  # Jinja loads slowly
 
-        yield from ((path, problem) for problem in find_absent_keys(text, keys))
+        yield from ((path, problem) for problem in find_undefined_keys(text, keys))
 
 
-def _find_templates(value: Any, path: Path) -> Iterator[tuple[Path, str]]:
+def _find_templates(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:
     match value:
-        case str() if any(opening in value for opening in _START_DELIMITERS):
+        case str() if any(delimiter in value for delimiter in _START_DELIMITERS):
             yield path, value
         case Mapping():
             for key, item in value.items():
@@ -126,25 +126,25 @@ def _find_templates(value: Any, path: Path) -> Iterator[tuple[Path, str]]:
             pass
 
 
-def _format_path(prefix: str, path: Path) -> str:
+def _format_path(prefix: str, path: KeyPath) -> str:
     for step in path:
         prefix = f"{prefix}[{step}]" if isinstance(step, int) else _append_key(prefix, step)
     return prefix
 
 
-def _replace_templates(value: Any, path: str, rendered: Callable[[str], Any]) -> Any:
-    """Return a copy of `value` with each template replaced by `rendered(its path)`."""
+def _replace_templates(value: Any, path: str, get_rendered: Callable[[str], Any]) -> Any:
+    """Return a copy of `value` with each template replaced by `get_rendered(its path)`."""
     match value:
-        case str() if any(opening in value for opening in _START_DELIMITERS):
-            return rendered(path)
+        case str() if any(delimiter in value for delimiter in _START_DELIMITERS):
+            return get_rendered(path)
         case Mapping():
             return {
-                key: _replace_templates(item, _append_key(path, key), rendered)
+                key: _replace_templates(item, _append_key(path, key), get_rendered)
                 for key, item in value.items()
             }
         case list() | tuple():
             return [
-                _replace_templates(item, f"{path}[{index}]", rendered)
+                _replace_templates(item, f"{path}[{index}]", get_rendered)
                 for index, item in enumerate(value)
             ]
         case _:

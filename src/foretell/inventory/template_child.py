@@ -1,6 +1,6 @@
 """The child process that renders templates for `foretell.inventory.template`.
 
-`find_problem` and `find_absent_keys` only parse a template, so they are used outside the child too.
+`find_problem` and `find_undefined_keys` only parse a template, so the parent uses them too.
 """
 
 import json
@@ -22,10 +22,10 @@ from jinja2.utils import missing
 # The size limit of a ConfigMap (Kubernetes, "ConfigMaps").
 MAX_VALUE_BYTES: Final = 1024**2
 _MAX_ITEMS: Final = 100_000
-_NAMES_SHOWN: Final = 20
+_MAX_LISTED_NAMES: Final = 20
 _MAX_CACHED_LENGTH: Final = 4096
 # An expression begins after these words, so a dot there begins a Go path.
-_OPENERS: Final = frozenset(
+_KEYWORDS: Final = frozenset(
     ("if", "elif", "else", "and", "or", "not", "in", "is", "set", "for", "with", "call", "filter")
 )
 _OPERANDS: Final = frozenset(("name", "string", "integer", "float", "rparen", "rbracket", "rbrace"))
@@ -46,7 +46,7 @@ class InvalidTemplate(Exception):
     """A template is invalid. The message is for its author and begins with the path."""
 
 
-class _Missing(StrictUndefined):
+class _Undefined(StrictUndefined):
     """An undefined value, whose error message lists the existing keys, and never a value.
 
     `names` are the variables. A name that isn't in `source`, the text of the template, was computed
@@ -63,21 +63,21 @@ class _Missing(StrictUndefined):
         name = str(self._undefined_name)
         quoted = repr(name) if name in self.source else "with a computed name"
         if self._undefined_obj is missing:
-            return f"{quoted} is not defined; available: {_list_names(self.names)}"
+            return f"{quoted} is not defined; available: {_format_names(self.names)}"
         if isinstance(self._undefined_obj, dict):
-            return f"no key {quoted}; available: {_list_names(self._undefined_obj)}"
+            return f"no key {quoted}; available: {_format_names(self._undefined_obj)}"
         kind = type(self._undefined_obj).__name__
         return f"a {_TYPE_NAMES.get(kind, kind)} has no {quoted}"
 
 
-def _list_names(names: Any) -> str:
+def _format_names(names: Any) -> str:
     ordered = sorted(map(str, names))
-    omitted = len(ordered) - _NAMES_SHOWN
+    omitted = len(ordered) - _MAX_LISTED_NAMES
     suffix = f" and {omitted} more" if omitted > 0 else ""
-    return ", ".join(ordered[:_NAMES_SHOWN]) + suffix if ordered else "nothing"
+    return ", ".join(ordered[:_MAX_LISTED_NAMES]) + suffix if ordered else "nothing"
 
 
-class _Unknown(str):
+class _AnyValue(str):
     """A stand-in for any value.
 
     Looking up a key or an item, or calling it, returns the same string. Iterating over it yields
@@ -86,17 +86,17 @@ class _Unknown(str):
 
     __slots__ = ()
 
-    def __getitem__(self, _: object) -> "_Unknown":
+    def __getitem__(self, _: object) -> "_AnyValue":
         return self
 
-    def __call__(self, *_: object, **__: object) -> "_Unknown":
+    def __call__(self, *_: object, **__: object) -> "_AnyValue":
         return self
 
     def __iter__(self) -> Iterator[str]:
         return iter(())
 
 
-class _GoPaths(Extension):
+class _LeadingDotExtension(Extension):
     """Reads `{{ .release.name }}` as `{{ release.name }}`."""
 
     def filter_stream(self, stream: TokenStream) -> Iterator[Token]:
@@ -107,8 +107,10 @@ class _GoPaths(Extension):
             )
             if token.type == "dot" and starts_path:
                 continue
-            keyword = previous_type != "dot" and token.type == "name" and token.value in _OPENERS
-            follows_operand = token.type in _OPERANDS and not keyword
+            is_keyword = (
+                previous_type != "dot" and token.type == "name" and token.value in _KEYWORDS
+            )
+            follows_operand = token.type in _OPERANDS and not is_keyword
             previous_type = token.type
             yield token
 
@@ -117,7 +119,7 @@ class _Environment(ImmutableSandboxedEnvironment):
     """Looks for keys of a map before its methods: `config.items` is the key `items`."""
 
     def getattr(self, obj: Any, attribute: str) -> Any:
-        if isinstance(obj, _Unknown) or (isinstance(obj, dict) and attribute in obj):
+        if isinstance(obj, _AnyValue) or (isinstance(obj, dict) and attribute in obj):
             return obj[attribute]
         return super().getattr(obj, attribute)
 
@@ -140,7 +142,7 @@ def _format_value(value: Any) -> Any:
 def _convert_to_json(value: Any) -> Any:
     """Return the JSON value. Raises TypeError for anything else, such as a function."""
     if isinstance(value, Undefined):
-        str(value)
+        str(value)  # raises UndefinedError
     if value is None or isinstance(value, (bool, int, float)):
         return value
     if isinstance(value, str):
@@ -157,9 +159,9 @@ def _convert_to_json(value: Any) -> Any:
 
 def _make_environment() -> _Environment:
     environment = _Environment(
-        undefined=_Missing,
+        undefined=_Undefined,
         finalize=_format_value,
-        extensions=[_GoPaths],
+        extensions=[_LeadingDotExtension],
         keep_trailing_newline=True,
     )
     # The same input must give the same plan, so remove the random functions.
@@ -196,17 +198,17 @@ _compile_cached: Final = lru_cache(maxsize=512)(_compile)
 
 
 def render(request: Mapping[str, Any]) -> list[Any]:
-    """Return a value for each of the `texts`, which are pairs of path and text.
+    """Render the request's `templates`, a list of (path, source), with its `variables`.
 
-    If the variable `version` is null, all of its values are the same random text.
+    If the variable `version` is null, each of its fields renders as the same random string.
     """
     variables = request["variables"]
     if variables.get("version", {}) is None:
-        version = _Unknown(f"unknown-{os.urandom(16).hex()}")
+        version = _AnyValue(f"unknown-{os.urandom(16).hex()}")
         release = {**variables["release"], "version": version}
         variables = {**variables, "version": version, "release": release}
-    _Missing.names = tuple(variables)
-    return [_render_text(path, text, variables) for path, text in request["texts"]]
+    _Undefined.names = tuple(variables)
+    return [_render_template(path, text, variables) for path, text in request["templates"]]
 
 
 def find_problem(text: str, names: frozenset[str]) -> str | None:
@@ -215,10 +217,10 @@ def find_problem(text: str, names: frozenset[str]) -> str | None:
         unknown = sorted(find_undeclared_variables(_ENVIRONMENT.parse(text)) - names - _GLOBALS)
     except Exception as error:
         return _explain_error(error)
-    return f"{unknown[0]!r} is not defined; available: {_list_names(names)}" if unknown else None
+    return f"{unknown[0]!r} is not defined; available: {_format_names(names)}" if unknown else None
 
 
-def find_absent_keys(text: str, keys: Mapping[str, frozenset[str]]) -> Iterator[str]:
+def find_undefined_keys(text: str, keys: Mapping[str, frozenset[str]]) -> Iterator[str]:
     """Yield a problem for each `name.key` in the template that isn't in `keys[name]`.
 
     Keys that the template handles with `default` or `is defined` are allowed.
@@ -232,7 +234,7 @@ def find_absent_keys(text: str, keys: Mapping[str, frozenset[str]]) -> Iterator[
     }
     for name, key in sorted({*_find_used_keys(tree)} - handled):
         if name in keys and key not in keys[name]:
-            yield f"{name} has no key {key!r}; available: {_list_names(keys[name])}"
+            yield f"{name} has no key {key!r}; available: {_format_names(keys[name])}"
 
 
 def _find_used_keys(tree: nodes.Node) -> Iterator[tuple[str, str]]:
@@ -242,8 +244,8 @@ def _find_used_keys(tree: nodes.Node) -> Iterator[tuple[str, str]]:
             yield node.node.name, node.attr
 
 
-def _render_text(path: str, source: str, variables: Mapping[str, Any]) -> Any:
-    _Missing.source = source
+def _render_template(path: str, source: str, variables: Mapping[str, Any]) -> Any:
+    _Undefined.source = source
     prefix = f"{path}: " if path else ""
     try:
         value = _compile_template(source)(variables)

@@ -28,10 +28,10 @@ _MAX_DURATION = timedelta(hours=24)
 
 def parse_duration(value: Any) -> timedelta:
     """Parse `90s`, `10m` or `1h30m`. Raises a ValueError that says what is expected."""
-    parts = _DURATION.match(value) if isinstance(value, str) and value else None
-    if parts is None:
+    match = _DURATION.match(value) if isinstance(value, str) and value else None
+    if match is None:
         raise PydanticCustomError("duration", "expected a duration such as 90s, 10m or 1h30m")
-    hours, minutes, seconds = (int(part or 0) for part in parts.groups())
+    hours, minutes, seconds = (int(group or 0) for group in match.groups())
     duration = timedelta(hours=hours, minutes=minutes, seconds=seconds)
     if not timedelta(0) < duration <= _MAX_DURATION:
         raise PydanticCustomError("duration", "expected a duration over 0 and at most 24h")
@@ -131,28 +131,28 @@ def _describe_type(value: Any) -> str:
             return type(value).__name__
 
 
-def suggest(word: str, valid: Sequence[str]) -> str:
+def suggest(word: str, choices: Sequence[str]) -> str:
     """Return "did you mean …?" with the valid word that is most like `word`, or list them all."""
     from rapidfuzz import fuzz, process  # slow to import
 
     # Compare whole words first: `tga` should suggest `tag`, not a partial match in `metadata`.
-    names = [name for name in valid if len(name) > 2]  # `id` partially matches too many words
+    names = [name for name in choices if len(name) > 2]  # `id` partially matches too many words
     best = process.extractOne(
         word, names, scorer=fuzz.ratio, score_cutoff=_MIN_WORD_SIMILARITY
     ) or process.extractOne(word, names, score_cutoff=_MIN_SIMILARITY)
     if best:
         return f"did you mean {best[0]!r}?"
-    return f"expected one of {', '.join(sorted(valid))}"
+    return f"expected one of {', '.join(sorted(choices))}"
 
 
 def _list_keys(model: type[BaseModel], path: Sequence[str | int]) -> list[str]:
     """Return the keys that are valid in the map at `path`."""
     for step in path:
         if isinstance(step, str):
-            inner = _find_nested_model(model, step)
-            if inner is None:
+            nested = _find_nested_model(model, step)
+            if nested is None:
                 break
-            model = inner
+            model = nested
     return [field.alias or name for name, field in model.model_fields.items()]
 
 

@@ -84,7 +84,7 @@ class Agents(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class HiddenSecret:
+class MaskedSecret:
     """A secret that is replaced with a placeholder before rendering.
 
     `other_placeholder` is a second placeholder in the same format.
@@ -95,21 +95,21 @@ class HiddenSecret:
 
 
 @dataclass(frozen=True, slots=True)
-class Revealed:
+class ResolvedValue:
     """A value with resolved references, and the secrets that it now contains.
 
-    `hidden` maps each placeholder that the value may contain to the secret that it replaces.
+    `placeholders` maps each placeholder that the value may contain to the secret that it replaces.
     """
 
     value: Any
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
-    hidden: Mapping[str, HiddenSecret] = field(default_factory=dict, repr=False)
+    placeholders: Mapping[str, MaskedSecret] = field(default_factory=dict, repr=False)
 
 
 class Secrets(Protocol):
     """Resolves references to secrets (`{env: NAME}`, `{file: PATH}`) right before their use."""
 
-    def reveal(self, value: Any) -> Revealed:
+    def resolve(self, value: Any) -> ResolvedValue:
         """Return `value` with resolved references. Raises AgentRejected for a missing secret."""
 
 

@@ -58,10 +58,10 @@ class Selectors(Protocol):
         fails or exceeds a limit.
         """
 
-    def make_matcher(self, *, absent: bool = False) -> SelectorMatcher:
+    def make_matcher(self, *, on_missing_key: bool = False) -> SelectorMatcher:
         """Return a function that evaluates selectors and raises as `check` does.
 
-        It returns `absent` if the result depends on a key that the scope doesn't have.
+        It returns `on_missing_key` if the result depends on a key that the scope doesn't have.
         """
 
 

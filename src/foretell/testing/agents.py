@@ -28,7 +28,7 @@ from foretell.domain.errors import AgentError, AgentRejected
 from foretell.domain.plan import AgentId, InvocationId, JsonObject, PlanId, WorkspaceId
 from foretell.domain.result import Done, Pending, Unsupported, find_kind_problem
 from foretell.domain.verdict import RESERVED_INPUT_KEYS
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
 from foretell.inventory.template_child import render
 from foretell.kit.clock import SystemClock
@@ -58,15 +58,15 @@ class FakeRateLimiter:
 class _LocalTemplates(Templates):
     """Render in this process: starting a child process for each test is slow."""
 
-    async def _render(
-        self, texts: Mapping[str, str], variables: Mapping[str, Any]
+    async def _render_in_sandbox(
+        self, templates: Mapping[str, str], variables: Mapping[str, Any]
     ) -> dict[str, Any]:
-        request = {"texts": list(texts.items()), "variables": variables}
+        request = {"templates": list(templates.items()), "variables": variables}
         try:
             values = json.loads(json.dumps(render(json.loads(json.dumps(request)))))
         except Exception as error:
             raise AgentRejected(f"template {error}") from error
-        return dict(zip(texts, values, strict=True))
+        return dict(zip(templates, values, strict=True))
 
 
 class _LocalIsolation:
@@ -94,7 +94,7 @@ async def agent_tools(
     async with _LocalTemplates(size=1) as templates:
         yield AgentTools(
             clock=SystemClock(),
-            secrets=References(environ or {}, None if trusted else settings.secret_roots),
+            secrets=SecretResolver(environ or {}, None if trusted else settings.secret_roots),
             templates=templates,
             cache=MemoryCache(),
             isolation=_LocalIsolation(),

@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from foretell.agents.registry import Registry
 from foretell.domain.digest import MIN_KEY_BYTES
 from foretell.engine.in_memory import PlanRunner
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.template import Templates
 from foretell.kit.clock import RandomIds, SystemClock
@@ -39,7 +39,7 @@ def make_tools(
     trusted = isolation is None
     return AgentTools(
         clock=clock or SystemClock(),
-        secrets=References(os.environ, None if trusted else settings.secret_roots),
+        secrets=SecretResolver(os.environ, None if trusted else settings.secret_roots),
         templates=templates,
         cache=MemoryCache(),
         isolation=isolation or ThreadIsolation(),

@@ -37,15 +37,15 @@ async def test_a_rendered_secret_field_is_a_secret() -> None:
         {"token": "{{ resource.config.key }}"}, resource={"config": {"key": "canary-1"}}
     )
     async with agent_tools() as tools:
-        revealed = await READER.reveal(side, tools, WORKSPACE)
-    assert revealed.value == {"token": "canary-1"}
-    assert revealed.secrets == {"canary-1"}
+        resolved = await READER.resolve(side, tools, WORKSPACE)
+    assert resolved.value == {"token": "canary-1"}
+    assert resolved.secrets == {"canary-1"}
 
 
 async def test_a_secret_that_is_written_out_is_refused_and_not_quoted() -> None:
     async with agent_tools() as tools:
         with pytest.raises(AgentRejected, match=r"token: expected a reference") as refused:
-            await READER.reveal(make_side({"token": "canary-1"}), tools, WORKSPACE)
+            await READER.resolve(make_side({"token": "canary-1"}), tools, WORKSPACE)
     assert "canary" not in str(refused.value)
 
 
@@ -65,17 +65,17 @@ async def test_no_address_on_a_server_comes_from_the_version(template: str) -> N
     side = make_side(config, tag="../other", version_config={"address": "http://127.0.0.1"})
     async with agent_tools() as tools:
         with pytest.raises(AgentRejected, match=r"address: .*write the value into the inventory"):
-            await ADDRESSED.reveal(side, tools, WORKSPACE)
+            await ADDRESSED.resolve(side, tools, WORKSPACE)
     async with agent_tools(trusted=True) as tools:
-        assert (await ADDRESSED.reveal(side, tools, WORKSPACE)).value["address"]
+        assert (await ADDRESSED.resolve(side, tools, WORKSPACE)).value["address"]
 
 
 async def test_open_keys_and_plain_tags_can_use_the_version() -> None:
     config = {"address": "charts/{{ version.tag }}", "values": {"a": "{{ version.config.a }}"}}
     async with agent_tools() as tools:
         side = make_side(config, tag="v1.2-rc.1+5", version_config={"a": "b"})
-        revealed = await ADDRESSED.reveal(side, tools, WORKSPACE)
-    assert revealed.value == {"address": "charts/v1.2-rc.1+5", "values": {"a": "b"}}
+        resolved = await ADDRESSED.resolve(side, tools, WORKSPACE)
+    assert resolved.value == {"address": "charts/v1.2-rc.1+5", "values": {"a": "b"}}
 
 
 async def test_an_address_uses_the_variables_of_the_inventory_and_not_recorded_ones() -> None:
@@ -83,8 +83,8 @@ async def test_an_address_uses_the_variables_of_the_inventory_and_not_recorded_o
     side = make_side(config, variables={"host": "recorded"})
     async with agent_tools() as tools:
         side = replace(side, inventory_variables={"host": "inventory"})
-        revealed = await ADDRESSED.reveal(side, tools, WORKSPACE)
-    assert revealed.value == {"address": "inventory", "values": {"a": "recorded"}}
+        resolved = await ADDRESSED.resolve(side, tools, WORKSPACE)
+    assert resolved.value == {"address": "inventory", "values": {"a": "recorded"}}
 
 
 async def test_values_of_a_request_are_text() -> None:
@@ -97,8 +97,8 @@ async def test_values_of_a_request_are_text() -> None:
         request_config={"values": {"a": text}},
     )
     async with agent_tools(environ={"PASSWORD": "canary-1"}) as tools:
-        revealed = await ADDRESSED.reveal(side, tools, WORKSPACE)
-    assert revealed.value == {"address": "a", "values": {"a": text, "b": "v1"}}
+        resolved = await ADDRESSED.resolve(side, tools, WORKSPACE)
+    assert resolved.value == {"address": "a", "values": {"a": text, "b": "v1"}}
 
 
 async def test_a_request_cannot_make_a_reference_of_a_map_in_the_inventory() -> None:
@@ -107,8 +107,8 @@ async def test_a_request_cannot_make_a_reference_of_a_map_in_the_inventory() -> 
         request_config={"values": {"a": {"b": None}}},
     )
     async with agent_tools(environ={"PASSWORD": "canary-1"}) as tools:
-        revealed = await ADDRESSED.reveal(side, tools, WORKSPACE)
-    assert revealed.value["values"] == {"a": {"env": "PASSWORD"}}
+        resolved = await ADDRESSED.resolve(side, tools, WORKSPACE)
+    assert resolved.value["values"] == {"a": {"env": "PASSWORD"}}
 
 
 async def test_only_connections_get_secrets() -> None:
@@ -119,12 +119,12 @@ async def test_only_connections_get_secrets() -> None:
     }
     side = make_side(config, variables={"password": secret, "other": {"env": "OTHER"}})
     async with agent_tools(environ={"PASSWORD": "can@ry-1", "OTHER": "canary-2"}) as tools:
-        revealed = await ADDRESSED.reveal(side, tools, WORKSPACE)
-        again = await ADDRESSED.reveal(side, tools, WORKSPACE)
-        elsewhere = await ADDRESSED.reveal(side, tools, WorkspaceId("w-2"))
-    assert revealed.value["address"] == "http://me:can%40ry-1@host/can@ry-1"
-    assert revealed.secrets == {"can@ry-1"}
-    values = revealed.value["values"]
+        resolved = await ADDRESSED.resolve(side, tools, WORKSPACE)
+        again = await ADDRESSED.resolve(side, tools, WORKSPACE)
+        elsewhere = await ADDRESSED.resolve(side, tools, WorkspaceId("w-2"))
+    assert resolved.value["address"] == "http://me:can%40ry-1@host/can@ry-1"
+    assert resolved.secrets == {"can@ry-1"}
+    values = resolved.value["values"]
     assert "can" not in repr(values)
     assert values["a"] == values["b"] != values["c"]
     assert again.value["values"] == values
@@ -138,21 +138,21 @@ async def test_a_request_cannot_put_a_secret_into_an_address() -> None:
     )
     async with agent_tools(environ={"PASSWORD": "canary-1"}) as tools:
         placeholder = (
-            await ADDRESSED.reveal(
+            await ADDRESSED.resolve(
                 make_side({"values": side.agent_config["values"]}), tools, WORKSPACE
             )
         ).value["values"]["a"]
         side = replace(side, version=replace(side.version, config={"a": placeholder}))
-        revealed = await reader.reveal(side, tools, WORKSPACE)
-    assert revealed.value["address"] == placeholder
+        resolved = await reader.resolve(side, tools, WORKSPACE)
+    assert resolved.value["address"] == placeholder
 
 
 async def test_the_inventory_can_choose_the_form_of_a_placeholder() -> None:
     form = "https://me:?????###@host/"
     config = {"address": "a", "values": {"a": {"env": "PASSWORD", "placeholder": form}}}
     async with agent_tools(environ={"PASSWORD": "canary-1"}) as tools:
-        revealed = await ADDRESSED.reveal(make_side(config), tools, WORKSPACE)
-        assert re.fullmatch(r"https://me:[a-z]{5}\d{3}@host/", revealed.value["values"]["a"])
+        resolved = await ADDRESSED.resolve(make_side(config), tools, WORKSPACE)
+        assert re.fullmatch(r"https://me:[a-z]{5}\d{3}@host/", resolved.value["values"]["a"])
         config["values"] = {"a": {"env": "PASSWORD", "placeholder": "####"}}
         with pytest.raises(AgentRejected, match="expected at least 8 of #"):
-            await ADDRESSED.reveal(make_side(config), tools, WORKSPACE)
+            await ADDRESSED.resolve(make_side(config), tools, WORKSPACE)

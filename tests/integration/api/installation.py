@@ -31,7 +31,7 @@ from foretell.domain.plan import (
 from foretell.domain.result import Action, Done, Kind, KindResult, Outcome, ResourceChange
 from foretell.domain.verdict import Rule
 from foretell.engine.repository_deployments import RepositoryDeployments
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.validation import FieldError
 from foretell.kit.clock import RandomIds, SystemClock
@@ -243,7 +243,7 @@ async def working(site: Site, **ports: Any) -> AsyncIterator[None]:
         FakeValidator(),
         [],
         CelSelectors(),
-        References({}, []),
+        SecretResolver({}, []),
         site.clock,
         site.ids,
         key=bytes(32),

@@ -79,8 +79,8 @@ async def test_the_client_follows_a_plan_to_its_report(site: Site) -> None:
         served(site.app) as address,
         open_client(address, site.tokens["planner"]) as client,
     ):
-        submitted = await client.submit(WEB, {"tag": "v2"}, key="a")
-        again = await client.submit(WEB, {"tag": "v2"}, key="a")
+        submitted = await client.submit(WEB, {"tag": "v2"}, idempotency_key="a")
+        again = await client.submit(WEB, {"tag": "v2"}, idempotency_key="a")
         assert submitted.id == again.id
         assert submitted.status is PlanStatus.COMPUTING
         await site.agent.asked.wait()
@@ -157,9 +157,9 @@ async def test_the_client_raises_the_errors_of_the_server(site: Site) -> None:
         open_client(address, site.tokens["planner"]) as client,
     ):
         with pytest.raises(NotFound, match="deployment 'nope' not found"):
-            await client.submit(DeploymentRef("shop", "nope"), {"tag": "v2"}, key="a")
+            await client.submit(DeploymentRef("shop", "nope"), {"tag": "v2"}, idempotency_key="a")
         with pytest.raises(InvalidRequest) as caught:
-            await client.submit(WEB, {"tag": "v2", "color": "red"}, key="a")
+            await client.submit(WEB, {"tag": "v2", "color": "red"}, idempotency_key="a")
         with pytest.raises(NotFound):
             async for _ in client.stream_events(
                 WEB, PlanId("00000000-0000-4000-8000-000000000000")

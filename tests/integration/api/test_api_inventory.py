@@ -75,14 +75,16 @@ async def test_items_can_be_added_read_replaced_and_deleted(
 
 @pytest.mark.parametrize("item", items("a"), ids=lambda item: type(item).__name__)
 def test_items_are_returned_in_the_format_of_files(item: Any) -> None:
-    kind = next(kind for kind, part in MODELS.items() if part.__name__[:4] == _part(item)[:4])
+    kind = next(
+        kind for kind, model in MODELS.items() if model.__name__[:4] == _get_model_name(item)[:4]
+    )
     document = make_item_document(item)
     assert document.pop("id") == item.id
     assert MODELS[kind].model_validate(document)
 
 
-def _part(item: Any) -> str:
-    return type(item).__name__.replace("AgentSpec", "AgentPart")
+def _get_model_name(item: Any) -> str:
+    return type(item).__name__.replace("AgentSpec", "AgentModel")
 
 
 async def test_renaming_an_item_by_its_uuid_keeps_its_plans(quiet_site: Site) -> None:

@@ -303,7 +303,7 @@ def test_input_of_kustomize_is_left_out_and_a_chart_is_an_error(
     write("a/kustomization.yaml", "resources: [c.yaml]\n")
     document = program.json("a", "a/c.yaml")
     assert document["changes"] == []
-    warning = "a/kustomization.yaml is left out: it is input for kustomize, not a manifest"
+    warning = "a/kustomization.yaml is skipped: it is input for kustomize, not a manifest"
     assert document["warnings"] == [warning]
     write("a/chart/Chart.yaml", "apiVersion: v2\nname: web\n")
     assert "a/chart/Chart.yaml belongs to a Helm chart" in program.refusal("a", "a/c.yaml")
@@ -398,7 +398,7 @@ def test_a_link_to_a_folder_is_left_out_with_a_warning(program: Program, write: 
     Path("a/loop").symlink_to(".")
     document = program.json("a", "b.yaml")
     assert document["changes"] == []
-    assert document["warnings"] == ["a/loop is left out: it is a link to a folder"]
+    assert document["warnings"] == ["a/loop is skipped: it is a link to a folder"]
 
 
 def test_a_named_pipe_in_a_folder_is_not_read(program: Program, write: Write) -> None:

@@ -5,10 +5,10 @@ import sys
 
 PROGRAM = r"""
 import structlog
-from foretell.cli.log import start_log
+from foretell.cli.log import configure_logging
 from foretell.settings import Settings
 
-start_log(Settings())
+configure_logging(Settings())
 structlog.get_logger().info("request", path="/\x1b[2J\u202e")
 """
 

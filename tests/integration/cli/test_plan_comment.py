@@ -12,7 +12,7 @@ from fastapi import Response
 
 from foretell.api.server import serve_app
 from foretell.cli.app import run
-from foretell.cli.plan.local import LocalPlan, plan_locally
+from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.reporters.pipeline import publish_reports
 from foretell.reporters.registry import open_pull_request
 from foretell.settings import read_settings
@@ -268,7 +268,7 @@ async def test_a_wrong_pipeline_is_explained(
 
 
 async def test_a_warning_gets_a_comment_without_changes(github, branches) -> None:
-    options = LocalPlan(Path("inventory.yaml"), "HEAD", "HEAD", "web")
+    options = LocalPlanOptions(Path("inventory.yaml"), "HEAD", "HEAD", "web")
     (report,) = await plan_locally(options, lambda *_: None)
     reports = [report, replace(report, message="not in the inventory")]
     async with open_pull_request(read_settings(), os.environ) as client:

@@ -32,7 +32,7 @@ from foretell.domain.rollup import InvocationState, TargetRollup
 from foretell.domain.summary import PlanReport
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.submit import Submission, cancel, submit
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import CelSelectors
 from foretell.kit.clock import RandomIds
 from foretell.ports import (
@@ -120,7 +120,7 @@ class World:
             self.validator,
             self.reporters,
             CelSelectors(),
-            References({}, None),
+            SecretResolver({}, None),
             self.clock,
             RandomIds(),
             key=KEY,
@@ -150,7 +150,7 @@ class World:
             selectors=CelSelectors(),
             clock=clock,
             ids=RandomIds(),
-            secrets=References({}, None),
+            secrets=SecretResolver({}, None),
             concurrency=asyncio.Semaphore(4),
             sleep=sleep,
         )

@@ -9,7 +9,7 @@ from foretell.domain.plan import JsonObject
 from foretell.domain.result import Outcome, Pending, Status
 from foretell.formats.document import encode_report
 from foretell.formats.markdown import format_comment
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.store.queue.link import QueueDatabase
 from foretell.testing.scripted import ScriptedAgent
 from foretell.web.files import render_plan_file
@@ -18,14 +18,14 @@ from tests.fakes import FakeAgents
 from tests.integration.engine.engine_world import MINUTE, World, a_policy
 
 CANARY = "canary-5f0c9d"
-SECRETS = References({"TOKEN": CANARY}, None)
+SECRETS = SecretResolver({"TOKEN": CANARY}, None)
 
 
 class Leaking(ScriptedAgent):
     """An agent that resolves its config, and then fails in many ways with the secret."""
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        config = SECRETS.reveal(context.side.agent_config).value
+        config = SECRETS.resolve(context.side.agent_config).value
         assert config["token"] == CANARY
         self.abandon_error = ValueError(config)
         self.sweep_error = ValueError(config)

@@ -7,7 +7,7 @@ from foretell.domain.inventory import AgentSpec
 from foretell.domain.plan import AgentId, PlanId, PlanReason, PlanStatus
 from foretell.domain.result import Leftovers, Pending, Status
 from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.ports import Step
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.fakes import FakeAgents
@@ -24,7 +24,7 @@ HOUR = 60 * MINUTE
 
 
 async def swept(world: World, environ: dict[str, str] | None = None) -> Leftovers:
-    return await sweep(world.store, world.agents, References(environ or {}, None), world.clock)
+    return await sweep(world.store, world.agents, SecretResolver(environ or {}, None), world.clock)
 
 
 async def test_an_overdue_plan_that_was_never_fanned_out_fails(world: World) -> None:

@@ -28,7 +28,7 @@ from foretell.domain.plan import (
 from foretell.domain.result import Done, Kind, KindResult, Outcome
 from foretell.domain.summary import PlanReport
 from foretell.engine.submit import Submission, submit
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import CelSelectors
 from foretell.kit.clock import RandomIds, SystemClock
 from foretell.ports import Agent, PlanLimits, Step, Store, Validator, Workspace
@@ -129,7 +129,7 @@ class Gate:
             self.validator,
             [],
             CelSelectors(),
-            References({}, []),
+            SecretResolver({}, []),
             self.clock,
             self.ids,
             key=bytes(32),

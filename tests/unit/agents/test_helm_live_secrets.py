@@ -3,7 +3,7 @@
 import pytest
 
 from foretell.agents.helm.live_secrets import mask_live_secrets
-from foretell.ports import HiddenSecret
+from foretell.ports import MaskedSecret
 
 CONFIG_MAP = "{kind: ConfigMap, metadata: {name: web}, data: {a: '%s'}}"
 SECRET = "{kind: Secret, metadata: {name: web}, stringData: {user: postgres}}"
@@ -12,12 +12,12 @@ SECRET = "{kind: Secret, metadata: {name: web}, stringData: {user: postgres}}"
 @pytest.mark.parametrize("secret", ["hunter2", "correcthorse", "48151623", "s3cr3t-value"])
 @pytest.mark.parametrize("rendered", ["", CONFIG_MAP % "overridden"])
 def test_a_secret_stays_hidden_if_the_chart_no_longer_uses_it(secret: str, rendered: str) -> None:
-    hidden = {"PLACEHOLDER": HiddenSecret(secret, "")}
-    live = mask_live_secrets(CONFIG_MAP % f"login {secret}", rendered, hidden)
+    placeholders = {"PLACEHOLDER": MaskedSecret(secret, "")}
+    live = mask_live_secrets(CONFIG_MAP % f"login {secret}", rendered, placeholders)
     assert "a: login PLACEHOLDER" in live
 
 
 def test_a_word_that_both_sides_have_is_not_taken_for_the_secret() -> None:
     live = f"{CONFIG_MAP % 'postgres:15'}\n---\n{SECRET}"
-    for hidden in ({}, {"PLACEHOLDER": HiddenSecret("postgres", "")}):
-        assert "postgres:15" in mask_live_secrets(live, CONFIG_MAP % "postgres:16", hidden)
+    for placeholders in ({}, {"PLACEHOLDER": MaskedSecret("postgres", "")}):
+        assert "postgres:15" in mask_live_secrets(live, CONFIG_MAP % "postgres:16", placeholders)

@@ -8,7 +8,7 @@ from foretell.agents.terraform.agent import select_env_variables
 from foretell.agents.terraform.config import CONFIG
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.formats.tfplan.hash import choose_plan_key
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.testing.agents import make_context, make_side
 
 PERSON = None
@@ -86,7 +86,7 @@ def test_a_plan_key_in_plain_text_is_refused() -> None:
 
 def test_passed_variables_are_secrets_unless_their_name_says_otherwise() -> None:
     environ = {"AWS_REGION": "eu-west-1", "DB": "s3cr3t", "SECRET_FILE": "x" * 9, "HOME": "/home/x"}
-    selected = select_env_variables(list(environ), References(environ, None), PERSON)
+    selected = select_env_variables(list(environ), SecretResolver(environ, None), PERSON)
     assert selected.variables == environ
     assert selected.secrets == {"s3cr3t"}
     assert "s3cr3t" not in repr(selected)
@@ -94,18 +94,18 @@ def test_passed_variables_are_secrets_unless_their_name_says_otherwise() -> None
 
 def test_a_missing_variable_is_named() -> None:
     with pytest.raises(AgentRejected, match="GONE"):
-        select_env_variables(["GONE"], References({}, None), PERSON)
+        select_env_variables(["GONE"], SecretResolver({}, None), PERSON)
 
 
 def test_foretells_own_variables_cannot_be_passed() -> None:
     with pytest.raises(AgentRejected, match="FORETELL_SECRET_KEY"):
         select_env_variables(
-            ["FORETELL_SECRET_KEY"], References({"FORETELL_SECRET_KEY": "x"}, None), PERSON
+            ["FORETELL_SECRET_KEY"], SecretResolver({"FORETELL_SECRET_KEY": "x"}, None), PERSON
         )
 
 
 def test_a_server_passes_only_variables_in_its_setting() -> None:
-    environ = References({"A": "a", "B": "b"}, None)
+    environ = SecretResolver({"A": "a", "B": "b"}, None)
     assert select_env_variables(["A"], environ, ["A"]).variables == {"A": "a"}
     with pytest.raises(AgentRejected, match="B not allowed"):
         select_env_variables(["A", "B"], environ, ["A"])

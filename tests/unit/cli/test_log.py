@@ -6,7 +6,7 @@ from typing import Literal
 import pytest
 import structlog
 
-from foretell.cli.log import start_log
+from foretell.cli.log import configure_logging
 from foretell.settings import Settings
 
 
@@ -24,7 +24,7 @@ def failing(token: str) -> None:
 def test_a_traceback_has_no_local_variables(
     form: Literal["console", "json"], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    start_log(Settings(log_format=form))
+    configure_logging(Settings(log_format=form))
     try:
         failing("".join(["s3", "cr3t"]))
     except ValueError:
@@ -36,7 +36,7 @@ def test_a_traceback_has_no_local_variables(
 
 
 def test_logs_are_written_to_standard_error(capsys: pytest.CaptureFixture[str]) -> None:
-    start_log(Settings())
+    configure_logging(Settings())
     structlog.get_logger().warning("queue.lost")
     output = capsys.readouterr()
     assert output.out == ""
@@ -47,7 +47,7 @@ def test_logs_are_written_to_standard_error(capsys: pytest.CaptureFixture[str]) 
 def test_logs_have_no_secret_settings_or_credentials(
     form: Literal["console", "json"], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    start_log(Settings.model_validate({"log_format": form, "github_token": "canary-71"}))
+    configure_logging(Settings.model_validate({"log_format": form, "github_token": "canary-71"}))
     error = ValueError("canary-71 is refused")
     structlog.get_logger().warning("job.failed", url="https://u:canary-72@host/", exc_info=error)
     output = capsys.readouterr().err
@@ -56,7 +56,7 @@ def test_logs_have_no_secret_settings_or_credentials(
 
 
 def test_a_value_cannot_forge_a_line_or_a_field(capsys: pytest.CaptureFixture[str]) -> None:
-    start_log(Settings())
+    configure_logging(Settings())
     structlog.get_logger().info("request", path="/a\nb status=200", method="GET", status=404)
     (line,) = capsys.readouterr().err.splitlines()
     assert line.endswith(" method=GET path='/a\\nb status=200' status=404")

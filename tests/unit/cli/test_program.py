@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.cli.options import find_program_name
+from foretell.cli.options import get_command_name
 
 
 @pytest.fixture
@@ -21,17 +21,17 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_the_program_is_named_as_it_was_called(checkout: Path) -> None:
-    assert find_program_name() == ".venv/bin/foretell"
-    assert find_program_name(absolute=True) == f"{checkout}/.venv/bin/foretell"
+    assert get_command_name() == ".venv/bin/foretell"
+    assert get_command_name(absolute=True) == f"{checkout}/.venv/bin/foretell"
 
 
 def test_on_the_path_the_program_has_no_folder(
     checkout: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(checkout / ".venv" / "bin"))
-    assert find_program_name(absolute=True) == "foretell"
+    assert get_command_name(absolute=True) == "foretell"
 
 
 def test_a_wrapper_program_is_not_named(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.argv", ["/usr/bin/pytest"])
-    assert find_program_name() == "foretell"
+    assert get_command_name() == "foretell"

@@ -2,13 +2,15 @@
 
 import pytest
 
-from foretell.cli.plan.remote import RemotePlan, make_github_ref
+from foretell.cli.plan.remote import RemotePlanOptions, make_github_ref
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import CommitRef
 
 
 def test_the_request_names_the_pull_request() -> None:
-    wanted = RemotePlan("acme", "api", "v2", github=make_github_ref("shop/platform", "3f9c1d2", 12))
+    wanted = RemotePlanOptions(
+        "acme", "api", "v2", github=make_github_ref("shop/platform", "3f9c1d2", 12)
+    )
     github = {"owner": "shop", "repo": "platform", "sha": "3f9c1d2", "prNumber": 12}
     assert wanted.make_body() == {"tag": "v2", "github": github}
 
@@ -18,7 +20,7 @@ def test_a_plan_needs_neither_a_commit_nor_a_pull_request() -> None:
         "shop", "platform", "3f9c1d2"
     )
     assert make_github_ref("", "", None) is None
-    assert RemotePlan("acme", "api", "v2").make_body() == {"tag": "v2"}
+    assert RemotePlanOptions("acme", "api", "v2").make_body() == {"tag": "v2"}
 
 
 @pytest.mark.parametrize(

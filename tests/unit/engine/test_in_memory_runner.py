@@ -27,7 +27,7 @@ from foretell.domain.plan import (
 from foretell.domain.result import Outcome, Pending, Status
 from foretell.domain.summary import choose_exit_code
 from foretell.engine.in_memory import FinishedPlan, PlanRunner, ProgressCallback
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import CelSelectors
 from foretell.kit.clock import RandomIds
 from foretell.ports import PlanInputs
@@ -68,7 +68,7 @@ class Plans:
             selectors=CelSelectors(),
             clock=self.clock,
             ids=RandomIds(),
-            secrets=References({}, None),
+            secrets=SecretResolver({}, None),
             concurrency=asyncio.Semaphore(self._concurrency),
             sleep=sleep,
         )

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.domain.errors import AgentRejected
-from foretell.inventory.secrets import References
+from foretell.inventory.secrets import SecretResolver
 
 CANARY = "canary-5f2e"
 
@@ -14,23 +14,23 @@ CANARY = "canary-5f2e"
 def test_references_are_resolved_at_any_depth(tmp_path: Path) -> None:
     (tmp_path / "token").write_text(f"{CANARY}-file\n")
     value = {"a": [{"env": "TOKEN"}, 1], "b": {"c": {"file": str(tmp_path / "token")}}}
-    revealed = References({"TOKEN": CANARY}, [tmp_path]).reveal(value)
-    assert revealed.value == {"a": [CANARY, 1], "b": {"c": f"{CANARY}-file"}}
-    assert revealed.secrets == {CANARY, f"{CANARY}-file"}
+    resolved = SecretResolver({"TOKEN": CANARY}, [tmp_path]).resolve(value)
+    assert resolved.value == {"a": [CANARY, 1], "b": {"c": f"{CANARY}-file"}}
+    assert resolved.secrets == {CANARY, f"{CANARY}-file"}
 
 
 @pytest.mark.parametrize(
     "value", [{"env": "A", "file": "b"}, {"env": 1}, {"env": {"NAME": "x"}}, {"envs": "A"}, {}]
 )
 def test_a_reference_is_a_map_with_exactly_one_key(value: dict[str, Any]) -> None:
-    revealed = References({"A": CANARY}, None).reveal(value)
-    assert revealed.value == value
-    assert not revealed.secrets
+    resolved = SecretResolver({"A": CANARY}, None).resolve(value)
+    assert resolved.value == value
+    assert not resolved.secrets
 
 
 def refused(value: dict[str, str], environ: dict[str, str], roots: list[Path] | None) -> str:
     with pytest.raises(AgentRejected) as caught:
-        References(environ, roots).reveal({"deep": [value]})
+        SecretResolver(environ, roots).resolve({"deep": [value]})
     return caught.value.message
 
 

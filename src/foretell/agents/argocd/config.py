@@ -18,11 +18,11 @@ from foretell.formats.argo_inventory.application import is_hydrated, list_source
 from foretell.formats.argo_inventory.inventory import BASE_BRANCH
 from foretell.formats.argo_inventory.repository import is_same_repository, tracks_branch
 from foretell.formats.yaml import load_documents
-from foretell.inventory.addresses import check_addresses
 from foretell.inventory.agent_config import ConfigReader, make_pattern_validator
+from foretell.inventory.protected_fields import check_protected_fields
 from foretell.inventory.validation import STRICT, Duration
 from foretell.kit.agent_errors import mask_errors
-from foretell.ports import AgentTools, HiddenSecret
+from foretell.ports import AgentTools, MaskedSecret
 
 API_VERSION = "argoproj.io/v1alpha1"
 DEFAULT_TIMEOUT = timedelta(minutes=5)
@@ -118,7 +118,7 @@ CONFIG: Final = ConfigReader(
     ArgoCdConfig,
     secrets=(("apiKey",),),
     version_keys=("revision", "template"),
-    addresses=("caFile", "planProject", "serverUrl"),
+    protected_fields=("caFile", "planProject", "serverUrl"),
     connection_keys=("caFile", "serverUrl"),
 )
 
@@ -177,7 +177,7 @@ class ConfiguredSide:
     config: ArgoCdConfig
     application: DesiredApplication
     secrets: frozenset[str] = field(repr=False)
-    placeholders: Mapping[str, HiddenSecret] = field(repr=False)
+    placeholders: Mapping[str, MaskedSecret] = field(repr=False)
 
 
 async def configure_side(
@@ -195,10 +195,10 @@ async def configure_side(
     invalid template, reference or key.
     """
     with mask_errors():
-        revealed = await CONFIG.reveal(side, tools, workspace_id)
-    secrets = revealed.secrets | revealed.hidden.keys()
+        resolved = await CONFIG.resolve(side, tools, workspace_id)
+    secrets = resolved.secrets | resolved.placeholders.keys()
     with mask_errors(secrets):
-        config = CONFIG.read(revealed.value)
+        config = CONFIG.read(resolved.value)
         template = config.template
         if isinstance(template, str) and not tools.settings.trusted:
             template = await _parse_untrusted_template(template, side, tools, workspace_id)
@@ -208,7 +208,7 @@ async def configure_side(
         commits = (config.revision, _make_proposed_commit(side, head) if head else None)
         proposed_commits = tuple(commit for commit in commits if commit is not None)
         return ConfiguredSide(
-            config, replace(application, commits=proposed_commits), secrets, revealed.hidden
+            config, replace(application, commits=proposed_commits), secrets, resolved.placeholders
         )
 
 
@@ -218,12 +218,12 @@ async def _check_protected_fields(
     """Raise AgentRejected if the untrusted request sets a field such as `repoURL`."""
 
     async def render(other_side: Side) -> JsonObject:
-        template = (await CONFIG.reveal(other_side, tools, workspace_id)).value["template"]
+        template = (await CONFIG.resolve(other_side, tools, workspace_id)).value["template"]
         if isinstance(template, str):
             template = await tools.isolation.run(_read_document, template)
         return {"template": template}
 
-    await check_addresses(side, {"template": document}, _PROTECTED_FIELDS, render)
+    await check_protected_fields(side, {"template": document}, _PROTECTED_FIELDS, render)
 
 
 async def _parse_untrusted_template(
@@ -234,7 +234,7 @@ async def _parse_untrusted_template(
     sanitized_side = remove_yaml_syntax(side)
     if sanitized_side == side:
         return document
-    sanitized_text = (await CONFIG.reveal(sanitized_side, tools, workspace_id)).value["template"]
+    sanitized_text = (await CONFIG.resolve(sanitized_side, tools, workspace_id)).value["template"]
     if sanitized_text != text and not has_same_structure(
         document, await tools.isolation.run(_read_document, sanitized_text)
     ):

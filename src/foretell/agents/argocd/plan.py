@@ -37,7 +37,7 @@ from foretell.domain.result import (
 )
 from foretell.formats.argo_inventory.application import has_cascade_finalizer, list_sources
 from foretell.formats.secrets.masking import Secrets
-from foretell.inventory.ignore import choose_names
+from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.agent_errors import mask_values
 from foretell.kit.clock import PhaseTimer
 from foretell.kit.renders import await_both_sides
@@ -133,7 +133,7 @@ class Planner:
         try:
             return await self._renderer.render(target.server, query)
         except InvalidRequest as error:
-            names = choose_names(target.context.compare)
+            names = get_name_patterns(target.context.compare)
             message = await self._tools.isolation.run(
                 mask_values,
                 prefix_with_source(error.message, sources),

@@ -38,7 +38,7 @@ from foretell.formats.argo_inventory.application import (
     normalize_spec,
 )
 from foretell.formats.argo_inventory.repository import is_pinned, tracks_branch
-from foretell.inventory.placeholders import hide_deployed_secrets
+from foretell.inventory.placeholders import mask_deployed_secrets
 from foretell.ports import AgentTools
 
 _WRITE_BACK_ANNOTATION = "argocd-image-updater.argoproj.io/write-back-method"
@@ -115,7 +115,7 @@ def _replace_secrets_with_placeholders(live_app: Application, side: ConfiguredSi
     """Return the live Application with the same placeholders as the desired one."""
     document, spec = side.application.document, side.application.spec
     metadata, sync = live_app.metadata, live_app.status.sync
-    mask = partial(hide_deployed_secrets, hidden=side.placeholders)
+    mask = partial(mask_deployed_secrets, placeholders=side.placeholders)
     annotations = mask(metadata.annotations, document["metadata"].get("annotations"))
     status = live_app.status.model_copy(
         update={"sync": sync.model_copy(update={"compared_to": mask(sync.compared_to, spec)})}

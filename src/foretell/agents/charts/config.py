@@ -8,9 +8,9 @@ from pydantic import BaseModel, Field
 
 from foretell.formats.address import HTTP_SCHEMES, Address, Url, parse_address
 from foretell.inventory.agent_config import (
-    AddressText,
     ConfigReader,
     OneLine,
+    UrlOrPath,
     make_pattern_validator,
 )
 from foretell.inventory.validation import STRICT, Duration
@@ -43,7 +43,7 @@ class HelmConfig(BaseModel):
     model_config = STRICT
 
     chart: OneLine
-    repo_url: AddressText | None = Field(default=None, alias="repoURL")
+    repo_url: UrlOrPath | None = Field(default=None, alias="repoURL")
     revision: Revision | None = None
     release_name: ReleaseName | None = None
     namespace: Namespace = "default"
@@ -65,7 +65,7 @@ CONFIG: Final = ConfigReader(
     HelmConfig,
     secrets=(("kubeconfig",),),
     version_keys=("revision", "values"),
-    addresses=("chart", "namespace", "releaseName", "repoURL", "valuesFiles"),
+    protected_fields=("chart", "namespace", "releaseName", "repoURL", "valuesFiles"),
     connection_keys=("chart", "repoURL", "revision"),
 )
 

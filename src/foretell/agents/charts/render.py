@@ -32,7 +32,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidReque
 from foretell.domain.inventory import CompareSettings
 from foretell.formats.kubernetes.path import get_map, get_maps
 from foretell.formats.yaml import load_documents
-from foretell.inventory.ignore import choose_names
+from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.agent_errors import RendererError, mask_values
 from foretell.kit.network import Network
 from foretell.kit.process import CompletedProcess
@@ -154,7 +154,7 @@ class HelmRenderer:
             )
         except AgentRejected as error:
             message = await tools.isolation.run(
-                mask_values, error.message, inputs.computed_values, choose_names(compare)
+                mask_values, error.message, inputs.computed_values, get_name_patterns(compare)
             )
             raise RendererError(message, reason=error.reason) from None
 

@@ -38,7 +38,7 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.result import Kind, KindResult
 from foretell.formats.address import Url, parse_address
 from foretell.formats.secrets.masking import Secrets
-from foretell.inventory.ignore import choose_names
+from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.agent_errors import mask_errors
 from foretell.kit.renders import await_both_sides
 from foretell.kit.sources import SourceTree
@@ -210,7 +210,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             # The row names the application. Without the owner, reports merge equal notes.
             unrendered = {gap for side in sides for gap in side.tree.gaps if not gap.is_error}
             gaps = [replace(gap, owner="") if gap in unrendered else gap for gap in gaps]
-        mask = Secrets(choose_names(context.compare), placeholders).mask_text
+        mask = Secrets(get_name_patterns(context.compare), placeholders).mask_text
         results = []
         warnings = list(proposed.notes if proposed else ())
         for cluster in sorted({"", *(cluster for cluster, *_ in scope.keys)}):

@@ -44,10 +44,10 @@ from foretell.domain.result import KindResult
 from foretell.formats.kubernetes import collect_secrets
 from foretell.formats.secrets.masking import MASK, Secrets
 from foretell.formats.secrets.names import Names
-from foretell.inventory.ignore import choose_names
+from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.agent_errors import RendererError
 from foretell.kit.network import Network
-from foretell.ports import AgentTools, HiddenSecret
+from foretell.ports import AgentTools, MaskedSecret
 
 _PLACEHOLDER_HINT = (
     "*** may be a placeholder: charts get no secrets. If the chart needs a certain form, add "
@@ -68,7 +68,7 @@ class ChartRender(Manifests):
     uses_latest_chart: bool = False
     """Whether the config has no revision, so that all versions use the same chart."""
     note: str = ""
-    placeholders: Mapping[str, HiddenSecret] = field(default_factory=dict, repr=False)
+    placeholders: Mapping[str, MaskedSecret] = field(default_factory=dict, repr=False)
     """The secret for each placeholder in the render."""
 
 
@@ -260,7 +260,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         context: DispatchContext,
         placeholders: frozenset[str],
     ) -> KindResult:
-        secret_names = choose_names(context.compare)
+        secret_names = get_name_patterns(context.compare)
         hmac_key = derive_key_with_id(self.tools.secret_key, "content")
         manifests = [side.text for side in (current, proposed) if side]
         values = (current.values if current else None, proposed.values if proposed else None)

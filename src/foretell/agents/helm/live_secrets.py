@@ -9,11 +9,11 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.kubernetes.path import get_map
 from foretell.formats.kubernetes.secret_values import decode_secret_value
 from foretell.formats.yaml import dump, load_documents
-from foretell.inventory.placeholders import hide_deployed_secrets
-from foretell.ports import HiddenSecret
+from foretell.inventory.placeholders import mask_deployed_secrets
+from foretell.ports import MaskedSecret
 
 
-def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, HiddenSecret]) -> str:
+def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, MaskedSecret]) -> str:
     """Return the objects of a live release without secrets that the render doesn't have.
 
     `placeholders` maps those in the render to their secrets. Raises InvalidRequest if `live` isn't
@@ -24,7 +24,7 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Hidde
     except InvalidRequest:
         proposed = {}  # the comparison reports the error
     objects = [
-        hide_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), placeholders)
+        mask_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), placeholders)
         for value in _parse_objects(live)
     ]
     # Replace the live values that differ. Masking them in the render would confirm a guess.
@@ -35,7 +35,7 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Hidde
         if text != _get_string_data(proposed.get(_get_kind_and_name(value), {})).get(key)
     )
     replacements = {text: f"live-secret-{number}" for number, text in enumerate(changed, 1)}
-    live_secrets = {name: HiddenSecret(text, "") for text, name in replacements.items()}
+    live_secrets = {name: MaskedSecret(text, "") for text, name in replacements.items()}
     return "\n---\n".join(
         dump(
             {
@@ -47,23 +47,23 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Hidde
         )
         if (string_data := _get_string_data(value))
         else dump(
-            hide_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), live_secrets)
+            mask_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), live_secrets)
         )
         for value in objects
     )
 
 
-def has_same_secrets(live: Any, values: Any, placeholders: Mapping[str, HiddenSecret]) -> bool:
+def has_same_secrets(live: Any, values: Any, placeholders: Mapping[str, MaskedSecret]) -> bool:
     """Return whether `values` has placeholders, and `live` has the secret for each of them."""
     proposed = _find_placeholders(values, (), placeholders)
     deployed = _find_placeholders(
-        hide_deployed_secrets(live, values, placeholders), (), placeholders
+        mask_deployed_secrets(live, values, placeholders), (), placeholders
     )
     return proposed != {} and proposed == {path: deployed.get(path) for path in proposed}
 
 
 def _find_placeholders(
-    value: Any, path: tuple[Any, ...], placeholders: Mapping[str, HiddenSecret]
+    value: Any, path: tuple[Any, ...], placeholders: Mapping[str, MaskedSecret]
 ) -> dict[Any, str]:
     """Return the strings that contain a placeholder, by their path."""
     if isinstance(value, str):
@@ -77,7 +77,7 @@ def _find_placeholders(
 
 
 def swap_placeholders(
-    values: dict[str, Any], placeholders: Mapping[str, HiddenSecret]
+    values: dict[str, Any], placeholders: Mapping[str, MaskedSecret]
 ) -> dict[str, Any]:
     """Return the values with each placeholder replaced by its alternate."""
     text = json.dumps(values)
@@ -87,7 +87,7 @@ def swap_placeholders(
     return changed
 
 
-def restore_placeholders(rendered: str, placeholders: Mapping[str, HiddenSecret]) -> str:
+def restore_placeholders(rendered: str, placeholders: Mapping[str, MaskedSecret]) -> str:
     """Undo `swap_placeholders` in a render, including the data of Secrets."""
     try:
         text = "\n---\n".join(map(dump, _parse_objects(remove_crds_folder(rendered))))

@@ -26,7 +26,7 @@ from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import MaskingRules
 from foretell.formats.tfplan.result import PlanResult, make_plan_result
 from foretell.formats.tfplan.verdict import RunOutcome
-from foretell.inventory.ignore import choose_names
+from foretell.inventory.ignore import get_name_patterns
 from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import mask_errors
 from foretell.kit.clock import PhaseTimer
@@ -69,7 +69,7 @@ def select_env_variables(
             f"env: {', '.join(forbidden)} not allowed: a server passes only the variables in "
             "FORETELL_TERRAFORM_ENV"
         )
-    variables = {name: secrets.reveal({"env": name}).value for name in names}
+    variables = {name: secrets.resolve({"env": name}).value for name in names}
     secret_values = frozenset(
         value for name, value in variables.items() if _is_secret(name, value, secret_names)
     )
@@ -165,16 +165,16 @@ class TerraformAgent(Agent):
 
     async def _prepare(self, context: DispatchContext, side: Side) -> _PreparedSide:
         """Resolve the config's secrets, and select the environment variables and the plan key."""
-        revealed = await CONFIG.reveal(side, self._tools, context.workspace_id)
-        with mask_errors(revealed.secrets):
-            config = CONFIG.read(revealed.value)
+        resolved = await CONFIG.resolve(side, self._tools, context.workspace_id)
+        with mask_errors(resolved.secrets):
+            config = CONFIG.read(resolved.value)
         allowed = None if self._trusted else self._settings.terraform_env
         env = select_env_variables(
-            config.env, self._tools.secrets, allowed, choose_names(context.compare)
+            config.env, self._tools.secrets, allowed, get_name_patterns(context.compare)
         )
         key = choose_plan_key(config.plan_key, self._tools.secret_key, context)
-        secrets = revealed.secrets | env.secrets
-        return _PreparedSide(config, key, env.variables, revealed.secrets, secrets)
+        secrets = resolved.secrets | env.secrets
+        return _PreparedSide(config, key, env.variables, resolved.secrets, secrets)
 
     async def _find_cli(self, binary: str | None) -> TerraformCli:
         """Find the executable. A server runs only the configured one, or one on PATH."""
@@ -197,7 +197,7 @@ class TerraformAgent(Agent):
         path = config.repository.path
         async with self._plans.create_folder(context.invocation_id, tree, path) as folder:
             var_files = [_check_var_file(folder, name) for name in config.var_files]
-            rules = MaskingRules(choose_names(context.compare), prepared.secrets)
+            rules = MaskingRules(get_name_patterns(context.compare), prepared.secrets)
             terraform = Commands(
                 cli, folder, config.timeout, prepared.variables, prepared.mask, rules.names
             )

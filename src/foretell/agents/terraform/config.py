@@ -72,6 +72,6 @@ CONFIG: Final = ConfigReader(
     TerraformConfig,
     secrets=(("planKey",), ("repository", "token")),
     version_keys=("repository",),
-    addresses=("backendConfig", "env", "repository", "varFiles", "workspace"),
+    protected_fields=("backendConfig", "env", "repository", "varFiles", "workspace"),
     connection_keys=("backendConfig", "repository", "workspace"),
 )

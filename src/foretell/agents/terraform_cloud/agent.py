@@ -37,7 +37,7 @@ from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import mask_errors, reject_unreachable_hosts
 from foretell.kit.network import Network
 from foretell.kit.terraform.repositories import Repositories
-from foretell.ports import Agent, AgentTools, Revealed
+from foretell.ports import Agent, AgentTools, ResolvedValue
 
 _log = structlog.get_logger()
 
@@ -131,9 +131,9 @@ class TerraformCloudAgent(Agent):
         side = context.proposed
         if side is None:
             return Unsupported(_REMOVAL_UNSUPPORTED)
-        revealed = await self._resolve_config(context, side)
-        with mask_errors(revealed.secrets):
-            invocation = self._make_invocation(context, side, revealed)
+        resolved = await self._resolve_config(context, side)
+        with mask_errors(resolved.secrets):
+            invocation = self._make_invocation(context, side, resolved)
             progress = read_progress(state)
             step = follow_run if progress.run else create_run
             # Once a run exists, the host was reachable, so connection errors are retried.
@@ -150,9 +150,9 @@ class TerraformCloudAgent(Agent):
         side = context.proposed
         if side is None or not (state or self._created_runs.was_attempted(context.invocation_id)):
             return
-        revealed = await self._resolve_config(context, side)
-        with mask_errors(revealed.secrets):
-            invocation = self._make_invocation(context, side, revealed)
+        resolved = await self._resolve_config(context, side)
+        with mask_errors(resolved.secrets):
+            invocation = self._make_invocation(context, side, resolved)
             run = progress.run or await find_lost_run(invocation, progress)
             if run:
                 await cancel_run(invocation.client, run)
@@ -161,9 +161,9 @@ class TerraformCloudAgent(Agent):
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
         """Cancel the active runs of the organization whose invocation isn't `live`."""
-        revealed = self._tools.secrets.reveal(dict(config)).value
+        resolved = self._tools.secrets.resolve(dict(config)).value
         try:
-            org_config = ORGANIZATION_CONFIG.read(revealed)
+            org_config = ORGANIZATION_CONFIG.read(resolved)
         except AgentRejected:
             return Leftovers()  # The organization is set per target, so it isn't known here.
         if not self._try_start_sweep(org_config):
@@ -187,15 +187,15 @@ class TerraformCloudAgent(Agent):
         self._swept_at[key] = now
         return True
 
-    async def _resolve_config(self, context: DispatchContext, side: Side) -> Revealed:
+    async def _resolve_config(self, context: DispatchContext, side: Side) -> ResolvedValue:
         """Return the config with its templates rendered and its secret references resolved."""
         with mask_errors():
-            return await CONFIG.reveal(side, self._tools, context.workspace_id)
+            return await CONFIG.resolve(side, self._tools, context.workspace_id)
 
     def _make_invocation(
-        self, context: DispatchContext, side: Side, revealed: Revealed
+        self, context: DispatchContext, side: Side, resolved: ResolvedValue
     ) -> Invocation:
-        config = CONFIG.read(revealed.value)
+        config = CONFIG.read(resolved.value)
         return Invocation(
             installation_id=self._installation_id,
             client=self._get_client(config.address, config.token),
@@ -203,7 +203,7 @@ class TerraformCloudAgent(Agent):
             context=context,
             side=side,
             secrets=InvocationSecrets(
-                revealed.secrets, choose_plan_key(config.plan_key, self._tools.secret_key, context)
+                resolved.secrets, choose_plan_key(config.plan_key, self._tools.secret_key, context)
             ),
             repositories=self._repositories,
             archives=self._archives,

@@ -89,7 +89,7 @@ CONFIG: Final = ConfigReader(
     TerraformCloudConfig,
     secrets=(("token",), ("planKey",), ("repository", "token")),
     version_keys=("repository", "template"),
-    addresses=("address", "organization", "repository", "template.workspace"),
+    protected_fields=("address", "organization", "repository", "template.workspace"),
     connection_keys=("address", "organization", "repository", "template"),
 )
 ORGANIZATION_CONFIG: Final = ConfigReader("terraform-cloud", OrganizationConfig)

@@ -34,7 +34,7 @@ from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets
 from foretell.formats.tfplan.result import PLAN_KIND, PlanResult, make_plan_result
 from foretell.formats.tfplan.verdict import UNKNOWN_RUN, RunOutcome
-from foretell.inventory.ignore import choose_names
+from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.http import Response
 from foretell.kit.output import tail
 from foretell.kit.terraform.diagnostics import read_diagnostics
@@ -382,7 +382,7 @@ async def read_plan(
 
 async def _read_failure_reason(invocation: Invocation, plan: RunPlan | None) -> str:
     """Return why the plan failed. Mask sensitive values, which Terraform may quote."""
-    names = choose_names(invocation.context.compare)
+    names = get_name_patterns(invocation.context.compare)
     reason = invocation.secrets.mask((await _read_log(invocation, plan)).describe_failure(names))
     if plan is None or not reason:
         return reason
@@ -406,7 +406,7 @@ async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan
     if not output.is_full and plan.has_changes is not None:
         run = RunOutcome(exit_code=2 if plan.has_changes else 0)
     secrets = invocation.secrets
-    rules = MaskingRules(choose_names(invocation.context.compare), secrets.values)
+    rules = MaskingRules(get_name_patterns(invocation.context.compare), secrets.values)
     return await invocation.isolation.run(_make_result, output.document, secrets.key, rules, run)
 
 

@@ -34,7 +34,7 @@ from foretell.domain.secret_reference import reject_secret_references
 from foretell.formats.document import encode
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id, parse_uuid
-from foretell.inventory.load.schema import SLUG, InventoryPart
+from foretell.inventory.load.schema import SLUG, InventoryModel
 from foretell.ports import InventoryKind, Tx, Workspace
 
 router = APIRouter(prefix="/v1/workspaces")
@@ -118,7 +118,7 @@ def _build_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> Wo
         200: describe_success(InventoryChangesDocument, "The changes, or those of a dry run."),
         **describe_problems(*WRITE_ERRORS),
     },
-    openapi_extra=describe_body(InventoryPart, media=("application/yaml", "application/json")),
+    openapi_extra=describe_body(InventoryModel, media=("application/yaml", "application/json")),
     tags=["inventory"],
 )
 async def put_inventory(

@@ -68,7 +68,7 @@ from foretell.formats.document import (
 )
 from foretell.formats.policy_input import make_policy_input
 from foretell.inventory.identity import parse_uuid
-from foretell.inventory.load import ChecksConfig
+from foretell.inventory.load import SupportsConfigCheck
 from foretell.ports import Tx
 
 router = APIRouter(prefix="/v1/workspaces/{workspaceId}/deployments/{deploymentId}", tags=["plans"])
@@ -192,7 +192,7 @@ async def _check_config(
     for spec in agents:
         check_request_config(request.job_agent_config, spec, services.agents)
         agent = services.agents.find(spec.type)
-        if isinstance(agent, ChecksConfig):
+        if isinstance(agent, SupportsConfigCheck):
             errors = agent.find_config_errors(request.job_agent_config, partial=True)
             problems = [
                 Problem("body", f"jobAgentConfig.{error.field}", error.message) for error in errors

@@ -9,10 +9,10 @@ import typer
 
 from foretell.cli.demo.helm_wheel import find_configured_helm, find_or_download_helm
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
-from foretell.cli.options import CommandExit, Output, find_program_name
+from foretell.cli.options import CommandExit, Output, get_command_name
 from foretell.cli.output import write_reports
 from foretell.cli.plan.command import choose_worst_exit_code
-from foretell.cli.plan.local import LocalPlan, plan_locally
+from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.cli.progress import show_progress
 from foretell.domain.summary import PlanReport
 from foretell.settings import Settings, read_settings
@@ -34,7 +34,7 @@ def demo(
     """Plan an example release for nine clusters.
 
     Creates a repository with two releases and compares them in three environments. Downloads
-    helm if it isn't installed. Exits 0 if all targets were planned.
+    helm if it isn't installed. Exits with 0 if all targets were planned.
 
     Examples:
 
@@ -63,16 +63,16 @@ The exit code of `foretell plan` would be {_EXIT_CODE_MEANINGS[code]}.
 
 {purpose}:
 
-    {find_program_name()} {command}
+    {get_command_name()} {command}
 
 To do the same on a server:
 
-    {find_program_name()} serve --demo"""
+    {get_command_name()} serve --demo"""
 
 
 async def _plan_example(settings: Settings, folder: Path) -> list[PlanReport]:
     helm = await find_or_download_helm(settings.cache_dir, find_configured_helm(settings))
     repository = await make_repository(folder)
-    options = LocalPlan(repository.path / "inventory.yaml", BASE_TAG, HEAD_TAG)
+    options = LocalPlanOptions(repository.path / "inventory.yaml", BASE_TAG, HEAD_TAG)
     with show_progress() as progress:
         return await plan_locally(options, progress, settings.model_copy(update={"helm": helm}))

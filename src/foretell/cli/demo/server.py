@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from foretell.cli.demo.helm_wheel import find_configured_helm, find_or_download_helm
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
-from foretell.cli.options import find_program_name
+from foretell.cli.options import get_command_name
 from foretell.domain.context import Deployed, Version
 from foretell.domain.inventory import Inventory
 from foretell.domain.plan import PlanRequest, WorkspaceId, make_page_path
@@ -26,11 +26,11 @@ _CHART: Final = "      chart: charts/storefront\n"
 
 async def allow_demo_repository(settings: Settings) -> Settings:
     """Return settings that allow a server to read the example's repository."""
-    changed = {
+    overrides = {
         "helm": await find_or_download_helm(settings.cache_dir, find_configured_helm(settings)),
         "chart_roots": (*settings.chart_roots, _get_repository_folder(settings)),
     }
-    return settings.model_copy(update=changed)
+    return settings.model_copy(update=overrides)
 
 
 async def create_example(backend: "Backend") -> Path:
@@ -102,9 +102,9 @@ async def _record_deployments(backend: "Backend", inventory: Inventory) -> None:
                 )
 
 
-def write_next_steps(address: str, token: str | None, inventory: Path) -> str:
+def format_next_steps(url: str, token: str | None, inventory: Path) -> str:
     """Return the commands to run next. `token` is None if an earlier start printed it."""
-    name = find_program_name(absolute=True)
+    name = get_command_name(absolute=True)
     token_hint = (
         "the first admin token, which is shown only once"
         if token
@@ -115,7 +115,7 @@ def write_next_steps(address: str, token: str | None, inventory: Path) -> str:
 Workspace `demo` holds an example: release {BASE_TAG} runs on nine clusters. What would
 {HEAD_TAG} change? In another terminal, with {token_hint}:
 
-    export FORETELL_URL={address}
+    export FORETELL_URL={url}
     export FORETELL_TOKEN={token or "…"}
     {name} plan -w demo -d storefront --tag {HEAD_TAG}
 

@@ -20,11 +20,11 @@ from foretell.cli.diff.sources import (
 )
 from foretell.cli.options import CommandExit
 from foretell.cli.output import (
-    LINES_SHOWN,
+    MAX_DIFF_LINES,
     make_console,
     print_diffs,
     print_highlights,
-    print_missing_lines,
+    print_omitted_line_count,
     print_table,
     write,
     write_json,
@@ -71,7 +71,7 @@ class DisplayOptions:
     numbered: bool = False
 
 
-NOTES_SHOWN = 50
+MAX_NOTES = 50
 _SIDE_STYLES = {"|": ("red", "green"), "<": ("red", ""), ">": ("", "green"), " ": ("", "")}
 _LINE_STYLES = {"@": "cyan", "+": "green", "-": "red"}
 
@@ -106,7 +106,7 @@ def _print_comparison(console: Console, report: TargetReport, display: DisplayOp
             elif item.change.diff:
                 _print_side_by_side(console, item.change, display)
             console.print()
-    for note in report.list_notes(NOTES_SHOWN):
+    for note in report.list_notes(MAX_NOTES):
         style = "bold red" if note.startswith("deletes everything") else "yellow"
         console.print(Text(escape_invisible(note), style=style))
     console.print(Text(f"Summary: {escape_invisible(report.headline)}", style="bold"))
@@ -125,9 +125,9 @@ def _print_unified(console: Console, diff: str) -> None:
 def _print_side_by_side(console: Console, change: ResourceChange, display: DisplayOptions) -> None:
     layout = Layout(console.width, display.context, display.numbered, escape_invisible)
     rows = format_side_by_side(change.before, change.after, layout)
-    for row in islice(rows, LINES_SHOWN):
+    for row in islice(rows, MAX_DIFF_LINES):
         console.print(_format_row(row))
-    print_missing_lines(console, sum(1 for _ in rows), "unified")
+    print_omitted_line_count(console, sum(1 for _ in rows), "unified")
 
 
 def _format_row(row: Row) -> Text:
@@ -184,11 +184,9 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     ] = None,
     show_names: Annotated[
         list[str] | None,
-        typer.Option(metavar="GLOB", help="Show values with this name, though it looks secret."),
+        typer.Option(metavar="GLOB", help="Show values with this name, even if it looks secret."),
     ] = None,
-    ignore: Annotated[
-        str, typer.Option(metavar="FILE", help="Rules for differences to hide.")
-    ] = "",
+    ignore: Annotated[str, typer.Option(metavar="FILE", help="A file with ignore rules.")] = "",
     again_before: Annotated[
         str, typer.Option(metavar="PATH", help="BEFORE rendered again, to detect random values.")
     ] = "",
@@ -279,27 +277,33 @@ async def _read_sides(request: Request) -> tuple[Side, Side]:
     checkouts = Checkouts(read_settings().cache_dir / "checkouts")
     before = await read_revision(checkouts, path, request.base)
     after = await read_revision(checkouts, path, request.head or WORKTREE)
-    if not before.parts and not after.parts:
+    if not before.files and not after.files:
         raise NotFound(f"{request.paths[0]} exists in neither revision")
-    note = await get_outdated_branch_warning(
+    branch_warning = await get_outdated_branch_warning(
         find_work_tree(path), request.base, request.head or WORKTREE
     )
-    return replace(before, warnings=(*before.warnings, note)) if note else before, after
+    if branch_warning:
+        before = replace(before, warnings=(*before.warnings, branch_warning))
+    return before, after
 
 
 def _compare(
     before: Side, after: Side, second_render_paths: tuple[str, str], options: CompareOptions
 ) -> Comparison:
-    first, second = (read_side(path).texts if path else None for path in second_render_paths)
-    options = replace(options, current_second_render=first, proposed_second_render=second)
-    return compare(before.texts, after.texts, options)
+    before_rerender, after_rerender = (
+        read_side(path).files if path else None for path in second_render_paths
+    )
+    options = replace(
+        options, current_second_render=before_rerender, proposed_second_render=after_rerender
+    )
+    return compare(before.files, after.files, options)
 
 
 def _read_ignore_file(path: str) -> str:
     if path != STDIN and Path(path).is_dir():
         raise InvalidRequest(f"{path} is a folder. --ignore needs a file")
-    (part,) = read_side(path).parts
+    content, _ = read_side(path).files[0]
     try:
-        return part.content.decode()
+        return content.decode()
     except UnicodeDecodeError as error:
         raise InvalidRequest(f"{path} is not UTF-8 text (byte {error.start})") from error

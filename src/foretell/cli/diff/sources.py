@@ -6,7 +6,7 @@ A side can't be larger than the parser accepts, which is checked before reading.
 import codecs
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
@@ -29,25 +29,12 @@ _BOMS = (codecs.BOM_UTF8, codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE, codecs.BOM_U
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
-    """One file with its name for messages."""
-
-    name: str
-    content: bytes
-
-
-@dataclass(frozen=True, slots=True)
 class Side:
-    """One side of a comparison; `name` is for messages."""
+    """One side of a comparison. `files` are (content, name) pairs. Names appear in messages."""
 
     name: str
-    parts: tuple[Part, ...]
+    files: Sequence[tuple[bytes, str]]
     warnings: tuple[str, ...] = ()
-
-    @property
-    def texts(self) -> list[tuple[bytes, str]]:
-        """The content and name of each file."""
-        return [(part.content, part.name) for part in self.parts]
 
 
 def read_side(path: str) -> Side:
@@ -57,12 +44,12 @@ def read_side(path: str) -> Side:
     """
     if path == STDIN:
         content = _read_limited(sys.stdin.buffer, "standard input", MAX_BYTES)
-        return Side("standard input", (Part("standard input", content),))
+        return Side("standard input", [(content, "standard input")])
     return _read_file_or_folder(Path(path), mask_credentials(path))
 
 
 async def read_revision(checkouts: Checkouts, path: Path, revision: str) -> Side:
-    """Read `path` at a revision of its repository. Without the path there, the side is empty.
+    """Read `path` at a revision of its repository. A missing path gives an empty side.
 
     WORKTREE includes untracked files, but not ignored ones.
     """
@@ -81,21 +68,15 @@ async def read_revision(checkouts: Checkouts, path: Path, revision: str) -> Side
 def _read_in_checkout(tree: Path, relative: str, revision: str) -> Side:
     checkout = _Checkout(tree, f" at {revision}")
     target = safe_join(tree, relative)
-    return (
-        _read_file_or_folder(target, relative, checkout)
-        if target.exists()
-        else _make_empty_side(relative + checkout.name_suffix)
-    )
-
-
-def _make_empty_side(name: str) -> Side:
-    """Return an empty side with a warning."""
-    return Side(name, (), (f"{name} does not exist; this side is empty",))
+    if not target.exists():
+        name = relative + checkout.name_suffix
+        return Side(name, [], (f"{name} does not exist; this side is empty",))
+    return _read_file_or_folder(target, relative, checkout)
 
 
 @dataclass(frozen=True, slots=True)
 class _Checkout:
-    """A checkout. Links must not lead outside; `name_suffix` ends its file names."""
+    """A git checkout. `name_suffix`, such as ` at main`, follows file names in messages."""
 
     tree: Path
     name_suffix: str
@@ -108,47 +89,45 @@ def _read_file_or_folder(path: Path, name: str, checkout: _Checkout | None = Non
     if not os.path.lexists(path):
         raise NotFound(f"{name} not found. To compare a git revision, pass --base REVISION")
     name_suffix = checkout.name_suffix if checkout else ""
+    side_name = name + name_suffix
     if not path.is_dir():
-        return Side(
-            f"{name}{name_suffix}", (_read_manifest_file(path, f"{name}{name_suffix}", MAX_BYTES),)
-        )
+        return Side(side_name, [(_read_manifest_file(path, side_name, MAX_BYTES), side_name)])
     names, warnings = _list_manifests(path, name)
     remaining = MAX_BYTES
-    parts: list[Part] = []
+    files = []
     for relative in names:
         file = checkout.safe_join(path / relative) if checkout else path / relative
-        part = _read_manifest_file(file, f"{name}/{relative}{name_suffix}", remaining)
-        remaining -= len(part.content)
-        parts.append(part)
-    return Side(f"{name}{name_suffix}", tuple(parts), tuple(warnings))
+        file_name = f"{name}/{relative}{name_suffix}"
+        content = _read_manifest_file(file, file_name, remaining)
+        remaining -= len(content)
+        files.append((content, file_name))
+    return Side(side_name, files, tuple(warnings))
 
 
 def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
-    """Return the sorted manifests below a folder, and warnings about files left out."""
+    """Return the sorted manifests below a folder, and warnings about skipped files."""
     if not any(folder.iterdir()):
         return [], [f"{name} is an empty folder"]
-    files, left_out = [], []
+    files, warnings = [], []
     for path in _walk(folder):
         relative = str(path.relative_to(folder))
         if path.is_dir():
-            left_out.append(f"{name}/{relative} is left out: it is a link to a folder")
+            warnings.append(f"{name}/{relative} is skipped: it is a link to a folder")
         elif path.name in _KUSTOMIZATIONS:
-            left_out.append(
-                f"{name}/{relative} is left out: it is input for kustomize, not a manifest"
+            warnings.append(
+                f"{name}/{relative} is skipped: it is input for kustomize, not a manifest"
             )
         elif path.suffix in EXTENSIONS:
             files.append(relative)
             _check_file(path, f"{name}/{relative}")
     if not files:
-        raise InvalidRequest(
-            f"{name} contains no manifests: no file ends in {_describe_file_extensions()}"
-        )
+        raise InvalidRequest(f"{name} contains no manifests: no file ends in .yaml, .yml or .json")
     if len(files) > MAX_FILES:
         raise InvalidRequest(
             f"{name} contains {len(files):,} manifests, the limit is {MAX_FILES:,}. Compare its "
             "subfolders one by one"
         )
-    return sorted(files), sorted(left_out)
+    return sorted(files), sorted(warnings)
 
 
 def _check_file(path: Path, name: str) -> None:
@@ -160,10 +139,6 @@ def _check_file(path: Path, name: str) -> None:
         raise InvalidRequest(f"{name} is neither a file nor a folder")
 
 
-def _describe_file_extensions() -> str:
-    return f"{', '.join(EXTENSIONS[:-1])} or {EXTENSIONS[-1]}"
-
-
 def _walk(folder: Path) -> Iterator[Path]:
     """Yield files and links to folders, without hidden ones."""
     for parent, folders, files in os.walk(folder):
@@ -172,7 +147,7 @@ def _walk(folder: Path) -> Iterator[Path]:
         yield from (Path(parent, name) for name in (*files, *links) if not name.startswith("."))
 
 
-def _read_manifest_file(path: Path, name: str, remaining: int) -> Part:
+def _read_manifest_file(path: Path, name: str, remaining: int) -> bytes:
     """Read a text file of at most `remaining` bytes. Raises InvalidRequest with its `name`."""
     try:
         if path.is_file() and path.stat().st_size > remaining:
@@ -183,7 +158,7 @@ def _read_manifest_file(path: Path, name: str, remaining: int) -> Part:
         raise InvalidRequest(f"cannot read {name}: {error.strerror}") from error
     if b"\0" in content and not content.startswith(_BOMS):
         raise InvalidRequest(f"{name} is a binary file. Manifests are YAML or JSON")
-    return Part(name, content)
+    return content
 
 
 def _read_limited(file: BinaryIO, name: str, remaining: int) -> bytes:
@@ -193,9 +168,9 @@ def _read_limited(file: BinaryIO, name: str, remaining: int) -> bytes:
     return content
 
 
-def _make_size_error(name: str, size: str, left: int) -> InvalidRequest:
-    remaining = "" if left == MAX_BYTES else f", of which {left:,} are left for this file"
+def _make_size_error(name: str, size: str, remaining: int) -> InvalidRequest:
+    detail = "" if remaining == MAX_BYTES else f", of which {remaining:,} are left for this file"
     return InvalidRequest(
-        f"{name} is {size}. The limit for one side is {MAX_BYTES:,} bytes{remaining}. Compare it "
+        f"{name} is {size}. The limit for one side is {MAX_BYTES:,} bytes{detail}. Compare it "
         "in parts"
     )

@@ -9,11 +9,11 @@ import typer
 
 from foretell.cli.init.inventory import Deployments, format_inventory, group_targets
 from foretell.cli.init.roots import find_aliases, select_roots
-from foretell.cli.layout import Layout
-from foretell.cli.options import CommandExit, Output, find_program_name
+from foretell.cli.layout import RepositoryLayout
+from foretell.cli.options import CommandExit, Output, get_command_name
 from foretell.cli.output import write_reports
 from foretell.cli.plan.command import choose_worst_exit_code
-from foretell.cli.plan.local import LocalPlan, plan_locally
+from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.cli.progress import show_progress
 from foretell.domain.digest import MIN_KEY_BYTES
 from foretell.domain.errors import InvalidRequest
@@ -60,27 +60,27 @@ def init(
         environments = escape_invisible(", ".join(target.environment for target in targets))
         typer.echo(f"  {slug:{width}}  {targets[0].agent:9}  {environments}")
     for slug, targets in deployments.items():
-        for unused in sorted({file for target in targets for file in target.unused}):
+        for unused in sorted({file for target in targets for file in target.unused_files}):
             message = f"warning: {slug} is planned without {unused}: add the file if you deploy it"
             typer.echo(escape_invisible(message), err=True)
     code = _show_first_plan(root, file, deployments) if plan else 0
     option = "" if file == Path(_DEFAULT_FILE) else f" --file {file}"
     typer.echo(f"\nCheck {file} and commit it. Then change a file, and run:\n")
-    typer.echo(f"    {find_program_name()} plan --local{option}")
+    typer.echo(f"    {get_command_name()} plan --local{option}")
     raise CommandExit(code)
 
 
 async def _find_deployments(root: Path) -> Deployments:
     settings = read_settings()
     files = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
-    layout = Layout(files)
-    repository: dict[str, object] = {
+    layout = RepositoryLayout(files)
+    repository_config: dict[str, object] = {
         "repoAliases": find_aliases(layout, files, await read_origin(root))
     }
     if (branch := await find_branch(root, "origin/HEAD")) not in ("", "main", "master"):
-        repository["branch"] = branch
+        repository_config["branch"] = branch
     tools = make_tools(settings, Templates(), InMemoryRateLimiter(), bytes(MIN_KEY_BYTES))
-    targets = await select_roots(tools, files, layout, repository)
+    targets = await select_roots(tools, files, layout, repository_config)
     if not targets:
         raise InvalidRequest(
             f"found no chart, kustomization, manifest or Terraform configuration in {root}. To "
@@ -90,13 +90,13 @@ async def _find_deployments(root: Path) -> Deployments:
 
 
 def _show_first_plan(root: Path, file: Path, deployments: Deployments) -> int:
-    base, subject = asyncio.run(_choose_base(root, deployments))
+    base, description = asyncio.run(_choose_base(root, deployments))
     if not base:
         typer.echo("\nThe repository has no commit to compare with yet.")
         return 0
-    typer.echo(f"\nPlanning {escape_invisible(subject)}\n")
+    typer.echo(f"\nPlanning {escape_invisible(description)}\n")
     with show_progress() as progress:
-        reports = asyncio.run(plan_locally(LocalPlan(file, base, WORKTREE), progress))
+        reports = asyncio.run(plan_locally(LocalPlanOptions(file, base, WORKTREE), progress))
     write_reports(reports, Output.TABLE)
     return choose_worst_exit_code(reports, detailed=False, allow_empty=False)
 
@@ -110,16 +110,20 @@ async def _choose_base(root: Path, deployments: Deployments) -> tuple[str, str]:
 
     targets = [target for group in deployments.values() for target in group]
     paths = {str(path) for target in targets for path in (target.path, *target.files)}
-    # Kustomizations, Flux and Argo CD lead to other folders.
+    # Kustomizations, Flux and Argo CD refer to other folders.
     has_folders = any("path" in target.config for target in targets)
-    scope = [*paths, "*.yaml", "*.yml", ":!.*"] if has_folders else paths
-    log = await git("log", "-1", "--first-parent", "--format=%h %s", "--", *scope)
-    parent = f"{log.partition(' ')[0]}^"
-    older_paths = await git("ls-tree", "-r", "-t", "-z", "--name-only", parent)
-    has_edits = await git("diff", "--name-only", "HEAD", "--", *scope)
-    if older_paths and paths <= {".", *older_paths.split("\0")} and not has_edits:
-        return parent, f"the latest change, as an example: {log}"
-    subject = (
-        "your uncommitted changes" if has_edits else "unchanged files, to check that they render"
+    pathspecs = [*paths, "*.yaml", "*.yml", ":!.*"] if has_folders else paths
+    last_commit = await git("log", "-1", "--first-parent", "--format=%h %s", "--", *pathspecs)
+    parent = f"{last_commit.partition(' ')[0]}^"
+    parent_paths = await git("ls-tree", "-r", "-t", "-z", "--name-only", parent)
+    uncommitted_files = await git("diff", "--name-only", "HEAD", "--", *pathspecs)
+    exists_in_parent = parent_paths and paths.issubset([".", *parent_paths.split("\0")])
+    if exists_in_parent and not uncommitted_files:
+        return parent, f"the latest change, as an example: {last_commit}"
+    description = (
+        "your uncommitted changes"
+        if uncommitted_files
+        else "unchanged files, to check that they render"
     )
-    return "HEAD" if await git("rev-parse", "HEAD") else "", subject
+    base = "HEAD" if await git("rev-parse", "HEAD") else ""
+    return base, description

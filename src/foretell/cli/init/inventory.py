@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
 from textwrap import indent
 
-from foretell.cli.layout import Target
+from foretell.cli.layout import DetectedTarget
 from foretell.domain.target import PART_OF
 from foretell.formats.yaml import dump
 
@@ -17,11 +17,11 @@ _HEADER = """\
 """
 _KEY_COMMENTS = {
     "chart": "The release has the deployment's name. You can set releaseName and namespace.",
-    "repoAliases": "Flux and Argo CD sources with these addresses are read from this repository.",
+    "repoAliases": "Flux and Argo CD sources with these URLs are read from this repository.",
     "branch": "The branch that you merge into.",
     "exclude": "These folders are planned separately.",
 }
-_TERRAFORM = """\
+_TERRAFORM_DEFAULTS = """\
       # List the environment variables that the backend and the providers need.
       env: []
     # A Terraform plan runs code with your credentials. To allow that, remove the next line.
@@ -30,21 +30,22 @@ _CLUSTER = "cluster"
 _APPLICATIONS_COMMENT = """\
   # One row per Application or Flux Kustomization. Unlisted ones appear in their cluster's row."""
 
-Deployments = Mapping[str, Sequence[Target]]
+Deployments = Mapping[str, Sequence[DetectedTarget]]
 
 
-def group_targets(targets: Sequence[Target], repository: str) -> Deployments:
-    """Return the targets by the slug of their deployment. `repository` is the default name."""
+def group_targets(targets: Sequence[DetectedTarget], default_name: str) -> Deployments:
+    """Return the targets by the slug of their deployment."""
     groups = defaultdict(list)
     for target in targets:
         groups[target.agent, json.dumps(target.config)].append(target)
-    deployments: dict[str, Sequence[Target]] = {}
+    deployments: dict[str, Sequence[DetectedTarget]] = {}
     # Charts come first, because their slug is the name of the release.
     for group in sorted(groups.values(), key=lambda group: group[0].agent != "helm"):
         first = group[0]
-        name = make_slug(first.name or repository)
+        name = make_slug(first.name or default_name)
         if name in deployments:
-            name = make_slug(f"{name}-{(*first.path.parts, first.agent)[0]}")
+            suffix = first.path.parts[0] if first.path.parts else first.agent
+            name = make_slug(f"{name}-{suffix}")
         slugs = (f"{name}-{number}" if number > 1 else name for number in count(1))
         deployments[next(slug for slug in slugs if slug not in deployments)] = group
     return dict(sorted(deployments.items()))
@@ -67,9 +68,9 @@ def format_inventory(deployments: Deployments) -> str:
         selector = f"resource.metadata.environment == {json.dumps(name)}"
         lines += [f"  - name: {_quote(name)}", f"    resourceSelector: {_quote(selector)}"]
     lines += ["", "# Your clusters or accounts. An environment can have several.", "resources:"]
-    has_cluster = {target.environment for target in targets if target.agent != "terraform"}
+    cluster_environments = {target.environment for target in targets if target.agent != "terraform"}
     for name in environments:
-        resource = _CLUSTER if name in has_cluster else "account"
+        resource = _CLUSTER if name in cluster_environments else "account"
         lines.append(_format_resource(name, resource, environment=name))
     applications = [
         _format_resource(
@@ -87,7 +88,7 @@ def format_inventory(deployments: Deployments) -> str:
     return "\n".join(lines)
 
 
-def _list_applications(target: Target) -> list[str]:
+def _list_applications(target: DetectedTarget) -> list[str]:
     """Return the target's applications, to plan separately. Empty if it has only one."""
     names = [name for name in target.applications if name != _CLUSTER and "{" not in name]
     return names if len(names) > 1 else []
@@ -101,7 +102,11 @@ def _format_resource(identifier: str, name: str, environment: str) -> str:
 
 
 def _format_deployment(
-    slug: str, targets: Sequence[Target], all_environments: Sequence[str], *, has_applications: bool
+    slug: str,
+    targets: Sequence[DetectedTarget],
+    all_environments: Sequence[str],
+    *,
+    has_applications: bool,
 ) -> Iterator[str]:
     agent, environments = targets[0].agent, sorted(target.environment for target in targets)
     yield f"  - name: {_quote(slug)}"
@@ -119,10 +124,10 @@ def _format_deployment(
         if key in _KEY_COMMENTS:
             yield f"      # {_KEY_COMMENTS[key]}"
         yield indent(dump({key: value}).rstrip(), " " * 6)
-    for file in sorted({file for target in targets for file in target.unused}):
+    for file in sorted({file for target in targets for file in target.unused_files}):
         yield f"      # Not planned: {json.dumps(str(file))}. Add it if you deploy it."
     if agent == "terraform":
-        yield _TERRAFORM
+        yield _TERRAFORM_DEFAULTS
     yield ""
 
 

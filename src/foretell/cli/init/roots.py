@@ -26,7 +26,7 @@ from foretell.agents.gitops.specs import (
     SourceSpec,
 )
 from foretell.cli.init.inventory import make_slug
-from foretell.cli.layout import Layout, Target
+from foretell.cli.layout import DetectedTarget, RepositoryLayout
 from foretell.domain.errors import ForetellError, InvalidRequest
 from foretell.formats.address import Url, parse_address
 from foretell.kit.sources import Sources
@@ -35,38 +35,38 @@ from foretell.ports import AgentTools
 _GITOPS_OBJECT = re.compile(
     r"^(kind: *Application(Set)?\b|apiVersion: *\w+\.toolkit\.fluxcd\.io)", re.M
 )
-_ADDRESS = re.compile(r"\b(?:repoURL|url): *[\"']?([^\s\"',}]+)")
+_REPO_URL = re.compile(r"\b(?:repoURL|url): *[\"']?([^\s\"',}]+)")
 _PATH = re.compile(r"\bpath: *[\"']?(?:\./)?(\w[\w./-]*)")
 
 
-def find_aliases(layout: Layout, root: Path, origin: str) -> list[str]:
-    """Return the addresses by which Flux and Argo CD objects may name this repository.
+def find_aliases(layout: RepositoryLayout, root: Path, origin: str) -> list[str]:
+    """Return the URLs that Flux and Argo CD objects may use for this repository.
 
-    The list has `origin`. If no file mentions `origin`, as in a fork, it also has the address that
+    The list has `origin`. If no file mentions `origin`, as in a fork, it also has the URL that
     appears most often next to a path of this repository.
     """
     votes = Counter[Url]()
     for file in _list_gitops_files(layout):
-        # The templates of an app of apps take the address from the chart's values.
+        # The templates of an app of apps take the URL from the chart's values.
         text = layout.contents[file] + layout.contents.get(file.parent.parent / "values.yaml", "")
-        has_own_path = any((root / path).exists() for path in _PATH.findall(text))
-        for url in filter(None, map(_parse_url, _ADDRESS.findall(text))):
-            votes[url] += has_own_path
+        has_local_path = any((root / path).exists() for path in _PATH.findall(text))
+        for url in filter(None, map(_parse_url, _REPO_URL.findall(text))):
+            votes[url] += has_local_path
     origin_urls = [str(origin_url)] if (origin_url := _parse_url(origin)) else []
     if origin_urls and any(is_same_repository(url, origin) for url in votes):
         return origin_urls
     return [*(str(url) for url, count in votes.most_common(1) if count), *origin_urls]
 
 
-def _list_gitops_files(layout: Layout) -> list[Path]:
+def _list_gitops_files(layout: RepositoryLayout) -> list[Path]:
     """Return the files with Flux or Argo CD objects."""
     return [file for file, text in layout.contents.items() if _GITOPS_OBJECT.search(text)]
 
 
 def _parse_url(text: str) -> Url | None:
     with suppress(InvalidRequest):
-        if isinstance(address := parse_address(text), Url):
-            return address
+        if isinstance(parsed := parse_address(text), Url):
+            return parsed
     return None
 
 
@@ -96,11 +96,11 @@ class _PathRecorder(SourceRenderer):
 
 
 async def select_roots(
-    tools: AgentTools, root: Path, layout: Layout, repository: Mapping[str, Any]
-) -> Sequence[Target]:
-    """Return the layout's targets without those that another one deploys.
+    tools: AgentTools, root: Path, layout: RepositoryLayout, repository_config: Mapping[str, Any]
+) -> Sequence[DetectedTarget]:
+    """Return the layout's targets, except those that another one deploys with Flux or Argo CD.
 
-    Targets with Flux or Argo CD objects get `repository`: the keys `repoAliases` and `branch`.
+    Targets with Flux or Argo CD objects get `repository_config` (`repoAliases` and `branch`).
     """
     gitops_paths = {path for file in _list_gitops_files(layout) for path in (file, *file.parents)}
     targets = [
@@ -109,25 +109,28 @@ async def select_roots(
         else target
         for target in layout.list_targets()
     ]
-    config = FolderConfig.model_validate({"path": ".", **repository})
+    config = FolderConfig.model_validate({"path": ".", **repository_config})
     folders = [target for target in targets if gitops_paths and "path" in target.config]
+    # Render the folders with Flux or Argo CD objects first: they may eliminate the others.
     for target in sorted(folders, key=lambda target: target.path not in gitops_paths):
         if target not in targets:
             continue
         recorder = _PathRecorder(tools, Sources(tools.settings), SharedState(), config, root)
-        has_owners, tree = target.path in gitops_paths, ObjectTree()
+        has_gitops_objects, tree = target.path in gitops_paths, ObjectTree()
         with suppress(ForetellError):  # the first plan shows the error
             tree = await render_tree(recorder, DeploySpec((_make_source(target),), "default"))
-            has_owners = any((item.group, item.kind) in SPEC_READERS for item in tree.objects)
+            has_gitops_objects = any(
+                (item.group, item.kind) in SPEC_READERS for item in tree.objects
+            )
             recorder.paths |= {Path(item.file) for item in tree.objects if item.file}
             recorder.paths.update(_list_plugin_folders(tree, recorder))
-        if has_owners or "helm" in target.config:
+        if has_gitops_objects or "helm" in target.config:
             applications = tuple(list_leaf_applications(tree))
-            owner = replace(
-                target, config={**target.config, **repository}, applications=applications
+            root_target = replace(
+                target, config={**target.config, **repository_config}, applications=applications
             )
             targets = [
-                owner if other is target else other
+                root_target if other is target else other
                 for other in targets
                 if other.path == target.path or not _is_deployed_by_others(other, recorder.paths)
             ]
@@ -144,13 +147,13 @@ def _list_plugin_folders(tree: ObjectTree, renderer: SourceRenderer) -> Iterator
                 yield Path(location.path)
 
 
-def _make_app_of_apps(chart: Target) -> Target:
+def _make_app_of_apps(chart: DetectedTarget) -> DetectedTarget:
     """Return a chart's target with the agent `manifests`, which follows its Applications."""
     helm = {"releaseName": make_slug(chart.name), **chart.config}
     return replace(chart, agent="manifests", config={"path": helm.pop("chart"), "helm": helm})
 
 
-def _make_source(target: Target) -> SourceSpec:
+def _make_source(target: DetectedTarget) -> SourceSpec:
     """Return the Helm release or the folder to render for a target."""
     location = GitPath(str(target.path))
     if helm := target.config.get("helm"):
@@ -159,7 +162,7 @@ def _make_source(target: Target) -> SourceSpec:
     return Folder(location, exclude=tuple(target.config.get("exclude", ())))
 
 
-def _is_deployed_by_others(target: Target, paths: set[Path]) -> bool:
+def _is_deployed_by_others(target: DetectedTarget, paths: set[Path]) -> bool:
     """Return whether the target's files are among `paths`, which other targets deploy."""
     if target.agent == "manifests" and target.files and "helm" not in target.config:
         return paths.issuperset(target.files)

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Mapping, Sequence, Sized
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -13,6 +13,7 @@ from foretell.cli.inventory import import_argocd
 from foretell.cli.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
 from foretell.domain.errors import InvalidRequest, NotFound, Problem
 from foretell.domain.inventory import Inventory
+from foretell.formats.plural import pluralize
 from foretell.formats.yaml import dump, load_documents
 from foretell.inventory.ignore import check_jq
 from foretell.inventory.load import (
@@ -41,13 +42,13 @@ def validate(files: Files = DEFAULT_FILES) -> None:
     Example:  foretell inventory validate inventory.yaml
     """
     loaded = _load_and_check(files)
-    items = loaded.inventory
+    inventory = loaded.inventory
     counts = (
-        _format_count(items.deployments, "deployment"),
-        _format_count(items.environments, "environment"),
-        _format_count(items.resources, "resource"),
-        _format_count(items.agents, "job agent"),
-        _format_count(items.policies, "policy", "policies"),
+        pluralize(len(inventory.deployments), "deployment"),
+        pluralize(len(inventory.environments), "environment"),
+        pluralize(len(inventory.resources), "resource"),
+        pluralize(len(inventory.agents), "job agent"),
+        "1 policy" if len(inventory.policies) == 1 else f"{len(inventory.policies)} policies",
     )
     typer.echo(f"workspace {loaded.workspace}: {', '.join(counts)}")
     for slug in sorted(loaded.targets)[:_MAX_LISTED]:
@@ -59,12 +60,8 @@ def validate(files: Files = DEFAULT_FILES) -> None:
 def _describe_targets(selected: DeploymentTargets) -> str:
     """Return a text such as `3 targets (production 2, staging 1)`."""
     counts = Counter(target.environment.name for target in selected.targets)
-    numbers = ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
-    return _format_count(selected.targets, "target") + (f" ({numbers})" if numbers else "")
-
-
-def _format_count(items: Sized, singular: str, plural: str = "") -> str:
-    return f"{len(items)} {singular if len(items) == 1 else plural or f'{singular}s'}"
+    breakdown = ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
+    return pluralize(len(selected.targets), "target") + (f" ({breakdown})" if breakdown else "")
 
 
 @app.command("diff")
@@ -158,10 +155,14 @@ def merge_files(paths: Sequence[Path], inventory: Inventory) -> str:
         for document in load_documents(file.read_text(encoding="utf-8"), source=str(file)):
             for key, value in document.value.items():
                 merged[key] = [*merged.get(key, []), *value] if isinstance(value, list) else value
-    texts = {(p.name, rule.name): rule.rego for p in inventory.policies for rule in p.rules}
+    rego_by_rule = {
+        (policy.name, rule.name): rule.rego
+        for policy in inventory.policies
+        for rule in policy.rules
+    }
     for policy in merged.get("policies", []):
         for entry in policy.get("rules", []):
             rule = entry["planValidationOpa"]
             if rule.pop("file", None):
-                rule["rego"] = texts[policy["name"], rule["name"]]
+                rule["rego"] = rego_by_rule[policy["name"], rule["name"]]
     return dump(merged)

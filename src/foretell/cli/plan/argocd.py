@@ -14,7 +14,7 @@ import typer
 from foretell.agents.argocd.config import ProposedCommit
 from foretell.agents.argocd.discovery import Discovery, convert_applications, discover_applications
 from foretell.cli.argocd import ArgoServer, find_argo_server, select_by_source
-from foretell.cli.log import start_log
+from foretell.cli.log import configure_logging
 from foretell.cli.plan.local import make_report_with_context, run_plans
 from foretell.cli.progress import ProgressCallback
 from foretell.domain.errors import ForetellError, InvalidRequest
@@ -48,7 +48,7 @@ FILES_WITH_REFERENCES = frozenset((*CHART_FILES, *KUSTOMIZATION_FILES))
 
 
 @dataclass(frozen=True, slots=True)
-class ArgoPlan:
+class ArgoPlanOptions:
     """The options of `foretell plan --argocd`.
 
     `repository` and `sha` default to the checkout in the current folder. Without `base`, all
@@ -77,27 +77,27 @@ class Inventories:
     unknown: Mapping[str, str] = field(default_factory=dict)
 
 
-async def plan_argo_cd(options: ArgoPlan, progress: ProgressCallback) -> list[PlanReport]:
+async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> list[PlanReport]:
     """Return a finished report for each folder with affected Applications, sorted by slug.
 
     Raises ForetellError if Argo CD or the repository can't be read.
     """
     settings = read_settings()
-    start_log(settings)
-    options = await _complete_options(options, Checkouts(settings.cache_dir / "checkouts"))
+    configure_logging(settings)
+    options = await _fill_defaults_from_git(options, Checkouts(settings.cache_dir / "checkouts"))
     inventories = await _read_inventories(options)
-    bases = [
-        _make_basis(deployment, inventories)
+    all_inputs = [
+        _make_plan_inputs(deployment, inventories)
         for deployment in _select_deployments(inventories, options.deployment)
     ]
-    if not bases:
+    if not all_inputs:
         return []
     request = PlanRequest(tag=options.sha, metadata={BASE_BRANCH: options.branch})
     async with open_runner(settings, has_rules=False) as runner:
         # Pipelines are often killed, so delete the temporary Applications of earlier runs.
         await runner.sweep(inventories.proposed.inventory.agents)
         workspace = inventories.proposed.workspace
-        plans = await run_plans(runner, workspace, request, bases, (), progress)
+        plans = await run_plans(runner, workspace, request, all_inputs, (), progress)
     reports = [make_report_with_context(plan, options.context) for plan in plans]
     return [_mark_unknown(report, inventories.unknown) for report in reports]
 
@@ -128,7 +128,9 @@ def _mark_unknown(report: PlanReport, reasons: Mapping[str, str]) -> PlanReport:
     return replace(report, targets=targets, summary=summarize(targets)) if reasons else report
 
 
-async def _complete_options(options: ArgoPlan, checkouts: Checkouts) -> ArgoPlan:
+async def _fill_defaults_from_git(
+    options: ArgoPlanOptions, checkouts: Checkouts
+) -> ArgoPlanOptions:
     """Take the commit id, the repository and the branch from the clone in the current folder.
 
     Raises InvalidRequest if they are missing there, too. Names such as HEAD can't be sent to the
@@ -151,20 +153,21 @@ async def _complete_options(options: ArgoPlan, checkouts: Checkouts) -> ArgoPlan
     return replace(options, sha=sha, repository=repository, branch=branch)
 
 
-async def _read_inventories(options: ArgoPlan) -> Inventories:
+async def _read_inventories(options: ArgoPlanOptions) -> Inventories:
     """Read the affected Applications, and print them with the reasons on standard error."""
     server, change = find_argo_server(options.server, options.ca_file), await _read_change(options)
     commit = ProposedCommit.model_construct(
         repository=options.repository, commit=options.sha, branch=options.branch
     )
     async with server.open_client() as argo:
-        originals = await argo.list_applications()
-        existing = convert_applications(originals, options.repository)
+        live_applications = await argo.list_applications()
+        existing = convert_applications(live_applications, options.repository)
         current = select_by_source(server, options.repository, existing.values())
-        discovery = await discover_applications(argo, originals, commit, change)
+        discovery = await discover_applications(argo, live_applications, commit, change)
     unknown = _assign_parent_errors(discovery)
     affected = [item.application for item in discovery.affected]
-    _print_affected(discovery.affected, len({*map(make_identifier, (*current, *affected))}))
+    all_identifiers = {make_identifier(application) for application in (*current, *affected)}
+    _print_affected(discovery.affected, len(all_identifiers))
     before = [item for item in affected if item.key in existing]
     before += [existing[item.namespace, item.former_name] for item in affected if item.former_name]
     after = [item for item in affected if not item.is_removed]
@@ -174,7 +177,7 @@ async def _read_inventories(options: ArgoPlan) -> Inventories:
 
 
 def _assign_parent_errors(discovery: Discovery) -> dict[str, str]:
-    """Map the identifiers of each failed parent and its children to the parent's error.
+    """Map the identifiers of each failed app of apps and its children to its error.
 
     Raises InvalidRequest if there is no Application to report an error on.
     """
@@ -192,7 +195,7 @@ def _assign_parent_errors(discovery: Discovery) -> dict[str, str]:
 
 
 def _make_inventory(
-    server: ArgoServer, options: ArgoPlan, applications: Sequence[Application]
+    server: ArgoServer, options: ArgoPlanOptions, applications: Sequence[Application]
 ) -> LoadedInventory:
     document = build_inventory(
         applications, server=server.url, repository=options.repository, ca_file=server.ca_file
@@ -200,7 +203,7 @@ def _make_inventory(
     return parse_inventory({"argo-cd.yaml": dump(document)})
 
 
-async def _read_change(options: ArgoPlan) -> Change:
+async def _read_change(options: ArgoPlanOptions) -> Change:
     """Read the changed files from the clone in the current folder, if there is a base."""
     if not options.base:
         return Change(branch=options.branch)
@@ -234,7 +237,7 @@ def _select_deployments(inventories: Inventories, slug: str) -> list[Deployment]
     return [deployments[name] for name in sorted(deployments) if not slug or name == slug]
 
 
-def _make_basis(deployment: Deployment, inventories: Inventories) -> PlanInputs:
+def _make_plan_inputs(deployment: Deployment, inventories: Inventories) -> PlanInputs:
     """Return the two inventories to compare. The proposed one is empty for a removed deployment."""
     proposed = inventories.proposed.inventory
     is_removed = deployment not in proposed.deployments

@@ -5,7 +5,7 @@ Modules that only one mode needs are imported when it runs, so that `--help` is 
 
 import asyncio
 import signal
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from enum import Enum
 from pathlib import Path
 from threading import current_thread, main_thread
@@ -41,15 +41,9 @@ class PlanMode(Enum):
     SERVER = ("--workspace", "Plan a version on a server")
     ARGO_CD = ("--argocd", "Plan a commit on the Applications of an Argo CD server")
 
-    @property
-    def option(self) -> str:
-        """Return the option that selects the mode."""
-        return self.value[0]
-
-    @property
-    def heading(self) -> str:
-        """Return the heading of the mode's options."""
-        return self.value[1]
+    def __init__(self, option: str, heading: str) -> None:
+        self.option = option
+        self.heading = heading
 
 
 _MODES_BY_OPTION: Final = {
@@ -100,34 +94,33 @@ class PlanCommand(TyperCommand):
     """Shows the options of each mode under its own heading."""
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
-        """Write the options of each mode, then those of all modes."""
-        for heading, options in self._list_sections(ctx):
+        """Write the options of each mode, then the common ones."""
+        sections: dict[str, list[tuple[str, str]]] = {mode.heading: [] for mode in PlanMode}
+        for option in self.get_params(ctx):
+            modes = _MODES_BY_OPTION.get(option.name or "")
+            heading = modes[0].heading if modes else "Options"
+            if record := option.get_help_record(ctx):
+                sections.setdefault(heading, []).append(record)
+        for heading, records in sections.items():
             with formatter.section(heading):
-                formatter.write_dl(options)
-
-    def _list_sections(self, ctx: Any) -> Iterator[tuple[str, list[tuple[str, str]]]]:
-        for mode in (*PlanMode, None):
-            records = (
-                option.get_help_record(ctx)
-                for option in self.get_params(ctx)
-                if next(iter(_MODES_BY_OPTION.get(option.name or "", ())), None) is mode
-            )
-            yield mode.heading if mode else "Options", [record for record in records if record]
+                formatter.write_dl(records)
 
 
 T = TypeVar("T")
 TERMINATED: Final = 128 + signal.SIGTERM
 """The exit code that shells report for a program that SIGTERM killed."""
 
-Inventory = Annotated[Path, typer.Option("--file", "-f", help="The inventory: a file or a folder.")]
-Base = Annotated[
+InventoryOption = Annotated[
+    Path, typer.Option("--file", "-f", help="The inventory: a file or a folder.")
+]
+BaseOption = Annotated[
     str,
     typer.Option(
         show_default="HEAD with --local",
         help="The revision to compare with. With --argocd: plan only affected Applications.",
     ),
 ]
-Head = Annotated[
+HeadOption = Annotated[
     str,
     typer.Option(
         show_default=WORKTREE,
@@ -144,11 +137,11 @@ def register(app: typer.Typer) -> None:
 
 
 def plan(  # noqa: PLR0913 - a command's options are its parameters
-    command_line: typer.Context,
+    ctx: typer.Context,
     local: Annotated[bool, typer.Option("--local", help="Plan on this machine.")] = False,
-    file: Inventory = Path("inventory.yaml"),
-    base: Base = "",
-    head: Head = "",
+    file: InventoryOption = Path("inventory.yaml"),
+    base: BaseOption = "",
+    head: HeadOption = "",
     comment: Annotated[
         bool,
         typer.Option(
@@ -223,34 +216,40 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
       foretell plan --argocd argocd.example.com --base origin/main
     """
-    mode = select_mode(command_line, local=local, argocd=argocd)
+    mode = select_mode(ctx, local=local, argocd=argocd)
     match mode:
         case PlanMode.LOCAL:
-            from foretell.cli.plan.local import LocalPlan, plan_locally
+            from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 
-            revisions = LocalPlan(
+            local_options = LocalPlanOptions(
                 file, base or "HEAD", head or WORKTREE, deployment, tag, context, policy_input
             )
             if comment:
                 from foretell.cli.plan.comment import select_pull_request
 
-                revisions = asyncio.run(select_pull_request(revisions, base, head or "HEAD"))
-            reports = _run_with_progress(lambda progress: plan_locally(revisions, progress))
+                local_options = asyncio.run(
+                    select_pull_request(local_options, base, head or "HEAD")
+                )
+            reports = _run_with_progress(lambda progress: plan_locally(local_options, progress))
         case PlanMode.ARGO_CD:
-            from foretell.cli.plan.argocd import ArgoPlan, plan_argo_cd
+            from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
 
-            commit = ArgoPlan(argocd, repo, sha, base, into, deployment, ca_file, context)
-            reports = _run_with_progress(lambda progress: plan_argo_cd(commit, progress))
+            argo_options = ArgoPlanOptions(
+                argocd, repo, sha, base, into, deployment, ca_file, context
+            )
+            reports = _run_with_progress(lambda progress: plan_argo_cd(argo_options, progress))
         case PlanMode.SERVER:
-            from foretell.cli.plan.remote import RemotePlan, make_github_ref, plan_remotely
+            from foretell.cli.plan.remote import RemotePlanOptions, make_github_ref, plan_remotely
 
             tag = tag or sha
             require_options(workspace=workspace, deployment=deployment, tag=tag, hint=_LOCAL_HINT)
             github = make_github_ref(repo, sha, pr)
-            request = RemotePlan(workspace, deployment, tag, wait, context, github)
-            address = Server(server, token)
+            remote_options = RemotePlanOptions(workspace, deployment, tag, wait, context, github)
+            api_server = Server(server, token)
             reports = [
-                _run_with_progress(lambda progress: plan_remotely(address, request, progress))
+                _run_with_progress(
+                    lambda progress: plan_remotely(api_server, remote_options, progress)
+                )
             ]
     from foretell.cli.output import write_reports
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import typer
 
-from foretell.cli.plan.local import LocalPlan
+from foretell.cli.plan.local import LocalPlanOptions
 from foretell.domain.errors import Forbidden, InvalidRequest
 from foretell.domain.summary import PlanReport
 from foretell.kit.git import Checkouts
@@ -17,7 +17,7 @@ from foretell.reporters.registry import open_pull_request
 from foretell.settings import read_settings
 
 
-async def select_pull_request(options: LocalPlan, base: str, head: str) -> LocalPlan:
+async def select_pull_request(options: LocalPlanOptions, base: str, head: str) -> LocalPlanOptions:
     """Return the options with the revisions of the job's pull request. `base` can be "".
 
     Raises InvalidRequest if the job can't comment, if the clone lacks the base, or if `head` is

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import typer
 
-from foretell.cli.log import start_log
+from foretell.cli.log import configure_logging
 from foretell.cli.plan.unplanned import (
     RevisionFiles,
     list_config_strings,
@@ -48,15 +48,15 @@ class InventoryRevision:
 
 
 @dataclass(frozen=True, slots=True)
-class _Tree:
+class _Checkout:
     """A folder with the repository's files at one revision."""
 
     revision: str
     folder: Path
     source: Source
 
-    def make_relative(self, problem: object) -> str:
-        """Return the problem with paths relative to the repository."""
+    def format_problem(self, problem: object) -> str:
+        """Return the message with paths relative to the repository."""
         return str(problem).replace(f"{self.folder}/", "")
 
 
@@ -74,16 +74,16 @@ async def read_sides(
         )
     root = find_work_tree(inventory.resolve())
     relative_path = inventory.resolve().relative_to(root)
-    base, head, note = await asyncio.gather(
-        _check_out_tree(checkouts, root, revisions[0]),
-        _check_out_tree(checkouts, root, revisions[1]),
+    base, head, branch_warning = await asyncio.gather(
+        _check_out(checkouts, root, revisions[0]),
+        _check_out(checkouts, root, revisions[1]),
         get_outdated_branch_warning(root, *revisions),
     )
-    if note:
-        typer.echo(f"warning: {note}", err=True)
+    if branch_warning:
+        typer.echo(f"warning: {branch_warning}", err=True)
     proposed = _load_inventory_at(head, relative_path, agents)
     for warning in proposed.warnings:
-        typer.echo(f"warning: {head.make_relative(warning)}", err=True)
+        typer.echo(f"warning: {head.format_problem(warning)}", err=True)
     if (base.folder / relative_path).exists():
         current = _load_inventory_at(base, relative_path)
     else:
@@ -108,13 +108,13 @@ def _find_changed_policies(base: LoadedInventory, head: LoadedInventory) -> list
     ]
 
 
-async def _check_out_tree(checkouts: Checkouts, root: Path, revision: str) -> _Tree:
+async def _check_out(checkouts: Checkouts, root: Path, revision: str) -> _Checkout:
     if revision == WORKTREE:
         folder = await checkouts.copy_worktree(root)
-        return _Tree(revision, folder, Source(str(folder), ""))
+        return _Checkout(revision, folder, Source(str(folder), ""))
     sha = await checkouts.resolve(root, revision)
     version = revision if await _is_tag(checkouts, root, revision, sha) else sha
-    return _Tree(revision, await checkouts.check_out(root, sha), Source(str(root), version))
+    return _Checkout(revision, await checkouts.check_out(root, sha), Source(str(root), version))
 
 
 async def _is_tag(checkouts: Checkouts, root: Path, revision: str, sha: str) -> bool:
@@ -128,28 +128,28 @@ async def _is_tag(checkouts: Checkouts, root: Path, revision: str, sha: str) -> 
 
 
 def _load_inventory_at(
-    tree: _Tree, relative_path: Path, agents: Agents | None = None
+    checkout: _Checkout, relative_path: Path, agents: Agents | None = None
 ) -> LoadedInventory:
     try:
-        return load_inventory([tree.folder / relative_path], agents=agents)
+        return load_inventory([checkout.folder / relative_path], agents=agents)
     except ForetellError as error:
-        raise InvalidRequest(f"at {tree.revision}: {tree.make_relative(error)}") from error
+        raise InvalidRequest(f"at {checkout.revision}: {checkout.format_problem(error)}") from error
 
 
 def _remove_new_deployments(loaded: LoadedInventory, head: Path, base: Path) -> LoadedInventory:
     """Remove the deployments that use a file or folder which only the head has."""
     inventory = loaded.inventory
 
-    def existed(deployment: Deployment) -> bool:
+    def exists_at_base(deployment: Deployment) -> bool:
         names = list_config_strings(inventory, deployment)
         return all(os.path.exists(base / name) for name in names if os.path.exists(head / name))
 
-    deployments = tuple(filter(existed, inventory.deployments))
+    deployments = tuple(filter(exists_at_base, inventory.deployments))
     return replace(loaded, inventory=replace(inventory, deployments=deployments))
 
 
 @dataclass(frozen=True, slots=True)
-class LocalPlan:
+class LocalPlanOptions:
     """The options of `foretell plan --local`.
 
     An empty `deployment` plans all deployments, and `tag` defaults to the head's revision.
@@ -169,14 +169,14 @@ class LocalPlan:
 
 
 async def plan_locally(
-    options: LocalPlan, progress: ProgressCallback, settings: Settings | None = None
+    options: LocalPlanOptions, progress: ProgressCallback, settings: Settings | None = None
 ) -> list[PlanReport]:
     """Return a finished report for each deployment, sorted by slug.
 
     Raises ForetellError if the inventory or a revision can't be read.
     """
     settings = settings or read_settings()
-    start_log(settings)
+    configure_logging(settings)
     if options.policy_input:
         _create_policy_input_folder(options.policy_input)
     base, head = await read_sides(
@@ -186,18 +186,18 @@ async def plan_locally(
         find_installed_agents(settings),
     )
     tag = options.tag or head.source.revision or base.source.revision
-    bases = [
-        _make_basis(deployment, base, head)
+    all_inputs = [
+        _make_plan_inputs(deployment, base, head)
         for deployment in _select_deployments(base, head, options.deployment)
     ]
     policies = _merge_policies(base, head)
     async with open_runner(settings, has_rules=bool(policies)) as runner:
         workspace, request = head.loaded.workspace, PlanRequest(tag, github=options.pull_request)
-        plans = await run_plans(runner, workspace, request, bases, policies, progress)
+        plans = await run_plans(runner, workspace, request, all_inputs, policies, progress)
         if runner.validator:
             await _print_rule_warnings(runner.validator, policies)
     if options.policy_input:
-        from foretell.cli.policy.plan_input import write_policy_inputs  # slow to import
+        from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
 
         await write_policy_inputs(plans, options.policy_input)
     # Uncommitted files are planned with the base's version, so that only the edits show as changes.
@@ -214,11 +214,11 @@ async def run_plans(
     runner: PlanRunner,
     workspace: str,
     request: PlanRequest,
-    bases: Sequence[PlanInputs],
+    all_inputs: Sequence[PlanInputs],
     policies: Sequence[Policy],
     progress: ProgressCallback,
 ) -> list[FinishedPlan]:
-    """Run a plan for each basis, all at the same time, and return them in order."""
+    """Run the plans concurrently, and return them in the order of `all_inputs`."""
     async with asyncio.TaskGroup() as group:
         tasks = [
             group.create_task(
@@ -226,7 +226,7 @@ async def run_plans(
                     workspace, request, inputs, policies, partial(progress, inputs.deployment.name)
                 )
             )
-            for inputs in bases
+            for inputs in all_inputs
         ]
     return [task.result() for task in tasks]
 
@@ -235,8 +235,10 @@ def make_report_with_context(plan: FinishedPlan, context: int | None) -> PlanRep
     """Return the plan's report with `context` unchanged lines around each change."""
     if context is None:
         return plan.report
-    texts = {id: plan.results[id].resources for id in find_results_to_fetch(plan.report)}
-    return with_context_lines(plan.report, texts, context)
+    changes_by_result = {
+        id: plan.results[id].resources for id in find_results_to_fetch(plan.report)
+    }
+    return with_context_lines(plan.report, changes_by_result, context)
 
 
 def _create_policy_input_folder(folder: Path) -> None:
@@ -261,7 +263,7 @@ def _select_deployments(
     return [deployments[slug]]
 
 
-def _make_basis(
+def _make_plan_inputs(
     deployment: Deployment, base: InventoryRevision, head: InventoryRevision
 ) -> PlanInputs:
     """Return the two revisions to compare. A removed deployment gets an empty head inventory."""

@@ -17,7 +17,7 @@ FIRST_WAIT_SECONDS = 5
 
 
 @dataclass(frozen=True, slots=True)
-class RemotePlan:
+class RemotePlanOptions:
     """The options of a plan on a server.
 
     `github` is the commit that gets the comment and checks.
@@ -42,34 +42,39 @@ class RemotePlan:
 
 
 async def plan_remotely(
-    server: Server, options: RemotePlan, progress: ProgressCallback
+    server: Server, options: RemotePlanOptions, progress: ProgressCallback
 ) -> PlanReport:
     """Request a plan and return its report, which is finished unless `wait` is off.
 
     Raises ForetellError with the server's error. If interrupted, the plan continues on the server.
     """
     deployment = DeploymentRef(options.workspace, options.deployment)
-    key = str(uuid4())
+    idempotency_key = str(uuid4())
     async with open_client(server.url, server.token) as client:
-        seconds = FIRST_WAIT_SECONDS if options.wait else 0
-        report = await client.submit(deployment, options.make_body(), key=key, wait_seconds=seconds)
+        wait_seconds = FIRST_WAIT_SECONDS if options.wait else 0
+        report = await client.submit(
+            deployment,
+            options.make_body(),
+            idempotency_key=idempotency_key,
+            wait_seconds=wait_seconds,
+        )
         if options.wait and report.status is PlanStatus.COMPUTING:
             await _wait_for_plan(client, deployment, report, progress)
             report = await client.get(deployment, report.id)
-        return await _change_context(client, deployment, report, options.context)
+        return await _apply_context_lines(client, deployment, report, options.context)
 
 
-async def _change_context(
+async def _apply_context_lines(
     client: Client, deployment: DeploymentRef, report: PlanReport, context: int | None
 ) -> PlanReport:
     """Return the report with `context` lines around each change, once it's fully masked."""
     if context is None or not report.is_fully_masked:
         return report
-    texts = {
+    changes_by_result = {
         id: await client.read_changes(deployment, report.id, id)
         for id in find_results_to_fetch(report)
     }
-    return with_context_lines(report, texts, context)
+    return with_context_lines(report, changes_by_result, context)
 
 
 async def _wait_for_plan(
@@ -94,7 +99,7 @@ async def fetch_report(
     """Return the report of a plan in its current state."""
     async with open_client(server.url, server.token) as client:
         report = await client.get(deployment, PlanId(plan_id))
-        return await _change_context(client, deployment, report, context)
+        return await _apply_context_lines(client, deployment, report, context)
 
 
 def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from foretell.cli.layout import Layout, Target
+from foretell.cli.layout import DetectedTarget, RepositoryLayout
 from foretell.domain.context import merge_config
 from foretell.domain.inventory import Deployment, Inventory
 from foretell.domain.summary import PlanReport
@@ -24,7 +24,7 @@ class RevisionFiles:
     """The files of a checkout, and those that no target of its inventory reads."""
 
     def __init__(self, folder: Path, inventory: Inventory, reports: Sequence[PlanReport]) -> None:
-        self.layout = Layout(folder)
+        self.layout = RepositoryLayout(folder)
         self.config_strings = {
             deployment.slug: set(map(os.path.normpath, list_config_strings(inventory, deployment)))
             for deployment in inventory.deployments
@@ -34,7 +34,7 @@ class RevisionFiles:
             pattern
             for slug, strings in self.config_strings.items()
             for text in strings
-            for pattern in _make_patterns(text, by_slug.get(slug))
+            for pattern in _template_to_globs(text, by_slug.get(slug))
         }
         self.unplanned = [
             (target, path)
@@ -44,27 +44,36 @@ class RevisionFiles:
 
     def find_unplanned(self, slug: str) -> set[Path]:
         """Return the unplanned paths that seem to belong to a deployment."""
-        texts = self.config_strings.get(slug, set())
-        return {path for target, path in self.unplanned if _get_path_template(target) in texts}
+        config_strings = self.config_strings.get(slug, set())
+        return {
+            path for target, path in self.unplanned if _get_path_template(target) in config_strings
+        }
 
 
 def warn_about_unplanned_files(
     reports: Sequence[PlanReport], base: RevisionFiles, head: RevisionFiles
 ) -> list[PlanReport]:
-    """Return the reports with a warning as their `message`. The first also names new folders."""
+    """Add a warning to each report whose deployment has changed files that no target reads.
+
+    The first report also lists new folders that belong to no deployment.
+    """
     before, after = base.layout.contents, head.layout.contents
-    changed = _add_parents(file for file, _ in before.items() ^ after.items())
-    deleted = changed - _add_parents(after)
-    paths = {
-        slug: head.find_unplanned(slug) & changed | base.find_unplanned(slug) & deleted
-        for slug in (report.deployment_slug for report in reports)
-    }
-    # With only some deployments, it's unknown whether another one reads a new folder.
-    if reports and paths.keys() >= head.config_strings.keys():
-        new = _find_unplanned_folders(reports, head) - _add_parents(before)
-        paths[reports[0].deployment_slug] |= new.difference(*paths.values())
+    changed = _with_parents(file for file in before | after if before.get(file) != after.get(file))
+    deleted = changed - _with_parents(after)
+    paths_by_slug = {}
+    for report in reports:
+        changed_at_head = head.find_unplanned(report.deployment_slug) & changed
+        deleted_from_base = base.find_unplanned(report.deployment_slug) & deleted
+        paths_by_slug[report.deployment_slug] = changed_at_head | deleted_from_base
+    # A deployment that wasn't planned might read a new folder.
+    has_all_deployments = all(slug in paths_by_slug for slug in head.config_strings)
+    if reports and has_all_deployments:
+        new_folders = _find_unplanned_folders(reports, head) - _with_parents(before)
+        already_listed = {path for paths in paths_by_slug.values() for path in paths}
+        paths_by_slug[reports[0].deployment_slug].update(new_folders - already_listed)
+    warnings = {slug: _format_warning(paths) for slug, paths in paths_by_slug.items()}
     return [
-        replace(report, message=report.message or _format_warning(paths[report.deployment_slug]))
+        replace(report, message=report.message or warnings[report.deployment_slug])
         for report in reports
     ]
 
@@ -72,18 +81,18 @@ def warn_about_unplanned_files(
 def _find_unplanned_folders(reports: Sequence[PlanReport], head: RevisionFiles) -> set[Path]:
     """Return the charts, overlays and Terraform configurations that no deployment seems to read."""
     changes = (change for report in reports for row in report.targets for change in row.resources)
-    rendered = _add_parents(map(Path, {change.file for change in changes}))
+    rendered = _with_parents(map(Path, {change.file for change in changes}))
     # Flux and Argo CD can deploy an overlay whose changes name only the files of its base.
     has_gitops = any(map(_GITOPS_GROUP.search, head.layout.contents.values()))
-    skipped = ("manifests", "kustomize") if has_gitops else ("manifests",)
+    skipped_agents = ("manifests", "kustomize") if has_gitops else ("manifests",)
     return {
         path
         for target, path in head.unplanned
-        if path == target.path and path not in rendered and target.agent not in skipped
+        if path == target.path and path not in rendered and target.agent not in skipped_agents
     }
 
 
-def _add_parents(files: Iterable[Path]) -> set[Path]:
+def _with_parents(files: Iterable[Path]) -> set[Path]:
     return {path for file in files for path in (file, *file.parents)}
 
 
@@ -105,10 +114,10 @@ def _find_strings(value: object) -> Iterator[str]:
             yield from _find_strings(item)
 
 
-def _make_patterns(text: str, report: PlanReport | None) -> set[str]:
-    """Return the paths that a template can stand for. `*` replaces unknown values."""
+def _template_to_globs(text: str, report: PlanReport | None) -> set[str]:
+    """Convert a path template to one glob per environment. Other expressions become `*`."""
 
-    def fill(environment: str) -> str:
+    def make_glob(environment: str) -> str:
         return _EXPRESSION.sub(
             lambda match: environment if match[1].strip() == "environment.name" else "*", text
         )
@@ -116,17 +125,19 @@ def _make_patterns(text: str, report: PlanReport | None) -> set[str]:
     environments = {row.target.environment_name for row in report.targets} if report else {"*"}
     # A value such as "{{ version.tag }}" would match every file.
     return {
-        pattern for pattern in map(fill, environments) if pattern.strip("*/-_.:") or pattern == "."
+        pattern
+        for pattern in map(make_glob, environments)
+        if pattern.strip("*/-_.:") or pattern == "."
     }
 
 
-def _list_unplanned(target: Target, patterns: Collection[str]) -> Iterator[Path]:
+def _list_unplanned(target: DetectedTarget, patterns: Collection[str]) -> Iterator[Path]:
     """Yield the target's folder, values files and variable files if no pattern matches them."""
-    names = {target.path: target.path}
-    for file in () if target.agent == "manifests" else (*target.files, *target.unused):
-        names[file] = file.relative_to(target.path) if target.agent == "terraform" else file
-    for path, name in names.items():
-        if not any(_matches_glob(name, pattern) for pattern in patterns):
+    files = () if target.agent == "manifests" else (*target.files, *target.unused_files)
+    for path in (target.path, *files):
+        is_var_file = target.agent == "terraform" and path in files
+        path_in_config = path.relative_to(target.path) if is_var_file else path
+        if not any(_matches_glob(path_in_config, pattern) for pattern in patterns):
             yield path
 
 
@@ -135,7 +146,7 @@ def _matches_glob(path: Path, pattern: str) -> bool:
     return str(path).count("/") == pattern.count("/") and fnmatchcase(str(path), pattern)
 
 
-def _get_path_template(target: Target) -> str:
+def _get_path_template(target: DetectedTarget) -> str:
     config = target.config.get("repository", target.config)
     return str(config.get("chart") or config["path"])
 
@@ -146,4 +157,4 @@ def _format_warning(unplanned: Collection[Path]) -> str:
         return ""
     omitted = len(paths) - _MAX_LISTED_PATHS
     names = ", ".join(paths[:_MAX_LISTED_PATHS]) + (f" and {omitted} more" if omitted > 0 else "")
-    return f"changed, but not in the inventory: {names}. Add what you deploy, or the plan misses it"
+    return f"changed, but not in the inventory: {names}. Add them to it if you deploy them"

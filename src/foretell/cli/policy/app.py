@@ -18,10 +18,10 @@ from foretell.cli.options import (
     WorkspaceOption,
     require_options,
 )
-from foretell.cli.policy.plan_input import (
-    PlanInput,
+from foretell.cli.policy.inputs import (
     PlanRef,
-    read_plan_inputs,
+    PolicyInput,
+    fetch_policy_inputs,
     record_examples,
 )
 from foretell.domain.errors import InvalidRequest, Problem
@@ -96,7 +96,7 @@ async def _check_rules(rules: Sequence[Rule]) -> Sequence[Problem]:
 
 
 def _describe_targets(policy: Policy, inventory: Inventory) -> str:
-    matches = CelSelectors().make_matcher(absent=True)
+    matches = CelSelectors().make_matcher(on_missing_key=True)
     request = PlanRequest(tag="")
     environments, resources = inventory.environments, inventory.resources
     names = []
@@ -104,7 +104,7 @@ def _describe_targets(policy: Policy, inventory: Inventory) -> str:
     for deployment in inventory.deployments:
         for target in select_targets(deployment, environments, resources, request, matches):
             if target.parent_key:
-                continue  # a part gets the policies of its parent
+                continue  # a `part-of` resource gets its parent's policies
             for agent in select_agents(deployment, target, inventory.agents, matches):
                 total += 1
                 if matches(policy.selector, make_policy_scope(deployment, target, agent)):
@@ -165,7 +165,7 @@ async def _record_examples(folder: Path, rule: str, server: Server, plan: PlanRe
     if not rules:
         raise InvalidRequest(f"{folder} has no rule {rule!r}")
     async with _open_opa() as opa:
-        return await record_examples(opa, folder, rules, read_plan_inputs(server, plan))
+        return await record_examples(opa, folder, rules, fetch_policy_inputs(server, plan))
 
 
 async def _run_tests(files: Mapping[str, str]) -> tuple[int, int]:
@@ -199,30 +199,32 @@ def evaluate(  # noqa: PLR0913 - a command's options are its parameters
     Example:  foretell policy eval policies/ --plan 3b1f… -w acme -d api
     """
     require_options(workspace=workspace, deployment=deployment, plan=plan)
-    deployment_ref = PlanRef(DeploymentRef(workspace, deployment), PlanId(plan), target)
+    plan_ref = PlanRef(DeploymentRef(workspace, deployment), PlanId(plan), target)
     policies = [*read_rules(files), *read_inventory(files).policies]
-    raise CommandExit(asyncio.run(_evaluate(Server(server, token), deployment_ref, policies)))
+    raise CommandExit(asyncio.run(_evaluate(Server(server, token), plan_ref, policies)))
 
 
 async def _evaluate(server: Server, plan: PlanRef, policies: Sequence[Policy]) -> int:
-    """Print every verdict, and return the exit code."""
+    """Print every verdict. Return 1 if a rule failed, 3 if one blocks the change, otherwise 0."""
     codes = {0}
     async with _open_opa() as opa:
-        async for plan_input in read_plan_inputs(server, plan):
-            for verdict in await _evaluate_policies(opa, policies, plan_input):
+        async for policy_input in fetch_policy_inputs(server, plan):
+            for verdict in await _evaluate_policies(opa, policies, policy_input):
                 codes.add(_choose_exit_code(verdict))
                 for line in _describe_verdict(verdict):
-                    typer.echo(escape_invisible(f"{plan_input.target_name}: {line}"))
+                    typer.echo(escape_invisible(f"{policy_input.target_name}: {line}"))
     return next(code for code in (1, 3, 0) if code in codes)
 
 
 async def _evaluate_policies(
-    opa: Opa, policies: Sequence[Policy], plan_input: PlanInput
+    opa: Opa, policies: Sequence[Policy], policy_input: PolicyInput
 ) -> Sequence[Verdict]:
-    rules = find_rules(policies, plan_input.scope, CelSelectors().make_matcher(absent=True))
-    if plan_input.error:
-        return make_errored_verdicts(rules, plan_input.error)
-    return await evaluate_rules(opa, rules, plan_input.document)
+    rules = find_rules(
+        policies, policy_input.scope, CelSelectors().make_matcher(on_missing_key=True)
+    )
+    if policy_input.error:
+        return make_errored_verdicts(rules, policy_input.error)
+    return await evaluate_rules(opa, rules, policy_input.document)
 
 
 def _choose_exit_code(verdict: Verdict) -> int:
@@ -250,7 +252,7 @@ def override(  # noqa: PLR0913 - a command's options are its parameters
     target: Annotated[
         str,
         typer.Option(
-            help="Only this target: its id, or ENVIRONMENT/RESOURCE. Default: all denied ones."
+            help="Only this target: its id, or ENVIRONMENT/RESOURCE. Default: all denied targets."
         ),
     ] = "",
     policy: Annotated[

@@ -1,6 +1,6 @@
 """Load inventory files. Every problem is reported with its file, line and field."""
 
-from foretell.inventory.load.agent_checks import ChecksConfig
+from foretell.inventory.load.agent_checks import SupportsConfigCheck
 from foretell.inventory.load.check import DeploymentTargets, make_policy_scope
 from foretell.inventory.load.read import (
     LoadedInventory,
@@ -12,9 +12,9 @@ from foretell.inventory.load.read import (
 )
 
 __all__ = [
-    "ChecksConfig",
     "DeploymentTargets",
     "LoadedInventory",
+    "SupportsConfigCheck",
     "find_inventory_files",
     "has_inventory",
     "load_inventory",

@@ -12,7 +12,7 @@ from foretell.domain.context import merge_config
 from foretell.domain.errors import Problem
 from foretell.domain.inventory import AgentSpec, Inventory
 from foretell.domain.plan import JsonObject
-from foretell.inventory.load.build import Parts, Path, SourceFile, get_slug
+from foretell.inventory.load.build import KeyPath, ParsedInventory, SourceFile, get_slug
 from foretell.inventory.load.check import Targets
 from foretell.inventory.validation import FieldError, suggest
 from foretell.ports import Agent, Agents
@@ -22,7 +22,7 @@ TYPES_WITHOUT_PLAN = frozenset({"github-actions"})
 
 
 @runtime_checkable
-class ChecksConfig(Protocol):
+class SupportsConfigCheck(Protocol):
     """An agent that can check its config before a plan.
 
     Templates and references may stand for values. If `partial` is set, another layer of the config
@@ -37,7 +37,7 @@ class ConfigProblem:
     """A problem whose line number hasn't been looked up yet."""
 
     file: str
-    path: Path
+    path: KeyPath
     message: str
 
 
@@ -48,19 +48,21 @@ class AgentConfigs:
     Each entry starts with its file and path.
     """
 
-    specs: Sequence[tuple[str, Path, AgentSpec]]
-    deployments: Sequence[tuple[str, Path, JsonObject, Sequence[AgentSpec]]]
+    specs: Sequence[tuple[str, KeyPath, AgentSpec]]
+    deployments: Sequence[tuple[str, KeyPath, JsonObject, Sequence[AgentSpec]]]
 
 
-def collect_configs(parts: Parts, inventory: Inventory, targets: Targets) -> AgentConfigs:
+def collect_configs(
+    parsed: ParsedInventory, inventory: Inventory, targets: Targets
+) -> AgentConfigs:
     """Return the configs for the agents to check, in the order of the files."""
     specs = {spec.name: spec for spec in inventory.agents}
     return AgentConfigs(
-        [(source.name, path, specs[part.name]) for source, path, part in parts.agents],
+        [(source.name, path, specs[model.name]) for source, path, model in parsed.agents],
         [
-            (source.name, (*path, "jobAgentConfig"), part.job_agent_config, selection.agents)
-            for source, path, part in parts.deployments
-            if (selection := targets.get(get_slug(part)))
+            (source.name, (*path, "jobAgentConfig"), model.job_agent_config, selection.agents)
+            for source, path, model in parsed.deployments
+            if (selection := targets.get(get_slug(model)))
         ],
     )
 
@@ -73,7 +75,7 @@ def check_configs(
     return errors, [] if errors else list(_find_warnings(configs, agents))
 
 
-def add_lines(problems: Sequence[ConfigProblem], files: Mapping[str, str]) -> list[Problem]:
+def add_line_numbers(problems: Sequence[ConfigProblem], files: Mapping[str, str]) -> list[Problem]:
     """Return the problems with line numbers. `files` maps file names to their contents."""
     sources = {name: SourceFile(name, None, text) for name, text in files.items()}
     return [sources[item.file].make_problem(item.path, item.message) for item in problems]
@@ -95,15 +97,15 @@ def _find_errors(configs: AgentConfigs, agents: Agents) -> Iterator[ConfigProble
 
 
 def _find_config_errors(
-    agent: Agent | None, config: JsonObject, file: str, path: Path
+    agent: Agent | None, config: JsonObject, file: str, path: KeyPath
 ) -> Iterator[ConfigProblem]:
-    if isinstance(agent, ChecksConfig):
+    if isinstance(agent, SupportsConfigCheck):
         for error in agent.find_config_errors(config, partial=True):
             yield ConfigProblem(file, (*path, *error.path), error.message)
 
 
 def _find_request_key_errors(
-    agent: Agent, spec: AgentSpec, file: str, path: Path
+    agent: Agent, spec: AgentSpec, file: str, path: KeyPath
 ) -> Iterator[ConfigProblem]:
     """Yield a problem for each entry of `requestKeys` that the agent never lets requests set."""
     allowed_keys = agent.request_keys | agent.optional_request_keys
@@ -111,7 +113,7 @@ def _find_request_key_errors(
     for index, key in enumerate(spec.request_keys or ()):
         if key not in allowed_keys:
             message = (
-                f"a request can't set {key!r} of the {spec.type} agent, because addresses, paths "
+                f"a request can't set {key!r} of the {spec.type} agent, because URLs, paths "
                 f"and credentials come only from the inventory; {choices}"
             )
             yield ConfigProblem(file, (*path, index), message)
@@ -125,7 +127,7 @@ def _find_warnings(configs: AgentConfigs, agents: Agents) -> Iterator[ConfigProb
             yield ConfigProblem(file, (*path, "type"), message)
     for file, path, config, specs in configs.deployments:
         for spec in specs:
-            if not isinstance(agent := agents.find(spec.type), ChecksConfig):
+            if not isinstance(agent := agents.find(spec.type), SupportsConfigCheck):
                 continue
             for error in agent.find_config_errors(merge_config(spec.config, config), partial=False):
                 message = f"with job agent {spec.name!r}: {error.field}: {error.message}"

@@ -26,24 +26,24 @@ from foretell.domain.plan import AgentId, DeploymentId, EnvironmentId, ResourceI
 from foretell.formats.yaml import Limits, load_documents
 from foretell.inventory.identity import make_item_id
 from foretell.inventory.load.schema import (
-    AgentPart,
-    DeploymentPart,
-    EnvironmentPart,
-    IgnorePart,
-    InventoryPart,
-    OpaPart,
-    PlanPart,
-    PolicyPart,
-    ResourcePart,
-    VariablePart,
+    AgentModel,
+    DeploymentModel,
+    EnvironmentModel,
+    IgnoreModel,
+    InventoryModel,
+    OpaRuleModel,
+    PlanSettingsModel,
+    PolicyModel,
+    ResourceModel,
+    VariableModel,
 )
 from foretell.inventory.validation import format_path
 from foretell.ports import InventoryItem, InventoryKind
 
-T = TypeVar("T", AgentPart, DeploymentPart, EnvironmentPart, PolicyPart, ResourcePart)
+T = TypeVar("T")
 Item = TypeVar("Item", bound=InventoryItem)
 
-Path = tuple[str | int, ...]
+KeyPath = tuple[str | int, ...]
 """The keys and indexes that lead from the top of a file to a value."""
 
 LIMITS = Limits(characters=16 * 1024 * 1024, documents=1, depth=60, alias_nodes=100_000)
@@ -58,11 +58,11 @@ class SourceFile:
     value: Any
     text: str = field(repr=False)
 
-    def make_problem(self, path: Path, message: str) -> Problem:
+    def make_problem(self, path: KeyPath, message: str) -> Problem:
         """Return a problem with the value at `path`, with its line."""
         return Problem(f"{self.name}:{self.find_line(path)}", format_path(path), message)
 
-    def find_line(self, path: Path) -> int:
+    def find_line(self, path: KeyPath) -> int:
         """Return the line (from 1) of the value at `path`, or of the map where it is missing."""
         node, line = self._root, 1
         for step in path:
@@ -107,72 +107,75 @@ ReadRule = Callable[[SourceFile, str], str]
 """Returns the text of a rule, given the inventory file and the `file` of the rule."""
 
 
-def get_slug(part: DeploymentPart) -> str:
+def get_slug(model: DeploymentModel) -> str:
     """Return the deployment's slug, which is derived from its name by default."""
-    return part.slug or re.sub(r"[^a-z0-9]+", "-", part.name.lower()).strip("-")[:63].rstrip("-")
+    return model.slug or re.sub(r"[^a-z0-9]+", "-", model.name.lower()).strip("-")[:63].rstrip("-")
 
 
-class Parts:
+class ParsedInventory:
     """The items of all files in order, each with its file and its path there."""
 
     def __init__(self) -> None:
-        self.agents: list[tuple[SourceFile, Path, AgentPart]] = []
-        self.deployments: list[tuple[SourceFile, Path, DeploymentPart]] = []
-        self.environments: list[tuple[SourceFile, Path, EnvironmentPart]] = []
-        self.policies: list[tuple[SourceFile, Path, PolicyPart]] = []
-        self.resources: list[tuple[SourceFile, Path, ResourcePart]] = []
-        self.ignore: list[tuple[SourceFile, Path, IgnorePart]] = []
+        self.agents: list[tuple[SourceFile, KeyPath, AgentModel]] = []
+        self.deployments: list[tuple[SourceFile, KeyPath, DeploymentModel]] = []
+        self.environments: list[tuple[SourceFile, KeyPath, EnvironmentModel]] = []
+        self.policies: list[tuple[SourceFile, KeyPath, PolicyModel]] = []
+        self.resources: list[tuple[SourceFile, KeyPath, ResourceModel]] = []
+        self.ignore: list[tuple[SourceFile, KeyPath, IgnoreModel]] = []
         self.mask_names: list[str] = []
         self.show_names: list[str] = []
 
-    def add(self, source: SourceFile, part: InventoryPart) -> None:
+    def add(self, source: SourceFile, model: InventoryModel) -> None:
         """Add the items of a file."""
-        self.agents += _attach_locations(source, "jobAgents", part.job_agents)
-        self.deployments += _attach_locations(source, "deployments", part.deployments)
-        self.environments += _attach_locations(source, "environments", part.environments)
-        self.policies += _attach_locations(source, "policies", part.policies)
-        self.resources += _attach_locations(source, "resources", part.resources)
-        self.ignore += [(source, ("ignore", i), entry) for i, entry in enumerate(part.ignore)]
-        self.mask_names += part.mask_names
-        self.show_names += part.show_names
+        self.agents += _attach_locations(source, "jobAgents", model.job_agents)
+        self.deployments += _attach_locations(source, "deployments", model.deployments)
+        self.environments += _attach_locations(source, "environments", model.environments)
+        self.policies += _attach_locations(source, "policies", model.policies)
+        self.resources += _attach_locations(source, "resources", model.resources)
+        self.ignore += _attach_locations(source, "ignore", model.ignore)
+        self.mask_names += model.mask_names
+        self.show_names += model.show_names
 
-    def list_ignore_entries(self) -> Iterator[tuple[SourceFile, Path, IgnorePart]]:
+    def list_ignore_entries(self) -> Iterator[tuple[SourceFile, KeyPath, IgnoreModel]]:
         """Yield the ignore entries of the whole inventory, then those of each deployment."""
         yield from self.ignore
         for source, item_path, deployment in self.deployments:
             for i, entry in enumerate(deployment.plan.ignore):
                 yield source, (*item_path, "plan", "ignore", i), entry
 
-    def merge_compare_settings(self, part: PlanPart) -> CompareSettings:
+    def merge_compare_settings(self, model: PlanSettingsModel) -> CompareSettings:
         """Merge the inventory's comparison settings with those of a deployment."""
-        ignore = [entry for _, _, entry in self.ignore] + part.ignore
+        ignore = [entry for _, _, entry in self.ignore] + model.ignore
         return CompareSettings(
             ignore=tuple(entry.to_domain() for entry in ignore),
-            mask_names=tuple(dict.fromkeys((*self.mask_names, *part.mask_names))),
-            show_names=tuple(dict.fromkeys((*self.show_names, *part.show_names))),
+            mask_names=tuple(dict.fromkeys((*self.mask_names, *model.mask_names))),
+            show_names=tuple(dict.fromkeys((*self.show_names, *model.show_names))),
         )
 
 
 def _attach_locations(
-    source: SourceFile, key: str, parts: list[T]
-) -> list[tuple[SourceFile, Path, T]]:
+    source: SourceFile, key: str, models: list[T]
+) -> list[tuple[SourceFile, KeyPath, T]]:
     """Return each item of the list at `key` as (file, path in the file, item)."""
-    return [(source, (key, i), part) for i, part in enumerate(parts)]
+    return [(source, (key, i), model) for i, model in enumerate(models)]
 
 
-def build_inventory(workspace: str, parts: Parts, read_rule: ReadRule) -> Inventory:
+def build_inventory(workspace: str, parsed: ParsedInventory, read_rule: ReadRule) -> Inventory:
     """Return the inventory, with the items of each kind sorted by ref."""
     return Inventory(
         deployments=_sort_by_ref(
-            _build_deployment(workspace, part, parts) for _, _, part in parts.deployments
+            _build_deployment(workspace, model, parsed) for _, _, model in parsed.deployments
         ),
         environments=_sort_by_ref(
-            _build_environment(workspace, part) for _, _, part in parts.environments
+            _build_environment(workspace, model) for _, _, model in parsed.environments
         ),
-        resources=_sort_by_ref(_build_resource(workspace, part) for _, _, part in parts.resources),
-        agents=_sort_by_ref(_build_agent(workspace, part) for _, _, part in parts.agents),
+        resources=_sort_by_ref(
+            _build_resource(workspace, model) for _, _, model in parsed.resources
+        ),
+        agents=_sort_by_ref(_build_agent(workspace, model) for _, _, model in parsed.agents),
         policies=_sort_by_ref(
-            _build_policy(workspace, source, part, read_rule) for source, _, part in parts.policies
+            _build_policy(workspace, source, model, read_rule)
+            for source, _, model in parsed.policies
         ),
     )
 
@@ -181,86 +184,88 @@ def _sort_by_ref(items: Iterable[Item]) -> tuple[Item, ...]:
     return tuple(sorted(items, key=lambda item: item.ref))
 
 
-def _build_deployment(workspace: str, part: DeploymentPart, parts: Parts) -> Deployment:
-    slug = get_slug(part)
+def _build_deployment(
+    workspace: str, model: DeploymentModel, parsed: ParsedInventory
+) -> Deployment:
+    slug = get_slug(model)
     return Deployment(
         id=DeploymentId(make_item_id(workspace, InventoryKind.DEPLOYMENT, slug)),
         slug=slug,
-        name=part.name,
-        resource_selector=part.resource_selector,
-        job_agent_selector=part.job_agent_selector,
-        job_agent_config=part.job_agent_config,
-        variables=tuple(_build_variable(variable) for variable in part.variables),
-        metadata=part.metadata,
+        name=model.name,
+        resource_selector=model.resource_selector,
+        job_agent_selector=model.job_agent_selector,
+        job_agent_config=model.job_agent_config,
+        variables=tuple(_build_variable(variable) for variable in model.variables),
+        metadata=model.metadata,
         plan=PlanSettings(
-            part.plan.enabled, part.plan.timeout, parts.merge_compare_settings(part.plan)
+            model.plan.enabled, model.plan.timeout, parsed.merge_compare_settings(model.plan)
         ),
     )
 
 
-def _build_variable(part: VariablePart) -> Variable:
+def _build_variable(model: VariableModel) -> Variable:
     return Variable(
-        key=part.key,
+        key=model.key,
         values=tuple(
             VariableValue(value.value, value.resource_selector, value.priority)
-            for value in part.values
+            for value in model.values
         ),
-        default=part.default,
-        has_default="default" in part.model_fields_set,
+        default=model.default,
+        has_default="default" in model.model_fields_set,
     )
 
 
-def _build_environment(workspace: str, part: EnvironmentPart) -> Environment:
+def _build_environment(workspace: str, model: EnvironmentModel) -> Environment:
     return Environment(
-        id=EnvironmentId(make_item_id(workspace, InventoryKind.ENVIRONMENT, part.name)),
-        name=part.name,
-        resource_selector=part.resource_selector,
-        metadata=part.metadata,
+        id=EnvironmentId(make_item_id(workspace, InventoryKind.ENVIRONMENT, model.name)),
+        name=model.name,
+        resource_selector=model.resource_selector,
+        metadata=model.metadata,
     )
 
 
-def _build_resource(workspace: str, part: ResourcePart) -> Resource:
+def _build_resource(workspace: str, model: ResourceModel) -> Resource:
     return Resource(
-        id=ResourceId(make_item_id(workspace, InventoryKind.RESOURCE, part.identifier)),
-        identifier=part.identifier,
-        name=part.name or part.identifier,
-        kind=part.kind,
-        version=part.version,
-        config=part.config,
-        metadata=part.metadata,
-        variables=part.variables,
+        id=ResourceId(make_item_id(workspace, InventoryKind.RESOURCE, model.identifier)),
+        identifier=model.identifier,
+        name=model.name or model.identifier,
+        kind=model.kind,
+        version=model.version,
+        config=model.config,
+        metadata=model.metadata,
+        variables=model.variables,
     )
 
 
-def _build_agent(workspace: str, part: AgentPart) -> AgentSpec:
+def _build_agent(workspace: str, model: AgentModel) -> AgentSpec:
     return AgentSpec(
-        id=AgentId(make_item_id(workspace, InventoryKind.AGENT, part.name)),
-        name=part.name,
-        type=part.type,
-        config=part.config,
-        request_keys=None if part.request_keys is None else tuple(part.request_keys),
+        id=AgentId(make_item_id(workspace, InventoryKind.AGENT, model.name)),
+        name=model.name,
+        type=model.type,
+        config=model.config,
+        request_keys=None if model.request_keys is None else tuple(model.request_keys),
     )
 
 
 def _build_policy(
-    workspace: str, source: SourceFile, part: PolicyPart, read_rule: ReadRule
+    workspace: str, source: SourceFile, model: PolicyModel, read_rule: ReadRule
 ) -> Policy:
     return Policy(
-        id=make_item_id(workspace, InventoryKind.POLICY, part.name),
-        name=part.name,
-        selector=part.selector,
+        id=make_item_id(workspace, InventoryKind.POLICY, model.name),
+        name=model.name,
+        selector=model.selector,
         rules=tuple(
-            _build_rule(source, rule.plan_validation_opa, read_rule) for rule in part.rules
+            _build_rule(source, rule.plan_validation_opa, read_rule) for rule in model.rules
         ),
-        overrides_role=part.overrides.role if part.overrides else "",
-        overrides_count=part.overrides.count if part.overrides else 1,
+        overrides_role=model.overrides.role if model.overrides else "",
+        overrides_count=model.overrides.count if model.overrides else 1,
     )
 
 
-def _build_rule(source: SourceFile, part: OpaPart, read_rule: ReadRule) -> PolicyRule:
+def _build_rule(source: SourceFile, model: OpaRuleModel, read_rule: ReadRule) -> PolicyRule:
     return PolicyRule(
-        name=part.name,
-        rego=read_rule(source, part.file) if part.file is not None else part.rego or "",
-        description=part.description,
-        mandatory=part.enforcement == "mandatory",
+        name=model.name,
+        rego=read_rule(source, model.file) if model.file is not None else model.rego or "",
+        description=model.description,
+        mandatory=model.enforcement == "mandatory",
     )

@@ -10,18 +10,18 @@ from typing import Any
 
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory
-from foretell.domain.plan import PlanRequest
+from foretell.domain.plan import JsonObject, PlanRequest
 from foretell.domain.target import PART_OF, SelectorMatcher, Target, select_agents, select_targets
-from foretell.inventory.load.build import Parts, Path, SourceFile, get_slug
-from foretell.inventory.load.schema import OpaPart
+from foretell.inventory.load.build import KeyPath, ParsedInventory, SourceFile, get_slug
+from foretell.inventory.load.schema import OpaRuleModel, VariableModel
 from foretell.inventory.selectors import KEYS, CelSelectors, check_selector
-from foretell.inventory.template import find_absent_template_keys, find_template_problems
+from foretell.inventory.template import find_template_problems, find_undefined_template_keys
 
 _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))
 
 CheckFile = Callable[[SourceFile, str], str | None]
 """Returns why a rule's `file` can't be read, or None, given the inventory file and the path."""
-_LocatedName = tuple[SourceFile, Path, str]
+_LocatedString = tuple[SourceFile, KeyPath, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,58 +68,61 @@ def make_policy_scope(deployment: Deployment, target: Target, agent: AgentSpec) 
     }
 
 
-def find_problems(parts: Parts, check_file: CheckFile) -> list[Problem]:
+def find_problems(parsed: ParsedInventory, check_file: CheckFile) -> list[Problem]:
     """Return the problems that can be found without the installed agents."""
     return [
-        *_find_duplicate_names(parts),
-        *_find_invalid_selectors(parts),
-        *_find_invalid_templates(parts),
-        *_find_invalid_rules(parts, check_file),
-        *_find_invalid_ignore_entries(parts),
+        *_find_duplicate_names(parsed),
+        *_find_invalid_selectors(parsed),
+        *_find_invalid_templates(parsed),
+        *_find_invalid_rules(parsed, check_file),
+        *_find_invalid_ignore_entries(parsed),
     ]
 
 
-def find_warnings(parts: Parts, inventory: Inventory, targets: Targets) -> list[Problem]:
+def find_warnings(parsed: ParsedInventory, inventory: Inventory, targets: Targets) -> list[Problem]:
     """Return warnings about settings that are valid but probably mistakes."""
     return [
-        *_find_unreached_items(parts, targets),
-        *_find_unused_policies(parts, inventory, targets),
-        *_find_undefined_keys(parts),
-        *_find_invalid_parents(parts),
+        *_find_items_without_targets(parsed, targets),
+        *_find_unused_policies(parsed, inventory, targets),
+        *_find_undefined_keys(parsed),
+        *_find_invalid_parents(parsed),
     ]
 
 
-def _find_invalid_parents(parts: Parts) -> Iterator[Problem]:
+def _find_invalid_parents(parsed: ParsedInventory) -> Iterator[Problem]:
     """Yield a problem for each `part-of` label that doesn't name a top-level resource."""
-    top_level = {item.identifier for *_, item in parts.resources if not item.metadata.get(PART_OF)}
-    for source, item_path, resource in parts.resources:
+    top_level = {item.identifier for *_, item in parsed.resources if not item.metadata.get(PART_OF)}
+    for source, item_path, resource in parsed.resources:
         parent = resource.metadata.get(PART_OF)
         if parent and str(parent) not in top_level:
             message = f"resource {parent!r} doesn't exist or is itself a part, so plans will fail"
             yield source.make_problem((*item_path, "metadata", PART_OF), message)
 
 
-def _find_duplicate_names(parts: Parts) -> Iterator[Problem]:
-    yield from _find_duplicates("job agent", _list_names(parts.agents, "name"))
-    yield from _find_duplicates("environment", _list_names(parts.environments, "name"))
-    yield from _find_duplicates("resource", _list_names(parts.resources, "identifier"))
-    yield from _find_duplicates("policy", _list_names(parts.policies, "name"))
+def _find_duplicate_names(parsed: ParsedInventory) -> Iterator[Problem]:
+    yield from _find_duplicates("job agent", _list_field_values(parsed.agents, "name"))
+    yield from _find_duplicates("environment", _list_field_values(parsed.environments, "name"))
+    yield from _find_duplicates("resource", _list_field_values(parsed.resources, "identifier"))
+    yield from _find_duplicates("policy", _list_field_values(parsed.policies, "name"))
     yield from _find_duplicates(
         "deployment",
-        [(s, (*item_path, "slug"), get_slug(part)) for s, item_path, part in parts.deployments],
+        [
+            (source, (*item_path, "slug"), get_slug(model))
+            for source, item_path, model in parsed.deployments
+        ],
     )
-    for source, item_path, part in parts.deployments:
-        if not get_slug(part):
+    for source, item_path, model in parsed.deployments:
+        if not get_slug(model):
             message = "required here: the name has no letters or digits to derive a slug from"
             yield source.make_problem((*item_path, "slug"), message)
         yield from _find_duplicates(
             "variable",
             [
                 (source, (*item_path, "variables", i, "key"), variable.key)
-                for i, variable in enumerate(part.variables)
+                for i, variable in enumerate(model.variables)
             ],
         )
-    for source, item_path, policy in parts.policies:
+    for source, item_path, policy in parsed.policies:
         yield from _find_duplicates(
             "rule",
             [
@@ -133,15 +136,18 @@ def _find_duplicate_names(parts: Parts) -> Iterator[Problem]:
         )
 
 
-def _list_names(parts: Sequence[tuple[SourceFile, Path, object]], key: str) -> list[_LocatedName]:
+def _list_field_values(
+    entries: Sequence[tuple[SourceFile, KeyPath, object]], key: str
+) -> list[_LocatedString]:
     """Return (file, path in the file, value) for the field `key` of each item."""
     return [
-        (source, (*item_path, key), str(getattr(part, key))) for source, item_path, part in parts
+        (source, (*item_path, key), str(getattr(model, key)))
+        for source, item_path, model in entries
     ]
 
 
-def _find_duplicates(kind: str, names: Iterable[_LocatedName]) -> Iterator[Problem]:
-    seen: dict[str, tuple[SourceFile, Path]] = {}
+def _find_duplicates(kind: str, names: Iterable[_LocatedString]) -> Iterator[Problem]:
+    seen: dict[str, tuple[SourceFile, KeyPath]] = {}
     for source, path, name in names:
         if name in seen:
             first, item_path = seen[name]
@@ -152,8 +158,8 @@ def _find_duplicates(kind: str, names: Iterable[_LocatedName]) -> Iterator[Probl
         seen.setdefault(name, (source, path))
 
 
-def _find_invalid_selectors(parts: Parts) -> Iterator[Problem]:
-    for source, path, text in _list_selectors(parts):
+def _find_invalid_selectors(parsed: ParsedInventory) -> Iterator[Problem]:
+    for source, path, text in _list_selectors(parsed):
         if text:
             try:
                 check_selector(text)
@@ -161,40 +167,46 @@ def _find_invalid_selectors(parts: Parts) -> Iterator[Problem]:
                 yield source.make_problem(path, str(error))
 
 
-def _list_selectors(parts: Parts) -> Iterator[_LocatedName]:
-    for source, item_path, environment in parts.environments:
+def _list_selectors(parsed: ParsedInventory) -> Iterator[_LocatedString]:
+    for source, item_path, environment in parsed.environments:
         yield source, (*item_path, "resourceSelector"), environment.resource_selector
-    for source, item_path, deployment in parts.deployments:
+    for source, item_path, deployment in parsed.deployments:
         yield source, (*item_path, "resourceSelector"), deployment.resource_selector
         yield source, (*item_path, "jobAgentSelector"), deployment.job_agent_selector
         for i, variable in enumerate(deployment.variables):
             for j, value in enumerate(variable.values):
                 path = (*item_path, "variables", i, "values", j, "resourceSelector")
                 yield source, path, value.resource_selector
-    for source, item_path, policy in parts.policies:
+    for source, item_path, policy in parsed.policies:
         yield source, (*item_path, "selector"), policy.selector
 
 
-def _find_invalid_templates(parts: Parts) -> Iterator[Problem]:
-    configs = [(s, (*item_path, "config"), agent.config) for s, item_path, agent in parts.agents]
-    configs += [
-        (s, (*item_path, "jobAgentConfig"), deployment.job_agent_config)
-        for s, item_path, deployment in parts.deployments
-    ]
-    for source, item_path, config in configs:
+def _list_configs(
+    parsed: ParsedInventory,
+) -> Iterator[tuple[SourceFile, KeyPath, JsonObject, Sequence[VariableModel]]]:
+    """Yield each agent config with its location, and the variables that its templates can use."""
+    all_variables = [variable for *_, model in parsed.deployments for variable in model.variables]
+    for source, path, agent in parsed.agents:
+        yield source, (*path, "config"), agent.config, all_variables
+    for source, path, deployment in parsed.deployments:
+        yield source, (*path, "jobAgentConfig"), deployment.job_agent_config, deployment.variables
+
+
+def _find_invalid_templates(parsed: ParsedInventory) -> Iterator[Problem]:
+    for source, item_path, config, _ in _list_configs(parsed):
         for path, problem in find_template_problems(config):
             yield source.make_problem((*item_path, *path), f"template: {problem}")
 
 
-def _find_invalid_rules(parts: Parts, check_file: CheckFile) -> Iterator[Problem]:
-    for source, item_path, policy in parts.policies:
+def _find_invalid_rules(parsed: ParsedInventory, check_file: CheckFile) -> Iterator[Problem]:
+    for source, item_path, policy in parsed.policies:
         for i, rule in enumerate(policy.rules):
             path = (*item_path, "rules", i, "planValidationOpa")
             yield from _find_rule_problems(source, path, rule.plan_validation_opa, check_file)
 
 
 def _find_rule_problems(
-    source: SourceFile, path: Path, rule: OpaPart, check_file: CheckFile
+    source: SourceFile, path: KeyPath, rule: OpaRuleModel, check_file: CheckFile
 ) -> Iterator[Problem]:
     if (rule.rego is None) == (rule.file is None):
         yield source.make_problem(path, "expected either rego (the rule's text) or file (its path)")
@@ -204,41 +216,40 @@ def _find_rule_problems(
         yield source.make_problem((*path, "rego"), "empty; expected a Rego module")
 
 
-def _find_invalid_ignore_entries(parts: Parts) -> Iterator[Problem]:
-    for source, item_path, part in parts.list_ignore_entries():
-        yield from (
-            source.make_problem((*item_path, *path), message)
-            for path, message in part.find_problems()
-        )
+def _find_invalid_ignore_entries(parsed: ParsedInventory) -> Iterator[Problem]:
+    for source, item_path, model in parsed.list_ignore_entries():
+        for path, message in model.find_problems():
+            yield source.make_problem((*item_path, *path), message)
 
 
-def _find_unreached_items(parts: Parts, targets: Targets) -> Iterator[Problem]:
+def _find_items_without_targets(parsed: ParsedInventory, targets: Targets) -> Iterator[Problem]:
     """Yield deployments without targets, and environments without deployments."""
-    if not parts.resources or not parts.environments:
+    if not parsed.resources or not parsed.environments:
         return
-    for source, item_path, deployment in parts.deployments:
+    for source, item_path, deployment in parsed.deployments:
         selection = targets.get(get_slug(deployment))
         if selection is not None and not selection.targets:
             yield source.make_problem(item_path, "has no targets: the selectors match no resource")
-    reached = {
+    used_environments = {
         target.environment.name for selection in targets.values() for target in selection.targets
     }
-    if len(targets) == len(parts.deployments) and reached:
-        for source, item_path, environment in parts.environments:
-            if environment.name not in reached:
+    if len(targets) == len(parsed.deployments) and used_environments:
+        for source, item_path, environment in parsed.environments:
+            if environment.name not in used_environments:
                 yield source.make_problem(
                     item_path, "no deployment has a target in this environment"
                 )
 
 
 def _find_unused_policies(
-    parts: Parts, inventory: Inventory, targets: Targets
+    parsed: ParsedInventory, inventory: Inventory, targets: Targets
 ) -> Iterator[Problem]:
     """Yield policies whose selector matches no target, which usually means a misspelled name."""
-    if len(targets) < len(inventory.deployments) or not any(s.agents for s in targets.values()):
+    has_selector_errors = len(targets) < len(inventory.deployments)
+    if has_selector_errors or not any(selection.agents for selection in targets.values()):
         return
-    matches = CelSelectors().make_matcher(absent=True)
-    for source, item_path, policy in parts.policies:
+    matches = CelSelectors().make_matcher(on_missing_key=True)
+    for source, item_path, policy in parsed.policies:
         if policy.selector and not _matches_any_target(
             policy.selector, inventory, targets, matches
         ):
@@ -255,32 +266,17 @@ def _matches_any_target(
             matches(selector, make_policy_scope(deployment, target, agent))
             for deployment in inventory.deployments
             for target in targets[deployment.slug].targets
-            if not target.parent_key  # a part gets the policies of its parent
+            if not target.parent_key  # a `part-of` resource gets its parent's policies
             for agent in targets[deployment.slug].agents
         )
     except InvalidRequest:
         return True  # the policy applies if its selector fails, and the plan reports the error
 
 
-def _find_undefined_keys(parts: Parts) -> Iterator[Problem]:
+def _find_undefined_keys(parsed: ParsedInventory) -> Iterator[Problem]:
     """Yield templates that use a key which never exists: they fail for every target."""
-    all_variables = frozenset(
-        variable.key for _, _, part in parts.deployments for variable in part.variables
-    )
-    configs = [
-        (s, (*item_path, "config"), part.config, all_variables)
-        for s, item_path, part in parts.agents
-    ]
-    configs += [
-        (
-            s,
-            (*item_path, "jobAgentConfig"),
-            part.job_agent_config,
-            frozenset(variable.key for variable in part.variables),
-        )
-        for s, item_path, part in parts.deployments
-    ]
-    for source, item_path, config, variables in configs:
-        keys = {**KEYS, "version": _VERSION_KEYS, "variables": variables}
-        for path, problem in find_absent_template_keys(config, keys):
+    for source, item_path, config, variables in _list_configs(parsed):
+        variable_names = frozenset(variable.key for variable in variables)
+        keys = {**KEYS, "version": _VERSION_KEYS, "variables": variable_names}
+        for path, problem in find_undefined_template_keys(config, keys):
             yield source.make_problem((*item_path, *path), f"template: {problem}")

@@ -1,4 +1,4 @@
-"""Load an inventory from files, folders or texts."""
+"""Load an inventory from files, folders or strings."""
 
 import asyncio
 import posixpath
@@ -12,18 +12,18 @@ from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import Inventory
 from foretell.inventory.load.agent_checks import (
     AgentConfigs,
-    add_lines,
+    add_line_numbers,
     check_configs,
     collect_configs,
 )
-from foretell.inventory.load.build import Parts, SourceFile, build_inventory, read_source
+from foretell.inventory.load.build import ParsedInventory, SourceFile, build_inventory, read_source
 from foretell.inventory.load.check import (
     Targets,
     find_problems,
     find_targets,
     find_warnings,
 )
-from foretell.inventory.load.schema import InventoryPart
+from foretell.inventory.load.schema import InventoryModel
 from foretell.inventory.validation import FieldError, describe_field_errors
 from foretell.kit.sandbox import reject_expensive_input
 from foretell.kit.tree import is_inside_any
@@ -59,10 +59,10 @@ def load_inventory(paths: Sequence[Path], *, agents: Agents | None = None) -> Lo
     Subfolders are included, hidden ones aren't. With `agents`, the configs of job agents are
     checked too. Raises InvalidRequest whose `problems` locate every error.
     """
-    texts = {str(file): _read_text(file) for file in find_inventory_files(paths)}
+    contents = {str(file): _read_text(file) for file in find_inventory_files(paths)}
     roots = [path if path.is_dir() else path.parent for path in paths]
     return parse_inventory(
-        texts, agents=agents, read_file=lambda name: _read_file_within_roots(roots, Path(name))
+        contents, agents=agents, read_file=lambda name: _read_file_within_roots(roots, Path(name))
     )
 
 
@@ -83,13 +83,13 @@ def parse_inventory(
 
     `read_file` reads rule files. Without it, they must be among `files`.
     """
-    loaded, parts = _parse_files(files, read_file)
+    loaded, parsed = _parse_files(files, read_file)
     if agents is None:
         return loaded
-    loaded, configs = _add_targets(loaded, parts)
+    loaded, configs = _add_targets(loaded, parsed)
     errors, warnings = check_configs(configs, agents)
-    _raise_if_any(add_lines(errors, files))
-    return replace(loaded, warnings=(*add_lines(warnings, files), *loaded.warnings))
+    _raise_for_problems(add_line_numbers(errors, files))
+    return replace(loaded, warnings=(*add_line_numbers(warnings, files), *loaded.warnings))
 
 
 async def parse_untrusted_inventory(
@@ -104,9 +104,11 @@ async def parse_untrusted_inventory(
         loaded, configs = await isolation.run(_parse_without_agents, files)
         errors, warnings = await asyncio.to_thread(check_configs, configs, agents)
         if errors:
-            _raise_if_any(await isolation.run(add_lines, errors, files))
-        located = await isolation.run(add_lines, warnings, files) if warnings else []
-    return replace(loaded, warnings=(*located, *loaded.warnings))
+            _raise_for_problems(await isolation.run(add_line_numbers, errors, files))
+        located_warnings = (
+            await isolation.run(add_line_numbers, warnings, files) if warnings else []
+        )
+    return replace(loaded, warnings=(*located_warnings, *loaded.warnings))
 
 
 def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, AgentConfigs]:
@@ -117,64 +119,66 @@ def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, Ag
 
 def _parse_files(
     files: Mapping[str, str], read_file: ReadFile | None
-) -> tuple[LoadedInventory, Parts]:
+) -> tuple[LoadedInventory, ParsedInventory]:
     sources = [
         read_source(name, text, empty={})
         for name, text in files.items()
         if name.endswith(_EXTENSIONS)
     ]
-    parts, workspace = _validate_schema(sources)
+    parsed, workspace = _validate_schema(sources)
     rule_files = _RuleFiles(read_file or _make_in_memory_reader(files))
-    _raise_if_any(find_problems(parts, rule_files.check))
-    inventory = build_inventory(workspace, parts, rule_files.read)
-    return LoadedInventory(workspace, inventory, jq=tuple(_list_jq_expressions(parts))), parts
+    _raise_for_problems(find_problems(parsed, rule_files.check))
+    inventory = build_inventory(workspace, parsed, rule_files.read)
+    return LoadedInventory(workspace, inventory, jq=tuple(_list_jq_expressions(parsed))), parsed
 
 
-def _add_targets(loaded: LoadedInventory, parts: Parts) -> tuple[LoadedInventory, AgentConfigs]:
+def _add_targets(
+    loaded: LoadedInventory, parsed: ParsedInventory
+) -> tuple[LoadedInventory, AgentConfigs]:
     """Evaluate the selectors, and add the warnings that need no agents."""
     targets = find_targets(loaded.inventory)
-    warnings = tuple(find_warnings(parts, loaded.inventory, targets))
-    configs = collect_configs(parts, loaded.inventory, targets)
+    warnings = tuple(find_warnings(parsed, loaded.inventory, targets))
+    configs = collect_configs(parsed, loaded.inventory, targets)
     return replace(loaded, warnings=warnings, targets=targets), configs
 
 
-def _list_jq_expressions(parts: Parts) -> Iterator[tuple[str, Problem]]:
+def _list_jq_expressions(parsed: ParsedInventory) -> Iterator[tuple[str, Problem]]:
     """Yield each jq expression with its location, which is a Problem without a message."""
-    for source, item_path, part in parts.list_ignore_entries():
-        for i, expression in enumerate(part.jq):
+    for source, item_path, model in parsed.list_ignore_entries():
+        for i, expression in enumerate(model.jq):
             yield expression, source.make_problem((*item_path, "jq", i), "")
 
 
-def _raise_if_any(problems: Sequence[Problem]) -> None:
+def _raise_for_problems(problems: Sequence[Problem]) -> None:
     if problems:
         count = "a problem" if len(problems) == 1 else f"{len(problems)} problems"
         raise InvalidRequest(f"the inventory has {count}", problems[:_MAX_PROBLEMS])
 
 
-def _validate_schema(sources: Sequence[SourceFile]) -> tuple[Parts, str]:
+def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, str]:
     """Return the items of all files, and the slug of their workspace."""
-    parts, problems = Parts(), []
+    parsed, problems = ParsedInventory(), []
     workspaces: dict[str, str] = {}
     for source in sources:
         try:
-            part = InventoryPart.model_validate(source.value)
+            model = InventoryModel.model_validate(source.value)
         except ValidationError as error:
-            errors = describe_field_errors(error, InventoryPart)
+            errors = describe_field_errors(error, InventoryModel)
             if len(sources) > 1 and _has_only_unknown_keys(source, errors):
                 message = (
-                    "not part of an inventory: every YAML file in the folder is read. Name the "
-                    "inventory's own files, or move this file"
+                    "not part of an inventory: every YAML file in the folder is read. Pass only "
+                    "inventory files, or move this file"
                 )
                 problems.append(source.make_problem((), message))
             else:
                 problems += [source.make_problem(error.path, error.message) for error in errors]
             continue
-        parts.add(source, part)
-        if part.workspace is not None:
-            workspaces.setdefault(part.workspace, source.name)
-            problems += _check_workspace(source, part.workspace, workspaces)
-    _raise_if_any(problems)
-    return parts, next(iter(workspaces), DEFAULT_WORKSPACE)
+        parsed.add(source, model)
+        if model.workspace is not None:
+            workspaces.setdefault(model.workspace, source.name)
+            problems += _check_workspace(source, model.workspace, workspaces)
+    _raise_for_problems(problems)
+    return parsed, next(iter(workspaces), DEFAULT_WORKSPACE)
 
 
 def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> bool:
@@ -221,7 +225,7 @@ class _RuleFiles:
 def _make_in_memory_reader(files: Mapping[str, str]) -> ReadFile:
     def read(name: str) -> str:
         if name not in files:
-            raise InvalidRequest(f"{name} not found; write the text of the rule into rego")
+            raise InvalidRequest(f"{name} not found; put the rule's source in the `rego` field")
         return files[name]
 
     return read

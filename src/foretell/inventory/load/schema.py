@@ -43,16 +43,16 @@ def _check_glob(value: str) -> str:
 Slug = Annotated[str, AfterValidator(_check_slug)]
 Name = Annotated[str, AfterValidator(_check_name)]
 Glob = Annotated[str, AfterValidator(_check_glob)]
-Map = dict[str, Any]
+JsonMap = dict[str, Any]
 
 
-class Part(BaseModel):
-    """The base of all parts: camelCase keys, no unknown keys, no conversions."""
+class StrictModel(BaseModel):
+    """A model with camelCase keys, no unknown keys, no conversions."""
 
     model_config = STRICT
 
 
-class IgnorePart(Part):
+class IgnoreModel(StrictModel):
     """Fields to ignore (`pointers`, `names`, `jq`), and the objects it applies to, as globs."""
 
     pointers: list[str] = []
@@ -87,66 +87,66 @@ class IgnorePart(Part):
                 )
 
 
-class VariableValuePart(Part):
+class VariableValueModel(StrictModel):
     value: Any
     resource_selector: str = ""
     priority: int = 0
 
 
-class VariablePart(Part):
+class VariableModel(StrictModel):
     key: Name
     default: Any = None
-    values: list[VariableValuePart] = []
+    values: list[VariableValueModel] = []
 
 
-class PlanPart(Part):
+class PlanSettingsModel(StrictModel):
     enabled: bool | None = None
     timeout: Duration | None = None
-    ignore: list[IgnorePart] = []
+    ignore: list[IgnoreModel] = []
     mask_names: list[Glob] = []
     show_names: list[Glob] = []
 
 
-class DeploymentPart(Part):
+class DeploymentModel(StrictModel):
     name: Name
     slug: Slug | None = None
     resource_selector: str = ""
     job_agent_selector: str = ""
-    job_agent_config: Map = {}
-    variables: list[VariablePart] = []
-    metadata: Map = {}
-    plan: PlanPart = PlanPart()
+    job_agent_config: JsonMap = {}
+    variables: list[VariableModel] = []
+    metadata: JsonMap = {}
+    plan: PlanSettingsModel = PlanSettingsModel()
 
 
-class EnvironmentPart(Part):
+class EnvironmentModel(StrictModel):
     name: Name
     resource_selector: str = ""
-    metadata: Map = {}
+    metadata: JsonMap = {}
 
 
-class ResourcePart(Part):
+class ResourceModel(StrictModel):
     identifier: Name
     name: Name | None = None
     kind: str = ""
     version: str = ""
-    config: Map = {}
-    metadata: Map = {}
-    variables: Map = {}
+    config: JsonMap = {}
+    metadata: JsonMap = {}
+    variables: JsonMap = {}
 
 
-class AgentPart(Part):
+class AgentModel(StrictModel):
     name: Name
     type: Name
-    config: Map = {}
+    config: JsonMap = {}
     request_keys: list[str] | None = None
 
 
-class OverridesPart(Part):
+class OverridesModel(StrictModel):
     role: Literal["viewer", "planner", "admin"]
     count: int = Field(default=1, ge=1, le=20)
 
 
-class OpaPart(Part):
+class OpaRuleModel(StrictModel):
     name: Name
     description: str = ""
     rego: str | None = None
@@ -154,26 +154,26 @@ class OpaPart(Part):
     enforcement: Literal["mandatory", "advisory"] = "mandatory"
 
 
-class PolicyRulePart(Part):
-    plan_validation_opa: OpaPart
+class PolicyRuleModel(StrictModel):
+    plan_validation_opa: OpaRuleModel
 
 
-class PolicyPart(Part):
+class PolicyModel(StrictModel):
     name: Name
     selector: str = ""
-    overrides: OverridesPart | None = None
-    rules: list[PolicyRulePart] = []
+    overrides: OverridesModel | None = None
+    rules: list[PolicyRuleModel] = []
 
 
-class InventoryPart(Part):
+class InventoryModel(StrictModel):
     """One file. Several files make one inventory."""
 
     workspace: Slug | None = None
-    ignore: list[IgnorePart] = []
+    ignore: list[IgnoreModel] = []
     mask_names: list[Glob] = []
     show_names: list[Glob] = []
-    job_agents: list[AgentPart] = []
-    environments: list[EnvironmentPart] = []
-    resources: list[ResourcePart] = []
-    deployments: list[DeploymentPart] = []
-    policies: list[PolicyPart] = []
+    job_agents: list[AgentModel] = []
+    environments: list[EnvironmentModel] = []
+    resources: list[ResourceModel] = []
+    deployments: list[DeploymentModel] = []
+    policies: list[PolicyModel] = []

@@ -63,10 +63,10 @@ async def test_a_version_cannot_choose_an_address(
     side = make_side(config, tag="evil.test", version_config=VALUES, variables=variables)
     async with agent_tools() as tools:
         with pytest.raises(AgentRejected, match=r"(?i)on a server") as caught:
-            await reader.reveal(side, tools, WORKSPACE)
+            await reader.resolve(side, tools, WORKSPACE)
     assert "canary" not in caught.value.message
     async with agent_tools(trusted=True) as tools:
-        await reader.reveal(side, tools, WORKSPACE)
+        await reader.resolve(side, tools, WORKSPACE)
 
 
 async def test_a_version_can_choose_the_revision_and_variables() -> None:
@@ -76,7 +76,7 @@ async def test_a_version_can_choose_the_revision_and_variables() -> None:
     }
     async with agent_tools(environ={"TOKEN": "canary"}) as tools:
         side = make_side(config, variables={"v1": 3})
-        assert (await TERRAFORM_CLOUD.reveal(side, tools, WORKSPACE)).value == {
+        assert (await TERRAFORM_CLOUD.resolve(side, tools, WORKSPACE)).value == {
             "repository": {"url": "https://git.test/infra?ref=v1", "token": "canary"},
             "template": {"workspace": "web", "variables": {"size": 3}},
         }
@@ -112,8 +112,8 @@ async def test_a_request_sets_the_namespace_if_the_inventory_allows_that_key() -
     side = make_side({"chart": "{{ variables.chart }}"}, variables={"chart": "web"})
     side = replace(side, request_config={"namespace": "preview"})
     async with agent_tools() as tools:
-        revealed = await HELM.reveal(side, tools, WORKSPACE)
-    assert revealed.value == {"chart": "web", "namespace": "preview"}
+        resolved = await HELM.resolve(side, tools, WORKSPACE)
+    assert resolved.value == {"chart": "web", "namespace": "preview"}
 
 
 @pytest.mark.parametrize(
@@ -128,5 +128,5 @@ async def test_a_revision_can_be_computed_from_the_version(revision: str) -> Non
     config = {"repository": {"url": f"https://git.test/infra?ref={revision}"}}
     side = make_side(config, tag="v1-ABC", version_config={"refs": {"web": "abc"}})
     async with agent_tools() as tools:
-        revealed = await TERRAFORM.reveal(side, tools, WORKSPACE)
-    assert revealed.value["repository"]["url"] == "https://git.test/infra?ref=abc"
+        resolved = await TERRAFORM.resolve(side, tools, WORKSPACE)
+    assert resolved.value["repository"]["url"] == "https://git.test/infra?ref=abc"

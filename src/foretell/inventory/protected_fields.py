@@ -1,8 +1,8 @@
-"""Detect a template that lets a request choose an address.
+"""Keep a plan request from controlling protected config fields, such as URLs and namespaces.
 
-The fields with addresses are rendered once more, with an unknown version and with the variables of
-the inventory. The result must be the same. No part of the request's version gets into that render,
-so each field has only one acceptable value.
+These fields are rendered a second time, with a random version and the inventory's variables. The
+result must be the same. The request has no influence on that render, so each field has only one
+acceptable value.
 """
 
 import re
@@ -15,13 +15,13 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import JsonObject
 
 UNKNOWN_VERSION: Final = Version("")
-"""For this instance, templates get a random text in place of every value."""
+"""A sentinel: templates see a random string in every field of this version."""
 _REQUEST_VARIABLES: Final = re.compile(r"\b(?:version|release|variables)\b")
-_REVISION: Final = "?ref="
-"""In a repository URL, the text after this is the revision, and not part of the address."""
+_REF_QUERY: Final = "?ref="
+"""In a repository URL, the text after this is the revision, which a request may choose."""
 
 
-async def check_addresses(
+async def check_protected_fields(
     side: Side,
     config: JsonObject,
     fields: Collection[str],
@@ -35,7 +35,7 @@ async def check_addresses(
     templates = _select_fields(side.agent_config, fields)
     if not _REQUEST_VARIABLES.search(" ".join(str(text) for _, text in _flatten(templates))):
         return
-    other_side = replace(
+    baseline_side = replace(
         side,
         version=UNKNOWN_VERSION,
         variables=side.variables if side.inventory_variables is None else side.inventory_variables,
@@ -43,13 +43,15 @@ async def check_addresses(
         request_config=_select_fields(side.request_config, fields),
     )
     try:
-        other_config = await render(other_side)
+        baseline_config = await render(baseline_side)
     except AgentRejected as error:
         raise AgentRejected(
-            f"a template with an address fails for other versions ({error.message}). On a server, "
-            "write the address as a field of its own that doesn't use the version"
+            f"a template with a URL, path or namespace fails for other versions ({error.message}). "
+            "On a server, put that value in a separate field that doesn't use the version"
         ) from error
-    if changed := _read_addresses(config, fields) ^ _read_addresses(other_config, fields):
+    actual = _get_field_values(config, fields)
+    baseline = _get_field_values(baseline_config, fields)
+    if changed := actual.symmetric_difference(baseline):
         path, _ = min(changed)
         raise AgentRejected(
             f"{path}: on a server, a request's version or recorded variables can't choose this "
@@ -71,10 +73,10 @@ def _select_fields(value: Any, fields: Collection[str]) -> Any:
     }
 
 
-def _read_addresses(config: JsonObject, fields: Collection[str]) -> set[tuple[str, str]]:
+def _get_field_values(config: JsonObject, fields: Collection[str]) -> set[tuple[str, str]]:
     """Return the (path, value) pairs of `fields`, with the revision removed from URLs."""
     return {
-        (path, str(value).partition(_REVISION)[0] if path.endswith(".url") else str(value))
+        (path, str(value).partition(_REF_QUERY)[0] if path.endswith(".url") else str(value))
         for path, value in _flatten(_select_fields(config, fields))
     }
 

@@ -37,21 +37,21 @@ class PlanRef:
 
 
 @dataclass(frozen=True, slots=True)
-class PlanInput:
+class PolicyInput:
     """The policy input of one agent on one target.
 
-    `target_name` is the target as reports show it, and `case` is the same name made safe for a file
-    name. `scope` has the variables for policy selectors. `error` explains why `document` is empty.
+    `target_name` is the target as reports show it, and `file_stem` is that name for use in files.
+    `scope` has the variables for policy selectors. `error` explains why `document` is empty.
     """
 
     target_name: str
-    case: str
+    file_stem: str
     scope: Mapping[str, Any]
     document: Mapping[str, Any]
     error: str = ""
 
 
-async def read_plan_inputs(server: Server, plan: PlanRef) -> AsyncIterator[PlanInput]:
+async def fetch_policy_inputs(server: Server, plan: PlanRef) -> AsyncIterator[PolicyInput]:
     """Yield the policy input of each agent on each target.
 
     Raises InvalidRequest if no agent has completed any of the targets.
@@ -62,14 +62,14 @@ async def read_plan_inputs(server: Server, plan: PlanRef) -> AsyncIterator[PlanI
             target = f"target {plan.target!r}" if plan.target else "any target"
             raise InvalidRequest(f"plan {plan.plan_id} has no result for {target}")
         read = partial(client.read_policy_input, plan.deployment, plan.plan_id)
-        async for plan_input in read_report_inputs(report, read, plan.target):
-            yield plan_input
+        async for policy_input in read_report_inputs(report, read, plan.target):
+            yield policy_input
 
 
 async def read_report_inputs(
     report: PlanReport, read: ReadInput, target: str = ""
-) -> AsyncIterator[PlanInput]:
-    """Yield one input for each completed invocation; `target` as in `PlanRef`."""
+) -> AsyncIterator[PolicyInput]:
+    """Yield one input for each completed invocation, optionally only for one `target`."""
     for row, invocation in _find_completed_invocations(report, target):
         yield await _read_input(read, row, invocation)
 
@@ -84,26 +84,28 @@ def _find_completed_invocations(
                 yield row, invocation
 
 
-async def _read_input(read: ReadInput, row: TargetRollup, invocation: InvocationState) -> PlanInput:
-    """Fetch one invocation's policy input with `read`. If it's refused, set the `error` field."""
+async def _read_input(
+    read: ReadInput, row: TargetRollup, invocation: InvocationState
+) -> PolicyInput:
+    """Fetch one invocation's policy input with `read`. If there is none, set the `error` field."""
     agent, target = invocation.agent, row.target
     parts = [target.environment_name, target.resource_identifier]
     target_name = format_target_name(row)
     if len(target.invocations) > 1:
         parts.append(agent.name)
         target_name = f"{target_name} ({agent.name})"
-    case = "-".join(re.sub(r"[^A-Za-z0-9]+", "-", part).strip("-") or "x" for part in parts)
+    file_stem = "-".join(re.sub(r"[^A-Za-z0-9]+", "-", part).strip("-") or "x" for part in parts)
     try:
         document = await read(invocation.id)
     except (Conflict, InvalidRequest) as error:
-        return PlanInput(target_name, case, {}, {}, error.message)
+        return PolicyInput(target_name, file_stem, {}, {}, error.message)
     scope = {key: document[key] for key in ("deployment", "environment", "resource")}
     scope["jobAgent"] = {"id": agent.id, "name": agent.name, "type": agent.type}
-    return PlanInput(target_name, case, scope, document)
+    return PolicyInput(target_name, file_stem, scope, document)
 
 
 async def record_examples(
-    opa: Opa, folder: Path, rules: Mapping[str, str], inputs: AsyncIterator[PlanInput]
+    opa: Opa, folder: Path, rules: Mapping[str, str], inputs: AsyncIterator[PolicyInput]
 ) -> list[Path]:
     """Write an example for each rule and each input, and return the new files.
 
@@ -111,24 +113,24 @@ async def record_examples(
     ones. Raises InvalidRequest if a file already exists or a rule fails.
     """
     written = []
-    async for plan_input in inputs:
-        if plan_input.error:
-            raise InvalidRequest(f"{plan_input.target_name}: {plan_input.error}")
-        for name, text in rules.items():
-            path = folder / f"{name.removesuffix('.rego')}.{plan_input.case}.yaml"
+    async for policy_input in inputs:
+        if policy_input.error:
+            raise InvalidRequest(f"{policy_input.target_name}: {policy_input.error}")
+        for name, rego in rules.items():
+            path = folder / f"{name.removesuffix('.rego')}.{policy_input.file_stem}.yaml"
             if path.exists():
                 raise InvalidRequest(f"{path} already exists: remove it to record it again")
-            path.write_text(await _make_example(opa, name, text, plan_input), encoding="utf-8")
+            path.write_text(await _make_example(opa, name, rego, policy_input), encoding="utf-8")
             written.append(path)
     return written
 
 
-async def _make_example(opa: Opa, name: str, text: str, plan_input: PlanInput) -> str:
-    (verdict,) = await opa.evaluate([Rule("", name, text)], plan_input.document)
+async def _make_example(opa: Opa, name: str, rego: str, policy_input: PolicyInput) -> str:
+    (verdict,) = await opa.evaluate([Rule("", name, rego)], policy_input.document)
     if verdict.status is VerdictStatus.ERRORED:
-        raise InvalidRequest(f"{plan_input.target_name}: {name} failed: {verdict.message}")
+        raise InvalidRequest(f"{policy_input.target_name}: {name} failed: {verdict.message}")
     example: dict[str, Any] = {
-        "input": dict(plan_input.document),
+        "input": dict(policy_input.document),
         "deny": [denial.message for denial in verdict.denials],
     }
     if verdict.warnings:
@@ -145,14 +147,14 @@ async def write_policy_inputs(plans: Iterable[FinishedPlan], folder: Path) -> No
             invocation = plan.invocations[id]
             return make_policy_input(invocation.context, invocation.results)
 
-        async for rule_input in read_report_inputs(plan.report, read_input):
-            if rule_input.error:
-                typer.echo(f"warning: {rule_input.target_name}: {rule_input.error}", err=True)
+        async for policy_input in read_report_inputs(plan.report, read_input):
+            if policy_input.error:
+                typer.echo(f"warning: {policy_input.target_name}: {policy_input.error}", err=True)
                 continue
-            name = f"{plan.report.deployment_slug}-{rule_input.case}"
+            name = f"{plan.report.deployment_slug}-{policy_input.file_stem}"
             if folder / f"{name}.yaml" in written:  # identifiers that differ in punctuation only
                 name = f"{name}-{len(written)}"
             path = folder / f"{name}.yaml"
-            path.write_text(dump({"input": rule_input.document}), encoding="utf-8")
+            path.write_text(dump({"input": policy_input.document}), encoding="utf-8")
             written.add(path)
     typer.echo(f"wrote the policy input to {folder} ({len(written)} files)", err=True)
