@@ -31,6 +31,8 @@ SETTINGS = {
     "FORETELL_WORKSPACE_PLANS_COMPUTING": "10000",
     "FORETELL_SWEEP_EVERY": "5",
 }
+RULE = {"name": "deny-all", "rego": 'package foretell\ndeny contains "denied"'}
+POLICY = {"name": "gate", "rules": [{"planValidationOpa": RULE}]}
 
 
 @dataclass
@@ -46,7 +48,8 @@ class Installation:
     def start(self) -> None:
         self.servers = [self.folder.serve(), self.folder.serve()]
         self.workers = [self.folder.work(), self.folder.work()]
-        put_inventory(self.servers[0], make_inventory(delay=0.2, places=TARGETS, pendingRounds=2))
+        inventory = make_inventory(delay=0.2, places=TARGETS, pendingRounds=2)
+        put_inventory(self.servers[0], inventory | {"policies": [POLICY]})
 
     def kill_server(self) -> None:
         self._restart_random(self.servers, self.folder.serve)
@@ -166,8 +169,9 @@ def find_problems(folder: Home, client: Client) -> list[str]:
         results = Counter(
             row[0]
             for row in read(
-                "SELECT plan_id::text FROM deployment_plan_target_result"
-                " WHERE status = 'completed' AND has_changes"
+                "SELECT plan_id::text FROM deployment_plan_target_result AS result"
+                " JOIN deployment_plan_target_result_validation AS verdict ON result_id = result.id"
+                " WHERE result.status = 'completed' AND has_changes AND verdict.status = 'denied'"
             )
         )
         jobs = read("SELECT entrypoint, status, count(*) FROM pgqueuer GROUP BY 1, 2")
@@ -180,7 +184,7 @@ def find_problems(folder: Home, client: Client) -> list[str]:
             if status != "completed"
         ),
         *(
-            f"plan {tag} has {results[id]} of {TARGETS} results"
+            f"plan {tag} has {results[id]} of {TARGETS} denied results"
             for id, tag, _, _ in plans
             if results[id] != TARGETS
         ),
