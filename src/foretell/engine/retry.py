@@ -37,13 +37,14 @@ async def reuse_results(
         for planned in targets
         for invocation in planned.invocations
     }
+    has_policies = bool(await tx.list_policies(plan.workspace_id))
     new_ids = {}
     previous_targets = await tx.get_targets(previous_plan_id)
     for target, previous in _find_reusable(previous_targets, plan.request.retry_target):
         context = contexts.get(
             (target.environment_name, target.resource_identifier, previous.agent)
         )
-        if context and await _copy_outcome(tx, previous, context, now):
+        if context and await _copy_outcome(tx, previous, context, now, has_policies=has_policies):
             new_ids[previous.id] = context.invocation_id
     # Secrets stay secret, even if their target was removed or fails this time.
     for id, packed in fingerprints.items():
@@ -69,7 +70,12 @@ def _find_reusable(
 
 
 async def _copy_outcome(
-    tx: Tx, previous: InvocationState, context: DispatchContext, now: datetime
+    tx: Tx,
+    previous: InvocationState,
+    context: DispatchContext,
+    now: datetime,
+    *,
+    has_policies: bool,
 ) -> bool:
     """Copy the previous results or status. Returns False if the agent's input has changed."""
     results = await tx.list_results(previous.id)
@@ -84,7 +90,8 @@ async def _copy_outcome(
     else:
         done = Done(results, previous.message, previous.phases)
     # The rules are evaluated again, because the policies may have changed.
-    return await tx.save_done(context.invocation_id, done, now, settled=bool(done.failure))
+    needs_validation = has_policies and not done.failure
+    return await tx.save_done(context.invocation_id, done, now, settled=not needs_validation)
 
 
 def _digest_input(context: DispatchContext) -> str:

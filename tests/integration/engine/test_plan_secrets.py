@@ -3,7 +3,9 @@
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
+from importlib.resources import files
 
+import psycopg
 import pytest
 
 from foretell.domain.context import DispatchContext
@@ -204,3 +206,29 @@ async def test_a_new_installation_key_deletes_the_plans(world: World, plan: Plan
         assert await tx.get_plan(plan.id)
         await tx.replace_installation_key_id("new")
         assert await tx.get_plan(plan.id) is None
+
+
+async def test_without_policies_a_reused_result_completes_at_once(world: World) -> None:
+    world.resources, world.agents = some_resources(2), FakeAgents(FlakyAgent(r00=([], [])))
+    await world.write()
+    plan, _ = await world.completed()
+    retry = await world.fanned_out(replace(plan.request, retry_of=plan.id))
+    statuses = [target.status for target in await world.targets(retry)]
+    assert statuses == [Status.COMPLETED, Status.COMPUTING]
+
+
+async def test_an_upgrade_discards_the_verdicts_on_unmasked_results(
+    world: World, plan: Plan
+) -> None:
+    # Before migration 0011, rules didn't wait for the masking.
+    await world.rows("UPDATE deployment_plan SET is_masked = TRUE RETURNING id")
+    for invocation in (await world.invocations(plan))[:2]:
+        await world.tasks.invoke(invocation.id)
+        await world.tasks.validate(invocation.id)
+    migration = files("foretell.store.migrations") / "versions/0011_mask_before_rules.sql"
+    with psycopg.connect(world.dsn) as connection:
+        connection.execute("ALTER TABLE deployment_plan DROP is_masked, DROP root_plan_id")
+        connection.execute("ALTER TABLE deployment_plan_target_result ADD is_reusable BOOLEAN")
+        connection.execute(migration.read_bytes())
+    await world.drain()
+    assert_masked(encode_report(await world.report(plan)))
