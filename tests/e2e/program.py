@@ -98,11 +98,14 @@ class Home:
                 return
         raise AssertionError(f"the process exited: {server.output}\n{server.log.read_text()}")
 
-    def run(self, *arguments: str, **settings: str) -> "subprocess.CompletedProcess[str]":
+    def run(
+        self, *arguments: str, stdin: str = "", **settings: str
+    ) -> "subprocess.CompletedProcess[str]":
         """Run a command until it ends."""
         return subprocess.run(
             [FORETELL, *arguments],
             env=self._make_environment(settings),
+            input=stdin,
             capture_output=True,
             text=True,
             timeout=TIMEOUT,

@@ -140,7 +140,7 @@ def migrate(
         bool,
         typer.Option(
             "--new-secret-key",
-            help="Replace a lost secret key with this machine's. Deletes the stored plans.",
+            help="Replace a lost secret key with this machine's. Asks, then deletes all plans.",
         ),
     ] = False,
 ) -> None:
@@ -153,15 +153,26 @@ def migrate(
     from foretell.store.migrate import migrate as run_migrations
 
     settings = read_settings()
+    if new_secret_key:
+        _confirm_new_key(settings)
+        asyncio.run(_replace_key(settings))
+        typer.echo("the installation has a new secret key: copy it to every worker")
+        return
     if settings.database_url is None:
         raise InvalidRequest(
             "set FORETELL_DATABASE_URL. An embedded database is migrated when the server starts"
         )
     run_migrations(settings.database_url.get_secret_value())
     typer.echo("the database is up to date")
-    if new_secret_key:
-        asyncio.run(_replace_key(settings))
-        typer.echo("the installation has a new secret key: copy it to every worker")
+
+
+def _confirm_new_key(settings: Settings) -> None:
+    source = "FORETELL_SECRET_KEY" if settings.secret_key else f"the key in {settings.data_dir}"
+    typer.confirm(
+        "A new key deletes all plans, because their results are encrypted with the old one.\n"
+        f"Stop all servers and workers first. Use {source} from now on?",
+        abort=True,
+    )
 
 
 async def _replace_key(settings: Settings) -> None:
