@@ -183,6 +183,13 @@ class PostgresStore:
         await self._pool.close()
 
 
+class _ShieldedPool(AsyncConnectionPool[Connection]):
+    """psycopg loses a connection if a task is canceled while it hands it to a waiting task."""
+
+    async def putconn(self, conn: Connection) -> None:
+        await asyncio.shield(super().putconn(conn))
+
+
 async def open_store(
     dsn: str,
     installation_key: bytes | None = None,
@@ -197,7 +204,7 @@ async def open_store(
     """
     clock = DatabaseClock()
     cipher = Cipher(installation_key or os.urandom(MIN_KEY_BYTES))
-    pool: Pool = AsyncConnectionPool(
+    pool = _ShieldedPool(
         dsn,
         min_size=min(size, 2),
         max_size=size,

@@ -308,3 +308,23 @@ async def _first_value(connection: psycopg.AsyncConnection[Any], query: str) -> 
     row = await (await connection.execute(query.encode())).fetchone()
     await connection.rollback()
     return row[0] if row else None
+
+
+async def test_a_task_that_is_canceled_while_it_returns_a_connection_does_not_lose_it(
+    database: str,
+) -> None:
+    store = await open_store(database, size=1)
+
+    async def use_connection() -> None:
+        async with store.begin():
+            await asyncio.sleep(0)
+
+    try:
+        for iterations in range(6):
+            canceled, waiting = (asyncio.create_task(use_connection()) for _ in range(2))
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            canceled.cancel()
+            await waiting
+    finally:
+        await store.close()
