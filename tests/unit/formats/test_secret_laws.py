@@ -14,7 +14,8 @@ from hypothesis import strategies as st
 
 from foretell.formats.kubernetes import compare
 from foretell.formats.secrets.names import NAMING_ATTRIBUTE
-from foretell.formats.secrets.readable import is_common, is_name
+from foretell.formats.secrets.randomness import resembles_name
+from foretell.formats.secrets.readable import is_common, may_name_object
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from tests.unit.formats.manifests import config_map, deployment, fuzz, secret, stream
@@ -90,6 +91,14 @@ def test_few_secrets_pass_for_a_word_or_number(
     assert sum(map(is_common, tokens)) <= max_share * len(tokens)
 
 
+@pytest.mark.parametrize("alphabet", ALPHABETS)
+@pytest.mark.parametrize(("length", "max_share"), [(12, 0.25), (16, 0.07), (20, 0.02), (32, 0)])
+def test_few_long_secrets_resemble_a_name(alphabet: str, length: int, max_share: float) -> None:
+    choices = random.Random(0)
+    tokens = ["".join(choices.choices(alphabet, k=length)) for _ in range(2000)]
+    assert sum(map(resembles_name, tokens)) <= max_share * len(tokens)
+
+
 def list_texts(value: Any, path: Path = ()) -> Iterator[tuple[Path, str]]:
     """Yield each text below a value with its path."""
     if isinstance(value, str):
@@ -136,8 +145,8 @@ def test_a_secret_that_is_marked_once_is_in_no_output(plan: Any, data: Any, toke
         return
     index, path, text = data.draw(st.sampled_from(texts))
     keys = [str(step) for _, other_path, other in texts if text in other for step in other_path]
-    is_used_as_name = any(re.fullmatch(f"{NAMING_ATTRIBUTE}|username", key) for key in keys)
-    assume(not (is_used_as_name and is_name(token)))  # names stay readable
+    is_used_as_name = any(re.fullmatch(f"{NAMING_ATTRIBUTE}|username|Name", key) for key in keys)
+    assume(not (is_used_as_name and may_name_object(token)))  # names stay readable
     changed = json.loads(json.dumps(plan))
     for entry in changed["resource_changes"]:
         entry["change"] |= replace_text(

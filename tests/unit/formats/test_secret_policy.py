@@ -363,3 +363,78 @@ def test_the_keys_of_a_map_of_passwords_are_accounts(values: Any) -> None:
     text = terraform_text(created("x.a", {"any": values, "copy": "run blue-horse-9"}))
     assert "blue-horse-9" not in text
     assert "db-login" in text
+
+
+@pytest.mark.parametrize(
+    "name", ["kvshopprdneu", "st01shop02prd", "zahlungsverkehr", "acme-123456789012-logs"]
+)
+def test_shows_abbreviated_and_foreign_names(name: str) -> None:
+    parameter = created("x.p", {"value": name}, "value")
+    assert f"{name}-old" in terraform_text(parameter, deleted("x.a", {"name": f"{name}-old"}))
+    assert name in terraform_text(deleted("x.a", {"secret_id": name}))
+    assert name in compare("", stream(config_map("c", tlsSecret=name))).proposed
+    objects = stream(secret(stringData={"any": name}), config_map(name))
+    assert name in [removed.name for removed in compare(objects, "").changes]
+    for marked in (f"postgres://app:{TOKEN}@db/{name}", f"Server=tcp:{name}.test,1433;Pwd={TOKEN}"):
+        assert all(name in text for text in show_copy(marked, name))
+
+
+def test_masks_a_password_that_only_resembles_a_name() -> None:
+    values = {"password": "kvshopprdneu", "name": "kvshopprdneu"}
+    assert "kvshopprdneu" not in terraform_text(created("x.a", values))
+
+
+@pytest.mark.parametrize(
+    ("name", "resource"),
+    [
+        ("shop-prod", deleted("x.a", {"metadata": [{"name": "shop-prod"}]})),
+        ("shop-prod", deleted("x.a", {"tags": {"Name": "shop-prod"}})),
+        ("shop-prod", deleted('x.a["shop-prod"]', {}) | {"index": "shop-prod"}),
+        ("shop_prod", deleted("x.a", {"dataset_id": "shop_prod"})),
+        ("prod/shop/db", deleted("x.a", {"name": "prod/shop/db"})),
+        ("Shop DB Admins", deleted("x.a", {"name": "Shop DB Admins"})),
+        ("shop01", deleted("x.a", {"name": "kvshop01prdneu"})),
+    ],
+)
+def test_a_marked_parameter_hides_no_destroyed_object(name: str, resource: Any) -> None:
+    assert name in terraform_text(resource, created("x.p", {"value": name}, "value"))
+
+
+@pytest.mark.parametrize(
+    "value", ["eastus2", "us-gov-west-1", "Standard_D2s_v3", "nginx:latest", "zahlungsverkehr.de"]
+)
+def test_shows_copies_of_regions_sizes_images_and_hosts(value: str) -> None:
+    assert all(value in text for text in show_copy(value, value))
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        "Driver={x};Pwd={%s};",
+        "jdbc:oracle:thin:app/%s@db:1521",
+        "[a]\nkey=%s\n[b]\nkey=other",
+        "[a]\npassword = %s ; rotated",
+        "db:5432:app:app:%s\ndb:5432:app:admin:other",
+        "admin:%s",
+        "STRIPE=%s",
+    ],
+)
+def test_masks_copies_of_a_password_that_is_not_random(template: str) -> None:
+    assert all("start *** now" in text for text in show_copy(template % "Sommer24!", "Sommer24!"))
+
+
+@pytest.mark.parametrize(
+    ("marked", "copy"),
+    [
+        (f'"app" "{TOKEN}"\n"admin" "other"', TOKEN),
+        (f"https://{TOKEN}.hooks.test", f"https://{TOKEN}.hooks.test"),
+        pytest.param("http://a/?next=" * 1000 + f"a&b={TOKEN}", TOKEN, id="deeply nested"),
+    ],
+)
+def test_masks_copies_of_a_token_outside_of_any_field(marked: str, copy: str) -> None:
+    assert all(TOKEN not in text for text in show_copy(marked, copy))
+
+
+def test_the_id_of_a_random_string_is_not_a_name() -> None:
+    generator = deleted("random_string.a", {"id": "xkqzvwpt", "result": "xkqzvwpt"})
+    assert "xkqzvwpt" not in terraform_text(generator, created("x.a", {"password": "xkqzvwpt"}))

@@ -12,7 +12,7 @@ from foretell.formats.secrets import readable
 from foretell.formats.secrets.documents import parse_fields
 from foretell.formats.secrets.marks import SECRET_FIELDS
 from foretell.formats.secrets.names import Names, is_descriptive
-from foretell.formats.secrets.randomness import find_random_words
+from foretell.formats.secrets.randomness import find_random_words, find_tokens
 from foretell.formats.secrets.scanner import scan_string
 from foretell.formats.secrets.walker import Walker, list_descendants
 
@@ -21,6 +21,13 @@ _NAME_SEPARATOR: Final = re.compile(r"([-_./])")
 _MAX_NAME_SPLITS: Final = 8
 _PREFIX_SEPARATOR: Final = re.compile(r"[\s:]")
 _USER_AND_PASSWORD: Final = re.compile(r"[\w.@+-]+:(?!//)(\S+)")
+_PREFIXED_SECRET: Final = re.compile(
+    r"^(?:Bearer |[A-Z][A-Z\d_]*+=|(?:[\w.@*+-]++:)++(?!//))(\S++)$", re.MULTILINE
+)
+"""A line such as `Bearer TOKEN`, `NAME=TOKEN`, `user:PASSWORD`, or one of a `.pgpass` file."""
+_TRAILING_COMMENT: Final = re.compile(r" [#;] ")
+_MAX_NESTED_DOCUMENTS: Final = 8
+_SUBDOMAIN: Final = re.compile(r"https?://([\w-]++)\.")
 
 
 class Collector(Walker):
@@ -35,19 +42,16 @@ class Collector(Walker):
             or not readable.is_common(value, has_secret_name=True)
         }
         self.scan = cache(partial(scan_string, names))
-        self._object_names: set[str] = set()
+        self.object_names: set[str] = set()
         self._name_parts: set[str] | None = None
         self._seen_strings: set[str] = set()
         self._seen_values: set[tuple[str, str, bool]] = set()
+        self._depth = 0
 
     def add_object_names(self, names: Iterable[str]) -> None:
         """Register the names of the objects in the plan."""
-        self._object_names.update(names)
+        self.object_names.update(names)
         self._name_parts = None
-
-    def is_object_name(self, text: str) -> bool:
-        """Return whether the text is the name of an object in the plan, and isn't random."""
-        return text in self._object_names and readable.is_name(text)
 
     def visit_marked(self, value: Any, key: str) -> Any:
         self.walk(value)  # rules 2 and 3 apply inside a marked value too
@@ -100,7 +104,7 @@ class Collector(Walker):
         If base64 decodes to a common value, add the encoded form, which can still be searched for.
         """
         text = str(value) if type(value) in (str, int) else ""
-        if (encoded := decode_text(text)) is None or self.is_object_name(text):
+        if (encoded := decode_text(text)) is None or self._is_object_name(text):
             return text.strip()
         if readable.is_common(encoded.text.strip()):
             self._add(text)
@@ -116,7 +120,8 @@ class Collector(Walker):
                 self._collect_marked(text, key)
 
     def _collect_marked(self, text: str, key: str) -> None:
-        if readable.is_ambiguous_reference(text):
+        subdomain = _SUBDOMAIN.match(text)  # the URL of a webhook can have its token there
+        if readable.is_ambiguous_reference(text) or (subdomain and find_tokens(subdomain[1])):
             self.secrets.add(text)
         self._collect_value(text, key, has_secret_name=self.names.is_secret(key))
 
@@ -129,12 +134,17 @@ class Collector(Walker):
         has_own_name = has_secret_name and (key == "value" or self.names.is_secret(key))
         if readable.is_common(text, has_secret_name=has_own_name):
             return
-        if (fields := parse_fields(text)) is not None:
+        if self._depth < _MAX_NESTED_DOCUMENTS and (fields := parse_fields(text)) is not None:
+            self._depth += 1
             self.walk(fields, SECRET_FIELDS, key)
+            self._depth -= 1
             if has_secret_name or _is_single_value(text):
                 self._add(text)
         elif has_secret_name or not self._is_public(text):
             self._add_with_tokens(text, has_secret_name=has_own_name)
+            for part in _list_secret_parts(text):
+                if not self._is_public(part):
+                    self._add(part)
 
     def _collect_span(self, text: str, start: int, end: int) -> None:
         """Add the part of a string that is secret by its name or format."""
@@ -147,17 +157,19 @@ class Collector(Walker):
         self._add_with_tokens(secret, has_secret_name=True)
         if secret.count("\n") <= 1:  # the password after `user:`, `Bearer ` or `|`
             self._add(_PREFIX_SEPARATOR.split(secret)[-1])
+            self._add(_TRAILING_COMMENT.split(secret)[0].strip(" \"'"))
 
     def _add_with_tokens(self, secret: str, *, has_secret_name: bool) -> None:
         """Add a secret and the random words in it, such as the token in `user/TOKEN@host`."""
         self._add(secret, has_secret_name=has_secret_name)
         for word in find_random_words(secret) if _is_single_value(secret) else ():
-            if not (word.islower() and word in self._object_names):  # as in `NAME.example.com`
+            is_name = word.islower() and word in self.object_names  # as in `NAME.example.com`
+            if not (is_name or word.isdigit() or self._is_public(word)):
                 self._add(word)
 
     def _add(self, secret: str, *, has_secret_name: bool = False) -> None:
         """Add a secret, unless it's a common value or the name of an object."""
-        if self.is_object_name(secret) or readable.is_common(
+        if self._is_object_name(secret) or readable.is_common(
             secret, has_secret_name=has_secret_name
         ):
             return
@@ -165,20 +177,24 @@ class Collector(Walker):
         if not readable.is_common(unescaped := unquote(secret), has_secret_name=True):
             self.secrets.add(unescaped)
 
+    def _is_object_name(self, text: str) -> bool:
+        """Return whether the text is the name of an object in the plan, and isn't random."""
+        return text in self.object_names and readable.is_name(text)
+
     def _is_name_field(self, key: str, text: str) -> bool:
         """Return whether a field of a secret only contains a name, such as that of a user."""
         if self.names.is_secret(key) or not is_descriptive(key):
             return False
-        return text in self._object_names or readable.is_name_field(key, text)
+        return text in self.object_names or readable.is_name_field(key, text)
 
     def _is_public(self, text: str) -> bool:
         """Return whether the text is a well-known identifier, or part of an object's name."""
         if readable.is_identifier(text):
             return True
-        if not readable.is_name(text, allow_suffix=True):
+        if not readable.may_name_object(text):
             return False
         if self._name_parts is None:
-            self._name_parts = {part for name in self._object_names for part in _list_parts(name)}
+            self._name_parts = {part for name in self.object_names for part in _list_parts(name)}
         return text in self._name_parts
 
 
@@ -187,6 +203,15 @@ def _list_parts(name: str) -> Iterator[str]:
     pieces = _NAME_SEPARATOR.split(name, _MAX_NAME_SPLITS)  # words and separators alternate
     for start in range(0, len(pieces), 2):
         yield from ("".join(pieces[start : end + 1]) for end in range(start, len(pieces), 2))
+
+
+def _list_secret_parts(text: str) -> Iterator[str]:
+    """Yield the passwords and tokens in a secret that has no fields."""
+    yield from _PREFIXED_SECRET.findall(text)
+    if "\n" in text and "-----BEGIN" not in text:
+        for word in text.split():
+            if "://" not in word and not readable.is_identifier(word):
+                yield from find_tokens(word)
 
 
 def _is_single_value(text: str) -> bool:

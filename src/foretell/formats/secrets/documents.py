@@ -11,9 +11,11 @@ from foretell.formats.yaml import Limits, load_documents
 
 YAML_LIMITS: Final = Limits(characters=4 * 1024 * 1024, alias_nodes=10_000)
 _URL = re.compile(r"(?:jdbc:)?[A-Za-z][A-Za-z0-9+.-]{0,20}://\S+")
+_DATABASE_SCHEME = re.compile("postgres|mysql|mariadb|mongodb")
 _SEPARATORS: Final = (";", "\n", " ")
 _SETTING = re.compile(r"\s*(?:export\s+)?([A-Za-z_][\w .-]{0,99})=(?!=)(.*)", re.DOTALL)
 _COMMENT = re.compile(r"\s*(?:[#;\[].*)?")
+_ODBC_QUOTED = re.compile(r'\{([^{"]*)\}')
 _YAML_KEY = re.compile(r"""^[ \t-]*+["']?[\w./-]++["']?:(?:[ \t]|$)""", re.MULTILINE)
 
 
@@ -42,20 +44,28 @@ def _parse_url(text: str) -> Any:
         **{key: unquote(value) for key, value in login.items() if value},
         **dict(parse_qsl(url.query)),
         "host": host,
-        "path": url.path.split("/"),
+        "database" if _DATABASE_SCHEME.match(url.scheme) else "path": url.path.split("/"),
         "query": None if "=" in url.query else url.query,
         "fragment": url.fragment,
     }
 
 
-def _parse_settings(text: str, separator: str) -> dict[str, str] | None:
-    """Return the settings of a connection string or an `.env` file."""
+def _parse_settings(text: str, separator: str) -> dict[str, list[str]] | None:
+    """Return the settings of a connection string or an `.env` file. Keys can repeat."""
     parts = [part for part in text.split(separator) if not _COMMENT.fullmatch(part)]
     settings = [match for part in parts if (match := _SETTING.fullmatch(part))]
     may_be_single_value = len(settings) == 1 and not settings[0][2].startswith(('"', "'"))
     if len(settings) < len(parts) or may_be_single_value:
         return None
-    return {match[1].strip(): match[2].strip().strip("\"'") for match in settings}
+    values: dict[str, list[str]] = {}
+    for match in settings:
+        values.setdefault(match[1].strip(), []).append(_unquote_setting(match[2].strip()))
+    return values
+
+
+def _unquote_setting(value: str) -> str:
+    match = _ODBC_QUOTED.fullmatch(value)
+    return match[1] if match else value.strip("\"'")
 
 
 def _parse_yaml(text: str) -> Any:

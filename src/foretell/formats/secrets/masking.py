@@ -17,6 +17,7 @@ from foretell.formats.secrets.readable import (
     is_field_name,
     is_name_fragment,
     is_type,
+    may_name_object,
 )
 from foretell.formats.secrets.search import SecretIndex, Span, merge_spans
 from foretell.formats.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker
@@ -181,9 +182,11 @@ class _Masker(Walker):
         return MASKED_VALUE if masked == MASK else masked
 
     def _is_readable_object_name(self, text: str) -> bool:
-        """Return whether the text names an object, and at most contains a secret as a substring."""
-        is_secret = text in self._collector.secrets or self._matches_pattern(text)
-        return text.islower() and self._collector.is_object_name(text) and not is_secret
+        """Return whether the text names an object, and only name-like parts of it are secret."""
+        if not text.islower() or text not in self._collector.object_names:
+            return False
+        is_secret = text in self._collector.secrets or self._has_own_secret(text)
+        return may_name_object(text) and not is_secret and self.mask_title(text) == text
 
     def _has_own_secret(self, text: str) -> bool:
         """Return whether the text would be masked even if no secrets had been collected."""

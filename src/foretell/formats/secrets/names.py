@@ -79,7 +79,8 @@ _NON_SECRET_NAME: Final = re.compile(
 _UNRELATED_WORD: Final = re.compile(r"secretar|tokeni[sz]")
 
 NAMING_ATTRIBUTE: Final = (
-    r"(?:\w+_)?(?:name|identifier)|(?:account_)?id|bucket|arn|project|domain|repository"
+    r"(?:\w+_)?(?:name|identifier)|id|bucket|arn|project|domain|repository"
+    r"|(?:account|project|cluster|instance|replication_group|dataset|table|repository)_id"
 )
 """Terraform attributes that identify the object that is created, changed or destroyed."""
 _VARIABLE_OR_HEADER: Final = re.compile(

@@ -52,6 +52,7 @@ _COMMANDS: Final = tuple(
         ("vault login", r"\bvault login[ \t]+(?!-)(WORD)"),
         ("requirepass", r"\brequirepass[ \t]+(WORD)"),
         ("@tcp(", r"\w:([^\s:]{1,256})@tcp\("),
+        ("jdbc:oracle", r"\bjdbc:oracle:\w{1,9}:\w{1,128}/([^\s:]{1,256})@"),
         ("redis-cli", r"\bredis-cli\bARGUMENTS\s-a[ \t]+(WORD)"),
         ("echo", r"\becho[ \t]+(?:-n[ \t]+)?(WORD)[ \t]*\|ARGUMENTS(?:-stdin|passwd\b|sudo -S)"),
         ("securestring", r"(?i:convertto-securestring(?: -string)?)[ \t]+(WORD)"),

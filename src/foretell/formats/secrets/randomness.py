@@ -14,7 +14,7 @@ _COMMON_PAIRS_TEXT: Final = """
     ou ov ow ox pa pd pe pg ph pi pl po pp pr ps pt pu py ql qu ra rb rc rd re rf rg ri rk rl rm rn
     ro rp rr rs rt ru rv rw ry sa sc sd se sh si sk sl sm sn so sp sq ss st su sw sy ta tc te tf tg
     th ti tl tm to tp tr ts tt tu tw ty ua ub uc ud ue ug ui ul um un up ur us ut ux va ve vi vo wa
-    we wh wi wn wo ws xi xp xt ya yc yd ye yi yl ym yn yo yp yr ys yt ze zi
+    we wh wi wn wo ws xi xp xt ya yc yd ye yi yl ym yn yo yp yr ys yt za ze zi
 """
 _COMMON_PAIRS: Final = frozenset(_COMMON_PAIRS_TEXT.split())
 """Letter pairs that are frequent in English and in software names: under half of all pairs."""
@@ -23,6 +23,9 @@ _MIN_AVERAGE_SEGMENT_LENGTH: Final = 3
 _HEX: Final = re.compile(r"(?i)[a-f]+|[a-f\d]{16,}")
 _UNPRONOUNCEABLE: Final = re.compile(r"(?i)[b-df-hj-np-tv-xz]{7}")
 _LONG_WORD: Final = re.compile(r"[A-Za-z\d]{11,}")
+_LOWERCASE_NAME: Final = re.compile(r"(?![a-f\d-]*+\Z)[a-z\d._-]{1,253}")  # not hex or a UUID
+_MAX_RARE_LETTER_PAIRS: Final = 4
+_MAX_RARE_PAIRS: Final = 5  # including those of a letter and a digit
 
 
 def is_random(word: str) -> bool:
@@ -39,6 +42,30 @@ def is_random(word: str) -> bool:
 def find_random_words(text: str) -> list[str]:
     """Return the random words of 11 characters or more. Shorter ones may be abbreviations."""
     return [word for word in _LONG_WORD.findall(text) if is_random(word)]
+
+
+def resembles_name(text: str) -> bool:
+    """Return whether lowercase text could be abbreviations or words of another language.
+
+    `kvshopprdneu` passes, but so do some short secrets. Use it only where a name is expected.
+    """
+    if not _LOWERCASE_NAME.fullmatch(text):
+        return False
+    pair_count = rare_count = 0
+    for word in re.split("[._-]", text):
+        pairs = [pair for pair in map("".join, pairwise(word)) if not pair.isdigit()]
+        rare_pairs = [pair for pair in pairs if pair not in _COMMON_PAIRS]
+        rare_letter_count = sum(map(str.isalpha, rare_pairs))
+        if len(rare_pairs) > _MAX_RARE_PAIRS or rare_letter_count > _MAX_RARE_LETTER_PAIRS:
+            return False
+        pair_count += len(pairs)
+        rare_count += len(rare_pairs)
+    return rare_count < pair_count / 2
+
+
+def find_tokens(text: str) -> list[str]:
+    """Return the random words that don't resemble a name."""
+    return [word for word in find_random_words(text) if not resembles_name(word)]
 
 
 def _has_many_rare_pairs(segments: list[str]) -> bool:

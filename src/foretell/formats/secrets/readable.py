@@ -5,7 +5,12 @@ from functools import lru_cache
 from typing import Final
 
 from foretell.formats.secrets.names import is_descriptive
-from foretell.formats.secrets.randomness import find_random_words, is_random
+from foretell.formats.secrets.randomness import (
+    find_random_words,
+    find_tokens,
+    is_random,
+    resembles_name,
+)
 
 MIN_SECRET_LENGTH: Final = 6
 """Shorter values occur in any text by chance."""
@@ -22,10 +27,15 @@ _PORT: Final = re.compile(r":\d{1,5}\Z")
 _OVERLONG_WORD: Final = re.compile(r"[A-Za-z][a-z]{15}|[A-Z]{16}")
 _ACCOUNT: Final = re.compile(r"[\w .@-]+")
 _ACCOUNT_KEY: Final = re.compile(r"(?i)(?:account|bucket|project|tenant|subscription)_?(?:name|id)")
+_RESOURCE_KEY: Final = re.compile(
+    r"(?i)(?:name|identifier|database|catalog|bucket|cluster|queue|topic|host|server)\Z"
+)
 
 
 def is_name_field(key: str, value: str) -> bool:
     """Return whether a field such as `username` or `host` contains a name or an email address."""
+    if _RESOURCE_KEY.search(key) and resembles_name(value):
+        return True
     parts = _PORT.sub("", value).split("@")
     return is_descriptive(key) and all(map(is_name, parts)) and not _OVERLONG_WORD.search(value)
 
@@ -34,7 +44,8 @@ def is_account_or_host_field(key: str, value: str) -> bool:
     """Return whether a field contains a cloud account or a host, which may look random."""
     if _ACCOUNT_KEY.fullmatch(key):
         return _ACCOUNT.fullmatch(value) is not None
-    return is_descriptive(key) and _HOST.fullmatch(value) is not None
+    host = value.removeprefix("tcp:").replace(",", ":")  # SQL Server writes `tcp:HOST,PORT`
+    return is_descriptive(key) and _HOST.fullmatch(host) is not None
 
 
 # Names of objects
@@ -53,6 +64,14 @@ def is_name(text: str, *, allow_suffix: bool = False) -> bool:
     """
     name = _GENERATED_SUFFIX.sub("", text) if allow_suffix else text
     return _NAME.fullmatch(name) is not None and not find_random_words(name)
+
+
+def may_name_object(text: str) -> bool:
+    """Return whether the text is a name in a wide sense: also abbreviated, a path or a title."""
+    slug = re.sub("[/@ ]", "-", text.strip("/"))
+    if all(word.isdigit() or is_name(word) for word in re.split("[-_.]", slug)):
+        slug = slug.lower()
+    return is_name(slug, allow_suffix=True) or is_name(text) or resembles_name(slug)
 
 
 def is_name_fragment(text: str) -> bool:
@@ -116,7 +135,7 @@ def _is_plain_word(text: str) -> bool:
 # Well-known identifiers
 
 _AWS_ID_PREFIX: Final = (
-    "i|ami|vpc|subnet|sg|rtb|acl|igw|nat|eni|eipalloc|vpce|pcx|tgw|vol|snap|lt|fs"
+    "i|ami|vpc|subnet|sg|rtb|acl|igw|nat|eni|eipalloc|vpce|pcx|tgw|tgw-attach|vol|snap|lt|fs|fsap"
 )
 _GENERATED_IDENTIFIER: Final = _compile_any(
     r"arn:aws[\w-]*+:\S+",
@@ -128,16 +147,21 @@ _GENERATED_IDENTIFIER: Final = _compile_any(
 )
 """Formats that are public although they have a random part."""
 _VERSION: Final = r"\d+(?:\.\d+)+"
+_DIRECTION: Final = "(?:north|south|east|west|central){1,2}"
 _IMAGE_VARIANT: Final = "alpine|slim|debian|bookworm|bullseye|ubuntu|jdk|jre|fpm|management|rc|beta"
 _PLAIN_IDENTIFIER: Final = _compile_any(
-    r"[a-z]{2,12}-(?:north|south|east|west|central){1,2}-?\d[a-f]?",  # region or zone
+    rf"[a-z]{{2,12}}(?:-gov)?-{_DIRECTION}-?\d(?:-?[a-f])?",  # region or zone
+    rf"[a-z]{{2,11}}{_DIRECTION}|{_DIRECTION}(?:us\d?|europe|asia|india)",  # Azure region
+    r"Standard_[A-Z]{1,3}\d{0,3}[a-z]{0,4}(?:_v\d)?|[a-z]\d[a-z]?-(?:standard|highmem|highcpu)-\d+",
     r"(?:db\.|cache\.)?[a-z]{1,3}\d[a-z-]{0,6}\.(?:nano|micro|small|medium|\d{0,2}x?large)",
     r"projects/[a-z\d.:-]++",
     rf"{_HOST.pattern}/[a-z\d._/-]+:[\w.-]{{1,128}}",  # image with a registry
-    r"(?:docker|gcr|ghcr|quay|registry\.k8s)\.io/[a-z\d._/-]++",
+    r"(?:[a-z\d]++\.)?(?:docker|gcr|ghcr|quay|k8s|azurecr)\.io/[a-z\d._/-]++",
+    r"(?:\d{12}\.dkr\.ecr\.[a-z\d-]++\.amazonaws\.com|[a-z\d-]++\.pkg\.dev)/[a-z\d._/-]++",
+    r"[a-z\d/-]++:(?:latest|stable|main|alpine)",
     rf"[a-z\d-]++/[a-z\d/-]++:v?{_VERSION}(?:-[a-z\d.-]{{1,20}})?",  # image on Docker Hub
     rf"[a-z\d-]++:v?{_VERSION}(?:-(?:{_IMAGE_VARIANT})[\d.]*+)*",  # official image
-    rf"v{_VERSION}",
+    rf"v?{_VERSION}(?:-(?:alpha|beta|rc)[\d.]*+)?",
     r"\d{1,6}(?:[KMGT]i|m)",  # Kubernetes quantity
     r"(?:application|text)/[a-z+-]++",
     r"[a-z_-]++\.(?:ya?ml|json|toml|conf|pem|crt)",
@@ -158,8 +182,8 @@ def is_identifier(text: str) -> bool:
     if _HOST_WITH_COMMON_TLD.fullmatch(text):
         # Clouds generate labels in the middle: `db.c9akciq32xyz.eu-west-1.rds.amazonaws.com`.
         labels = text.split(".")
-        return not any(map(find_random_words, (labels[0], *labels[-3:])))
-    return _PLAIN_IDENTIFIER.fullmatch(text) is not None and not find_random_words(text)
+        return not any(map(find_tokens, (labels[0], *labels[-3:])))
+    return _PLAIN_IDENTIFIER.fullmatch(text) is not None and not find_tokens(text)
 
 
 # References and settings

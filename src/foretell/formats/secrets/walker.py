@@ -19,6 +19,7 @@ from foretell.formats.secrets.marks import (
     merge_marks,
 )
 from foretell.formats.secrets.names import Names, has_secret_word, is_descriptive, normalize_name
+from foretell.formats.secrets.randomness import resembles_name
 from foretell.formats.secrets.readable import is_name, is_reference
 
 LAST_APPLIED_ANNOTATIONS: Final = {
@@ -211,6 +212,8 @@ class Walker(ABC):
 
 def _is_selector(key: str, fields: Mapping[str, Any]) -> bool:
     """Return whether a field only names a stored secret, as in `{secret: db, version: latest}`."""
+    if key in ("secret_id", "tlsSecret") and resembles_name(str(fields[key])):
+        return True
     has_selector_key = (
         ("/" in key and "secret" in key.lower())  # an annotation such as `nginx.org/auth-secret`
         or key.endswith("secret_id")

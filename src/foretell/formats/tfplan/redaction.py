@@ -155,11 +155,25 @@ def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
 
 def _find_object_names(document: Mapping[str, Any], mark: Mark) -> Iterator[Any]:
     """Yield the names of changed objects that nothing marks as sensitive."""
-    yield from (entry.get("name") for entry in document.get("resource_changes") or ())
+    for entry in document.get("resource_changes") or ():
+        yield entry.get("name")
+        if isinstance(key := entry.get("index"), str):
+            yield f"{entry.get('name')}.{key}"  # as only part of a name, a password stays masked
     for value, value_mark in _list_change_sides(document, mark):
-        if isinstance(value, dict):
-            names = filter(_NAMING_ATTRIBUTE.fullmatch, value)
-            yield from (value[key] for key in names if not get_child_mark(value_mark, key))
+        # The ID of a `random_string` is its result, which may be used as a password.
+        if isinstance(value, dict) and "result" not in value:
+            yield from _list_unmarked_names(value, value_mark)
+
+
+def _list_unmarked_names(attributes: Mapping[str, Any], mark: Mark) -> Iterator[Any]:
+    """Yield a resource's naming attributes, its `Name` tag and its Kubernetes name."""
+    keys = filter(_NAMING_ATTRIBUTE.fullmatch, attributes)
+    yield from (attributes[key] for key in keys if not get_child_mark(mark, key))
+    if not get_child_mark(mark, "tags"):
+        yield get_object_at(attributes, "tags").get("Name")
+    for metadata in _list_items(attributes, "metadata"):
+        if isinstance(metadata, dict) and not get_child_mark(mark, "metadata"):
+            yield from (metadata.get("name"), metadata.get("namespace"))
 
 
 def _annotate_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
