@@ -111,13 +111,13 @@ class EditRow:
 
     @cached_property
     def icon(self) -> str:
-        """The status to show as an icon: the worst one, paler for a harmless common edit."""
-        is_plain = (
-            self.edit.is_common
-            and len(self.targets) > 1
-            and self.statuses == [DisplayStatus.CHANGED]
-        )
-        return "common" if is_plain else self.statuses[0]
+        """The CSS class of the icon: the worst status, or a variant of it."""
+        status = self.statuses[0]
+        if status is DisplayStatus.COMPUTING and self.edit.targets[0].is_planned:
+            return "planned"
+        if status is DisplayStatus.CHANGED and self.edit.is_common and len(self.targets) > 1:
+            return "common"
+        return status
 
     @cached_property
     def notices(self) -> list[Notice]:

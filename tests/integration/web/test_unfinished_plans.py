@@ -1,5 +1,8 @@
 """An unfinished plan shows no copy of a secret that only an unfinished target knows."""
 
+import re
+from collections import Counter
+
 from foretell.api.events import stream_plan_events
 from foretell.domain.edits import group_edits
 from foretell.domain.result import Done
@@ -56,6 +59,9 @@ async def test_targets_that_wait_for_the_rules_count_as_progress(fleet: Fleet) -
     text = await read(await fleet.sign_in(), locate(plan))
     assert "4 of 9 planned" in text
     assert (text.count("rules pending"), text.count("passed")) == (4, 0)
+    page = await (await fleet.sign_in()).get(locate(plan))
+    icons = Counter(re.findall(r'col-status"><span class="symbol (\w+)', page.text))
+    assert icons == {"planned": 3, "deletes": 1, "computing": 5}
 
     events = stream_plan_events(fleet.site.app.state.services, plan, DiffMode.NONE, None)
     assert (await anext(events)).startswith(b"retry:")
