@@ -9,7 +9,7 @@ from pgqueuer.domain.models import Job as PickedJob
 
 from foretell.ports import Job, Step
 from foretell.store.queue import enqueue
-from foretell.store.queue.link import QueueDatabase
+from foretell.store.queue.driver import QueueDatabase
 
 
 async def run_bare_jobs(dsn: str, n: int) -> float:

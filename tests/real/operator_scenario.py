@@ -55,7 +55,7 @@ class KillableClient(Client):
         self.writes: list[str] = []
         self.kill_points: set[tuple[str, str]] | None = None
 
-    async def request(self, method, path, body=None, media="json", **query):
+    async def request(self, method, path, body=None, media_subtype="json", **query):
         if method != "GET":
             # A Job that is created again has a new attempt number, but it's the same write.
             write = re.sub(
@@ -69,7 +69,7 @@ class KillableClient(Client):
                 self.kill_points.add((self.writes[-1], write))
                 raise Killed
             self.writes.append(write)
-        return await super().request(method, path, body, media, **query)
+        return await super().request(method, path, body, media_subtype, **query)
 
 
 class Scenario:

@@ -11,7 +11,7 @@ import pytest
 from foretell.cli.app import run
 from foretell.domain.errors import InvalidRequest
 from foretell.policy.opa import Opa
-from foretell.policy.runtime import LIMITS, OpaProgram
+from foretell.policy.runtime import LIMITS, OpaCli
 from tests.opa_contract import ALWAYS_DENY, OpaContract, make_rule
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "policies"
@@ -21,7 +21,7 @@ class TestOpaProgram(OpaContract):
     @pytest.fixture
     async def opa(self, real_program: Callable[[str], Path]) -> AsyncIterator[Opa]:
         limits = replace(LIMITS, timeout=timedelta(seconds=3))
-        async with Opa(OpaProgram(real_program("opa"), limits)) as opa:
+        async with Opa(OpaCli(real_program("opa"), limits)) as opa:
             yield opa
 
 
@@ -39,7 +39,7 @@ async def test_schemas_of_annotations_are_not_downloaded(
         port = server.sockets[0].getsockname()[1]
         schema = f'{{"$ref": "http://127.0.0.1:{port}/schema.json"}}'
         annotation = f"# METADATA\n# scope: package\n# schemas:\n#   - input: {schema}\n"
-        async with Opa(OpaProgram(real_program("opa"), replace(LIMITS, network=True))) as opa:
+        async with Opa(OpaCli(real_program("opa"), replace(LIMITS, network=True))) as opa:
             with pytest.raises(InvalidRequest, match="remote reference loading disabled"):
                 await opa.check([make_rule(annotation + ALWAYS_DENY)])
     assert connections == []

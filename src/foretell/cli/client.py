@@ -154,7 +154,7 @@ class Client:
             except Unavailable:
                 if attempts == MAX_RECONNECTS:
                     raise
-            await self._http.pause(attempts)
+            await self._http.back_off(attempts)
             attempts += 1
         raise Unavailable(
             f"cannot follow plan {plan_id}: the connection to the server keeps breaking"

@@ -71,7 +71,7 @@ async def _save_response(
             is_settled = not needs_validation(invocation, response)
             is_saved = await tx.save_done(invocation.id, response, now, settled=is_settled)
         case FinalStatus():
-            is_saved = await tx.save_settled(invocation.id, response, now)
+            is_saved = await tx.save_final_status(invocation.id, response, now)
     if is_saved:
         await tx.enqueue([next_job])
     return is_saved

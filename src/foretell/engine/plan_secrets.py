@@ -41,7 +41,7 @@ async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -
         results = await tx.list_results(id)
         masked, masked_message = await asyncio.to_thread(masker.mask_results, results, message)
         if (masked, masked_message) != (results, message):
-            await tx.replace_texts(id, masked, masked_message)
+            await tx.overwrite_results(id, masked, masked_message)
 
 
 async def check_results_are_masked(tx: Tx, plan: Plan) -> None:

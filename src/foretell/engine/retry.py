@@ -84,7 +84,7 @@ async def _copy_outcome(
         return False
     if not results:
         settled = FinalStatus(previous.status, previous.reason, previous.message)
-        return await tx.save_settled(context.invocation_id, settled, now)
+        return await tx.save_final_status(context.invocation_id, settled, now)
     if previous.status is Status.ERRORED:
         done = Done(results, phases=previous.phases, failure=previous.message)
     else:

@@ -17,8 +17,8 @@ from foretell.ports import AgentSettings
 
 MIN_EVICTION_AGE: Final = timedelta(hours=1)
 """An entry that was used so recently is never deleted to make room."""
-_MIRRORS: Final = "checkouts/mirrors/*.git"
-_ENTRIES: Final = (_MIRRORS, "checkouts/trees/*/[!.]*", "charts/[!.]*")
+_MIRROR_GLOB: Final = "checkouts/mirrors/*.git"
+_ENTRY_GLOBS: Final = (_MIRROR_GLOB, "checkouts/trees/*/[!.]*", "charts/[!.]*")
 """Names that start with a dot are unfinished entries."""
 _MIN_FILE_BYTES: Final = 4096
 """Empty files count too, because they use up inodes."""
@@ -84,8 +84,8 @@ def _delete_if_unused(path: Path) -> bool:
 
 
 def _list_entries(cache_dir: Path) -> Iterator[_Entry]:
-    for pattern in _ENTRIES:
-        measure = _measure_bytes if pattern == _MIRRORS else _measure_immutable_entry
+    for pattern in _ENTRY_GLOBS:
+        measure = _measure_bytes if pattern == _MIRROR_GLOB else _measure_immutable_entry
         for path in cache_dir.glob(pattern):
             with suppress(FileNotFoundError):  # another worker deleted it
                 yield _Entry(path.stat().st_mtime, measure(path), path)

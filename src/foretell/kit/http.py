@@ -22,11 +22,11 @@ from foretell.formats.secrets.masking import MASK, mask_credentials
 from foretell.kit.network import UNRESTRICTED, Network
 from foretell.kit.output import tail
 
-IDEMPOTENT = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS"})
+IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS"})
 """RFC 9110, section 9.2.2."""
 UNAVAILABLE_STATUSES = frozenset({502, 503, 504})
 """Statuses of a proxy or server that is temporarily unavailable."""
-_NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
+_CONNECT_ERRORS = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +41,11 @@ class RetryPolicy:
 
     def compute_delay(self, attempt: int, retry_after: str | None = None) -> float:
         """Return the delay in seconds: `Retry-After`, or else exponential backoff with jitter."""
-        longest = self.max_delay.total_seconds()
+        max_delay = self.max_delay.total_seconds()
         if retry_after is not None and retry_after.isdecimal():
-            return min(float(retry_after), longest)
-        doubled = self.initial_delay.total_seconds() * 2.0 ** min(attempt, 20)
-        return min(doubled, longest) * random.uniform(0.5, 1.0)
+            return min(float(retry_after), max_delay)
+        backoff = self.initial_delay.total_seconds() * 2.0 ** min(attempt, 20)
+        return min(backoff, max_delay) * random.uniform(0.5, 1.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,22 +98,22 @@ class HttpClient:
 
     def __init__(
         self,
-        address: str,
+        base_url: str,
         options: HttpOptions | None = None,
         *,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self._options = options or HttpOptions()
         try:
-            self._url = parse_base_url(address)
+            self._url = parse_base_url(base_url)
         except InvalidRequest as error:
-            raise InvalidRequest(f"{error.message}, got {mask_credentials(address)!r}") from None
+            raise InvalidRequest(f"{error.message}, got {mask_credentials(base_url)!r}") from None
         self._sleep = sleep
         retry_policy = self._options.retry_policy
         verify = self._options.tls or _load_certificates(self._options.ca_file)
         transport = self._options.transport
         if transport is None and self._options.network.private_hosts is not None:
-            transport = _CheckedTransport(self._options.network, verify)
+            transport = _RestrictedTransport(self._options.network, verify)
         self._client = httpx.AsyncClient(
             headers={"Accept-Encoding": "gzip", **self._options.headers},
             timeout=httpx.Timeout(
@@ -132,10 +132,10 @@ class HttpClient:
 
     @property
     def host(self) -> str:
-        """The server's name, and the port if the address has one."""
+        """The server's name, and the port if the URL has one."""
         return self._url.server
 
-    async def pause(self, attempt: int) -> None:
+    async def back_off(self, attempt: int) -> None:
         """Wait before the next attempt. The first attempt is 0."""
         await self._sleep(self._options.retry_policy.compute_delay(attempt))
 
@@ -168,7 +168,7 @@ class HttpClient:
             method, self._build_url(path), content=content, headers=headers, params=params
         )
         if idempotent is None:
-            idempotent = method in IDEMPOTENT
+            idempotent = method in IDEMPOTENT_METHODS
         return await self._send_with_retries(request, idempotent=idempotent)
 
     @asynccontextmanager
@@ -197,7 +197,7 @@ class HttpClient:
             try:
                 response = await self._send(request)
             except httpx.TransportError as error:
-                if not idempotent and not isinstance(error, _NOT_SENT):
+                if not idempotent and not isinstance(error, _CONNECT_ERRORS):
                     raise self._make_unavailable(request.method, request.url.path, error) from error
                 retry_after = None
             else:
@@ -216,23 +216,23 @@ class HttpClient:
             response = await self._client.send(request, stream=True)
         except httpx.ConnectError as error:
             if problem := _explain_tls_error(error):
-                raise InvalidRequest(f"{self._describe_url('')}: {problem}") from error
+                raise InvalidRequest(f"{self._format_safe_url('')}: {problem}") from error
             raise
         try:
-            # A chunk is unpacked before it's counted. With nested encodings, it can have any size.
+            # A chunk is decompressed before it's counted. Nested encodings can make it huge.
             if response.headers.get("content-encoding", "").lower() not in ("", "identity", "gzip"):
                 raise httpx.DecodingError("expected gzip or no Content-Encoding")
             body = bytearray()
             async for chunk in response.aiter_bytes():
                 body += chunk
                 if len(body) > self._options.max_bytes:
-                    url = self._describe_url(request.url.path)
+                    url = self._format_safe_url(request.url.path)
                     raise InvalidRequest(
                         f"{request.method} {url}: the response has more than "
                         f"{self._options.max_bytes:,} bytes"
                     )
         except httpx.DecodingError as error:
-            url = self._describe_url(request.url.path)
+            url = self._format_safe_url(request.url.path)
             raise InvalidRequest(
                 f"{request.method} {url}: cannot unpack the response: {error}"
             ) from error
@@ -244,7 +244,7 @@ class HttpClient:
         """Return the URL of a path. httpx's own `base_url` also lets a path be another URL."""
         return f"{self._url}/{path.lstrip('/')}"
 
-    def _describe_url(self, path: str) -> str:
+    def _format_safe_url(self, path: str) -> str:
         # Omit the query, which can contain a signature.
         return mask_credentials(
             str(replace(self._url, path=f"/{path.partition('?')[0].lstrip('/')}"))
@@ -252,7 +252,7 @@ class HttpClient:
 
     def _make_unavailable(self, method: str, path: str, error: httpx.TransportError) -> Unavailable:
         reason = self.mask(str(error)) or type(error).__name__
-        return Unavailable(f"{method} {self._describe_url(path)}: no answer: {reason}")
+        return Unavailable(f"{method} {self._format_safe_url(path)}: no response: {reason}")
 
     def mask(self, text: str) -> str:
         """Return `text` without this client's secrets and without known forms of credentials."""
@@ -261,7 +261,7 @@ class HttpClient:
         return mask_credentials(text)
 
 
-class _CheckedTransport(httpx.AsyncHTTPTransport):
+class _RestrictedTransport(httpx.AsyncHTTPTransport):
     """Connects only to servers that the network allows."""
 
     def __init__(self, network: Network, verify: Any) -> None:
@@ -275,14 +275,14 @@ class _CheckedTransport(httpx.AsyncHTTPTransport):
             address = await self._network.resolve(host)
         except Unavailable as error:
             raise httpx.ConnectError(error.message, request=request) from error
-        checked = httpx.Request(
+        pinned_request = httpx.Request(
             request.method,
             request.url.copy_with(host=address),
             headers=request.headers,  # "Host" is the name
             stream=request.stream,
             extensions={**request.extensions, "sni_hostname": host},
         )
-        return await super().handle_async_request(checked)
+        return await super().handle_async_request(pinned_request)
 
 
 def _explain_tls_error(error: BaseException | None) -> str:

@@ -33,15 +33,15 @@ def _read_or_create(path: Path) -> bytes:
     """Read the key file, creating it if needed. If two processes create it, the first wins."""
     if not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        draft = path.with_name(f"{FILE_NAME}.{secrets.token_hex(8)}")
-        with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+        temp_file = path.with_name(f"{FILE_NAME}.{secrets.token_hex(8)}")
+        with open(os.open(temp_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(secrets.token_hex(MIN_KEY_BYTES).encode() + b"\n")
         try:
-            os.link(draft, path)
+            os.link(temp_file, path)
         except FileExistsError:
             pass
         finally:
-            draft.unlink()
+            temp_file.unlink()
     return path.read_bytes().strip()
 
 

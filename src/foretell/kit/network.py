@@ -27,8 +27,11 @@ _METADATA_NETWORKS: Final = [
 ]
 """Metadata services of Azure and Oracle Cloud, which look like public addresses."""
 _SOCKS_VERSION: Final = 5
-_REFUSED: Final = 2
-_FAILED: Final = 4
+_SOCKS_IPV4: Final = 1
+_SOCKS_DOMAIN_NAME: Final = 3
+_SOCKS_SUCCEEDED: Final = 0
+_SOCKS_NOT_ALLOWED: Final = 2
+_SOCKS_HOST_UNREACHABLE: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +108,7 @@ class Network:
             completed = await run(
                 argv,
                 limits=replace(limits, allowed_port=port),
-                env={**env, **proxy.make_variables()},
+                env={**env, **proxy.make_env()},
                 cwd=cwd,
                 stdin=stdin,
             )
@@ -149,8 +152,8 @@ class _Proxy:
     port: int = 0
     errors: list[InvalidRequest | Unavailable] = field(default_factory=list)
 
-    def make_variables(self) -> Mapping[str, str]:
-        """Return the variables for curl, which must not resolve names itself, and for Go."""
+    def make_env(self) -> Mapping[str, str]:
+        """Return the proxy variables for curl, which must not resolve names itself, and for Go."""
         address = f"://127.0.0.1:{self.port}"
         curl = dict.fromkeys(("http_proxy", "https_proxy"), f"socks5h{address}")
         return curl | dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"socks5{address}")
@@ -159,9 +162,9 @@ class _Proxy:
         """Handle one client's connection."""
         with suppress(OSError, EOFError):
             try:
-                _, methods = await reader.readexactly(2)
-                await reader.readexactly(methods)
-                writer.write(bytes([_SOCKS_VERSION, 0]))
+                _, method_count = await reader.readexactly(2)
+                await reader.readexactly(method_count)
+                writer.write(bytes([_SOCKS_VERSION, 0]))  # no authentication
                 host, port = await _read_socks_request(reader)
                 await self._relay_to_server(host, port, reader, writer)
             finally:
@@ -172,17 +175,18 @@ class _Proxy:
     ) -> None:
         """Connect a SOCKS client to `host` if that is allowed, and copy data both ways."""
         try:
-            server = await asyncio.open_connection(await self.network.resolve(host), port)
+            ip = await self.network.resolve(host)
+            server_reader, server_writer = await asyncio.open_connection(ip, port)
         except (InvalidRequest, Unavailable) as error:
             self.errors.append(error)
-            return _send_socks_reply(writer, _REFUSED)
+            return _send_socks_reply(writer, _SOCKS_NOT_ALLOWED)
         except OSError:
-            return _send_socks_reply(writer, _FAILED)
-        _send_socks_reply(writer, 0)
+            return _send_socks_reply(writer, _SOCKS_HOST_UNREACHABLE)
+        _send_socks_reply(writer, _SOCKS_SUCCEEDED)
         try:
-            await asyncio.gather(_copy(reader, server[1]), _copy(server[0], writer))
+            await asyncio.gather(_pipe(reader, server_writer), _pipe(server_reader, writer))
         finally:
-            server[1].close()
+            server_writer.close()
 
 
 @asynccontextmanager
@@ -208,20 +212,21 @@ async def _open_proxy(network: Network) -> AsyncIterator[_Proxy]:
 
 async def _read_socks_request(reader: StreamReader) -> tuple[str, int]:
     """Return the host and port of a SOCKS5 request (RFC 1928, section 4)."""
-    *_, kind = await reader.readexactly(4)
-    if kind == 3:
+    *_, address_type = await reader.readexactly(4)
+    if address_type == _SOCKS_DOMAIN_NAME:
         (length,) = await reader.readexactly(1)
         host = (await reader.readexactly(length)).decode("ascii", "replace")
     else:
-        host = str(ipaddress.ip_address(await reader.readexactly(4 if kind == 1 else 16)))
+        length = 4 if address_type == _SOCKS_IPV4 else 16
+        host = str(ipaddress.ip_address(await reader.readexactly(length)))
     return host, int.from_bytes(await reader.readexactly(2), "big")
 
 
 def _send_socks_reply(writer: StreamWriter, status: int) -> None:
-    writer.write(bytes([_SOCKS_VERSION, status, 0, 1, 0, 0, 0, 0, 0, 0]))
+    writer.write(bytes([_SOCKS_VERSION, status, 0, _SOCKS_IPV4]) + bytes(6))  # bound to 0.0.0.0:0
 
 
-async def _copy(reader: StreamReader, writer: StreamWriter) -> None:
+async def _pipe(reader: StreamReader, writer: StreamWriter) -> None:
     while data := await reader.read(65_536):
         writer.write(data)
         await writer.drain()

@@ -30,9 +30,9 @@ from foretell.kit.scratch import OWNER_ENV_VAR, get_scratch_folder
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
 
 _MEMORY_POLL_SECONDS: Final = 0.1
-_POLLS_PER_FULL_SEARCH: Final = 10
+_POLLS_PER_FULL_SCAN: Final = 10
 """Only a search through all processes of the machine finds children whose parent has ended."""
-_CLOSE_SECONDS: Final = 2.0
+_DRAIN_SECONDS: Final = 2.0
 """How long to wait for the end of the output after the program has ended."""
 _MIN_ADDRESS_SPACE_BYTES: Final = 2 * 1024**3
 """`helm` needs that much to start: Go reserves far more than it uses."""
@@ -129,26 +129,26 @@ async def run(
     stdin: bytes | None = None,
     supervisor: Supervisor | None = None,
 ) -> CompletedProcess:
-    """Run a program to completion. It only gets `env`, PATH, a UTF-8 locale and OWNER.
+    """Run a program to completion. It only gets `env`, PATH, a UTF-8 locale and OWNER_ENV_VAR.
 
     Raises ExecutableNotFound, TimedOut, MemoryExceeded and OutputTooLarge. A nonzero exit code
     doesn't raise: check `returncode`. Processes that it leaves in its session are killed.
     """
     environment = {"PATH": os.environ.get("PATH", os.defpath), "LANG": "C.UTF-8", **env}
     environment[OWNER_ENV_VAR] = str(get_scratch_folder())
-    program = _find_program(argv[0], environment["PATH"])
-    command = _add_limits([program, *argv[1:]], limits)
+    executable = _find_executable(argv[0], environment["PATH"])
+    command = _add_limits([executable, *argv[1:]], limits)
     return await _Child(argv[0], limits, supervisor).run(command, stdin, cwd, environment)
 
 
-def _find_program(name: str, path: str) -> str:
-    program = shutil.which(name, path=path)
-    if program is None:
+def _find_executable(name: str, path: str) -> str:
+    executable = shutil.which(name, path=path)
+    if executable is None:
         raise ExecutableNotFound(
             f"{os.path.basename(name)} was not found, or may not be run: "
             "install it, put it on PATH, or name its full path in the settings"
         )
-    return os.path.abspath(program)
+    return os.path.abspath(executable)
 
 
 def _add_limits(argv: list[str], limits: Limits) -> list[str]:
@@ -163,16 +163,16 @@ def _add_limits(argv: list[str], limits: Limits) -> list[str]:
     if resources:
         python = [sys.executable, "-I", "-S", "-c", _SET_LIMITS_AND_EXEC]
         argv = [*python, ",".join(resources), *argv]
-    return argv if limits.network else remove_network(argv)
+    return argv if limits.network else isolate_network(argv)
 
 
 @cache
 def _find_unshare_prefix() -> tuple[str, ...]:
-    """Return the prefix that removes the network, empty if the system doesn't support it."""
-    program = shutil.which("unshare")
-    if program is None:
+    """Return the `unshare` command that disables networking, or () if it doesn't work here."""
+    executable = shutil.which("unshare")
+    if executable is None:
         return ()
-    prefix = (program, "-Urn", "--")
+    prefix = (executable, "-Urn", "--")
     try:
         completed = subprocess.run([*prefix, "true"], capture_output=True, timeout=5, check=False)
     except (OSError, subprocess.TimeoutExpired):
@@ -180,8 +180,8 @@ def _find_unshare_prefix() -> tuple[str, ...]:
     return prefix if completed.returncode == 0 else ()
 
 
-def remove_network(argv: Sequence[str]) -> list[str]:
-    """Return `argv` in its own network namespace, or unchanged if the system has none."""
+def isolate_network(argv: Sequence[str]) -> list[str]:
+    """Wrap `argv` so that it runs in an empty network namespace, if the system supports that."""
     return [*_find_unshare_prefix(), *argv]
 
 
@@ -195,8 +195,8 @@ def describe_network_isolation() -> str:
 class _Child:
     """One run of a program."""
 
-    def __init__(self, program: str, limits: Limits, supervisor: Supervisor | None) -> None:
-        self.name = os.path.basename(program)
+    def __init__(self, executable: str, limits: Limits, supervisor: Supervisor | None) -> None:
+        self.name = os.path.basename(executable)
         self.limits = limits
         self.supervisor = supervisor
         self.process: asyncio.subprocess.Process | None = None
@@ -209,8 +209,8 @@ class _Child:
     ) -> CompletedProcess:
         try:
             started = monotonic()
-            with _open_input(stdin) as source:
-                self.process = await self._start(argv, source, cwd, env)
+            with _open_input(stdin) as stdin_fd:
+                self.process = await self._start(argv, stdin_fd, cwd, env)
             returncode = await self._wait_within_limits(self.process)
             stdout, stderr = (bytes(output.data) for output in self.outputs)
             return CompletedProcess(returncode, stdout, stderr, monotonic() - started)
@@ -218,14 +218,14 @@ class _Child:
             await self._stop()
 
     async def _start(
-        self, argv: Sequence[str], source: int, cwd: Path | None, env: Mapping[str, str]
+        self, argv: Sequence[str], stdin_fd: int, cwd: Path | None, env: Mapping[str, str]
     ) -> asyncio.subprocess.Process:
         """Start the child with our own pipes. With asyncio's, `wait` waits for grandchildren."""
         stdout, stderr = [await self._open_output(stream) for stream in ("stdout", "stderr")]
         try:
             return await asyncio.create_subprocess_exec(  # noqa: TID251 - the shared wrapper
                 *argv,
-                stdin=source,
+                stdin=stdin_fd,
                 stdout=stdout,
                 stderr=stderr,
                 cwd=cwd,
@@ -257,26 +257,26 @@ class _Child:
         return write_end
 
     async def _wait_within_limits(self, process: asyncio.subprocess.Process) -> int:
-        end = asyncio.ensure_future(self._wait(process))
-        memory = asyncio.ensure_future(self._watch_memory(process.pid))
-        stop = asyncio.ensure_future(self._stop_on_request(process))
+        exit_task = asyncio.ensure_future(self._wait(process))
+        memory_task = asyncio.ensure_future(self._watch_memory(process.pid))
+        stop_task = asyncio.ensure_future(self._stop_on_request(process))
         timeout = self.limits.timeout.total_seconds()
         try:
-            events: set[asyncio.Future[Any]] = {end, memory, self.output_too_large}
+            events: set[asyncio.Future[Any]] = {exit_task, memory_task, self.output_too_large}
             await asyncio.wait(events, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
-            for failure in (self.output_too_large, memory):
+            for failure in (self.output_too_large, memory_task):
                 if failure.done():
                     failure.result()
-            if not end.done():
+            if not exit_task.done():
                 raise TimedOut(
                     f"{self.name} did not finish within {timeout:g} s and was stopped: "
                     "raise its timeout, or find out what it's waiting for"
                 )
-            return end.result()
+            return exit_task.result()
         finally:
-            end.cancel()
-            memory.cancel()
-            stop.cancel()
+            exit_task.cancel()
+            memory_task.cancel()
+            stop_task.cancel()
 
     async def _stop_on_request(self, process: asyncio.subprocess.Process) -> None:
         """When the supervisor stops, signal the process, and kill it after the grace period."""
@@ -292,19 +292,18 @@ class _Child:
         """Wait for the exit code, kill leftover processes, and let the output pipes drain."""
         returncode = await process.wait()
         session.kill(process.pid)
-        await asyncio.wait([output.closed for output in self.outputs], timeout=_CLOSE_SECONDS)
+        await asyncio.wait([output.closed for output in self.outputs], timeout=_DRAIN_SECONDS)
         return returncode
 
     async def _watch_memory(self, leader: int) -> None:
         """Kill the session of the process `leader` and raise if it exceeds the memory limit."""
         for poll in itertools.count(1):
             await asyncio.sleep(_MEMORY_POLL_SECONDS)
-            measure = (
-                session.measure_descendants
-                if poll % _POLLS_PER_FULL_SEARCH
-                else session.measure_members
-            )
-            if sum(measure(leader).values()) > self.limits.memory_bytes:
+            if poll % _POLLS_PER_FULL_SCAN == 0:
+                memory_by_pid = session.measure_session_memory(leader)
+            else:
+                memory_by_pid = session.measure_tree_memory(leader)
+            if sum(memory_by_pid.values()) > self.limits.memory_bytes:
                 session.kill(leader)
                 raise MemoryExceeded(
                     f"{self.name} used more than {self.limits.memory_bytes:,} bytes of memory and "
@@ -320,7 +319,7 @@ class _Child:
             for transport in self.transports:
                 transport.close()
             if self.output_too_large.done():
-                self.output_too_large.exception()
+                self.output_too_large.exception()  # or asyncio logs an unretrieved exception
             self.output_too_large.cancel()
 
     async def _terminate(self, process: asyncio.subprocess.Process) -> None:
@@ -366,8 +365,8 @@ def _open_input(data: bytes | None) -> Iterator[int]:
     if data is None:
         yield asyncio.subprocess.DEVNULL
         return
-    memory = getattr(os, "memfd_create", None)
-    with os.fdopen(memory("stdin"), "w+b") if memory else tempfile.TemporaryFile() as file:
+    memfd = getattr(os, "memfd_create", None)  # Linux only
+    with os.fdopen(memfd("stdin"), "w+b") if memfd else tempfile.TemporaryFile() as file:
         file.write(data)
         file.seek(0)
         yield file.fileno()

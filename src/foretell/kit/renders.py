@@ -31,7 +31,7 @@ class MemoryCache:
         """Return the result for `key`. Canceling one caller doesn't cancel the others."""
         task = self._tasks.get(key)
         if task is None:
-            task = asyncio.ensure_future(_call_as_coroutine(create))
+            task = asyncio.ensure_future(create())
             self._cache_task(key, task)
         self._tasks.move_to_end(key, last=True)
         result: T = await asyncio.shield(task)
@@ -76,10 +76,6 @@ def _measure_bytes(result: object) -> int:
     with suppress(Exception):
         pickle.Pickler(counter).dump(result)
     return counter.size
-
-
-async def _call_as_coroutine(create: Callable[[], Awaitable[T]]) -> T:
-    return await create()
 
 
 async def await_both_sides(current: Awaitable[C], proposed: Awaitable[P]) -> tuple[C, P]:

@@ -31,7 +31,7 @@ from foretell.kit.process import (
     OutputTooLarge,
     ProcessError,
     TimedOut,
-    remove_network,
+    isolate_network,
 )
 from foretell.kit.sandbox_child import ANY_FUNCTION
 from foretell.kit.scratch import OWNER_ENV_VAR, get_scratch_folder
@@ -39,7 +39,7 @@ from foretell.kit.scratch import OWNER_ENV_VAR, get_scratch_folder
 _LENGTH_BYTES: Final = 4
 _START_TIMEOUT: Final = timedelta(seconds=30)
 """The time limit for importing the function. A call's own limit starts afterward."""
-_REUSE_MEMORY_DIVISOR: Final = 4
+_MAX_IDLE_MEMORY_RATIO: Final = 0.25
 """A child isn't reused if it still holds over a quarter of its memory limit after a call."""
 FUNCTION_LIMITS: Final = Limits(
     timeout=timedelta(seconds=60),
@@ -49,7 +49,7 @@ FUNCTION_LIMITS: Final = Limits(
     file_bytes=128 * 1024**2,
 )
 """Limits for one call in `FunctionSandbox`. Comparing two renders of 20 MB takes about 1 GB."""
-_ENTRY: Final = "from foretell.kit.sandbox_child import main; main()"
+_CHILD_SCRIPT: Final = "from foretell.kit.sandbox_child import main; main()"
 
 
 class FunctionFailed(ForetellError):
@@ -78,7 +78,7 @@ class Sandbox:
 
     def __init__(self, target: str, limits: Limits, *, size: int = 1) -> None:
         self._target, self._limits = target, limits
-        self._slots = asyncio.Semaphore(size)
+        self._semaphore = asyncio.Semaphore(size)
         self._idle: list[_Child] = []
         self._closed = False
 
@@ -117,8 +117,8 @@ class Sandbox:
 
     @asynccontextmanager
     async def _acquire_child(self) -> AsyncIterator["_Child"]:
-        """Yield an idle or a new child. It's reused only if it answered."""
-        async with self._slots:
+        """Yield an idle or a new child. It's reused only if it responded."""
+        async with self._semaphore:
             child = self._idle.pop() if self._idle else _Child(self._target, self._limits)
             try:
                 yield child
@@ -133,7 +133,7 @@ class Sandbox:
     def _raise_failure(self, name: str, failure: Mapping[str, str]) -> NoReturn:
         if failure["type"] == "MemoryError":
             raise _make_memory_error(name, self._limits)
-        if failure["type"] == "AnswerTooLarge":
+        if failure["type"] == "ResponseTooLarge":
             raise OutputTooLarge(
                 f"{name} returned more than {self._limits.output_bytes:,} bytes: reduce its output"
             )
@@ -149,32 +149,31 @@ class FunctionSandbox(Sandbox):
     def __init__(self, limits: Limits = FUNCTION_LIMITS, *, size: int | None = None) -> None:
         super().__init__(ANY_FUNCTION, limits, size=size or os.cpu_count() or 1)
 
-    async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:
+    async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Return the function's result, or raise its ForetellError.
 
         Raises FunctionFailed for any other exception, and ProcessError if it exceeds a limit.
         """
         name = f"the step {function.__name__.strip('_').replace('_', ' ')!r}"
-        call = pickle.dumps(partial(function, *arguments, **keywords))
+        call = pickle.dumps(partial(function, *args, **kwargs))
         try:
             response = await self._send_request(call, name)
         except (TimedOut, MemoryExceeded) as error:
             raise type(error)(f"{error.message}: its input is too large") from error
-        if response.startswith(b"{"):
+        if response.startswith(b"{"):  # a failure is JSON, a result is a pickle
             self._raise_failure(name, json.loads(response)["failure"])
-        result: Any = _DataUnpickler(io.BytesIO(response)).load()
+        result: T | ForetellError = _DataUnpickler(io.BytesIO(response)).load()
         if isinstance(result, ForetellError):
             raise result
-        returned: T = result
-        return returned
+        return result
 
 
 class ThreadIsolation:
     """The `Isolation` for local plans, whose content is trusted. Runs functions in a thread."""
 
-    async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:
+    async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Return the function's result."""
-        return await asyncio.to_thread(function, *arguments, **keywords)
+        return await asyncio.to_thread(function, *args, **kwargs)
 
 
 @contextmanager
@@ -214,19 +213,19 @@ class _Child:
         if self._process is None or self._process.returncode is not None:
             self._process = await self._start()
             ready = json.loads(
-                await self._wait_within(_START_TIMEOUT, self._receive(self._process))
+                await self._with_timeout(_START_TIMEOUT, self._receive(self._process))
             )
             if "failure" in ready:
                 reason = "{type}: {message}".format_map(ready["failure"])
                 raise ChildDied(f"{self._target} could not be loaded: {reason}")
-        return await self._wait_within(timeout, self._exchange(self._process, request))
+        return await self._with_timeout(timeout, self._exchange(self._process, request))
 
     def uses_too_much_memory(self) -> bool:
         """Return whether it holds so much memory that it should be replaced."""
         if self._process is None:
             return False
-        used_bytes = sum(session.measure_descendants(self._process.pid).values())
-        return used_bytes * _REUSE_MEMORY_DIVISOR > self._limits.memory_bytes
+        used_bytes = sum(session.measure_tree_memory(self._process.pid).values())
+        return used_bytes > self._limits.memory_bytes * _MAX_IDLE_MEMORY_RATIO
 
     async def kill(self) -> None:
         """Kill the child at once: it has nothing to clean up."""
@@ -240,15 +239,15 @@ class _Child:
     async def _start(self) -> asyncio.subprocess.Process:
         limits = self._limits
         cpu_seconds = math.ceil(limits.timeout.total_seconds())
-        numbers = (
+        limit_args = (
             limits.memory_bytes,
             cpu_seconds,
             limits.output_bytes,
             limits.file_bytes or 0,
         )
-        python = [sys.executable, "-I", "-B", "-c", _ENTRY]
+        python = [sys.executable, "-I", "-B", "-c", _CHILD_SCRIPT]
         return await asyncio.create_subprocess_exec(  # noqa: TID251 - a long-lived child
-            *remove_network([*python, self._target, *map(str, numbers)]),
+            *isolate_network([*python, self._target, *map(str, limit_args)]),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
@@ -256,13 +255,13 @@ class _Child:
             start_new_session=True,
         )
 
-    async def _wait_within(self, timeout: timedelta, work: Awaitable[bytes]) -> bytes:
+    async def _with_timeout(self, timeout: timedelta, awaitable: Awaitable[bytes]) -> bytes:
         try:
             async with asyncio.timeout(timeout.total_seconds()):
-                return await work
+                return await awaitable
         except TimeoutError as error:
             raise TimedOut(
-                f"{self.name} did not answer within {timeout.total_seconds():g} s and was killed"
+                f"{self.name} did not finish within {timeout.total_seconds():g} s and was killed"
             ) from error
 
     async def _exchange(self, process: asyncio.subprocess.Process, request: bytes) -> bytes:
@@ -276,8 +275,8 @@ class _Child:
     async def _receive(self, process: asyncio.subprocess.Process) -> bytes:
         assert process.stdout is not None
         try:
-            head = await process.stdout.readexactly(_LENGTH_BYTES)
-            return await process.stdout.readexactly(int.from_bytes(head, "big"))
+            header = await process.stdout.readexactly(_LENGTH_BYTES)
+            return await process.stdout.readexactly(int.from_bytes(header, "big"))
         except asyncio.IncompleteReadError as error:
             raise self._make_exit_error(await process.wait()) from error
 

@@ -1,4 +1,4 @@
-"""The child process of `foretell.kit.sandbox`: set limits, import one function, answer calls.
+"""The child process of `foretell.kit.sandbox`: set limits, import one function, handle calls.
 
 It starts often, so it imports few modules. A message is its length (4 bytes, big-endian) and that
 many bytes of UTF-8 JSON, or a pickle if the child runs any function. Only messages are written to
@@ -25,19 +25,17 @@ _LENGTH_BYTES = 4
 
 
 def main() -> None:
-    """Set the limits, load the target function, and answer calls.
+    """Set the limits, load the target function, and handle calls.
 
     Arguments: target, memory in bytes, CPU seconds per call, size of a result, size of a written
     file.
     """
-    target, memory, cpu_seconds, max_response_bytes, file_bytes = (
-        sys.argv[1],
-        *map(int, sys.argv[2:6]),
-    )
+    target = sys.argv[1]
+    memory_bytes, cpu_seconds, max_response_bytes, file_bytes = map(int, sys.argv[2:6])
     requests, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
-    _close_standard_streams()
+    _silence_standard_streams()
     for limit, value in (
-        (resource.RLIMIT_AS, memory),
+        (resource.RLIMIT_AS, memory_bytes),
         (resource.RLIMIT_FSIZE, file_bytes),
         (resource.RLIMIT_NOFILE, _MAX_OPEN_FILES),
         (resource.RLIMIT_CORE, 0),
@@ -65,8 +63,8 @@ def allow_cpu_seconds(seconds: int) -> None:
     resource.setrlimit(resource.RLIMIT_CPU, (limit, resource.getrlimit(resource.RLIMIT_CPU)[1]))
 
 
-def _close_standard_streams() -> None:
-    """Keep the function's own input and output out of the messages."""
+def _silence_standard_streams() -> None:
+    """Redirect stdin, stdout and stderr to /dev/null, so that a print can't corrupt a response."""
     null = os.open(os.devnull, os.O_RDWR)
     for descriptor in (0, 1, 2):
         os.dup2(null, descriptor)
@@ -96,18 +94,18 @@ def _handle_pickled_call(request: bytes) -> bytes:
         return _encode_failure(type(error).__name__, str(error)[:4000])
 
 
-def _encode_failure(kind: str, message: str) -> bytes:
-    return json.dumps({"failure": {"type": kind, "message": message}}).encode()
+def _encode_failure(error_type: str, message: str) -> bytes:
+    return json.dumps({"failure": {"type": error_type, "message": message}}).encode()
 
 
 def _limit_size(response: bytes, limit: int) -> bytes:
-    return response if len(response) <= limit else _encode_failure("AnswerTooLarge", "")
+    return response if len(response) <= limit else _encode_failure("ResponseTooLarge", "")
 
 
 def _receive(stream: BinaryIO) -> bytes | None:
     """Read one length-prefixed message. Return None at the end of the stream."""
-    head = stream.read(_LENGTH_BYTES)
-    return stream.read(int.from_bytes(head, "big")) if len(head) == _LENGTH_BYTES else None
+    header = stream.read(_LENGTH_BYTES)
+    return stream.read(int.from_bytes(header, "big")) if len(header) == _LENGTH_BYTES else None
 
 
 def _send(stream: BinaryIO, body: bytes) -> None:

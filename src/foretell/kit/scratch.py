@@ -23,8 +23,8 @@ OWNER_ENV_VAR: Final = "FORETELL_OWNER"
 _PREFIX: Final = "foretell-process-"
 OWNER_LOCK_FILE: Final = "lock"
 """The file in a temporary folder that is locked for as long as its process lives."""
-_DRAFT_PARENTS: Final = ("*", "checkouts/mirrors", "checkouts/trees/*", "terraform/*")
-"""The cache folders that can contain drafts. Deeper ones hold repository files with any name."""
+_STAGING_PARENTS: Final = ("*", "checkouts/mirrors", "checkouts/trees/*", "terraform/*")
+"""Where the cache has staging folders. Deeper folders hold repository files with any name."""
 _open_files: Final[list[int]] = []
 """The system closes these when this process ends, however it ends."""
 
@@ -36,17 +36,11 @@ def get_scratch_folder() -> Path:
         return Path(inherited)
     remove_leftovers()
     folder = Path(tempfile.mkdtemp(prefix=_PREFIX))
-    lock = _lock_folder(folder)
+    lock_fd = _lock_folder(folder)
     read_end, write_end = os.pipe()
-    _open_files.extend((lock, write_end))
-    argv: list[str | Path] = [
-        sys.executable,
-        "-I",
-        "-S",
-        Path(session.__file__),
-        OWNER_ENV_VAR,
-        folder,
-    ]
+    _open_files.extend((lock_fd, write_end))
+    # This script cleans up when the pipe closes, which happens when this process exits.
+    argv = [sys.executable, "-I", "-S", session.__file__, OWNER_ENV_VAR, str(folder)]
     spawn(argv, cwd=Path("/"), log=Path(os.devnull), env={}, stdin=read_end)
     os.close(read_end)
     return folder
@@ -60,24 +54,24 @@ def make_staging_dir(parent: Path, prefix: str = ".") -> Iterator[Path]:
     cache.
     """
     parent.mkdir(parents=True, exist_ok=True)
-    draft = Path(tempfile.mkdtemp(session.DRAFT_SUFFIX, prefix, parent))
-    link = get_scratch_folder() / draft.name
-    lock = _lock_folder(draft)
+    staging_dir = Path(tempfile.mkdtemp(session.STAGING_SUFFIX, prefix, parent))
+    link = get_scratch_folder() / staging_dir.name
+    lock_fd = _lock_folder(staging_dir)
     try:
-        link.symlink_to(draft.absolute())
-        yield draft
+        link.symlink_to(staging_dir.absolute())
+        yield staging_dir
     finally:
-        session.remove_folder(draft)
+        session.remove_folder(staging_dir)
         link.unlink(missing_ok=True)
-        os.close(lock)
+        os.close(lock_fd)
 
 
 def remove_leftovers(cache_dir: Path | None = None) -> None:
-    """Remove the folders of this user's processes that have ended, and their drafts in a cache."""
+    """Remove the scratch and staging folders that this user's dead processes left behind."""
     _remove_unlocked(Path(tempfile.gettempdir()), f"{_PREFIX}*")
     if cache_dir is not None:
-        for parent in _DRAFT_PARENTS:
-            _remove_unlocked(cache_dir, f"{parent}/*{session.DRAFT_SUFFIX}")
+        for parent in _STAGING_PARENTS:
+            _remove_unlocked(cache_dir, f"{parent}/*{session.STAGING_SUFFIX}")
 
 
 def _lock_folder(folder: Path) -> int:
@@ -91,10 +85,10 @@ def _lock_folder(folder: Path) -> int:
 def _remove_unlocked(root: Path, pattern: str) -> None:
     """Delete the folders that match `pattern` if no process holds their lock file."""
     for name in glob(f"{pattern}/{OWNER_LOCK_FILE}", root_dir=root, include_hidden=True):
-        lock = root / name
+        lock_file = root / name
         try:
-            with open(lock) as file:
+            with open(lock_file) as file:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                session.remove_folder(lock.parent)
+                session.remove_folder(lock_file.parent)
         except OSError:
             continue  # another user's, or still in use

@@ -3,9 +3,9 @@
 A child is the leader of its own session. The processes that it starts are in that session, or are
 its descendants. A daemon in a new session whose parent has ended isn't found.
 
-As a program, `python session.py VARIABLE FOLDER` waits until standard input closes. Then it kills
+As a script, `python session.py VARIABLE FOLDER` waits until standard input closes. Then it kills
 all processes with the value FOLDER in this environment variable, and removes the folder and the
-drafts that it links to. It only imports the standard library, to start fast.
+staging folders that it links to. It only imports the standard library, to start fast.
 """
 
 import os
@@ -17,12 +17,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-DRAFT_SUFFIX: Final = ".draft"
+STAGING_SUFFIX: Final = ".draft"
 _PROC: Final = Path("/proc")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
-_SEARCHES: Final = 10
-"""Search repeatedly, because a process that is still starting doesn't have its environment yet."""
-_SEARCH_SECONDS: Final = 0.1
+_CLEANUP_PASSES: Final = 10
+"""Clean up repeatedly: a process that is still starting doesn't have its environment yet."""
+_CLEANUP_INTERVAL_SECONDS: Final = 0.1
 
 
 class _Process(NamedTuple):
@@ -36,37 +36,37 @@ def can_measure_memory() -> bool:
     return _PROC.joinpath("self/stat").exists()
 
 
-def measure_members(leader: int) -> dict[int, int]:
+def measure_session_memory(leader: int) -> dict[int, int]:
     """Return the memory in bytes of each process in the session of `leader`, and of descendants.
 
     Shared pages count for each process that maps them. Empty without /proc.
     """
     processes = _read_processes()
-    family = {pid for pid, process in processes.items() if process.session == leader}
-    children = family
+    pids = {pid for pid, process in processes.items() if process.session == leader}
+    children = pids
     while children:
-        children = {pid for pid, process in processes.items() if process.parent in family} - family
-        family |= children
-    return {pid: processes[pid].memory_bytes for pid in family}
+        children = {pid for pid, process in processes.items() if process.parent in pids} - pids
+        pids |= children
+    return {pid: processes[pid].memory_bytes for pid in pids}
 
 
-def measure_descendants(leader: int) -> dict[int, int]:
+def measure_tree_memory(leader: int) -> dict[int, int]:
     """Return the memory in bytes of `leader` and each of its descendants.
 
-    This is faster than `measure_members`, but misses orphaned processes. It falls back to that
-    function if the kernel doesn't list the children of a process (CONFIG_PROC_CHILDREN).
+    This is faster than `measure_session_memory`, but misses orphaned processes. It falls back to
+    that function if the kernel doesn't list the children of a process (CONFIG_PROC_CHILDREN).
     """
-    family: dict[int, int] = {}
+    memory_by_pid: dict[int, int] = {}
     pending = [leader]
     while pending:
         pid = pending.pop()
         process, children = _read_process(pid), _read_children(pid)
         if process is not None:
-            family[pid] = process.memory_bytes
+            memory_by_pid[pid] = process.memory_bytes
             if children is None:
-                return measure_members(leader)
+                return measure_session_memory(leader)
             pending += children
-    return family
+    return memory_by_pid
 
 
 def _read_children(pid: int) -> list[int] | None:
@@ -85,14 +85,14 @@ def _read_children(pid: int) -> list[int] | None:
 
 def kill(leader: int) -> None:
     """Send SIGKILL to all processes of the session. Ignores processes that have ended."""
-    pids = measure_members(leader)
+    pids = measure_session_memory(leader)
     send_signal(leader, signal.SIGKILL)
     for pid in pids:
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, signal.SIGKILL)
 
 
-def kill_by_variable(variable: str, value: str) -> None:
+def kill_by_env_var(variable: str, value: str) -> None:
     """Send SIGKILL to all processes with this environment variable, and to their descendants.
 
     They are left over from a worker that was killed.
@@ -109,10 +109,10 @@ def kill_by_variable(variable: str, value: str) -> None:
                 os.kill(pid, signal.SIGKILL)
 
 
-def send_signal(leader: int, number: signal.Signals) -> None:
+def send_signal(leader: int, signum: signal.Signals) -> None:
     """Send a signal to the process group of `leader`."""
     with suppress(ProcessLookupError, PermissionError):
-        os.killpg(leader, number)
+        os.killpg(leader, signum)
 
 
 def _read_processes() -> dict[int, _Process]:
@@ -147,13 +147,13 @@ def remove_folder(folder: Path) -> None:
 def _clean_up(variable: str, folder: str) -> None:
     """Wait until the parent closes stdin, then kill its children and delete its temporary files."""
     sys.stdin.buffer.read()
-    drafts: set[Path] = set()
-    for _ in range(_SEARCHES):
-        kill_by_variable(variable, folder)
-        drafts |= {link.resolve() for link in Path(folder).glob(f"*{DRAFT_SUFFIX}")}
-        for path in (*drafts, Path(folder)):
+    staging_dirs: set[Path] = set()
+    for _ in range(_CLEANUP_PASSES):
+        kill_by_env_var(variable, folder)
+        staging_dirs |= {link.resolve() for link in Path(folder).glob(f"*{STAGING_SUFFIX}")}
+        for path in (*staging_dirs, Path(folder)):
             remove_folder(path)
-        time.sleep(_SEARCH_SECONDS)
+        time.sleep(_CLEANUP_INTERVAL_SECONDS)
 
 
 if __name__ == "__main__":

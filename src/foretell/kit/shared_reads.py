@@ -17,17 +17,17 @@ class SharedReads:
     """
 
     def __init__(self) -> None:
-        self._waiting: dict[Hashable, asyncio.Task[Any]] = {}
+        self._pending: dict[Hashable, asyncio.Task[Any]] = {}
 
     async def run(self, store: Store, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
         """Return the result of `read`, which must be immutable. `key` holds all of its inputs."""
-        if key not in self._waiting:
-            self._waiting[key] = asyncio.create_task(self._start(store, key, read))
-        task: asyncio.Task[T] = self._waiting[key]
+        if key not in self._pending:
+            self._pending[key] = asyncio.create_task(self._start(store, key, read))
+        task: asyncio.Task[T] = self._pending[key]
         return await asyncio.shield(task)
 
     async def _start(self, store: Store, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
         """Run `read` in a transaction. Callers that arrive from now on start a new read."""
-        del self._waiting[key]
+        del self._pending[key]
         async with store.begin() as tx:
             return await read(tx)

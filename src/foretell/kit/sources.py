@@ -57,7 +57,7 @@ class AllowList:
 
     def allows(self, address: Address) -> bool:
         """Return whether `address` is one of the entries, or below one."""
-        return self.entries is None or any(_is_below(address, entry) for entry in self.entries)
+        return self.entries is None or any(_is_within(address, entry) for entry in self.entries)
 
     def make_checkouts(self, settings: AgentSettings) -> Checkouts:
         """Return checkouts that read only the listed folders. The listed hosts can be private."""
@@ -113,7 +113,7 @@ class Sources:
             raise AgentRejected(
                 f"revision {revision!r} needs a repository: set repoURL, or remove revision"
             )
-        return await asyncio.to_thread(self._find_on_this_machine, path)
+        return await asyncio.to_thread(self._find_local, path)
 
     async def check_out_source(self, source: Source) -> Path:
         """Return the tree of the repository being planned."""
@@ -136,7 +136,7 @@ class Sources:
         sha = await checkouts.resolve(repository, revision)
         return await checkouts.check_out(repository, sha)
 
-    def _find_on_this_machine(self, path: str) -> SourceTree:
+    def _find_local(self, path: str) -> SourceTree:
         """Look for a relative path in each of the allowed folders."""
         candidates = [Path(path)] if Path(path).is_absolute() else [r / path for r in self._roots]
         existing = next((candidate for candidate in candidates if candidate.exists()), Path(path))
@@ -153,7 +153,7 @@ class Sources:
         )
 
 
-def _is_below(address: Address, allowed: Address) -> bool:
+def _is_within(address: Address, allowed: Address) -> bool:
     """Return whether `address` is `allowed` or below it. `…/acme` doesn't allow `…/acme-evil`."""
     if isinstance(address, Path) and isinstance(allowed, Path):
         return address.is_absolute() and is_inside_any(address, [allowed])
@@ -162,7 +162,7 @@ def _is_below(address: Address, allowed: Address) -> bool:
     if (
         ".." in address.path
         or "%" in address.path
-        or _identify_server(address) != _identify_server(allowed)
+        or _get_origin_and_credentials(address) != _get_origin_and_credentials(allowed)
     ):
         return False
     path, allowed_path = (
@@ -171,5 +171,5 @@ def _is_below(address: Address, allowed: Address) -> bool:
     return path == allowed_path or path.startswith(f"{allowed_path}/")
 
 
-def _identify_server(url: Url) -> tuple[str, ...]:
+def _get_origin_and_credentials(url: Url) -> tuple[str, ...]:
     return url.scheme, url.server, url.user, url.password

@@ -91,16 +91,16 @@ def make_private(folder: Path) -> None:
         folder.chmod(0o700)
 
 
-def publish_read_only(draft: Path, folder: Path) -> Path:
-    """Move `draft` to `folder`, and let only this user read its content.
+def publish_read_only(staging_dir: Path, folder: Path) -> Path:
+    """Move `staging_dir` to `folder`, and let only this user read its content.
 
     If another process has created `folder` meanwhile, it isn't changed.
     """
-    _, *descendants = _walk(draft)
+    _, *descendants = _walk(staging_dir)
     for path in descendants:
         path.chmod(stat.S_IMODE(path.stat().st_mode) & 0o500)
     try:
-        draft.rename(folder)
+        staging_dir.rename(folder)
     except OSError:
         if not folder.is_dir():
             raise
@@ -126,12 +126,12 @@ def copy_files(source: Path, names: Iterable[str], destination: Path) -> None:
             shutil.copy2(path, copy, follow_symlinks=False)
 
 
-def link(file: str, copy: str) -> None:
+def link(source: str, destination: str) -> None:
     """Create a hard link, or a copy if the file system has no links. Don't write to it."""
     try:
-        os.link(file, copy)
+        os.link(source, destination)
     except OSError:
-        shutil.copy2(file, copy)
+        shutil.copy2(source, destination)
 
 
 def _walk(folder: Path) -> Iterator[Path]:

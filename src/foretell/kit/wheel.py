@@ -26,12 +26,12 @@ async def unpack_wheel(requirement: str, folder: Path) -> None:
     pip or uv is configured for. Raises Unavailable with the last line that they print.
     """
     folder.mkdir(parents=True, exist_ok=True)
-    lock = folder / "requirements.txt"
-    lock.write_text(requirement, encoding="utf-8")
+    requirements = folder / "requirements.txt"
+    requirements.write_text(requirement, encoding="utf-8")
     options = ["--quiet", "--no-deps", "--require-hashes", "--only-binary", ":all:"]
     try:
         installer = await _find_installer(folder)
-        await _run_checked([*installer, *options, "--target", str(folder), "-r", str(lock)])
+        await _run_checked([*installer, *options, "--target", str(folder), "-r", str(requirements)])
     except ProcessError as error:
         raise Unavailable(error.message) from error
 

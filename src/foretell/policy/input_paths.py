@@ -23,7 +23,7 @@ from foretell.domain.target import Target
 from foretell.formats.policy_input import MANIFEST_KINDS, make_policy_input
 from foretell.formats.tfplan.result import PLAN_KIND
 from foretell.inventory.validation import suggest
-from foretell.policy.rego import Module, Path, Reference, Step
+from foretell.policy.rego import Module, Reference, RefPath, Segment
 
 
 def find_undefined_paths(module: Module) -> Iterator[tuple[Reference, str]]:
@@ -40,52 +40,53 @@ def _explain_undefined(reference: Reference) -> str:
 
     Returns "" if it may be defined, or if the invalid part is in the definition of its variable.
     """
-    _, *steps = reference.path
-    example = _make_example_input()
-    if steps and isinstance(steps[0], str) and steps[0] not in example:
-        if reference.replaced > 2 or _may_be_result_path(steps[1:]):
+    path = reference.path
+    values: Sequence[Any] = [_make_example_input()]
+    for index, segment in enumerate(path[1:], start=1):
+        if {} in values:  # free-form content, which can have any key
             return ""
-        return (
-            f"the input has no `{steps[0]}` (the planned state is in `input.manifest.proposed` or "
-            f"`input.plan.proposed`): {suggest(steps[0], [*example])}"
-        )
-    values: Sequence[Any] = [example]
-    for position, step in enumerate(steps):
-        if {} in values:
+        children = [child for value in values for child in _select_children(value, segment)]
+        if children:
+            values = children
+        elif index == 1:
+            return _explain_missing_top_level_key(reference)
+        elif index < reference.prefix_length:
             return ""
-        children = [value for parent in values for value in _select_children(parent, step)]
-        if not children:
-            is_new = position + 1 >= reference.replaced
-            return (
-                _explain_missing_key(reference.path[: position + 1], str(step), values)
-                if is_new
-                else ""
-            )
-        values = children
+        else:
+            return _explain_missing_key(path[:index], str(segment), values)
     return ""
 
 
-def _may_be_result_path(steps: Sequence[Step]) -> bool:
-    """Return whether `steps` may exist below `input.KIND`. A plug-in's kind can have any name."""
-    return not steps or steps[0] is None or steps[0] in _make_example_input()[PLAN_KIND]
+def _explain_missing_top_level_key(reference: Reference) -> str:
+    """Explain an unknown `input.KEY`. Returns "" if KEY may be the result kind of a plug-in."""
+    example = _make_example_input()
+    _, key, *subpath = reference.path
+    may_be_kind = not subpath or subpath[0] is None or subpath[0] in example[PLAN_KIND]
+    is_reported_at_definition = reference.prefix_length > 2
+    if may_be_kind or is_reported_at_definition:
+        return ""
+    return (
+        f"the input has no `{key}` (the planned state is in `input.manifest.proposed` or "
+        f"`input.plan.proposed`): {suggest(str(key), [*example])}"
+    )
 
 
-def _select_children(value: Any, step: Step) -> Sequence[Any]:
-    """Return the members of `value` that a key selects, or all for an index or a variable."""
+def _select_children(value: Any, segment: Segment) -> Sequence[Any]:
+    """Return the children of `value` that a key selects, or all for an index or a variable."""
     match value:
-        case dict() if isinstance(step, str):
-            return [value[step]] if step in value else []
+        case dict() if isinstance(segment, str):
+            return [value[segment]] if segment in value else []
         case dict():
             return [*value.values()]
-        case list() if not isinstance(step, str):
+        case list() if not isinstance(segment, str):
             return value
         case _:
             return []
 
 
-def _explain_missing_key(parent: Path, key: str, values: Sequence[Any]) -> str:
-    steps = [f".{step}" if isinstance(step, str) else "[_]" for step in parent[1:]]
-    name = f"`input{''.join(steps)}`"
+def _explain_missing_key(parent: RefPath, key: str, values: Sequence[Any]) -> str:
+    segments = [f".{segment}" if isinstance(segment, str) else "[_]" for segment in parent[1:]]
+    name = f"`input{''.join(segments)}`"
     keys = {name for value in values if isinstance(value, dict) for name in value}
     if keys:
         return f"{name} has no `{key}`: {suggest(key, sorted(keys))}"

@@ -15,12 +15,12 @@ from foretell.domain.errors import ForetellError, InvalidRequest, Problem
 from foretell.domain.plan import JsonObject
 from foretell.domain.verdict import Rule, Verdict, make_errored_verdicts
 from foretell.kit.process import MemoryExceeded, ProcessError, TimedOut
-from foretell.policy.answer import Answer, read_answer
 from foretell.policy.input_paths import find_undefined_paths
 from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, Reference, read_module
+from foretell.policy.result import RuleResult, parse_rule_result
 from foretell.policy.runtime import LIMITS, EvaluationFailed, RegoError, Runtime
 
-_CACHED_RULES: Final = 1_000
+_MAX_CACHED_RULES: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class Opa:
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
         self._inspections: dict[str, Inspection] = {}
-        self._rules_excluded_from_batches: set[str] = set()
+        self._unbatchable: set[str] = set()
 
     async def __aenter__(self) -> Self:
         return self
@@ -71,9 +71,9 @@ class Opa:
                 return Inspection(None, [RegoError(0, _describe_error(error))])
             else:
                 inspection = _inspect_module(module)
-            if len(self._inspections) >= _CACHED_RULES:
+            if len(self._inspections) >= _MAX_CACHED_RULES:
                 self._inspections.clear()
-                self._rules_excluded_from_batches.clear()
+                self._unbatchable.clear()
             self._inspections[rego] = inspection
         return self._inspections[rego]
 
@@ -94,7 +94,7 @@ class Opa:
             RegoError(module.find_line(reference), f"{name} isn't available: {reason}")
             for reference in module.references
             for name, reason in FORBIDDEN_FUNCTIONS.items()
-            if reference.written == tuple(name.split("."))
+            if reference.literal_path == tuple(name.split("."))
         ]
         if errors:
             raise EvaluationFailed(errors)
@@ -111,62 +111,66 @@ class Opa:
             raise EvaluationFailed(_describe_error(error)) from error
 
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
-        """Return one verdict per rule, in order; a rule without an answer is errored."""
+        """Return one verdict per rule, in order; a rule that fails to evaluate is errored."""
         if not rules:
             return ()
         try:
             # Parsers create no cycles; not looking for them saves a fifth of the time.
-            text = json.dumps(
+            input_json = json.dumps(
                 document, default=_convert_to_json, allow_nan=False, check_circular=False
             )
-            answers = await self._evaluate_texts({rule.rego for rule in rules}, text)
+            results = await self._evaluate_sources({rule.rego for rule in rules}, input_json)
         except ValueError as error:
             return make_errored_verdicts(rules, f"the policy input isn't valid JSON: {error}")
         except InvalidRequest as error:
             return make_errored_verdicts(rules, error.message)
-        return tuple(answers[rule.rego].make_verdict(rule) for rule in rules)
+        return tuple(results[rule.rego].make_verdict(rule) for rule in rules)
 
-    async def _evaluate_texts(self, texts: Iterable[str], document: str) -> dict[str, Answer]:
-        """Evaluate Rego sources with `document` as input, and return the answers by source."""
-        answers: dict[str, Answer] = {}
+    async def _evaluate_sources(
+        self, sources: Iterable[str], document: str
+    ) -> dict[str, RuleResult]:
+        """Evaluate Rego sources with `document` as input, and return the results by source."""
+        results: dict[str, RuleResult] = {}
         batched: list[Module] = []
         unbatched: list[Module] = []
-        for text in sorted(texts):
-            inspection = await self.inspect(text)
+        for source in sorted(sources):
+            inspection = await self.inspect(source)
             if inspection.module is None or inspection.errors:
-                answers[text] = Answer(error="; ".join(map(str, inspection.errors[:5])))
-            elif inspection.module.is_relocatable and text not in self._rules_excluded_from_batches:
+                results[source] = RuleResult(error="; ".join(map(str, inspection.errors[:5])))
+            elif inspection.module.is_relocatable and source not in self._unbatchable:
                 batched.append(inspection.module)
             else:
                 unbatched.append(inspection.module)
-        groups = [[module] for module in unbatched] + ([batched] if batched else [])
-        return answers | await self._evaluate_groups(groups, document)
+        batches = [[module] for module in unbatched] + ([batched] if batched else [])
+        return results | await self._evaluate_batches(batches, document)
 
-    async def _evaluate_groups(
-        self, groups: Iterable[Sequence[Module]], document: str
-    ) -> dict[str, Answer]:
-        evaluated = await asyncio.gather(
-            *(self._evaluate_group(group, document) for group in groups)
+    async def _evaluate_batches(
+        self, batches: Iterable[Sequence[Module]], document: str
+    ) -> dict[str, RuleResult]:
+        batch_results = await asyncio.gather(
+            *(self._evaluate_batch(batch, document) for batch in batches)
         )
-        return {text: answer for answers in evaluated for text, answer in answers.items()}
+        return {rego: result for results in batch_results for rego, result in results.items()}
 
-    async def _evaluate_group(self, modules: Sequence[Module], document: str) -> dict[str, Answer]:
+    async def _evaluate_batch(
+        self, modules: Sequence[Module], document: str
+    ) -> dict[str, RuleResult]:
         """Evaluate modules together. If that fails, evaluate each alone."""
-        moved = modules
+        relocated = modules
         if len(modules) > 1:
-            moved = [module.prefix_package(f"rule{n}") for n, module in enumerate(modules)]
-        files = _assign_file_names([module.text for module in moved])
-        query = f"[{', '.join(map(_build_query, moved))}]"
+            relocated = [module.prefix_package(f"rule{n}") for n, module in enumerate(modules)]
+        files = _assign_file_names([module.text for module in relocated])
+        query = f"[{', '.join(map(_build_query, relocated))}]"
         try:
             (values,) = await self._runtime.evaluate(files, query, document)
         except (EvaluationFailed, ProcessError) as error:
             if len(modules) == 1:
-                self._rules_excluded_from_batches.add(modules[0].text)
-                return {modules[0].text: Answer(error=_describe_error(error))}
+                self._unbatchable.add(modules[0].text)
+                return {modules[0].text: RuleResult(error=_describe_error(error))}
         else:
-            answers = [read_answer(value["deny"], value["warn"]) for value in values]
-            return {module.text: answer for module, answer in zip(modules, answers, strict=True)}
-        return await self._evaluate_groups([[module] for module in modules], document)
+            results = [parse_rule_result(value["deny"], value["warn"]) for value in values]
+            return {module.text: result for module, result in zip(modules, results, strict=True)}
+        return await self._evaluate_batches([[module] for module in modules], document)
 
 
 def _inspect_module(module: Module) -> Inspection:
@@ -175,8 +179,8 @@ def _inspect_module(module: Module) -> Inspection:
     if not module.deny_rules and not module.warn_rules:
         errors.append(RegoError(0, "the module has no `deny` and no `warn` rule"))
     for reference in module.references:
-        if reference.written[0] == "data" and not _is_in_own_package(module, reference):
-            name = ".".join(step for step in reference.written if isinstance(step, str))
+        if reference.literal_path[0] == "data" and not _is_in_own_package(module, reference):
+            name = ".".join(key for key in reference.literal_path if isinstance(key, str))
             message = f"{name} is undefined: a rule can read `input` and its own package only"
             errors.append(RegoError(module.find_line(reference), message))
     warnings = {
@@ -187,7 +191,7 @@ def _inspect_module(module: Module) -> Inspection:
 
 
 def _is_in_own_package(module: Module, reference: Reference) -> bool:
-    return reference.written[: len(module.package)] == module.package
+    return reference.literal_path[: len(module.package)] == module.package
 
 
 def _sort_errors(errors: Iterable[RegoError]) -> Sequence[RegoError]:
@@ -198,8 +202,8 @@ def _make_problem(rule: Rule, error: RegoError) -> Problem:
     return Problem(f"{rule.policy}/{rule.name}:{error.line or 1}", "rego", error.message)
 
 
-def _assign_file_names(texts: Iterable[str]) -> dict[str, str]:
-    return {f"{number}.rego": text for number, text in enumerate(texts)}
+def _assign_file_names(sources: Iterable[str]) -> dict[str, str]:
+    return {f"{number}.rego": source for number, source in enumerate(sources)}
 
 
 def _build_query(module: Module) -> str:

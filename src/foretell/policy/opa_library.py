@@ -6,32 +6,31 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Any, Final
 
-_CACHED_MODULES: Final = 16
+_MAX_CACHED_ENGINES: Final = 16
 """The number of compiled module sets to cache. A set of ten rules holds about 5 MB."""
 
-_engines: dict[tuple[str, ...], int] = {}
+_engines: dict[tuple[tuple[str, str], ...], int] = {}
 
 
 def evaluate(request: Mapping[str, Any]) -> dict[str, Any]:
     """Return `{"result": …}` as `opa eval --format json` does, or `{"error": text}`.
 
-    The request has the path of the `library`, the `modules` as texts by file name, a `query`, and
+    The request has the path of the `library`, the `modules` as sources by file name, a `query`, and
     the `input` as JSON text.
     """
     opa = _load(request["library"])
     modules = request["modules"]
-    key = tuple(part for module in modules.items() for part in module)
+    key = tuple(modules.items())
     try:
-        if key not in _engines:
-            _engines[key] = _create_engine(opa, modules)
-        engine = _engines[key] = _engines.pop(key)
+        engine = _engines.pop(key) if key in _engines else _create_engine(opa, modules)
+        _engines[key] = engine  # the most recently used engine comes last
         return _call(opa, "OpaEvalQuery", engine, request["query"], request["input"], 0, 0)
     except ValueError as error:
         return {"error": str(error)}
     except RecursionError:
         return {"error": "nested too deeply"}
     finally:
-        while len(_engines) > _CACHED_MODULES:
+        while len(_engines) > _MAX_CACHED_ENGINES:
             opa.OpaDestroy(_engines.pop(next(iter(_engines))))
 
 

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-Step = str | int | None
+Segment = str | int | None
 """A constant key; 0 for an element of a list, such as `[_]`; None for a computed key."""
-Path = tuple[Step, ...]
+RefPath = tuple[Segment, ...]
 
 FORBIDDEN_FUNCTIONS: Final = {
     "http.send": "rules have no network",
@@ -28,16 +28,15 @@ _PACKAGE: Final = re.compile(r"\A(?:\s|#[^\n]*\n)*+package\s+")
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """A reference such as `change.after.spec`.
+    """A reference in a rule. `literal_path` is what the source says, such as `change.after`.
 
-    `path` has its variable replaced by the reference that the variable stands for, here
-    `input.manifest.changes[_]`, and () if that isn't known. The first `replaced` steps of it
-    come from the variable.
+    In `path`, the leading variable is expanded: `input.manifest.changes[_].after`. It's () if the
+    variable's value isn't known. Its first `prefix_length` segments come from the variable.
     """
 
-    written: Path
-    path: Path
-    replaced: int
+    literal_path: RefPath
+    path: RefPath
+    prefix_length: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,11 +61,12 @@ class Module:
     @property
     def is_relocatable(self) -> bool:
         """Return whether the module behaves the same in another package."""
-        fixed = any(
-            reference.written[0] == "data" or reference.written[:2] == ("rego", "metadata")
+        depends_on_package = any(
+            reference.literal_path[0] == "data"
+            or reference.literal_path[:2] == ("rego", "metadata")
             for reference in self.references
         )
-        return not fixed and _PACKAGE.match(self.text) is not None
+        return not depends_on_package and _PACKAGE.match(self.text) is not None
 
     def prefix_package(self, name: str) -> "Module":
         """Return the module in the package `name.PACKAGE`, with the same line numbers."""
@@ -79,18 +79,18 @@ class Module:
 
     def find_line(self, reference: Reference) -> int:
         """Return the first line with the reference, or 0 if no line has all of it."""
-        first, *steps = reference.written
-        pattern = re.escape(str(first)) + "".join(map(_make_step_pattern, steps))
+        first, *segments = reference.literal_path
+        pattern = re.escape(str(first)) + "".join(map(_make_segment_pattern, segments))
         for number, line in enumerate(self.text.split("\n"), 1):
             if re.search(rf"(?<![\w.]){pattern}(?!\w)", line.partition("#")[0]):
                 return number
         return 0
 
 
-def _make_step_pattern(step: Step) -> str:
-    """Return a regular expression for one part of a reference: `.key`, `["key"]` or `[...]`."""
-    if isinstance(step, str):
-        key = re.escape(step)
+def _make_segment_pattern(segment: Segment) -> str:
+    """Return a regular expression for one segment of a reference: `.key`, `["key"]` or `[...]`."""
+    if isinstance(segment, str):
+        key = re.escape(segment)
         return rf"(?:\.{key}|\[[\"`]{key}[\"`]\])"
     return r"\[[^\]]*\]"
 
@@ -98,13 +98,13 @@ def _make_step_pattern(step: Step) -> str:
 def read_module(tree: Mapping[str, Any], text: str) -> Module:
     """Return the module of a syntax tree. Raises RecursionError if it's nested too deeply."""
     rules = tree.get("rules", [])
-    names: dict[str, Path] = {}
+    bindings: dict[str, RefPath] = {}
     references = []
     for entry in tree.get("imports", []):
         path = _read_path(entry["path"])
-        names[entry.get("alias") or str(path[-1])] = path
+        bindings[entry.get("alias") or str(path[-1])] = path
         references.append(Reference(path, path, 1))
-    references += _read_references(rules, names)
+    references += _read_references(rules, bindings)
     heads = (rule["head"] for rule in rules)
     return Module(
         text=text,
@@ -115,29 +115,29 @@ def read_module(tree: Mapping[str, Any], text: str) -> Module:
     )
 
 
-def _read_references(node: Any, names: Mapping[str, Path]) -> Iterator[Reference]:
-    """Yield the references in a node. `names` maps the variables in scope to their paths."""
+def _read_references(node: Any, bindings: Mapping[str, RefPath]) -> Iterator[Reference]:
+    """Yield the references in a node. `bindings` maps the variables in scope to their paths."""
     if isinstance(node, list):
         for item in node:
-            yield from _read_references(item, names)
+            yield from _read_references(item, bindings)
     elif isinstance(node, dict) and "body" in node:
-        yield from _read_body(node, names)
+        yield from _read_body(node, bindings)
     elif isinstance(node, dict):
         if node.get("type") == "ref" and (path := _read_path(node)):
-            yield _resolve_reference(path, names)
+            yield _resolve_reference(path, bindings)
         for value in node.values():
-            yield from _read_references(value, names)
+            yield from _read_references(value, bindings)
 
 
-def _read_body(node: Mapping[str, Any], names: Mapping[str, Path]) -> Iterator[Reference]:
+def _read_body(node: Mapping[str, Any], bindings: Mapping[str, RefPath]) -> Iterator[Reference]:
     """Yield the references in a rule, comprehension or `every`, which has its own variables."""
-    declared: list[tuple[Any, Path]] = [(node.get("head", {}).get("args"), ())]
+    declared: list[tuple[Any, RefPath]] = [(node.get("head", {}).get("args"), ())]
     if "domain" in node:
         declared.append(([node["key"], node["value"]], ()))
     for expression in node["body"]:
         declared += _read_declarations(expression["terms"])
     scope = {
-        **names,
+        **bindings,
         **{name: () for pattern, _ in declared for name in _find_bound_variables(pattern)},
     }
     for pattern, path in declared:
@@ -145,20 +145,20 @@ def _read_body(node: Mapping[str, Any], names: Mapping[str, Path]) -> Iterator[R
             scope[pattern["value"]] = _resolve_reference(path, scope).path
         if path[-1:] == (0,):
             # `some x in list` refers to the elements, though only the list is written.
-            yield replace(_resolve_reference(path, scope), written=path[:-1])
+            yield replace(_resolve_reference(path, scope), literal_path=path[:-1])
     for key, value in node.items():
         # These two don't see the variables of the body.
-        yield from _read_references(value, names if key in ("domain", "else") else scope)
+        yield from _read_references(value, bindings if key in ("domain", "else") else scope)
 
 
-def _read_declarations(terms: Any) -> list[tuple[Any, Path]]:
+def _read_declarations(terms: Any) -> list[tuple[Any, RefPath]]:
     """Return the patterns that an expression declares, each with the reference it stands for."""
     match terms:
         case {"symbols": [{"type": "call", "value": [_, *keys, value, collection]}]}:
             path = _read_path(collection)
             return [(keys, ()), (value, (*path, 0) if path else ())]
-        case {"symbols": names}:
-            return [(names, ())]
+        case {"symbols": symbols}:
+            return [(symbols, ())]
         case [{"type": "ref", "value": [{"value": "assign"}]}, pattern, value]:
             return [(pattern, _read_path(value))]
         case _:
@@ -172,26 +172,26 @@ def _find_bound_variables(pattern: Any) -> Iterator[str]:
             yield name
         case {"type": "ref"}:
             pass
-        case {"value": parts} | (list() as parts):
-            for part in parts if isinstance(parts, list) else ():
-                yield from _find_bound_variables(part)
+        case {"value": [*children]} | [*children]:
+            for child in children:
+                yield from _find_bound_variables(child)
         case _:
             pass
 
 
-def _read_path(term: Any) -> Path:
+def _read_path(term: Any) -> RefPath:
     """Return the path of a reference, or () for any other term."""
     match term:
         case {"type": "var", "value": name}:
             return (name,)
-        case {"type": "ref", "value": [{"type": "var", "value": name}, *steps]}:
-            return (name, *map(_read_step, steps))
+        case {"type": "ref", "value": [{"type": "var", "value": name}, *segments]}:
+            return (name, *map(_read_segment, segments))
         case _:
             return ()
 
 
-def _read_step(term: Any) -> Step:
-    """Return one part of a reference: its key, 0 for a number or `_`, or None if unknown."""
+def _read_segment(term: Any) -> Segment:
+    """Return one segment of a reference: its key, 0 for a number or `_`, or None if unknown."""
     match term:
         case {"type": "string", "value": key}:
             return str(key)
@@ -203,12 +203,11 @@ def _read_step(term: Any) -> Step:
             return None
 
 
-def _resolve_reference(path: Path, names: Mapping[str, Path]) -> Reference:
-    """Return the reference, expanding its first variable to the path that `names` gives it."""
-    if path[0] not in names:
-        return Reference(path, path, 1)
-    start = names[str(path[0])]
-    return Reference(path, (*start, *path[1:]) if start else (), len(start))
+def _resolve_reference(path: RefPath, bindings: Mapping[str, RefPath]) -> Reference:
+    """Return the reference, with its leading variable expanded to the path that it's bound to."""
+    variable, *segments = path
+    prefix = bindings.get(str(variable), (variable,))
+    return Reference(path, (*prefix, *segments) if prefix else (), len(prefix))
 
 
 def _replaces_input(node: Any) -> bool:

@@ -34,7 +34,7 @@ class TestResult:
 async def run_tests(opa: Opa, files: Mapping[str, str]) -> AsyncIterator[TestResult]:
     """Yield a result for each rule, each of its `test_` rules and each of its examples.
 
-    `files` are texts by name. A test or an example without its rule fails: it tests nothing.
+    `files` maps file names to contents. A test or an example fails if its rule is missing.
     """
     rules = [name for name in sorted(files) if is_rule(name)]
     for name in rules:
@@ -42,9 +42,15 @@ async def run_tests(opa: Opa, files: Mapping[str, str]) -> AsyncIterator[TestRes
             yield result
     for name in sorted(files):
         if name not in rules and not any(_is_test_of(name, rule) for rule in rules):
-            stem = name.removesuffix(TEST_SUFFIX)
-            stem = stem[: stem.find(".", stem.rfind("/") + 1)] if stem == name else stem
-            yield TestResult(name, "has a rule", f"{stem}{RULE_SUFFIX} doesn't exist")
+            yield TestResult(name, "has a rule", f"{_guess_rule_file(name)} doesn't exist")
+
+
+def _guess_rule_file(test_file: str) -> str:
+    """Return `NAME.rego` for `NAME_test.rego` or `NAME.CASE.yaml`."""
+    if test_file.endswith(TEST_SUFFIX):
+        return test_file.removesuffix(TEST_SUFFIX) + RULE_SUFFIX
+    folder, slash, basename = test_file.rpartition("/")
+    return folder + slash + basename.partition(".")[0] + RULE_SUFFIX
 
 
 def is_rule(name: str) -> bool:

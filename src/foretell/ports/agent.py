@@ -27,7 +27,7 @@ class Agent(ABC):
     An agent is an entry point in `foretell.agents`, is created with `AgentTools`, and passes
     `foretell.testing.agents.AgentContract`:
 
-    - It answers after a limited number of calls, even if it gets an earlier `Pending.state` again.
+    - It finishes after a limited number of calls, even if it gets an earlier `Pending.state` again.
     - The same context gives the same `Done`, without temporary names or times.
     - Kinds are unique, non-empty and not reserved.
     - It raises only `AgentUnavailable` and `AgentRejected`.
@@ -42,7 +42,7 @@ class Agent(ABC):
     """Config keys that the `jobAgentConfig` of a request may set, unless the inventory says
     otherwise.
 
-    Never add a key that holds an address, a path or a credential, here or in
+    Never add a key that holds a URL, a host, a path or a credential, here or in
     `optional_request_keys`: anyone who can request a plan could then choose where the server
     connects and what it reads.
     """
@@ -121,7 +121,7 @@ class Templates(Protocol):
 
 
 class Cache(Protocol):
-    """Renders equal inputs only once: callers with the same key share the result.
+    """Computes each value only once: callers with the same key share the result.
 
     Results stay in the memory of this process, because they contain secrets.
     """
@@ -136,7 +136,7 @@ class Isolation(Protocol):
     has to be defined at module level, and its arguments and result are copies.
     """
 
-    async def run(self, function: Callable[..., T], *arguments: Any, **keywords: Any) -> T:
+    async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Return the function's result, or raise its ForetellError."""
 
 
@@ -160,17 +160,17 @@ class AgentSettings:
     private_hosts: tuple[str, ...] = ()
     declared: Mapping[type[Any], Any] = field(default_factory=dict)
 
-    def get(self, kind: type[T]) -> T:
+    def get(self, model: type[T]) -> T:
         """Return the settings of one agent, by the class that it declares.
 
         Raises LookupError if the class isn't an entry point of `foretell.agent_settings`.
         """
-        if kind not in self.declared:
+        if model not in self.declared:
             raise LookupError(
-                f"the settings {kind.__name__} are not installed: name the class in the entry "
+                f"the settings {model.__name__} are not installed: name the class in the entry "
                 "points foretell.agent_settings, and install the package again (make setup)"
             )
-        settings: T = self.declared[kind]
+        settings: T = self.declared[model]
         return settings
 
 

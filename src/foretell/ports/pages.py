@@ -43,7 +43,7 @@ class PageTx(Protocol):
     async def save_review(
         self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
     ) -> None:
-        """Set or remove a mark, and delete the deployment's marks that are over 90 days old."""
+        """Mark an edit as reviewed or not. Deletes the deployment's reviews older than 90 days."""
 
     async def list_plan_history(
         self, deployment_id: DeploymentId, before: str, limit: int

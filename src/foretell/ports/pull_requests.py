@@ -62,7 +62,7 @@ class PullRequestState:
 
     `before` is the previous head, if an event contained it. `planned_sha` is the head that was
     planned automatically. `asked_sha` is the head for which a person with write access requested a
-    plan.
+    plan, see `Forks.ASKED`.
     """
 
     pull_request: PullRequest

@@ -163,7 +163,7 @@ class FinalStatus:
 
     @classmethod
     def from_outcome(cls, done: Done) -> "FinalStatus":
-        """Return the final status for an agent's answer. A `failure` makes it errored."""
+        """Return the final status for an agent's outcome. A `failure` makes it errored."""
         if done.failure:
             message = "; ".join((done.failure, *done.message.splitlines()))
             return cls(Status.ERRORED, AgentRejected.reason, message)

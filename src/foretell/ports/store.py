@@ -96,7 +96,7 @@ class PlanTx(Protocol):
         """Save targets and invocations, and set `fanned_out_at`."""
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
-        """Count an attempt and return the invocation, or None if it no longer needs an answer.
+        """Count an attempt and return the invocation, or None if its agent is no longer needed.
 
         Sets `started_at` at the first attempt. Committed at once if it's the first statement of its
         block.
@@ -105,22 +105,22 @@ class PlanTx(Protocol):
     async def save_pending(self, invocation_id: InvocationId, pending: Pending) -> bool: ...
 
     async def save_message(self, invocation_id: InvocationId, message: str) -> bool:
-        """Save the reason why an open invocation has no answer yet."""
+        """Save the reason why an open invocation has no results yet."""
 
     async def save_done(
         self, invocation_id: InvocationId, done: Done, at: datetime, *, settled: bool
     ) -> bool:
         """Save the results. If not `settled`, the policy rules still have to be evaluated."""
 
-    async def save_settled(
-        self, invocation_id: InvocationId, settled: FinalStatus, at: datetime
+    async def save_final_status(
+        self, invocation_id: InvocationId, final_status: FinalStatus, at: datetime
     ) -> bool: ...
 
     async def get_invocation_to_validate(self, invocation_id: InvocationId) -> Invocation | None:
         """Return an open invocation with its results, or None until its plan is masked."""
 
-    async def get_answered_invocation(self, plan_id: PlanId, id: str) -> Invocation | None:
-        """Return an answered invocation with its results. `id` may also be that of a result."""
+    async def get_invocation_with_results(self, plan_id: PlanId, id: str) -> Invocation | None:
+        """Return an invocation by its own or a result's id. None if it has no results yet."""
 
     async def save_verdicts(
         self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime
@@ -128,7 +128,7 @@ class PlanTx(Protocol):
         """Save the verdicts and settle the invocation."""
 
     async def settle_open_invocations(
-        self, plan_id: PlanId, settled: FinalStatus, at: datetime
+        self, plan_id: PlanId, final_status: FinalStatus, at: datetime
     ) -> None:
         """Give all open invocations this final status. They keep their results."""
 
@@ -152,12 +152,12 @@ class PlanTx(Protocol):
         """Return the message of every invocation, "" if it has none."""
 
     async def list_results(self, invocation_id: InvocationId) -> tuple[KindResult, ...]:
-        """Return the invocation's results with their texts."""
+        """Return the invocation's results, including their current and proposed content."""
 
-    async def replace_texts(
+    async def overwrite_results(
         self, invocation_id: InvocationId, results: Sequence[KindResult], message: str
     ) -> None:
-        """Overwrite the message, and the texts of the saved results of the same kinds."""
+        """Overwrite the message, and the content of the saved results of the same kinds."""
 
     async def is_masked(self, plan_id: PlanId) -> bool:
         """Return whether secrets have been masked across the plan's targets."""
@@ -177,7 +177,7 @@ class PlanTx(Protocol):
         """Return how many invocations wait for their agents, and how many for policy rules."""
 
     async def get_targets(self, plan_id: PlanId) -> Sequence[TargetState]:
-        """Return all targets, without the texts of their results."""
+        """Return all targets, without the current and proposed content of their results."""
 
     async def get_report(self, plan_id: PlanId) -> PlanReport | None:
         """Return the report of the plan in its current state."""
@@ -218,7 +218,7 @@ class PlanTx(Protocol):
     async def get_result(
         self, plan_id: PlanId, result_id: ResultId
     ) -> tuple[Status, KindResult] | None:
-        """Return one result with its texts."""
+        """Return one result, including its current and proposed content."""
 
     async def list_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, before: str, limit: int

@@ -15,7 +15,7 @@ from pydantic import BaseModel
 from foretell.ports import AgentSettings
 from foretell.settings.schema import Settings
 
-GROUP: Final = "foretell.agent_settings"
+ENTRY_POINT_GROUP: Final = "foretell.agent_settings"
 
 
 @cache
@@ -32,7 +32,7 @@ def find_entry_points(group: str) -> list[EntryPoint]:
 @cache
 def load_declared_models() -> tuple[type[BaseModel], ...]:
     """Return the settings models of all installed agents."""
-    return tuple(dict.fromkeys(point.load() for point in find_entry_points(GROUP)))
+    return tuple(dict.fromkeys(point.load() for point in find_entry_points(ENTRY_POINT_GROUP)))
 
 
 @cache

@@ -18,7 +18,7 @@ from foretell.settings.schema import Settings
 _log = logging.getLogger(__name__)
 
 PREFIX: Final = "FORETELL_"
-_OTHER_VARIABLES: Final = ("config", "url", "token", "workspace", "deployment")
+_CLI_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment")
 """`FORETELL_` variables that commands read themselves."""
 _MIN_SIMILARITY: Final = 65
 """Suggests PORT for PROT and DATABASE_URL for DB_URL, and nothing for VERSION or IMAGE."""
@@ -27,7 +27,7 @@ _MIN_SIMILARITY: Final = 65
 def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
     """Return the settings. Raises InvalidRequest with the names of invalid ones, never values."""
     file = environ.get("FORETELL_CONFIG", "")
-    variables = dict(_read_variables(environ))
+    variables = dict(_read_env_vars(environ))
     _warn_about_typos(environ)
     try:
         return make_settings_model().model_validate({**_read_file(file), **variables})
@@ -39,9 +39,9 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
         raise InvalidRequest("the settings are invalid", problems) from error
 
 
-def _read_variables(environ: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
+def _read_env_vars(environ: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
     for name, field in make_settings_model().model_fields.items():
-        text = environ.get(_get_variable_name(name))
+        text = environ.get(_get_env_var_name(name))
         if text is None or _is_service_link(text):
             continue
         if get_origin(field.annotation) is tuple:
@@ -51,7 +51,7 @@ def _read_variables(environ: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
             yield name, text
 
 
-def _get_variable_name(name: str) -> str:
+def _get_env_var_name(name: str) -> str:
     return f"{PREFIX}{name.upper()}"
 
 
@@ -72,12 +72,12 @@ def _parse_list(name: str, text: str) -> Any:
     except json.JSONDecodeError as error:
         position = f"line {error.lineno}, column {error.colno}"
         raise InvalidRequest(
-            f"{_get_variable_name(name)} is not a JSON list: {error.msg} ({position})"
+            f"{_get_env_var_name(name)} is not a JSON list: {error.msg} ({position})"
         ) from None
 
 
 def _warn_about_typos(environ: Mapping[str, str]) -> None:
-    names = [*make_settings_model().model_fields, *_OTHER_VARIABLES]
+    names = [*make_settings_model().model_fields, *_CLI_ENV_VARS]
     for variable in environ:
         name = variable.removeprefix(PREFIX).lower()
         if (
@@ -86,7 +86,7 @@ def _warn_about_typos(environ: Mapping[str, str]) -> None:
             and (match := _find_similar(name, names))
         ):
             _log.warning(
-                f"warning: {variable} is not a setting; did you mean {_get_variable_name(match)}?"
+                f"warning: {variable} is not a setting; did you mean {_get_env_var_name(match)}?"
             )
 
 
@@ -117,7 +117,7 @@ def _read_file(path: str) -> Mapping[str, Any]:
 def _make_problem(error: ErrorDetails, file: str) -> Problem:
     """Return the problem of a setting in `file`, or of a variable if `file` is ""."""
     name, *nested = map(str, error["loc"])
-    field = ".".join([name if file else _get_variable_name(name), *nested])
+    field = ".".join([name if file else _get_env_var_name(name), *nested])
     if error["type"] == "extra_forbidden":
         match = "" if nested else _find_similar(name, make_settings_model().model_fields)
         message = f"unknown setting; did you mean {match}?" if match else "unknown setting"

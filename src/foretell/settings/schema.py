@@ -58,7 +58,7 @@ def _check_host(value: str) -> str:
     return value.lower()
 
 
-Text = Annotated[str, Field(min_length=1)]
+NonEmptyStr = Annotated[str, Field(min_length=1)]
 PrivateHost = Annotated[str, AfterValidator(_check_host)]
 Duration = Annotated[timedelta, BeforeValidator(_parse_seconds)]
 GITHUB_ISSUER = "https://token.actions.githubusercontent.com"
@@ -74,12 +74,12 @@ class OidcGrant(BaseModel):
 
     model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
 
-    workspace: Text
+    workspace: NonEmptyStr
     role: Role = Role.PLANNER
     issuer: str = GITHUB_ISSUER
-    audience: Text
+    audience: NonEmptyStr
     repository: str
-    ref: Text
+    ref: NonEmptyStr
     claims: dict[str, str] = Field(default_factory=dict)
 
     @field_validator("issuer")
@@ -121,8 +121,10 @@ class ServerSettings(_Group):
     host: str = "127.0.0.1"
     port: int = Field(default=8080, ge=0, le=65535)
     public_url: str = ""
-    """The address that people use. Links to it appear only if it is set."""
-    approval_namespaces: Annotated[dict[str, tuple[Text, ...]], BeforeValidator(_parse_map)] = {}
+    """The URL that people use. Links to it appear only if it is set."""
+    approval_namespaces: Annotated[
+        dict[str, tuple[NonEmptyStr, ...]], BeforeValidator(_parse_map)
+    ] = {}
     """The Kubernetes namespaces whose TerraformPlans each workspace may see, by its slug."""
     oidc_grants: tuple[OidcGrant, ...] = ()
     """Roles for tokens of an identity provider."""
@@ -135,8 +137,8 @@ class ServerSettings(_Group):
         return value.rstrip("/").lower()
 
 
-class ProgramSettings(_Group):
-    """The folders and hosts that a server may access, and the program that evaluates rules.
+class AccessSettings(_Group):
+    """The folders and hosts that a server may access, and the opa executable.
 
     Agents declare their own settings: see `foretell.settings.agents`.
     """
@@ -148,10 +150,10 @@ class ProgramSettings(_Group):
     private_hosts: tuple[PrivateHost, ...] = ()
     """Servers without a public address that an inventory may name, by name, address or network."""
     opa: Path | None = None
-    """The opa program. Default: the first one on PATH, or else a downloaded OPA library."""
+    """The opa executable. Default: the first one on PATH, or else a downloaded OPA library."""
 
 
-_LIMITS = PlanLimits()
+_DEFAULT_LIMITS = PlanLimits()
 
 
 class PlanSettings(_Group):
@@ -162,13 +164,13 @@ class PlanSettings(_Group):
     sweep_every: Duration = timedelta(seconds=15)
     plan_ttl: Duration = timedelta(minutes=10)
     """The age at which leftovers of a dead invocation are deleted."""
-    plans_per_minute: int = Field(default=_LIMITS.deployment_per_minute, ge=1)
-    plans_computing: int = Field(default=_LIMITS.deployment_computing, ge=1)
-    workspace_plans_per_minute: int = Field(default=_LIMITS.workspace_per_minute, ge=1)
-    workspace_plans_computing: int = Field(default=_LIMITS.workspace_computing, ge=1)
-    plan_deadline: Duration = _LIMITS.deadline
-    plan_retention: Duration = _LIMITS.retention
-    github_plan_retention: Duration = _LIMITS.github_retention
+    plans_per_minute: int = Field(default=_DEFAULT_LIMITS.deployment_per_minute, ge=1)
+    plans_computing: int = Field(default=_DEFAULT_LIMITS.deployment_computing, ge=1)
+    workspace_plans_per_minute: int = Field(default=_DEFAULT_LIMITS.workspace_per_minute, ge=1)
+    workspace_plans_computing: int = Field(default=_DEFAULT_LIMITS.workspace_computing, ge=1)
+    plan_deadline: Duration = _DEFAULT_LIMITS.deadline
+    plan_retention: Duration = _DEFAULT_LIMITS.retention
+    github_plan_retention: Duration = _DEFAULT_LIMITS.github_retention
 
     def make_plan_limits(self) -> PlanLimits:
         """Return the limits for new plans."""
@@ -196,7 +198,7 @@ class GithubSettings(_Group):
     github_check_prefix: str = Field(default="foretell", min_length=1, max_length=100)
     github_checks_limit: int = Field(default=20, ge=0, le=500)
     """Up to this number of targets and deployments, each target has its own check."""
-    github_repositories: Annotated[dict[str, Text], BeforeValidator(_parse_map)] = {}
+    github_repositories: Annotated[dict[str, NonEmptyStr], BeforeValidator(_parse_map)] = {}
     """The workspace that each repository belongs to, by OWNER/NAME or OWNER/*."""
     github_webhook_secret: SecretStr | None = None
     """The secret of the webhook on GitHub. Without it, events are rejected."""
@@ -238,7 +240,7 @@ class GitlabSettings(_Group):
 class Settings(
     InstallationSettings,
     ServerSettings,
-    ProgramSettings,
+    AccessSettings,
     PlanSettings,
     GithubSettings,
     GitlabSettings,

@@ -8,39 +8,39 @@ import psycopg
 
 _MAX_DRIFT = timedelta(seconds=1)
 """Smaller differences are network latency. Correcting them could move the time backward."""
-_TIMER = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+_UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """A timer that keeps counting while the machine sleeps."""
 
 
 class DatabaseClock:
     """The Clock port with the time of the database, whatever this machine's clock says.
 
-    `now` needs no query: it adds the time since the last call of `adjust`.
+    `now` needs no query: it adds the time since the last call of `synchronize`.
     """
 
     def __init__(self) -> None:
-        self._started_at: datetime | None = None
+        self._booted_at: datetime | None = None
 
     def now(self) -> datetime:
         """Return the current time in UTC. It only goes back if the database's clock does."""
-        assert self._started_at is not None, "the first connection adjusts the clock"
-        return self._started_at + _measure_elapsed()
+        assert self._booted_at is not None, "the first connection synchronizes the clock"
+        return self._booted_at + _read_uptime()
 
-    async def adjust(self, connection: psycopg.AsyncConnection[Any]) -> None:
+    async def synchronize(self, connection: psycopg.AsyncConnection[Any]) -> None:
         """Synchronize this clock with the database's."""
-        before = _measure_elapsed()
+        before = _read_uptime()
         database_time = await read_time(connection)
-        after = _measure_elapsed()
-        started_at = database_time - (before + after) / 2
+        after = _read_uptime()
+        booted_at = database_time - (before + after) / 2
         if (
-            self._started_at is None
-            or abs(started_at - self._started_at) > _MAX_DRIFT + after - before
+            self._booted_at is None
+            or abs(booted_at - self._booted_at) > _MAX_DRIFT + after - before
         ):
-            self._started_at = started_at
+            self._booted_at = booted_at
 
 
-def _measure_elapsed() -> timedelta:
-    return timedelta(seconds=time.clock_gettime(_TIMER))
+def _read_uptime() -> timedelta:
+    return timedelta(seconds=time.clock_gettime(_UPTIME_CLOCK))
 
 
 async def read_time(connection: psycopg.AsyncConnection[Any]) -> datetime:

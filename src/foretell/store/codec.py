@@ -20,39 +20,40 @@ import orjson
 
 from foretell.domain.errors import InvalidRequest
 
-MARK: Final = "\ue000"
+ESCAPE_CHAR: Final = "\ue000"
 _NEEDS_ESCAPE = re.compile("[\x00\ud800-\udfff\ue000]")
-_MARKED = re.compile("\ue000([0-9a-f]{4})")
+_ESCAPE_SEQUENCE = re.compile("\ue000([0-9a-f]{4})")
 
 
 def escape_text(text: str) -> str:
     """Return `text` in a form that PostgreSQL can store."""
-    return _NEEDS_ESCAPE.sub(lambda match: f"{MARK}{ord(match[0]):04x}", text)
+    return _NEEDS_ESCAPE.sub(lambda match: f"{ESCAPE_CHAR}{ord(match[0]):04x}", text)
 
 
 def unescape_text(text: str) -> str:
     """Reverse `escape_text`."""
-    if MARK not in text:
+    if ESCAPE_CHAR not in text:
         return text
-    return _MARKED.sub(lambda match: chr(int(match[1], 16)), text)
+    return _ESCAPE_SEQUENCE.sub(lambda match: chr(int(match[1], 16)), text)
 
 
 T = TypeVar("T")
-_MARK_BYTES = MARK.encode()
-_NUMBER = f"{MARK}n"
-_EXACT_BELOW = 1e16
+_ESCAPE_BYTES = ESCAPE_CHAR.encode()
+_FLOAT_PREFIX = f"{ESCAPE_CHAR}n"
+_MAX_PLAIN_FLOAT = 1e16
+"""From here on, floats have an exponent in JSON, and JSONB would turn them into integers."""
 
 
 def dump(value: Any) -> bytes:
     """Return JSON for a column of type JSON, which keeps the text unchanged."""
     try:
-        dumped = orjson.dumps(value, default=_convert_to_plain)
+        dumped = orjson.dumps(value, default=_json_default)
     except orjson.JSONEncodeError:
-        return dump_searchable(value)
-    return dump_searchable(value) if _MARK_BYTES in dumped else dumped
+        return dump_jsonb(value)
+    return dump_jsonb(value) if _ESCAPE_BYTES in dumped else dumped
 
 
-def dump_searchable(value: Any) -> bytes:
+def dump_jsonb(value: Any) -> bytes:
     """Return JSON for a column of type JSONB, which would turn 1e22 into an integer."""
     return json.dumps(_escape(value), ensure_ascii=False, separators=(",", ":")).encode()
 
@@ -60,7 +61,7 @@ def dump_searchable(value: Any) -> bytes:
 def load(text: bytes | str) -> Any:
     """Return the value that was dumped, with dataclasses as dictionaries."""
     value = json.loads(text)
-    return _unescape(value) if _has_mark(text) else value
+    return _unescape(value) if _has_escapes(text) else value
 
 
 def decode(type_: type[T], text: bytes | str) -> T:
@@ -75,14 +76,14 @@ def decode_all(type_: type[T], text: bytes | str | None) -> tuple[T, ...]:
     return tuple(msgspec.convert(item, type_) for item in load(text))
 
 
-def _has_mark(text: bytes | str) -> bool:
-    # Writers that only use ASCII write it as an escape.
+def _has_escapes(text: bytes | str) -> bool:
+    # ASCII-only JSON encoders write the character as \ue000.
     if isinstance(text, str):
-        return MARK in text or "\\ue000" in text
-    return _MARK_BYTES in text or b"\\ue000" in text
+        return ESCAPE_CHAR in text or "\\ue000" in text
+    return _ESCAPE_BYTES in text or b"\\ue000" in text
 
 
-def _convert_to_plain(value: Any) -> Any:
+def _json_default(value: Any) -> Any:
     """Convert the types that orjson doesn't support."""
     if isinstance(value, timedelta):
         return msgspec.to_builtins(value)
@@ -97,12 +98,12 @@ def _escape(value: Any) -> Any:
             return value.value
         case str():
             return escape_text(value)
-        case float() if not abs(value) < _EXACT_BELOW:
-            return f"{_NUMBER}{value!r}"
+        case float() if not abs(value) < _MAX_PLAIN_FLOAT:  # includes NaN
+            return f"{_FLOAT_PREFIX}{value!r}"
         case Mapping():
-            return {_escape_key(key): _escape(part) for key, part in value.items()}
+            return {_escape_key(key): _escape(item) for key, item in value.items()}
         case list() | tuple():
-            return [_escape(part) for part in value]
+            return [_escape(item) for item in value]
         case None | bool() | int() | float():
             return value
         case _:
@@ -114,7 +115,7 @@ def _escape_object(value: Any) -> Any:
         return value.isoformat()
     if is_dataclass(value):
         return {field.name: _escape(getattr(value, field.name)) for field in fields(value)}
-    return _convert_to_plain(value)
+    return _json_default(value)
 
 
 def _escape_key(key: Any) -> str:
@@ -126,11 +127,11 @@ def _escape_key(key: Any) -> str:
 def _unescape(value: Any) -> Any:
     match value:
         case str():
-            is_number = value.startswith(_NUMBER)
-            return float(value[len(_NUMBER) :]) if is_number else unescape_text(value)
+            is_number = value.startswith(_FLOAT_PREFIX)
+            return float(value[len(_FLOAT_PREFIX) :]) if is_number else unescape_text(value)
         case dict():
-            return {unescape_text(key): _unescape(part) for key, part in value.items()}
+            return {unescape_text(key): _unescape(item) for key, item in value.items()}
         case list():
-            return [_unescape(part) for part in value]
+            return [_unescape(item) for item in value]
         case _:
             return value

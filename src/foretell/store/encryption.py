@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from foretell.domain.digest import derive_key
-from foretell.store.codec import MARK, escape_text
+from foretell.store.codec import ESCAPE_CHAR, escape_text
 
-_PREFIX = f'"{MARK}x'.encode()
+_PREFIX = f'"{ESCAPE_CHAR}x'.encode()
 """No other stored value starts like this, because the codec escapes its own escape character."""
 _NONCE_BYTES = 12
 

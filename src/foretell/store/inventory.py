@@ -27,25 +27,25 @@ from foretell.ports import (
     Workspace,
 )
 from foretell.store.codec import decode, dump
-from foretell.store.rows import read_plan, read_token
+from foretell.store.rows import decode_plan, decode_token
 from foretell.store.session import Json, Row, Session
 
 
 @dataclass(frozen=True, slots=True)
-class _Part:
+class _Table:
     """One table of the inventory."""
 
     kind: InventoryKind
     type: type[InventoryItem]
-    table: str
+    name: str
 
 
-_PARTS = (
-    _Part(InventoryKind.DEPLOYMENT, Deployment, "deployments"),
-    _Part(InventoryKind.ENVIRONMENT, Environment, "environments"),
-    _Part(InventoryKind.RESOURCE, Resource, "resources"),
-    _Part(InventoryKind.AGENT, AgentSpec, "job_agents"),
-    _Part(InventoryKind.POLICY, Policy, "policies"),
+_TABLES = (
+    _Table(InventoryKind.DEPLOYMENT, Deployment, "deployments"),
+    _Table(InventoryKind.ENVIRONMENT, Environment, "environments"),
+    _Table(InventoryKind.RESOURCE, Resource, "resources"),
+    _Table(InventoryKind.AGENT, AgentSpec, "job_agents"),
+    _Table(InventoryKind.POLICY, Policy, "policies"),
 )
 
 
@@ -61,10 +61,10 @@ class Inventories(Session):
 
     async def put_workspace(self, workspace: Workspace) -> None:
         """Save the workspace. Raises Conflict if another workspace has its slug."""
-        await self.send("put_workspace", asdict(workspace))
+        await self.execute("put_workspace", asdict(workspace))
 
     async def get_inventory(self, workspace_id: WorkspaceId) -> Inventory:
-        return read_inventory(await self.fetch_rows("inventory", {"workspace_id": workspace_id}))
+        return decode_inventory(await self.fetch_rows("inventory", {"workspace_id": workspace_id}))
 
     async def find_deployment(self, workspace_id: WorkspaceId, ref: str) -> Deployment | None:
         body = await self.fetch_value(
@@ -85,16 +85,16 @@ class Inventories(Session):
         Raises Conflict if another item of the workspace has the name, or another workspace the id.
         """
         all_items = list(items)
-        for part in _PARTS:
-            chosen = [item for item in all_items if isinstance(item, part.type)]
-            if chosen:
-                await self._upsert_items(workspace_id, part, chosen)
+        for table in _TABLES:
+            table_items = [item for item in all_items if isinstance(item, table.type)]
+            if table_items:
+                await self._upsert_items(workspace_id, table, table_items)
 
     async def _upsert_items(
-        self, workspace_id: WorkspaceId, part: _Part, items: Sequence[InventoryItem]
+        self, workspace_id: WorkspaceId, table: _Table, items: Sequence[InventoryItem]
     ) -> None:
         rows = await self.fetch_rows(
-            f"put_{part.table}",
+            f"put_{table.name}",
             {
                 "workspace_id": workspace_id,
                 "ids": [item.id for item in items],
@@ -106,14 +106,14 @@ class Inventories(Session):
         conflicting_ids = {item.id for item in items} - {row[0] for row in rows}
         if conflicting_ids:
             raise Conflict(
-                f"{part.kind}: another workspace has the id {sorted(conflicting_ids)[0]}"
+                f"{table.kind}: another workspace has the id {sorted(conflicting_ids)[0]}"
             )
 
     async def delete_items(
         self, workspace_id: WorkspaceId, kind: InventoryKind, ids: Sequence[str]
     ) -> None:
-        part = next(part for part in _PARTS if part.kind is kind)
-        await self.send(f"delete_{part.table}", {"workspace_id": workspace_id, "ids": list(ids)})
+        table = next(table for table in _TABLES if table.kind is kind)
+        await self.execute(f"delete_{table.name}", {"workspace_id": workspace_id, "ids": list(ids)})
 
     async def record_deployed(
         self,
@@ -124,7 +124,7 @@ class Inventories(Session):
         at: datetime,
     ) -> None:
         """Save the deployed version, unless a newer record exists."""
-        await self.send(
+        await self.execute(
             "record_deployed",
             {
                 "deployment_id": deployment_id,
@@ -136,7 +136,7 @@ class Inventories(Session):
         )
 
 
-def read_inventory(rows: Iterable[Row]) -> Inventory:
+def decode_inventory(rows: Iterable[Row]) -> Inventory:
     """Return the inventory of ordered rows (kind, body, …)."""
     bodies: dict[str, list[str]] = defaultdict(list)
     for kind, body, *_ in rows:
@@ -154,9 +154,9 @@ def read_inventory(rows: Iterable[Row]) -> Inventory:
     )
 
 
-def read_plan_inputs(rows: Sequence[Row], deployment_id: DeploymentId) -> PlanInputs:
+def decode_plan_inputs(rows: Sequence[Row], deployment_id: DeploymentId) -> PlanInputs:
     """Return the stored inventory and the deployed versions. Raises NotFound."""
-    inventory = read_inventory(rows)
+    inventory = decode_inventory(rows)
     deployments = {deployment.id: deployment for deployment in inventory.deployments}
     if deployment_id not in deployments:
         raise NotFound(f"the deployment {deployment_id} was deleted")
@@ -176,11 +176,11 @@ class Tokens(Session):
 
     async def insert_token(self, token: Token) -> None:
         """Insert the token. Raises Conflict if another token has the same digest."""
-        await self.send("insert_token", asdict(token))
+        await self.execute("insert_token", asdict(token))
 
     async def find_token(self, digest: str) -> Token | None:
         row = await self.fetch_first("token", {"digest": digest})
-        return read_token(row) if row else None
+        return decode_token(row) if row else None
 
     async def get_request_context(
         self,
@@ -206,18 +206,18 @@ class Tokens(Session):
         assert row is not None, "the statement always returns one row"
         token, workspace_row, slug, plan_row = row[:8], row[8:11], row[11], row[12:]
         return RequestContext(
-            token=read_token(token) if token[0] else None,
+            token=decode_token(token) if token[0] else None,
             workspace=Workspace(*workspace_row) if workspace_row[0] else None,
             deployment_slug=slug,
-            plan=read_plan(plan_row) if plan_row[0] else None,
+            plan=decode_plan(plan_row) if plan_row[0] else None,
         )
 
     async def list_tokens(self, workspace_id: WorkspaceId | None) -> Sequence[Token]:
         rows = await self.fetch_rows("tokens", {"workspace_id": workspace_id})
-        return [read_token(row) for row in rows]
+        return [decode_token(row) for row in rows]
 
     async def revoke_token(self, token_id: str, at: datetime) -> bool:
-        return await self.has_row("revoke_token", {"token_id": token_id, "at": at})
+        return await self.returns_row("revoke_token", {"token_id": token_id, "at": at})
 
 
 class Installation(Session):
@@ -227,4 +227,4 @@ class Installation(Session):
         return str(await self.fetch_value("installation_key_id", {"key_id": key_id}))
 
     async def replace_installation_key_id(self, key_id: str) -> None:
-        await self.send("replace_installation_key_id", {"key_id": key_id})
+        await self.execute("replace_installation_key_id", {"key_id": key_id})

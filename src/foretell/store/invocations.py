@@ -15,10 +15,9 @@ from foretell.ports import FinalStatus, PlannedInvocation, PlannedTarget
 from foretell.store.codec import decode, dump
 from foretell.store.encryption import Encrypted
 from foretell.store.rows import (
-    list_texts,
-    read_answered_invocation,
-    read_invocation,
-    read_kind,
+    decode_invocation,
+    decode_invocation_with_results,
+    decode_result,
 )
 from foretell.store.session import Json, Row, Session
 
@@ -30,7 +29,7 @@ class Invocations(Session):
         self, plan: Plan, targets: Sequence[PlannedTarget], at: datetime
     ) -> None:
         """Save the targets. Raises IllegalTransition if the plan already has some, or has ended."""
-        if not await self.has_row("set_fanned_out", {"plan_id": plan.id, "at": at}):
+        if not await self.returns_row("set_fanned_out", {"plan_id": plan.id, "at": at}):
             raise IllegalTransition(f"plan {plan.id} is not waiting to be fanned out")
         await self.copy("copy_targets", (_make_target_row(plan, target) for target in targets))
         await self.copy(
@@ -45,10 +44,10 @@ class Invocations(Session):
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
         """Count the attempt. Committed at once if it's the first statement of its block."""
         row = await self.fetch_first("start_attempt", {"invocation_id": invocation_id, "at": at})
-        return read_invocation(row) if row else None
+        return decode_invocation(row) if row else None
 
     async def save_pending(self, invocation_id: InvocationId, pending: Pending) -> bool:
-        return await self.has_row(
+        return await self.returns_row(
             "save_pending",
             {
                 "invocation_id": invocation_id,
@@ -58,7 +57,7 @@ class Invocations(Session):
         )
 
     async def save_message(self, invocation_id: InvocationId, message: str) -> bool:
-        return await self.has_row(
+        return await self.returns_row(
             "save_message", {"invocation_id": invocation_id, "message": Encrypted(message)}
         )
 
@@ -67,43 +66,44 @@ class Invocations(Session):
     ) -> bool:
         """Save the results, of which there is at least one."""
         first, *others = done.results
-        outcome = FinalStatus.from_outcome(done)
-        values = {
+        final_status = FinalStatus.from_outcome(done)
+        params = {
             "invocation_id": invocation_id,
-            "status": outcome.status if settled else Status.COMPUTING,
-            "reason": outcome.reason,
+            "status": final_status.status if settled else Status.COMPUTING,
+            "reason": final_status.reason,
             "at": at,
             "completed_at": at if settled else None,
-            "message": Encrypted(outcome.message),
+            "message": Encrypted(final_status.message),
             "phases": Json(dump(done.phases)),
-            **_list_kind_values(first),
+            **_make_result_params(first),
         }
         if others:
-            return await self.has_row(
-                "save_done_kinds", {**values, **_list_other_kind_values(others)}
+            return await self.returns_row(
+                "save_done_kinds", {**params, **_make_other_results_params(others)}
             )
-        return await self.has_row("save_done", values)
+        return await self.returns_row("save_done", params)
 
-    async def save_settled(
-        self, invocation_id: InvocationId, settled: FinalStatus, at: datetime
+    async def save_final_status(
+        self, invocation_id: InvocationId, final_status: FinalStatus, at: datetime
     ) -> bool:
-        values = asdict(settled) | {"message": Encrypted(settled.message), "at": at}
-        return await self.has_row("save_settled", {"invocation_id": invocation_id, **values})
+        params = asdict(final_status) | {"message": Encrypted(final_status.message), "at": at}
+        params["invocation_id"] = invocation_id
+        return await self.returns_row("save_final_status", params)
 
     async def get_invocation_to_validate(self, invocation_id: InvocationId) -> Invocation | None:
-        return read_answered_invocation(
+        return decode_invocation_with_results(
             await self.fetch_rows("invocation_to_validate", {"invocation_id": invocation_id})
         )
 
-    async def get_answered_invocation(self, plan_id: PlanId, id: str) -> Invocation | None:
-        return read_answered_invocation(
-            await self.fetch_rows("answered_invocation", {"plan_id": plan_id, "id": id})
+    async def get_invocation_with_results(self, plan_id: PlanId, id: str) -> Invocation | None:
+        return decode_invocation_with_results(
+            await self.fetch_rows("invocation_with_results", {"plan_id": plan_id, "id": id})
         )
 
     async def save_verdicts(
         self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime
     ) -> bool:
-        return await self.has_row(
+        return await self.returns_row(
             "save_verdicts",
             {
                 "invocation_id": invocation_id,
@@ -116,10 +116,10 @@ class Invocations(Session):
         )
 
     async def settle_open_invocations(
-        self, plan_id: PlanId, settled: FinalStatus, at: datetime
+        self, plan_id: PlanId, final_status: FinalStatus, at: datetime
     ) -> None:
-        await self.send(
-            "settle_open_invocations", {"plan_id": plan_id, "at": at, **asdict(settled)}
+        await self.execute(
+            "settle_open_invocations", {"plan_id": plan_id, "at": at, **asdict(final_status)}
         )
 
     async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None:
@@ -129,51 +129,51 @@ class Invocations(Session):
     async def save_fingerprints(
         self, plan_id: PlanId, invocation_id: InvocationId, fingerprints: bytes
     ) -> None:
-        values = {"plan_id": plan_id, "invocation_id": invocation_id, "fingerprints": fingerprints}
-        await self.send("save_fingerprints", values)
+        params = {"plan_id": plan_id, "invocation_id": invocation_id, "fingerprints": fingerprints}
+        await self.execute("save_fingerprints", params)
 
     async def list_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]:
         rows = await self.fetch_rows("fingerprints", {"plan_id": plan_id})
         return {id: fingerprints for fingerprints, ids in rows for id in ids}
 
     async def delete_fingerprints(self, plan_id: PlanId) -> None:
-        await self.send("delete_fingerprints", {"plan_id": plan_id})
+        await self.execute("delete_fingerprints", {"plan_id": plan_id})
 
     async def get_root_plan_id(self, plan_id: PlanId) -> PlanId:
         return PlanId(await self.fetch_value("root_plan_id", {"plan_id": plan_id}) or plan_id)
 
     async def set_root_plan_id(self, plan_id: PlanId, root_plan_id: PlanId) -> None:
-        await self.send("set_root_plan_id", {"plan_id": plan_id, "root_plan_id": root_plan_id})
+        await self.execute("set_root_plan_id", {"plan_id": plan_id, "root_plan_id": root_plan_id})
 
     async def list_messages(self, plan_id: PlanId) -> Mapping[InvocationId, str]:
         return dict(await self.fetch_rows("messages", {"plan_id": plan_id}))
 
     async def list_results(self, invocation_id: InvocationId) -> tuple[KindResult, ...]:
         rows = await self.fetch_rows("invocation_results", {"invocation_id": invocation_id})
-        return tuple(map(read_kind, rows))
+        return tuple(map(decode_result, rows))
 
-    async def replace_texts(
+    async def overwrite_results(
         self, invocation_id: InvocationId, results: Sequence[KindResult], message: str
     ) -> None:
         ids = {"invocation_id": invocation_id}
-        await self.send("replace_message", {**ids, "message": Encrypted(message)})
+        await self.execute("replace_message", {**ids, "message": Encrypted(message)})
         for result in results:
-            await self.send("replace_texts", {**ids, **_list_kind_values(result)})
+            await self.execute("overwrite_results", {**ids, **_make_result_params(result)})
 
     async def is_masked(self, plan_id: PlanId) -> bool:
-        return await self.has_row("is_masked", {"plan_id": plan_id})
+        return await self.returns_row("is_masked", {"plan_id": plan_id})
 
     async def mark_masked(self, plan_id: PlanId) -> None:
-        await self.send("mark_masked", {"plan_id": plan_id})
+        await self.execute("mark_masked", {"plan_id": plan_id})
 
     async def lock_results(self, plan_id: PlanId) -> None:
-        await self.send("lock_key", {"key": f"results {plan_id}"})
+        await self.execute("lock_key", {"key": f"results {plan_id}"})
 
     async def has_open_invocations(self, plan_id: PlanId) -> bool:
-        return await self.has_row("first_open_invocation", {"plan_id": plan_id})
+        return await self.returns_row("first_open_invocation", {"plan_id": plan_id})
 
     async def has_running_agents(self, plan_id: PlanId) -> bool:
-        return await self.has_row("first_running_invocation", {"plan_id": plan_id})
+        return await self.returns_row("first_running_invocation", {"plan_id": plan_id})
 
     async def count_open_invocations(self, plan_id: PlanId) -> tuple[int, int]:
         (counts,) = await self.fetch_rows("open_invocations", {"plan_id": plan_id})
@@ -186,7 +186,7 @@ class Invocations(Session):
         self, plan_id: PlanId, result_id: ResultId
     ) -> tuple[Status, KindResult] | None:
         row = await self.fetch_first("result", {"plan_id": plan_id, "result_id": result_id})
-        return (Status(row[0]), read_kind(row[1:])) if row else None
+        return (Status(row[0]), decode_result(row[1:])) if row else None
 
 
 def _make_target_row(plan: Plan, planned: PlannedTarget) -> Row:
@@ -224,7 +224,8 @@ def _make_invocation_row(
     )
 
 
-def _list_kind_values(result: KindResult) -> dict[str, Any]:
+def _make_result_params(result: KindResult) -> dict[str, Any]:
+    before_after = [(change.before, change.after) for change in result.resources]
     return {
         "kind": result.kind,
         "has_changes": result.has_changes,
@@ -237,12 +238,12 @@ def _list_kind_values(result: KindResult) -> dict[str, Any]:
         "deletions": result.deletions,
         "suppressed": result.suppressed,
         "resources": Encrypted(dump(strip_before_after(result.resources))),
-        "resource_texts": Encrypted(dump(list_texts(result.resources))),
+        "resource_texts": Encrypted(dump(before_after)),
         "policy_sides": result.policy and Encrypted(dump(result.policy)),
     }
 
 
-def _list_other_kind_values(results: Sequence[KindResult]) -> dict[str, list[Any]]:
-    """Return the columns of the other kinds, each as an array."""
-    parts = [_list_kind_values(result) for result in results]
-    return {f"other_{name}": [part[name] for part in parts] for name in parts[0]}
+def _make_other_results_params(results: Sequence[KindResult]) -> dict[str, list[Any]]:
+    """Return the parameters for an invocation's second and later results: one array per column."""
+    rows = [_make_result_params(result) for result in results]
+    return {f"other_{name}": [row[name] for row in rows] for name in rows[0]}

@@ -15,7 +15,7 @@ from sqlalchemy.pool import NullPool
 
 from foretell.domain.errors import InvalidRequest, Unavailable
 
-LOCK = 0x666F726574656C6C
+ADVISORY_LOCK_KEY = 0x666F726574656C6C
 """Key of the advisory lock for migrations: "foretell" as a number."""
 
 
@@ -32,7 +32,7 @@ def migrate(dsn: str, revision: str = "head") -> None:
     try:
         with engine.begin() as connection:
             # Held until the commit, so that a second process finds nothing to do.
-            connection.exec_driver_sql(f"SELECT pg_advisory_xact_lock({LOCK})")
+            connection.exec_driver_sql(f"SELECT pg_advisory_xact_lock({ADVISORY_LOCK_KEY})")
             config = Config()
             config.set_main_option("script_location", "foretell.store:migrations")
             config.attributes["connection"] = connection
@@ -57,7 +57,7 @@ _ADVICE = (
     ("connect_timeout", "connect_timeout must be a number of seconds"),
     ("connection option", "it has an unknown option"),
 )
-"""Parts of libpq's messages, and what to do. The messages themselves quote the address."""
+"""Parts of libpq's messages, and what to do. The messages themselves quote the URL."""
 
 
 def check_dsn(dsn: str) -> None:

@@ -9,7 +9,7 @@ from foretell.formats.document import read_summary
 from foretell.ports.pages import BrowserSession, DeploymentPlan
 from foretell.store.codec import load
 from foretell.store.plans import PUSH_RETENTION
-from foretell.store.rows import read_plan
+from foretell.store.rows import decode_plan
 from foretell.store.session import Row, Session
 
 
@@ -17,45 +17,45 @@ class Pages(Session):
     """The PageTx port."""
 
     async def insert_session(self, session: BrowserSession) -> None:
-        await self.send("insert_session", asdict(session))
+        await self.execute("insert_session", asdict(session))
 
     async def delete_session(self, digest: str, *, is_code: bool) -> BrowserSession | None:
         row = await self.fetch_first("delete_session", {"digest": digest, "is_code": is_code})
         return BrowserSession(*row) if row else None
 
     async def list_reviewed_edits(self, deployment_id: DeploymentId, person: str) -> frozenset[str]:
-        values = {"deployment_id": deployment_id, "person": person}
-        return frozenset(digest for (digest,) in await self.fetch_rows("reviewed_edits", values))
+        params = {"deployment_id": deployment_id, "person": person}
+        return frozenset(digest for (digest,) in await self.fetch_rows("reviewed_edits", params))
 
     async def save_review(
         self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
     ) -> None:
-        values = {"deployment_id": deployment_id, "person": person, "digest": digest}
-        await self.send("delete_review", {**values, "kept_for": PUSH_RETENTION})
+        params = {"deployment_id": deployment_id, "person": person, "digest": digest}
+        await self.execute("delete_review", {**params, "retention": PUSH_RETENTION})
         if is_reviewed:
-            await self.send("insert_review", values)
+            await self.execute("insert_review", params)
 
     async def list_plan_history(
         self, deployment_id: DeploymentId, before: str, limit: int
     ) -> Sequence[Plan]:
-        values = {"deployment_id": deployment_id, "before": before or None, "limit": limit}
-        return [read_plan(row) for row in await self.fetch_rows("plan_history", values)]
+        params = {"deployment_id": deployment_id, "before": before or None, "limit": limit}
+        return [decode_plan(row) for row in await self.fetch_rows("plan_history", params)]
 
     async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
         rows = await self.fetch_rows("newest_plans", {"workspace_id": workspace_id})
-        return [_read_deployment_plan(row) for row in rows]
+        return [_decode_deployment_plan(row) for row in rows]
 
     async def list_newest_plans_of_pull_request(
         self, workspace_id: WorkspaceId, owner: str, repo: str, number: int
     ) -> Sequence[DeploymentPlan]:
-        values = {"workspace_id": workspace_id, "owner": owner, "repo": repo, "number": str(number)}
-        rows = await self.fetch_rows("newest_plans_of_pull_request", values)
-        return [_read_deployment_plan(row) for row in rows]
+        params = {"workspace_id": workspace_id, "owner": owner, "repo": repo, "number": str(number)}
+        rows = await self.fetch_rows("newest_plans_of_pull_request", params)
+        return [_decode_deployment_plan(row) for row in rows]
 
     async def find_newer_plan(self, plan: Plan) -> PlanId | None:
         key = make_supersede_key(plan.deployment_id, plan.request)
-        values = {"deployment_id": plan.deployment_id, "created_at": plan.created_at, "key": key}
-        return await self.fetch_value("newer_plan", values) if key else None
+        params = {"deployment_id": plan.deployment_id, "created_at": plan.created_at, "key": key}
+        return await self.fetch_value("newer_plan", params) if key else None
 
     async def get_idempotency_key(self, plan_id: PlanId) -> str:
         return await self.fetch_value("idempotency_key", {"plan_id": plan_id}) or ""
@@ -65,5 +65,5 @@ class Pages(Session):
         return {id: read_summary(load(summary)) for id, summary in rows}
 
 
-def _read_deployment_plan(row: Row) -> DeploymentPlan:
-    return DeploymentPlan(row[0], row[1], read_plan(row[2:]) if row[2] else None)
+def _decode_deployment_plan(row: Row) -> DeploymentPlan:
+    return DeploymentPlan(row[0], row[1], decode_plan(row[2:]) if row[2] else None)

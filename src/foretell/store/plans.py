@@ -12,9 +12,9 @@ from foretell.domain.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_s
 from foretell.domain.rollup import TargetState, add_overrides, aggregate_targets
 from foretell.domain.summary import PlannedCommit, PlanReport, PushChanges
 from foretell.ports import Job, OverrideRecord, PlanInputs, PlanUsage, Step
-from foretell.store.codec import decode_all, dump, dump_searchable, load
-from foretell.store.inventory import read_plan_inputs
-from foretell.store.rows import read_plan, read_report, read_targets
+from foretell.store.codec import decode_all, dump, dump_jsonb, load
+from foretell.store.inventory import decode_plan_inputs
+from foretell.store.rows import decode_plan, decode_report, decode_targets
 from foretell.store.session import Json, Row, Session
 
 
@@ -22,52 +22,52 @@ class Overrides(Session):
     """Database operations on overrides, which are never changed."""
 
     async def insert_override(self, record: OverrideRecord) -> None:
-        override = record.plan_override
-        await self.send(
+        plan_override = record.plan_override
+        await self.execute(
             "insert_override",
             {
                 "id": record.id,
                 "workspace_id": record.workspace_id,
                 "deployment_id": record.deployment_id,
                 "plan_id": record.plan_id,
-                "target_id": override.target_id,
-                "policy": override.policy,
-                "rule": override.rule,
-                "person": override.override.by,
+                "target_id": plan_override.target_id,
+                "policy": plan_override.policy,
+                "rule": plan_override.rule,
+                "person": plan_override.override.by,
                 "token_id": record.token_id,
-                "reason": override.override.reason,
+                "reason": plan_override.override.reason,
                 "subject": Json(dump(record.subject)),
-                "at": override.override.at,
+                "at": plan_override.override.at,
             },
         )
 
     async def list_overrides(self, plan_id: PlanId) -> Sequence[PlanOverride]:
         rows = await self.fetch_rows("overrides", {"plan_id": plan_id})
-        return [_read_plan_override(row) for row in rows]
+        return [_decode_plan_override(row) for row in rows]
 
     async def save_overridden_plan(self, plan: Plan, document: bytes) -> bool:
         summary = orjson.loads(document).get("summary")
-        values = {
+        params = {
             "plan_id": plan.id,
             "document": document,
-            "result": Json(dump_searchable(summary)),
+            "result": Json(dump_jsonb(summary)),
         }
-        return await self.has_row("save_overridden_plan", values)
+        return await self.returns_row("save_overridden_plan", params)
 
     async def list_override_log(
         self, workspace_id: WorkspaceId, before: str, limit: int
     ) -> Sequence[OverrideRecord]:
-        values = {"workspace_id": workspace_id, "before": before or None, "limit": limit}
-        rows = await self.fetch_rows("override_log", values)
-        return [_read_record(workspace_id, row) for row in rows]
+        params = {"workspace_id": workspace_id, "before": before or None, "limit": limit}
+        rows = await self.fetch_rows("override_log", params)
+        return [_decode_override_record(workspace_id, row) for row in rows]
 
 
-def _read_plan_override(row: Row) -> PlanOverride:
+def _decode_plan_override(row: Row) -> PlanOverride:
     (person, reason, at, policy, rule, target) = row
     return PlanOverride(Override(person, reason, at), policy, rule, target)
 
 
-def _read_record(workspace_id: WorkspaceId, row: Row) -> OverrideRecord:
+def _decode_override_record(workspace_id: WorkspaceId, row: Row) -> OverrideRecord:
     (id, deployment, plan, target, policy, rule, person, token, reason, subject, at) = row
     return OverrideRecord(
         id=id,
@@ -80,7 +80,7 @@ def _read_record(workspace_id: WorkspaceId, row: Row) -> OverrideRecord:
     )
 
 
-LARGE_BYTES = 1_000_000
+LARGE_DOCUMENT_BYTES = 1_000_000
 """A connection that has transferred a larger document is closed, to free its buffers."""
 PUSH_RETENTION = timedelta(days=90)
 """How long the last push is kept for the comparison with the next one."""
@@ -90,14 +90,14 @@ class Plans(Overrides):
     """Database operations on plans."""
 
     async def enqueue(self, jobs: Sequence[Job]) -> None:
-        """Insert the jobs at the end of the block, together with its COMMIT."""
+        """Insert the jobs at the end of the transaction, together with its COMMIT."""
         self.jobs.extend(jobs)
 
     async def count_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, since: datetime
     ) -> PlanUsage:
         # Lock first, so that the later of two simultaneous requests counts the earlier one.
-        await self.send("lock_key", {"key": f"usage {workspace_id}"})
+        await self.execute("lock_key", {"key": f"usage {workspace_id}"})
         row = await self.fetch_first(
             "usage",
             {"workspace_id": workspace_id, "deployment_id": deployment_id, "since": since},
@@ -111,19 +111,19 @@ class Plans(Overrides):
             "plan_by_key",
             {"workspace_id": workspace_id, "deployment_id": deployment_id, "key": key},
         )
-        return (read_plan(row), row[-1]) if row else None
+        return (decode_plan(row), row[-1]) if row else None
 
     async def insert_plan(
         self, plan: Plan, *, idempotency_key: str | None = None, body_digest: str = ""
     ) -> None:
         """Insert the plan. Raises Conflict if the idempotency key already has a plan."""
-        await self.send(
+        await self.execute(
             "insert_plan",
             {
                 "id": plan.id,
                 "workspace_id": plan.workspace_id,
                 "deployment_id": plan.deployment_id,
-                "request": Json(dump_searchable(plan.request)),
+                "request": Json(dump_jsonb(plan.request)),
                 "created_at": plan.created_at,
                 "deadline_at": plan.deadline_at,
                 "expires_at": plan.expires_at,
@@ -139,45 +139,46 @@ class Plans(Overrides):
 
     async def get_plan(self, plan_id: PlanId, *, lock: bool = False) -> Plan | None:
         row = await self.fetch_first("plan_locked" if lock else "plan", {"plan_id": plan_id})
-        return read_plan(row) if row else None
+        return decode_plan(row) if row else None
 
     async def list_plans_to_supersede(self, key: str) -> Sequence[Plan]:
         # Lock separately, so that the later of two simultaneous plans sees the earlier one.
-        await self.send("lock_key", {"key": key})
-        return [read_plan(row) for row in await self.fetch_rows("plans_to_supersede", {"key": key})]
+        await self.execute("lock_key", {"key": key})
+        rows = await self.fetch_rows("plans_to_supersede", {"key": key})
+        return [decode_plan(row) for row in rows]
 
     async def save_failed_plan(self, plan: Plan) -> None:
         """Save a failed plan. Raises IllegalTransition if it is no longer computing."""
-        values = {
+        params = {
             "plan_id": plan.id,
             "status": plan.status,
             "reason": plan.reason,
             "completed_at": plan.completed_at,
             "message": plan.message,
         }
-        if not await self.has_row("save_failed_plan", values):
+        if not await self.returns_row("save_failed_plan", params):
             raise IllegalTransition(f"plan {plan.id} is no longer computing and cannot be stopped")
         await self.enqueue_open_invocations(plan.id)
         await self.enqueue([Job(Step.REPORT, plan.id)])
 
     async def expire_plan_at(self, plan_id: PlanId, expires_at: datetime) -> None:
-        await self.send("expire_plan_at", {"plan_id": plan_id, "expires_at": expires_at})
+        await self.execute("expire_plan_at", {"plan_id": plan_id, "expires_at": expires_at})
 
     async def get_plan_inputs(self, plan: Plan) -> PlanInputs:
         """Return the plan's inventory. Raises NotFound if the deployment was deleted."""
         rows = await self.fetch_rows(
             "plan_inputs", {"deployment_id": plan.deployment_id, "workspace_id": plan.workspace_id}
         )
-        return read_plan_inputs(rows, plan.deployment_id)
+        return decode_plan_inputs(rows, plan.deployment_id)
 
     async def complete_plan(
         self, plan: Plan, document: bytes, push: PushChanges | None = None
     ) -> bool:
         self._track_buffer_size(document)
         # Parsing the targets too would take many times the size of the document.
-        members = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
-        summary = msgspec.json.decode(members.get("summary", b"null"))
-        return await self.has_row(
+        fields = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
+        summary = msgspec.json.decode(fields.get("summary", b"null"))
+        return await self.returns_row(
             "complete_plan",
             {
                 "plan_id": plan.id,
@@ -185,7 +186,7 @@ class Plans(Overrides):
                 "reason": plan.reason,
                 "completed_at": plan.completed_at,
                 "document": document,
-                "result": Json(dump_searchable(summary)),
+                "result": Json(dump_jsonb(summary)),
                 "push": push and Json(dump(push)),
             },
         )
@@ -196,25 +197,25 @@ class Plans(Overrides):
     async def save_planned_commits(
         self, key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
     ) -> None:
-        await self.send("delete_old_planned_commits", {"kept_for": PUSH_RETENTION})
-        values = {"key": key, "deployment_id": deployment_id, "commits": Json(dump(commits))}
-        await self.send("save_planned_commits", values)
+        await self.execute("delete_old_planned_commits", {"retention": PUSH_RETENTION})
+        params = {"key": key, "deployment_id": deployment_id, "commits": Json(dump(commits))}
+        await self.execute("save_planned_commits", params)
 
     async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:
-        return [read_plan(row) for row in await self.fetch_rows("overdue", {"now": now})]
+        return [decode_plan(row) for row in await self.fetch_rows("overdue", {"now": now})]
 
     async def enqueue_open_invocations(self, plan_id: PlanId) -> None:
         await self.enqueue(await self._fetch_jobs("open_jobs", {"plan_id": plan_id}))
 
     async def enqueue_missing_jobs(self) -> int:
         # The statement reads the queue, so the jobs of this transaction must be in it.
-        await self.write_jobs()
+        await self.flush_jobs()
         jobs = await self._fetch_jobs("stalled_jobs", {})
         await self.enqueue(jobs)
         return len(jobs)
 
-    async def _fetch_jobs(self, name: str, values: dict[str, str]) -> list[Job]:
-        return [Job(Step(step), id) for step, id in await self.fetch_rows(name, values)]
+    async def _fetch_jobs(self, name: str, params: dict[str, str]) -> list[Job]:
+        return [Job(Step(step), id) for step, id in await self.fetch_rows(name, params)]
 
     async def delete_expired(self, now: datetime) -> int:
         return int(await self.fetch_value("delete_expired", {"now": now}))
@@ -222,13 +223,13 @@ class Plans(Overrides):
     async def list_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, before: str, limit: int
     ) -> Sequence[Plan]:
-        values = {
+        params = {
             "workspace_id": workspace_id,
             "deployment_id": deployment_id,
             "before": before or None,
             "limit": limit,
         }
-        return [read_plan(row) for row in await self.fetch_rows("list_plans", values)]
+        return [decode_plan(row) for row in await self.fetch_rows("list_plans", params)]
 
     async def get_document(self, plan_id: PlanId) -> bytes | None:
         document = await self.fetch_value("document", {"plan_id": plan_id})
@@ -238,10 +239,10 @@ class Plans(Overrides):
         return bytes(document)
 
     def _track_buffer_size(self, document: bytes) -> None:
-        self.has_large_buffers |= len(document) > LARGE_BYTES
+        self.has_large_buffers |= len(document) > LARGE_DOCUMENT_BYTES
 
     async def get_targets(self, plan_id: PlanId) -> Sequence[TargetState]:
-        targets = read_targets(await self.fetch_rows("targets", {"plan_id": plan_id}))
+        targets = decode_targets(await self.fetch_rows("targets", {"plan_id": plan_id}))
         if not any(invocation.verdicts for target in targets for invocation in target.invocations):
             return targets
         return add_overrides(targets, await self.list_overrides(plan_id))
@@ -249,4 +250,6 @@ class Plans(Overrides):
     async def get_report(self, plan_id: PlanId) -> PlanReport | None:
         # Read the plan first: the targets of a completed plan no longer change.
         row = await self.fetch_first("report", {"plan_id": plan_id})
-        return read_report(row, aggregate_targets(await self.get_targets(plan_id))) if row else None
+        if row is None:
+            return None
+        return decode_report(row, aggregate_targets(await self.get_targets(plan_id)))

@@ -29,7 +29,7 @@ from foretell.store.session import Connection, Pool, Session, make_adapters, tra
 
 
 class PostgresRateLimiter:
-    """The RateLimiter port for all workers: a row per rate, on the database's clock."""
+    """The RateLimiter port for all workers: a row per key, on the database's clock."""
 
     def __init__(
         self, pool: Pool, *, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
@@ -40,10 +40,10 @@ class PostgresRateLimiter:
     async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
         """Wait until the rate limit allows one call, without holding a connection."""
         interval = timedelta(seconds=1 / per_second)
-        values = {"name": key, "interval": interval, "burst_window": (burst - 1) * interval}
+        params = {"name": key, "interval": interval, "burst_window": (burst - 1) * interval}
         async with translate_errors(), self._pool.connection() as connection:
             session = Session(connection)
-            delay: timedelta = await session.fetch_value("reserve_call", values)
+            delay: timedelta = await session.fetch_value("reserve_call", params)
             await session.commit()
         if delay > timedelta():
             await self._sleep(delay.total_seconds())
@@ -52,7 +52,7 @@ class PostgresRateLimiter:
         """Block all calls with this key for `delay`."""
         async with translate_errors(), self._pool.connection() as connection:
             session = Session(connection)
-            await session.send("block_calls", {"name": key, "delay": delay})
+            await session.execute("block_calls", {"name": key, "delay": delay})
             await session.commit()
 
 
@@ -70,31 +70,31 @@ class Watchers:
     ) -> None:
         self._connect = connect
         self._poll_seconds = poll_interval.total_seconds()
-        self._waiting: defaultdict[str, set[asyncio.Event]] = defaultdict(set)
-        self._listening: asyncio.Task[None] | None = None
+        self._waiters: defaultdict[str, set[asyncio.Event]] = defaultdict(set)
+        self._listen_task: asyncio.Task[None] | None = None
 
     @asynccontextmanager
     async def watch(self, plan_id: str) -> AsyncIterator[AsyncIterator[None]]:
         """Yield an iterator that wakes at once, and then whenever the plan changes."""
-        if self._listening is None:
-            self._listening = asyncio.create_task(self._listen())
+        if self._listen_task is None:
+            self._listen_task = asyncio.create_task(self._listen())
         event = asyncio.Event()
         event.set()
-        self._waiting[plan_id].add(event)
+        self._waiters[plan_id].add(event)
         try:
             yield self._yield_on_change(event)
         finally:
-            self._waiting[plan_id].discard(event)
-            if not self._waiting[plan_id]:
-                del self._waiting[plan_id]
+            self._waiters[plan_id].discard(event)
+            if not self._waiters[plan_id]:
+                del self._waiters[plan_id]
 
     async def close(self) -> None:
         """Stop listening."""
-        if self._listening is not None:
-            self._listening.cancel()
+        if self._listen_task is not None:
+            self._listen_task.cancel()
             with suppress(asyncio.CancelledError):
-                await self._listening
-            self._listening = None
+                await self._listen_task
+            self._listen_task = None
 
     async def _yield_on_change(self, event: asyncio.Event) -> AsyncIterator[None]:
         while True:
@@ -117,11 +117,11 @@ class Watchers:
             await asyncio.sleep(RECONNECT_SECONDS)
 
     def _wake(self, plan_id: str) -> None:
-        for event in self._waiting.get(plan_id, ()):
+        for event in self._waiters.get(plan_id, ()):
             event.set()
 
     def _wake_all(self) -> None:
-        for plan_id in self._waiting:
+        for plan_id in self._waiters:
             self._wake(plan_id)
 
 
@@ -150,7 +150,7 @@ class PostgresStore:
         self._pool = pool
         self._watchers = watchers
         self.clock = clock
-        self._checking: asyncio.Future[None] | None = None
+        self._check_task: asyncio.Future[None] | None = None
         self.rate_limiter = PostgresRateLimiter(pool)
 
     @asynccontextmanager
@@ -168,17 +168,17 @@ class PostgresStore:
 
     def _check_connections(self) -> None:
         """Check all connections: after an outage, all of them are dead."""
-        if self._checking is None or self._checking.done():
-            self._checking = asyncio.ensure_future(self._pool.check())
+        if self._check_task is None or self._check_task.done():
+            self._check_task = asyncio.ensure_future(self._pool.check())
 
     def watch(self, plan_id: PlanId) -> AbstractAsyncContextManager[AsyncIterator[None]]:
         return self._watchers.watch(plan_id)
 
     async def close(self) -> None:
         """Close all connections and roll back the open transactions."""
-        if self._checking is not None:
+        if self._check_task is not None:
             # Don't cancel the check: the pool would open new connections.
-            await asyncio.wait({self._checking}, timeout=CHECK_TIMEOUT.total_seconds())
+            await asyncio.wait({self._check_task}, timeout=CHECK_TIMEOUT.total_seconds())
         await self._watchers.close()
         await self._pool.close()
 
@@ -200,7 +200,7 @@ async def open_store(
     """Return a store with `size` connections to the migrated database at `dsn`.
 
     Without `installation_key`, it uses a random key, and can't share results with other stores.
-    Waits for a server that is starting. Raises Unavailable if it doesn't answer in time.
+    Waits for a server that is starting. Raises Unavailable if it doesn't respond in time.
     """
     clock = DatabaseClock()
     cipher = Cipher(installation_key or os.urandom(MIN_KEY_BYTES))
@@ -211,14 +211,14 @@ async def open_store(
         open=False,
         kwargs=OPTIONS | {"context": make_adapters(cipher)},
         # The pool replaces its connections every hour, which keeps the clock right.
-        configure=clock.adjust,
+        configure=clock.synchronize,
         timeout=timeout.total_seconds(),
     )
     try:
         await pool.open(wait=True, timeout=timeout.total_seconds())
     except psycopg.OperationalError as error:
         await pool.close()
-        raise Unavailable(f"the database does not answer: {error}") from error
+        raise Unavailable(f"the database does not respond: {error}") from error
     watchers = Watchers(lambda: psycopg.AsyncConnection.connect(dsn, **OPTIONS))
     return PostgresStore(pool, watchers, clock)
 

@@ -16,7 +16,7 @@ from foretell.formats.pull_request.event import (
 from foretell.ports import Delivery, PullRequestState
 from foretell.ports.reports import Lease, PublishedCheck, ReportThread
 from foretell.store.codec import decode, dump
-from foretell.store.rows import read_plan
+from foretell.store.rows import decode_plan
 from foretell.store.session import Json, Row, Session
 
 
@@ -39,7 +39,7 @@ def _make_stored_event(event: Event) -> _StoredEvent:
             return _StoredEvent(check_rerequested=event)
 
 
-def _read_delivery(row: Row) -> Delivery:
+def _decode_delivery(row: Row) -> Delivery:
     id, digest, subject, body, received_at = row
     stored = decode(_StoredEvent, body)
     event = stored.pull_request or stored.plan_comment or stored.check_rerequested
@@ -51,7 +51,7 @@ class PullRequests(Session):
     """Database operations on pull requests and their events."""
 
     async def insert_delivery(self, delivery: Delivery) -> bool:
-        return await self.has_row(
+        return await self.returns_row(
             "insert_delivery",
             {
                 "id": delivery.id,
@@ -69,16 +69,16 @@ class PullRequests(Session):
 
     async def list_pending_deliveries(self, subject: str) -> Sequence[Delivery]:
         return [
-            _read_delivery(row)
+            _decode_delivery(row)
             for row in await self.fetch_rows("pending_deliveries", {"subject": subject})
         ]
 
     async def finish_deliveries(self, deliveries: Sequence[Delivery]) -> None:
-        await self.send("finish_deliveries", {"ids": [delivery.id for delivery in deliveries]})
+        await self.execute("finish_deliveries", {"ids": [delivery.id for delivery in deliveries]})
 
     async def prune_pull_requests(self, before: datetime) -> None:
-        await self.send("delete_old_deliveries", {"before": before})
-        await self.send("delete_old_pull_requests", {"before": before})
+        await self.execute("delete_old_deliveries", {"before": before})
+        await self.execute("delete_old_pull_requests", {"before": before})
 
     async def get_pull_request_state(self, subject: str) -> PullRequestState | None:
         body = await self.fetch_value("pull_request_state", {"subject": subject})
@@ -87,8 +87,8 @@ class PullRequests(Session):
     async def save_pull_request_state(
         self, subject: str, state: PullRequestState, at: datetime
     ) -> None:
-        values = {"subject": subject, "body": Json(dump(state)), "at": at}
-        await self.send("save_pull_request_state", values)
+        params = {"subject": subject, "body": Json(dump(state)), "at": at}
+        await self.execute("save_pull_request_state", params)
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         items: dict[WorkspaceId, set[str]] = defaultdict(set)
@@ -99,12 +99,12 @@ class PullRequests(Session):
     async def list_plans_of_pull_request(
         self, owner: str, repo: str, number: int, *, key_prefix: str = ""
     ) -> Sequence[Plan]:
-        values = {"owner": owner, "repo": repo, "number": str(number), "key_prefix": key_prefix}
-        return [read_plan(row) for row in await self.fetch_rows("plans_of_pull_request", values)]
+        params = {"owner": owner, "repo": repo, "number": str(number), "key_prefix": key_prefix}
+        return [decode_plan(row) for row in await self.fetch_rows("plans_of_pull_request", params)]
 
     async def list_plans_of_commit(self, owner: str, repo: str, sha: str) -> Sequence[Plan]:
-        values = {"owner": owner, "repo": repo, "sha": sha}
-        return [read_plan(row) for row in await self.fetch_rows("plans_of_commit", values)]
+        params = {"owner": owner, "repo": repo, "sha": sha}
+        return [decode_plan(row) for row in await self.fetch_rows("plans_of_commit", params)]
 
 
 THREAD_RETENTION = timedelta(days=90)
@@ -117,15 +117,16 @@ class Reports(Session):
     async def acquire_lease(
         self, thread: ReportThread, plan: Plan, holder: str, ttl: timedelta
     ) -> Lease | None:
-        await self.send("delete_old_threads", {"kept_for": THREAD_RETENTION})
-        await self.send("delete_old_checks", {"kept_for": THREAD_RETENTION})
-        values = {**_make_thread_values(thread), **_make_plan_values(plan), "commit": thread.commit}
-        row = await self.fetch_first("find_thread", values)
+        await self.execute("delete_old_threads", {"retention": THREAD_RETENTION})
+        await self.execute("delete_old_checks", {"retention": THREAD_RETENTION})
+        params = {**_make_thread_params(thread), **_make_plan_params(plan), "commit": thread.commit}
+        row = await self.fetch_first("find_thread", params)
         assert row is not None, "the statement inserts the thread if it is missing"
-        if not await self.has_row("acquire_thread_lease", _make_lease_values(thread, holder, ttl)):
+        lease_params = _make_lease_params(thread, holder, ttl)
+        if not await self.returns_row("acquire_thread_lease", lease_params):
             return None
-        newest, *columns = row
-        return Lease(newest == plan.id, *columns)
+        newest_plan_id, *columns = row
+        return Lease(newest_plan_id == plan.id, *columns)
 
     async def get_reported_commit(self, plan: Plan) -> str:
         ref = plan.request.github
@@ -133,58 +134,58 @@ class Reports(Session):
             return ""
         thread = ReportThread(plan.deployment_id, ref.owner, ref.repo, ref.pr_number, "")
         ids = {"plan_id": plan.id, "retry_of": plan.request.retry_of}
-        head = await self.fetch_value("shown_head", {**_make_thread_values(thread), **ids})
+        head = await self.fetch_value("reported_commit", {**_make_thread_params(thread), **ids})
         return str(head or "")
 
     async def renew_lease(
         self, thread: ReportThread, plan_id: PlanId, holder: str, ttl: timedelta
     ) -> bool:
-        newest = await self.fetch_value(
-            "acquire_thread_lease", _make_lease_values(thread, holder, ttl)
+        newest_plan_id = await self.fetch_value(
+            "acquire_thread_lease", _make_lease_params(thread, holder, ttl)
         )
-        return bool(newest == plan_id)
+        return bool(newest_plan_id == plan_id)
 
     async def release_lease(self, thread: ReportThread, holder: str) -> None:
-        await self.send("release_thread", {**_make_thread_values(thread), "holder": holder})
+        await self.execute("release_thread", {**_make_thread_params(thread), "holder": holder})
 
     async def save_comment(self, thread: ReportThread, comment_id: int | None, digest: str) -> None:
-        values = {**_make_thread_values(thread), "comment_id": comment_id, "digest": digest}
-        await self.send("save_comment", values)
+        params = {**_make_thread_params(thread), "comment_id": comment_id, "digest": digest}
+        await self.execute("save_comment", params)
 
     async def claim_check(
         self, thread: ReportThread, plan: Plan, external_id: str
     ) -> PublishedCheck | None:
-        values = {
-            **_make_thread_values(thread),
-            **_make_plan_values(plan),
+        params = {
+            **_make_thread_params(thread),
+            **_make_plan_params(plan),
             "commit": thread.commit,
             "external_id": external_id,
         }
-        row = await self.fetch_first("claim_check", values)
+        row = await self.fetch_first("claim_check", params)
         return PublishedCheck(*row) if row else None
 
     async def save_check(self, thread: ReportThread, check: PublishedCheck) -> None:
-        await self.send("save_check", {**_make_thread_values(thread), **asdict(check)})
+        await self.execute("save_check", {**_make_thread_params(thread), **asdict(check)})
 
     async def list_outdated_checks(
         self, thread: ReportThread, plan: Plan, *, of_this_plan: bool
     ) -> Sequence[PublishedCheck]:
-        values = {
-            **_make_thread_values(thread),
-            **_make_plan_values(plan),
+        params = {
+            **_make_thread_params(thread),
+            **_make_plan_params(plan),
             "commit": thread.commit,
             "of_this_plan": of_this_plan,
         }
-        return [PublishedCheck(*row) for row in await self.fetch_rows("outdated_checks", values)]
+        return [PublishedCheck(*row) for row in await self.fetch_rows("outdated_checks", params)]
 
     async def list_dropped_checks(
         self, thread: ReportThread, plan: Plan
     ) -> Sequence[PublishedCheck]:
-        values = {**_make_thread_values(thread), **_make_plan_values(plan), "commit": thread.commit}
-        return [PublishedCheck(*row) for row in await self.fetch_rows("dropped_checks", values)]
+        params = {**_make_thread_params(thread), **_make_plan_params(plan), "commit": thread.commit}
+        return [PublishedCheck(*row) for row in await self.fetch_rows("dropped_checks", params)]
 
 
-def _make_thread_values(thread: ReportThread) -> Mapping[str, Any]:
+def _make_thread_params(thread: ReportThread) -> Mapping[str, Any]:
     return {
         "deployment_id": thread.deployment_id,
         "owner": thread.owner.lower(),
@@ -194,9 +195,9 @@ def _make_thread_values(thread: ReportThread) -> Mapping[str, Any]:
     }
 
 
-def _make_lease_values(thread: ReportThread, holder: str, ttl: timedelta) -> Mapping[str, Any]:
-    return {**_make_thread_values(thread), "holder": holder, "ttl": ttl}
+def _make_lease_params(thread: ReportThread, holder: str, ttl: timedelta) -> Mapping[str, Any]:
+    return {**_make_thread_params(thread), "holder": holder, "ttl": ttl}
 
 
-def _make_plan_values(plan: Plan) -> Mapping[str, Any]:
+def _make_plan_params(plan: Plan) -> Mapping[str, Any]:
     return {"plan_id": plan.id, "plan_created_at": plan.created_at}

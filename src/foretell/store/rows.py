@@ -28,14 +28,14 @@ from foretell.ports.rows import Role, Token
 from foretell.store.codec import decode, decode_all, load
 from foretell.store.session import Row
 
-PLAN_WIDTH = 13
-INVOCATION_WIDTH = 14
+PLAN_COLUMN_COUNT = 13
+INVOCATION_COLUMN_COUNT = 14
 
 
-def read_plan(row: Row) -> Plan:
+def decode_plan(row: Row) -> Plan:
     """Return the plan of a row that begins with the plan's columns."""
-    (id, workspace, deployment, request, created, deadline, expires, *state) = row[:PLAN_WIDTH]
-    status, reason, fanned_out, ended, message, overrides = state
+    id, workspace, deployment, request, created, deadline, expires = row[:7]
+    status, reason, fanned_out, completed, message, overrides = row[7:PLAN_COLUMN_COUNT]
     return Plan(
         id=id,
         workspace_id=workspace,
@@ -45,23 +45,22 @@ def read_plan(row: Row) -> Plan:
         deadline_at=deadline,
         expires_at=expires,
         status=PlanStatus(status),
-        reason=read_reason(reason),
+        reason=_decode_reason(reason),
         fanned_out_at=fanned_out,
-        completed_at=ended,
+        completed_at=completed,
         message=message,
         overrides=overrides,
     )
 
 
-def read_reason(text: str | None) -> PlanReason | None:
-    """Return a plan's reason, None if it has none."""
+def _decode_reason(text: str | None) -> PlanReason | None:
     return None if text is None else PlanReason(text)
 
 
-def read_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocation:
+def decode_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocation:
     """Return the invocation of a row that begins with the invocation's columns."""
-    (id, plan, target, context, timeout, status, state, message, *details) = row[:INVOCATION_WIDTH]
-    started, attempts, plan_status, plan_reason, plan_deadline, has_policies = details
+    id, plan, target, context, timeout, status, state, message, started, attempts = row[:10]
+    plan_status, plan_reason, plan_deadline, has_policies = row[10:INVOCATION_COLUMN_COUNT]
     return Invocation(
         id=id,
         plan_id=plan,
@@ -74,96 +73,93 @@ def read_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocatio
         started_at=started,
         attempts=attempts,
         plan_status=PlanStatus(plan_status),
-        plan_reason=read_reason(plan_reason),
+        plan_reason=_decode_reason(plan_reason),
         plan_deadline_at=plan_deadline,
         results=results,
         has_policies=has_policies,
     )
 
 
-def read_answered_invocation(rows: Sequence[Row]) -> Invocation | None:
-    """Return an invocation from its rows, one per kind."""
+def decode_invocation_with_results(rows: Sequence[Row]) -> Invocation | None:
+    """Return an invocation from its rows, one per result."""
     if not rows:
         return None
-    return read_invocation(rows[0], tuple(read_kind(row[INVOCATION_WIDTH:]) for row in rows))
+    results = tuple(decode_result(row[INVOCATION_COLUMN_COUNT:]) for row in rows)
+    return decode_invocation(rows[0], results)
 
 
-def read_kind(row: Row) -> KindResult:
-    """Return one kind with its texts and those of its resources."""
-    (kind, current, proposed, changed, digest, key, diff, added, deleted, resources, *others) = row
-    texts, suppressed, policy = others
+def decode_result(row: Row) -> KindResult:
+    """Return the result of a row, including its current and proposed content."""
+    kind, current, proposed, changed, digest, key_id, diff, added, deleted = row[:9]
+    resources, before_after, suppressed, policy = row[9:]
     return KindResult(
         kind=Kind(kind),
         current=current,
         proposed=proposed,
         has_changes=changed,
         content_hash=digest,
-        plan_key_id=key,
+        plan_key_id=key_id,
         diff=diff,
         additions=added,
         deletions=deleted,
-        resources=read_resources(resources, texts),
+        resources=_decode_resources(resources, before_after),
         suppressed=suppressed,
         policy=None if policy is None else decode(PolicySides, policy),
     )
 
 
-def list_texts(resources: Iterable[ResourceChange]) -> list[tuple[str, str]]:
-    """Return the texts before and after each change, in order."""
-    return [(change.before, change.after) for change in resources]
-
-
-def read_resources(resources: str | None, texts: str | None) -> tuple[ResourceChange, ...]:
-    """Return the changes with their texts."""
+def _decode_resources(
+    resources: str | None, before_after: str | None
+) -> tuple[ResourceChange, ...]:
+    """Return the changes. Their `before` and `after` are stored in a separate column."""
     changes = decode_all(ResourceChange, resources)
-    if texts is None:
+    if before_after is None:
         return changes
     return tuple(
         replace(change, before=before, after=after)
-        for change, (before, after) in zip(changes, load(texts), strict=True)
+        for change, (before, after) in zip(changes, load(before_after), strict=True)
     )
 
 
-def read_report(row: Row, targets: tuple[TargetRollup, ...]) -> PlanReport:
+def decode_report(row: Row, targets: tuple[TargetRollup, ...]) -> PlanReport:
     """Return the report of a row of `report`: the plan's columns and four more."""
-    push, workspace, slug, name = row[PLAN_WIDTH:]
+    push, workspace, slug, name = row[PLAN_COLUMN_COUNT:]
     changes = None if push is None else decode(PushChanges, push)
-    return make_report(read_plan(row), workspace, (slug, name), targets, changes)
+    return make_report(decode_plan(row), workspace, (slug, name), targets, changes)
 
 
-TARGET_WIDTH = 7
-FIRST_INVOCATION_COLUMN = 7
+TARGET_COLUMN_COUNT = 7
 
 
-def read_targets(rows: Iterable[Row]) -> tuple[TargetState, ...]:
-    """Return the targets of ordered rows, one per kind."""
+def decode_targets(rows: Iterable[Row]) -> tuple[TargetState, ...]:
+    """Return the targets of ordered rows. Each row has one result."""
     return tuple(
         TargetState(
-            id=head[0],
-            environment_id=head[1],
-            environment_name=head[2],
-            resource_id=head[3],
-            resource_name=head[4],
-            resource_identifier=head[5],
-            invocations=_read_invocations(parts),
-            change=head[6],
+            id=target_row[0],
+            environment_id=target_row[1],
+            environment_name=target_row[2],
+            resource_id=target_row[3],
+            resource_name=target_row[4],
+            resource_identifier=target_row[5],
+            invocations=_decode_invocations(group),
+            change=target_row[6],
         )
-        for head, parts in groupby(rows, key=lambda row: row[:TARGET_WIDTH])
+        for target_row, group in groupby(rows, key=lambda row: row[:TARGET_COLUMN_COUNT])
     )
 
 
-def _read_invocations(rows: Iterable[Row]) -> tuple[InvocationState, ...]:
+def _decode_invocations(rows: Iterable[Row]) -> tuple[InvocationState, ...]:
     """Return the invocations of one target. If it has none, its row has no invocation id."""
     return tuple(
-        _read_invocation_state(list(parts))
-        for id, parts in groupby(rows, key=itemgetter(FIRST_INVOCATION_COLUMN))
+        _decode_invocation_state(list(group))
+        for id, group in groupby(rows, key=itemgetter(TARGET_COLUMN_COUNT))
         if id is not None
     )
 
 
-def _read_invocation_state(rows: Sequence[Row]) -> InvocationState:
-    id, _, agent_id, agent_name, agent_type, *state = rows[0][FIRST_INVOCATION_COLUMN:]
-    status, reason, message, phases, answered, seconds, *_ = state
+def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
+    id, _, agent_id, agent_name, agent_type, *state = rows[0][TARGET_COLUMN_COUNT:]
+    status, reason, message, phases, has_results, seconds, *_ = state
     return InvocationState(
         id=id,
         agent=AgentRef(agent_id, agent_name, agent_type),
@@ -171,21 +167,22 @@ def _read_invocation_state(rows: Sequence[Row]) -> InvocationState:
         reason=reason,
         message=message,
         phases=decode_all(Phase, phases),
-        results=tuple(_read_kind_state(row) for row in rows) if answered else (),
+        results=tuple(_decode_result_state(row) for row in rows) if has_results else (),
         verdicts=decode_all(Verdict, rows[0][-1]),
         seconds=seconds,
     )
 
 
-def _read_kind_state(row: Row) -> ResultState:
-    (id, kind, changed, digest, key, diff, added, deleted, resources, suppressed) = row[-11:-1]
+def _decode_result_state(row: Row) -> ResultState:
+    # The last column has the verdicts. The result is in the ten before it.
+    (id, kind, changed, digest, key_id, diff, added, deleted, resources, suppressed) = row[-11:-1]
     return ResultState(
         id=id,
         kind=Kind(kind),
         status=Status.COMPLETED,  # all kinds of an invocation complete together
         has_changes=changed,
         content_hash=digest,
-        plan_key_id=key,
+        plan_key_id=key_id,
         diff=diff,
         additions=added,
         deletions=deleted,
@@ -194,7 +191,7 @@ def _read_kind_state(row: Row) -> ResultState:
     )
 
 
-def read_token(row: Row) -> Token:
+def decode_token(row: Row) -> Token:
     """Return the token of a row."""
     (id, name, role, digest, workspace, created, expires, revoked) = row
     return Token(

@@ -20,7 +20,7 @@ from foretell.store.codec import escape_text, unescape_text
 from foretell.store.encryption import Cipher, Encrypted
 from foretell.store.queue import enqueue
 
-MANY_JOBS = 2000
+LARGE_JOB_BATCH = 2000
 """A connection is replaced after it has sent more jobs, about 100 KB, in one statement."""
 _NAME = re.compile(r"^-- name: (\w+)( autocommit)?\n", re.MULTILINE)
 _COLUMNS = re.compile(r"^-- columns: (\w+)\n(.+?)\n\n", re.MULTILINE | re.DOTALL)
@@ -45,10 +45,12 @@ def load_queries() -> dict[str, Statement]:
     """
     statements: dict[str, Statement] = {}
     folder = files("foretell.store").joinpath("sql")
-    texts = {file.name: file.read_text("utf-8") for file in folder.iterdir()}
-    columns = {f"@{name}": text for sql in texts.values() for name, text in _COLUMNS.findall(sql)}
-    for file, content in sorted(texts.items()):
-        _, *parts = _NAME.split(_COLUMNS.sub("", _insert_columns(columns, content)))
+    sql_files = {file.name: file.read_text("utf-8") for file in folder.iterdir()}
+    columns = {
+        f"@{name}": text for sql in sql_files.values() for name, text in _COLUMNS.findall(sql)
+    }
+    for file, content in sorted(sql_files.items()):
+        _, *parts = _NAME.split(_COLUMNS.sub("", _expand_column_lists(columns, content)))
         for name, autocommit, text in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
             if name in statements:
                 raise ValueError(f"{file}: there are two statements with the name {name}")
@@ -57,7 +59,7 @@ def load_queries() -> dict[str, Statement]:
     return statements
 
 
-def _insert_columns(columns: dict[str, str], text: str) -> str:
+def _expand_column_lists(columns: dict[str, str], text: str) -> str:
     for name, column_list in columns.items():
         text = text.replace(name, column_list)
     return text
@@ -123,29 +125,29 @@ class Session:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._has_begun = False
+        self._in_transaction = False
         self.jobs: list[Job] = []
         self.has_large_buffers = False
         """Whether the connection should be closed: libpq's buffers grow, and never shrink."""
 
-    async def send(self, name: str, values: Mapping[str, Any]) -> AsyncCursor[Row]:
+    async def execute(self, name: str, params: Mapping[str, Any]) -> AsyncCursor[Row]:
         """Run a statement."""
         statement = load_queries()[name]
         if statement.in_transaction:
             await self.begin_transaction()
-        return await self._connection.execute(statement.text, values)
+        return await self._connection.execute(statement.text, params)
 
     async def begin_transaction(self) -> Connection:
         """Begin the transaction if necessary and return the connection."""
-        if not self._has_begun:
+        if not self._in_transaction:
             await self._connection.execute(b"BEGIN")
-            self._has_begun = True
+            self._in_transaction = True
         return self._connection
 
-    async def write_jobs(self) -> None:
+    async def flush_jobs(self) -> None:
         """Insert the enqueued jobs in one statement."""
         jobs, self.jobs = self.jobs, []
-        self.has_large_buffers |= len(jobs) > MANY_JOBS
+        self.has_large_buffers |= len(jobs) > LARGE_JOB_BATCH
         if jobs:
             await enqueue(await self.begin_transaction(), jobs)
 
@@ -155,14 +157,14 @@ class Session:
         All transactions that settle an invocation of a plan insert the same job, and lock its row
         until they commit. The shorter that takes, the less they wait for each other.
 
-        Raises OutcomeUnknown if the connection breaks before the database has answered.
+        Raises OutcomeUnknown if the connection breaks before the database has responded.
         """
-        if not self.jobs and not self._has_begun:
+        if not self.jobs and not self._in_transaction:
             return
         connection = await self.begin_transaction()
         try:
             async with connection.pipeline():
-                await self.write_jobs()
+                await self.flush_jobs()
                 await connection.execute(b"COMMIT")
         except psycopg.OperationalError as error:
             if connection.closed:
@@ -177,22 +179,22 @@ class Session:
                 await copy.write_row(row)
                 await asyncio.sleep(0)  # otherwise a fast database never lets other tasks run
 
-    async def fetch_first(self, name: str, values: Mapping[str, Any]) -> Row | None:
+    async def fetch_first(self, name: str, params: Mapping[str, Any]) -> Row | None:
         """Return the first row, None if there is none."""
-        return await (await self.send(name, values)).fetchone()
+        return await (await self.execute(name, params)).fetchone()
 
-    async def fetch_value(self, name: str, values: Mapping[str, Any]) -> Any:
+    async def fetch_value(self, name: str, params: Mapping[str, Any]) -> Any:
         """Return the first column of the first row, None if there is no row."""
-        row = await self.fetch_first(name, values)
+        row = await self.fetch_first(name, params)
         return row[0] if row else None
 
-    async def fetch_rows(self, name: str, values: Mapping[str, Any]) -> list[Row]:
+    async def fetch_rows(self, name: str, params: Mapping[str, Any]) -> list[Row]:
         """Return all rows."""
-        return await (await self.send(name, values)).fetchall()
+        return await (await self.execute(name, params)).fetchall()
 
-    async def has_row(self, name: str, values: Mapping[str, Any]) -> bool:
+    async def returns_row(self, name: str, params: Mapping[str, Any]) -> bool:
         """Return whether there is a row, for example of an UPDATE … RETURNING."""
-        return await self.fetch_first(name, values) is not None
+        return await self.fetch_first(name, params) is not None
 
 
 @asynccontextmanager
@@ -200,20 +202,12 @@ async def translate_errors() -> AsyncIterator[None]:
     """Translate the driver's errors to those of the domain."""
     try:
         yield
-    except (errors.UniqueViolation, errors.ForeignKeyViolation, errors.DataError) as error:
-        raise _translate(error) from error
+    except errors.UniqueViolation as error:
+        raise Conflict(f"already exists: {error.diag.message_detail}") from error
+    except errors.ForeignKeyViolation as error:
+        raise NotFound(f"references a missing row: {error.diag.message_detail}") from error
+    except errors.InvalidTextRepresentation as error:
+        raise NotFound(f"not found: {error.diag.message_primary}") from error
     except (psycopg.OperationalError, psycopg.InterfaceError) as error:
         # This includes deadlocks, which a retry also resolves.
         raise Unavailable(f"the database is not available: {error}") from error
-
-
-def _translate(error: psycopg.Error) -> Exception:
-    match error:
-        case errors.UniqueViolation():
-            return Conflict(f"already exists: {error.diag.message_detail}")
-        case errors.ForeignKeyViolation():
-            return NotFound(f"references a missing row: {error.diag.message_detail}")
-        case errors.InvalidTextRepresentation():
-            return NotFound(f"not found: {error.diag.message_primary}")
-        case _:
-            return error

@@ -45,10 +45,10 @@ async def run_operator(context: Context, options: OperatorOptions, stopping: asy
             asyncio.TaskGroup() as group,
         ):
             _log.info("operator.started", user=user, webhook=webhook, monitoring=monitoring)
-            renewing = group.create_task(certificate.run())
-            leading = group.create_task(
+            renewal_task = group.create_task(certificate.run())
+            election_task = group.create_task(
                 election.run(lambda: Manager(client, clock, options.runner_image).run())
             )
             await stopping.wait()
-            renewing.cancel()
-            leading.cancel()
+            renewal_task.cancel()
+            election_task.cancel()

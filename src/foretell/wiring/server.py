@@ -20,7 +20,7 @@ from foretell.reporters.github.forge import GithubForge
 from foretell.reporters.registry import make_reporters
 from foretell.settings import Settings
 from foretell.store.postgres import open_database, open_store
-from foretell.store.queue.link import QueueDatabase
+from foretell.store.queue.driver import QueueDatabase
 from foretell.wiring.local import make_tools
 from foretell.worker.queue import Queue, QueueOptions
 from foretell.worker.tasks import Tasks
@@ -101,7 +101,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
 
 @asynccontextmanager
 async def serve_api(backend: Backend) -> AsyncIterator[str]:
-    """Serve the API and the pages, and yield the address. Waits for running requests at the end."""
+    """Serve the API and the pages, and yield the URL. Waits for running requests at the end."""
     from foretell.api.app import create_app  # slow to import, and `worker` doesn't need it
     from foretell.api.approvals import open_approvals
     from foretell.api.server import serve_app
@@ -130,7 +130,7 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
         async with open_approvals(backend.settings.approval_namespaces) as approvals:
             app = create_app(services, oidc, approvals)
             add_pages(app)
-            async with serve_app(app, backend.settings.host, backend.settings.port) as address:
-                yield address
+            async with serve_app(app, backend.settings.host, backend.settings.port) as url:
+                yield url
     finally:
         await store.close()

@@ -40,8 +40,7 @@ class QueueOptions:
 
     A failed step is retried after `retry_after`, which doubles each time up to `max_retry_delay`.
     The steps themselves give up at their deadline. After `stop`, running steps have the
-    `grace_period` period to finish. `check_clock_every` is the interval for checking the machine's
-    clock.
+    `grace_period` to finish.
     """
 
     concurrency: int = 2 * BATCH_SIZE
@@ -50,7 +49,7 @@ class QueueOptions:
     retry_after: timedelta = timedelta(seconds=1)
     max_retry_delay: timedelta = timedelta(minutes=1)
     grace_period: timedelta = timedelta(seconds=10)
-    check_clock_every: timedelta = timedelta(seconds=15)
+    clock_check_interval: timedelta = timedelta(seconds=15)
 
     def retry_delay(self, attempts: int) -> timedelta:
         """Return the delay before the next attempt, after `attempts` failures."""
@@ -58,7 +57,7 @@ class QueueOptions:
         return min(self.retry_after * factor, self.max_retry_delay)
 
 
-class Link(Protocol):
+class QueueDriver(Protocol):
     """An open connection to the queue. `lost` is set when it's closed."""
 
     lost: asyncio.Event
@@ -69,18 +68,18 @@ class Link(Protocol):
         """Return how far this machine's clock is ahead of the database's."""
 
     async def requeue(
-        self, worker: UUID, job: int | None = None, *, after: timedelta, failures: int
+        self, worker_id: UUID, job_id: int | None = None, *, after: timedelta, failures: int
     ) -> None: ...
 
 
 class QueueDatabase(Protocol):
-    def open(self) -> AbstractAsyncContextManager[Link]: ...
+    def open(self) -> AbstractAsyncContextManager[QueueDriver]: ...
 
 
 class Queue:
     """Runs the jobs of the steps in `handlers` until it's stopped. Reconnects to the database."""
 
-    RECONNECT_AFTER = timedelta(milliseconds=100)
+    INITIAL_RECONNECT_DELAY = timedelta(milliseconds=100)
     MAX_RECONNECT_DELAY = timedelta(seconds=5)
 
     def __init__(
@@ -95,8 +94,8 @@ class Queue:
         # The id stays the same after a reconnect, so that the worker can requeue its own jobs.
         self._worker_id = uuid4()
         self._stopping = asyncio.Event()
-        self._ended = asyncio.Event()
-        self._reconnect_after = self.RECONNECT_AFTER
+        self._stopped = asyncio.Event()
+        self._reconnect_delay = self.INITIAL_RECONNECT_DELAY
         self.listening = asyncio.Event()
 
     async def run(self) -> None:
@@ -112,56 +111,58 @@ class Queue:
                     _log.warning("queue.lost", error=f"{type(error).__name__}: {error}")
                     await self._back_off()
         finally:
-            self._ended.set()
+            self._stopped.set()
 
     async def stop(self) -> None:
         """Stop taking jobs, and wait until the running ones have finished or are requeued."""
         self._stopping.set()
-        await self._ended.wait()
+        await self._stopped.wait()
 
     async def _run_session(self) -> None:
-        async with self._database.open() as link:
-            if abs(error := await link.measure_clock_skew()) > MAX_CLOCK_SKEW:
-                _log_wrong_clock(error)
-                await self._wait_for_stop(self._options.check_clock_every)
+        async with self._database.open() as driver:
+            if abs(skew := await driver.measure_clock_skew()) > MAX_CLOCK_SKEW:
+                _log_clock_skew(skew)
+                await self._wait_for_stop(self._options.clock_check_interval)
                 return
-            await link.requeue(self._worker_id, after=NO_DELAY, failures=0)
-            session = _Session(link, self._handlers, self._options, self._worker_id)
+            await driver.requeue(self._worker_id, after=NO_DELAY, failures=0)
+            session = _Session(driver, self._handlers, self._options, self._worker_id)
             session.start()
             self.listening.set()
-            self._reconnect_after = self.RECONNECT_AFTER
-            clock = asyncio.create_task(self._wait_for_wrong_clock(link))
+            self._reconnect_delay = self.INITIAL_RECONNECT_DELAY
+            skew_watcher = asyncio.create_task(self._wait_for_clock_skew(driver))
             try:
-                await _wait_for_first(self._stopping, link.lost, tasks={session.running, clock})
+                await _wait_for_first(
+                    self._stopping, driver.lost, tasks={session.manager_task, skew_watcher}
+                )
                 if self._stopping.is_set():
-                    await session.finish_within(self._options.grace_period)
+                    await session.drain(self._options.grace_period)
             finally:
-                clock.cancel()
+                skew_watcher.cancel()
                 self.listening.clear()
                 await session.close()
 
-    async def _wait_for_wrong_clock(self, link: Link) -> None:
+    async def _wait_for_clock_skew(self, driver: QueueDriver) -> None:
         # After an error, the worker reconnects and checks again.
         with suppress(Exception):
-            while abs(await link.measure_clock_skew()) <= MAX_CLOCK_SKEW:
-                await asyncio.sleep(self._options.check_clock_every.total_seconds())
+            while abs(await driver.measure_clock_skew()) <= MAX_CLOCK_SKEW:
+                await asyncio.sleep(self._options.clock_check_interval.total_seconds())
 
     async def _back_off(self) -> None:
-        await self._wait_for_stop(self._reconnect_after)
-        self._reconnect_after = min(self._reconnect_after * 2, self.MAX_RECONNECT_DELAY)
+        await self._wait_for_stop(self._reconnect_delay)
+        self._reconnect_delay = min(self._reconnect_delay * 2, self.MAX_RECONNECT_DELAY)
 
     async def _wait_for_stop(self, timeout: timedelta) -> None:
         with suppress(TimeoutError):
             await asyncio.wait_for(self._stopping.wait(), timeout.total_seconds())
 
 
-def _log_wrong_clock(error: timedelta) -> None:
+def _log_clock_skew(skew: timedelta) -> None:
     # Certificates, tokens and the times in charts would be wrong, too.
     _log.warning(
         "worker.wrong_clock",
         error="this machine's clock differs from the database's, so this worker doesn't plan."
         " Set the clock, for example with NTP",
-        seconds_ahead=round(error.total_seconds()),
+        seconds_ahead=round(skew.total_seconds()),
     )
 
 
@@ -169,18 +170,22 @@ class _Session:
     """Runs jobs for the lifetime of one connection."""
 
     def __init__(
-        self, link: Link, handlers: Mapping[Step, Handler], options: QueueOptions, worker: UUID
+        self,
+        driver: QueueDriver,
+        handlers: Mapping[Step, Handler],
+        options: QueueOptions,
+        worker_id: UUID,
     ) -> None:
-        self._link = link
+        self._driver = driver
         self._options = options
-        self._worker = worker
+        self._worker_id = worker_id
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_closing = False
-        queries = link.queries()
+        queries = driver.queries()
         self._manager = QueueManager(queries, channel=queries.qbe.settings.channel)
-        self._manager.queue_manager_id = QueueManagerId(worker)
+        self._manager.queue_manager_id = QueueManagerId(worker_id)
         for step, handler in handlers.items():
-            # By default, the library deletes a failed job. `_run_job` requeues it before that.
+            # By default, pgqueuer deletes a failed job. `_run_job` requeues it before that.
             register = self._manager.entrypoint(
                 step,
                 concurrency_limit=options.limits.get(step, 0),
@@ -190,22 +195,22 @@ class _Session:
             register(partial(self._run_job, handler))
 
     def start(self) -> None:
-        batch = max(1, min(BATCH_SIZE, self._options.concurrency // 2))
-        self.running = asyncio.create_task(
+        batch_size = max(1, min(BATCH_SIZE, self._options.concurrency // 2))
+        self.manager_task = asyncio.create_task(
             self._manager.run(
                 # Also how often to look for jobs of dead workers.
                 dequeue_timeout=self._options.stale_after / 3,
-                batch_size=batch,
-                max_concurrent_tasks=max(self._options.concurrency, 2 * batch),
+                batch_size=batch_size,
+                max_concurrent_tasks=max(self._options.concurrency, 2 * batch_size),
                 heartbeat_timeout=self._options.stale_after,
                 shutdown_on_listener_failure=True,
                 log_aggregation_interval=NO_DELAY,
             )
         )
 
-    async def finish_within(self, grace_period: timedelta) -> None:
+    async def drain(self, grace_period: timedelta) -> None:
         self._manager.shutdown.set()
-        await asyncio.wait({self.running}, timeout=grace_period.total_seconds())
+        await asyncio.wait({self.manager_task}, timeout=grace_period.total_seconds())
 
     async def close(self) -> None:
         """Interrupt and requeue the running jobs. Raises the error that ended the session.
@@ -217,15 +222,15 @@ class _Session:
         self._manager.shutdown.set()
         for task in self._tasks:
             task.cancel()
-        await _wait_until_done(self.running)
-        if not self._link.lost.is_set():
-            await self._link.requeue(self._worker, after=NO_DELAY, failures=0)
-        self.running.result()
+        await _wait_until_done(self.manager_task)
+        if not self._driver.lost.is_set():
+            await self._driver.requeue(self._worker_id, after=NO_DELAY, failures=0)
+        self.manager_task.result()
 
     async def _run_job(self, handler: Handler, job: PickedJob) -> None:
-        """Run one job in its own task, because the library deletes the job of a canceled task."""
+        """Run one job in its own task, because pgqueuer deletes the job of a canceled task."""
         if self._is_closing:
-            await self._link.requeue(self._worker, job.id, after=NO_DELAY, failures=0)
+            await self._driver.requeue(self._worker_id, job.id, after=NO_DELAY, failures=0)
             return
         task = asyncio.ensure_future(handler((job.payload or b"").decode()))
         self._tasks.add(task)
@@ -237,8 +242,10 @@ class _Session:
 
     async def _requeue_if_unfinished(self, task: asyncio.Future[None], job: PickedJob) -> None:
         if task.cancelled() and self._is_closing:
-            await self._link.requeue(self._worker, job.id, after=NO_DELAY, failures=0)
-        elif error := asyncio.CancelledError() if task.cancelled() else task.exception():
+            await self._driver.requeue(self._worker_id, job.id, after=NO_DELAY, failures=0)
+            return
+        error = asyncio.CancelledError() if task.cancelled() else task.exception()
+        if error:
             delay = self._options.retry_delay(job.attempts)
             _log.warning(
                 "job.failed",
@@ -248,7 +255,7 @@ class _Session:
                 again_in=delay.total_seconds(),
                 exc_info=error,
             )
-            await self._link.requeue(self._worker, job.id, after=delay, failures=1)
+            await self._driver.requeue(self._worker_id, job.id, after=delay, failures=1)
 
 
 async def _wait_for_first(*events: asyncio.Event, tasks: Set[asyncio.Task[None]]) -> None:

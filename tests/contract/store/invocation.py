@@ -125,7 +125,7 @@ class InvocationTests(StoreTests):
             assert await tx.start_attempt(id, NOW) is None
             assert not await tx.save_done(invocation.id, SMALL, NOW, settled=True)
             assert not await tx.save_done(invocation.id, DONE, NOW, settled=False)
-            assert not await tx.save_settled(id, TIMEOUT, NOW)
+            assert not await tx.save_final_status(id, TIMEOUT, NOW)
             assert not await tx.save_pending(id, Pending({}, MINUTE))
             assert not await tx.save_message(id, "late")
             assert not await tx.save_verdicts(id, VERDICTS, NOW)
@@ -142,7 +142,7 @@ class InvocationTests(StoreTests):
             assert not await tx.save_done(invocation.id, SMALL, NOW, settled=False)
             assert not await tx.save_pending(id, Pending({}, MINUTE))
             assert not await tx.save_message(id, "late")
-            assert not await tx.save_settled(id, FinalStatus(Status.ERRORED), NOW)
+            assert not await tx.save_final_status(id, FinalStatus(Status.ERRORED), NOW)
             assert await tx.get_invocation_to_validate(id) is None
             await tx.mark_masked(plan.id)
             waiting = await tx.get_invocation_to_validate(id)
@@ -175,11 +175,11 @@ class InvocationTests(StoreTests):
             states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
             (kinds,) = [state.results for state in states if state.id == id]
             for invocation_id in (id, *(kind.id for kind in kinds)):
-                answered = await tx.get_answered_invocation(plan.id, invocation_id)
+                answered = await tx.get_invocation_with_results(plan.id, invocation_id)
                 assert answered is not None
                 assert (answered.id, answered.results) == (id, DONE.results)
-            assert await tx.get_answered_invocation(plan.id, unanswered) is None
-            assert await tx.get_answered_invocation(other.id, id) is None
+            assert await tx.get_invocation_with_results(plan.id, unanswered) is None
+            assert await tx.get_invocation_with_results(other.id, id) is None
 
     async def test_an_answer_without_rules_is_settled_without_verdicts(self, world: World) -> None:
         _, (id, *_) = await world.fanned_out()
@@ -194,7 +194,7 @@ class InvocationTests(StoreTests):
         async def settle() -> bool:
             async with world.store.begin() as tx:
                 await both_are_in.wait()
-                return await tx.save_settled(id, TIMEOUT, NOW)
+                return await tx.save_final_status(id, TIMEOUT, NOW)
 
         assert sorted(await asyncio.gather(settle(), settle())) == [False, True]
 

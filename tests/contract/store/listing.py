@@ -111,7 +111,7 @@ class ListingTests(StoreTests):
         plan, (first, second, *_) = await world.fanned_out()
         await world.answer(first, DONE)
         async with world.store.begin() as tx:
-            await tx.save_settled(second, FinalStatus(Status.ERRORED, "timeout", "slow"), NOW)
+            await tx.save_final_status(second, FinalStatus(Status.ERRORED, "timeout", "slow"), NOW)
         async with world.store.begin() as tx:
             report = await tx.get_report(plan.id)
             targets = await tx.get_targets(plan.id)

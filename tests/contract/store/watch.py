@@ -29,7 +29,7 @@ class WatchTests(StoreTests):
             for id in ids[1:]:
                 await world.answer(id, SMALL)
             async with world.store.begin() as tx:
-                await tx.save_settled(ids[0], FinalStatus(Status.ERRORED, "timeout"), NOW)
+                await tx.save_final_status(ids[0], FinalStatus(Status.ERRORED, "timeout"), NOW)
             await asyncio.gather(*waiting)
 
     async def test_a_watcher_is_notified_if_a_plan_is_stopped(self, world: World) -> None:

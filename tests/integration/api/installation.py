@@ -37,7 +37,7 @@ from foretell.inventory.validation import FieldError
 from foretell.kit.clock import RandomIds, SystemClock
 from foretell.ports import Agent, InventoryItem, PlanLimits, Role, Workspace
 from foretell.store.postgres import PostgresStore
-from foretell.store.queue.link import QueueDatabase
+from foretell.store.queue.driver import QueueDatabase
 from foretell.worker.queue import Queue, QueueOptions
 from foretell.worker.tasks import Tasks
 from tests.fakes import ScriptedValidator

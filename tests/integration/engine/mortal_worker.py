@@ -14,7 +14,7 @@ from datetime import timedelta
 from foretell.domain.plan import Plan
 from foretell.domain.result import Pending
 from foretell.domain.summary import PlanReport
-from foretell.store.queue.link import QueueDatabase
+from foretell.store.queue.driver import QueueDatabase
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from foretell.worker.queue import Queue, QueueOptions
 from tests.fakes import FakeAgents

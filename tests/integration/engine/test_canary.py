@@ -10,7 +10,7 @@ from foretell.domain.result import Outcome, Pending, Status
 from foretell.formats.document import encode_report
 from foretell.formats.markdown import format_comment
 from foretell.inventory.secrets import SecretResolver
-from foretell.store.queue.link import QueueDatabase
+from foretell.store.queue.driver import QueueDatabase
 from foretell.testing.scripted import ScriptedAgent
 from foretell.web.files import render_plan_file
 from foretell.worker.queue import Queue

@@ -14,7 +14,7 @@ from foretell.domain.summary import Conclusion, choose_conclusion, choose_exit_c
 from foretell.domain.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.policy.opa import Opa
-from foretell.policy.runtime import OpaProgram
+from foretell.policy.runtime import OpaCli
 from foretell.ports import Step
 from foretell.testing.scripted import CHANGED, ScriptedAgent, make_result
 from tests.fakes import FakeAgents, ScriptedValidator
@@ -65,7 +65,7 @@ async def test_a_denial_fails_the_check_and_not_the_plan(world: World) -> None:
 
 async def test_a_server_without_a_rule_engine_passes_nothing(world: World) -> None:
     world.policies = [a_policy("rule")]
-    world.validator = Opa(OpaProgram(Path("/nonexistent/opa")))
+    world.validator = Opa(OpaCli(Path("/nonexistent/opa")))
     await world.write()
     plan, report = await world.completed()
     (verdict,) = (await world.the_invocation(plan)).verdicts

@@ -20,7 +20,7 @@ from foretell.domain.result import Done, Outcome, Pending, Status
 from foretell.domain.verdict import VerdictStatus
 from foretell.kit.clock import SystemClock
 from foretell.ports import PlanLimits, Step
-from foretell.store.queue.link import QueueDatabase
+from foretell.store.queue.driver import QueueDatabase
 from foretell.testing.scripted import ScriptedAgent, make_result
 from foretell.worker.queue import Queue, QueueOptions
 from tests.fakes import FakeAgents

@@ -12,7 +12,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.formats.address import Address, Url, parse_address
 from foretell.kit.git import Checkouts
 from foretell.kit.git import checkouts as checkouts_module
-from foretell.kit.git.command import list_candidates, parse_refs
+from foretell.kit.git.command import list_candidate_refs, parse_refs
 from foretell.kit.sources import Sources
 from foretell.kit.tree import safe_join, safe_join_tree
 from foretell.settings.agents import make_agent_settings, make_settings
@@ -440,7 +440,7 @@ def test_an_annotated_tag_counts_as_the_commit_it_points_at() -> None:
     listing = b"a\trefs/tags/v1\nb\trefs/tags/v1^{}\nc\trefs/heads/v1\n"
     refs = parse_refs(listing)
     assert refs == {"refs/tags/v1": "b", "refs/heads/v1": "c"}
-    assert next(name for name in list_candidates("v1") if name in refs) == "refs/tags/v1"
+    assert next(name for name in list_candidate_refs("v1") if name in refs) == "refs/tags/v1"
 
 
 async def test_only_folders_unused_for_long_are_pruned(

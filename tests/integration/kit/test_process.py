@@ -111,7 +111,7 @@ async def test_a_timeout_kills_grandchildren_too(fifo: Path) -> None:
 async def test_a_cancellation_kills_grandchildren_too(fifo: Path) -> None:
     running = asyncio.ensure_future(run(python(FAMILY, str(fifo)), limits=LIMITS))
     parent, child = map(int, (await read_fifo(fifo)).split())
-    assert session.measure_members(parent).keys() == {parent, child}
+    assert session.measure_session_memory(parent).keys() == {parent, child}
     running.cancel()
     with pytest.raises(asyncio.CancelledError):
         await running

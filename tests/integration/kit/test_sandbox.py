@@ -55,7 +55,7 @@ async def test_exceptions_are_returned_and_the_child_goes_on(evaluate: Sandbox) 
 
 
 async def test_an_endless_call_is_killed_and_the_next_call_works(evaluate: Sandbox) -> None:
-    with pytest.raises(process.TimedOut, match=r"builtins:eval did not answer within 0\.3 s"):
+    with pytest.raises(process.TimedOut, match=r"builtins:eval did not finish within 0\.3 s"):
         await evaluate.call("10 ** 10 ** 9", timeout=timedelta(seconds=0.3))
     assert await evaluate.call("1 + 1") == 2
 

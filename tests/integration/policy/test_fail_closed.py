@@ -12,7 +12,7 @@ from foretell.domain.plan import JsonObject, PlanStatus
 from foretell.domain.summary import Conclusion, choose_conclusion, choose_exit_code
 from foretell.domain.verdict import Rule, Verdict
 from foretell.policy.opa import Opa
-from foretell.policy.runtime import OpaProgram
+from foretell.policy.runtime import OpaCli
 from foretell.ports import Validator
 from tests.integration.policy.gate import Gate, policy
 
@@ -42,7 +42,7 @@ class ForgetfulEngine(AwayEngine):
 @pytest.mark.parametrize(
     ("engine", "cause"),
     [
-        (Opa(OpaProgram(Path("/nonexistent/opa"))), "was not found"),
+        (Opa(OpaCli(Path("/nonexistent/opa"))), "was not found"),
         (ForgetfulEngine(), "did not return a verdict for each rule"),
     ],
     ids=["missing program", "forgetful"],

@@ -9,7 +9,7 @@ import pytest
 import pytest_asyncio
 
 from foretell.policy.opa import Opa
-from foretell.policy.runtime import LIMITS, InstalledOpa, OpaLibrary, OpaProgram
+from foretell.policy.runtime import LIMITS, InstalledOpa, OpaCli, OpaLibrary
 from tests.opa_contract import ALWAYS_DENY, OpaContract, make_rule
 
 
@@ -55,7 +55,7 @@ async def test_a_program_that_fails_without_output_is_an_error(tmp_path: Path) -
     capabilities = '{"features": ["rego_v1"]}'
     program.write_text(f"#!/bin/sh\n[ $1 = capabilities ] && echo '{capabilities}' || kill -9 $$\n")
     program.chmod(0o755)
-    async with Opa(OpaProgram(program)) as opa:
+    async with Opa(OpaCli(program)) as opa:
         (verdict,) = await opa.evaluate([make_rule(ALWAYS_DENY)], {})
     assert verdict.blocks
     assert "ended with status -9" in verdict.message

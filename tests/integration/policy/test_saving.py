@@ -13,7 +13,7 @@ from foretell.domain.inventory import PolicyRule
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.inventory.selectors import CelSelectors
 from foretell.policy.opa import Opa
-from foretell.policy.runtime import OpaProgram
+from foretell.policy.runtime import OpaCli
 from foretell.ports import Role
 from foretell.testing.scripted import ScriptedAgent
 from tests.integration.policy.gate import LIMITS, WORKSPACE, Gate, OneAgent, policy
@@ -93,7 +93,7 @@ async def test_saving_returns_warnings(gate: Gate) -> None:
 
 
 async def test_rules_can_not_be_saved_without_opa(gate: Gate) -> None:
-    gate.validator = Opa(OpaProgram(Path("/nonexistent/opa")))
+    gate.validator = Opa(OpaCli(Path("/nonexistent/opa")))
     await gate.write(["case"])
     async with await _client(gate) as client:
         refused = await client.put(f"{PATH}/policies/guard", json=_body(GOOD))

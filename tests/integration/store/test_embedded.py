@@ -16,7 +16,7 @@ import psycopg
 import pytest
 
 from foretell.domain.errors import Unavailable
-from foretell.store.embedded import EmbeddedPostgres, programs
+from foretell.store.embedded import EmbeddedPostgres, binaries
 
 JOIN_AND_WAIT = """
 import asyncio, sys
@@ -246,7 +246,7 @@ async def test_a_cluster_of_another_version_is_not_changed(folder: Path) -> None
 async def test_missing_programs_for_this_platform_are_an_error_with_a_solution(
     monkeypatch: pytest.MonkeyPatch, folder: Path
 ) -> None:
-    monkeypatch.setattr(programs, "PACKAGE", "no_such_package")
+    monkeypatch.setattr(binaries, "PACKAGE", "no_such_package")
     with pytest.raises(Unavailable, match="FORETELL_DATABASE_URL"):
         await EmbeddedPostgres(folder).start()
 
@@ -267,7 +267,7 @@ def test_root_runs_initdb_as_nobody_or_the_first_other_user(
     ]
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(pwd, "getpwall", lambda: users)
-    account = programs.choose_initdb_account()
+    account = binaries.choose_initdb_account()
     assert account is not None
     assert account.uid == expected_uid
 
@@ -287,8 +287,8 @@ class TestAsRoot:
         closed = folder / "closed"
         closed.mkdir(mode=0o700)
         inside = closed / "site-packages"
-        inside.symlink_to(programs.find_programs().parent.parent.parent)
-        monkeypatch.setattr(programs, "_may_enter", lambda *_: False)
+        inside.symlink_to(binaries.find_bin_dir().parent.parent.parent)
+        monkeypatch.setattr(binaries, "_is_accessible", lambda *_: False)
         async with EmbeddedPostgres(folder / "d", ephemeral=True) as dsn:
             assert await answers(dsn)
             program = os.readlink(f"/proc/{server_pid(folder / 'd')}/exe")

@@ -123,7 +123,7 @@ async def test_every_other_operation_takes_one_statement(
         assert await tx.get_invocation_to_validate(first)
         assert await tx.save_verdicts(first, (), NOW)
         assert await tx.save_pending(second, Pending({}, timedelta(0)))
-        assert await tx.save_settled(second, FinalStatus(Status.ERRORED), NOW)
+        assert await tx.save_final_status(second, FinalStatus(Status.ERRORED), NOW)
         assert await tx.count_open_invocations(plan.id) == (2, 0)
         await tx.get_targets(plan.id)
         await tx.get_plan_inputs(plan)
@@ -163,7 +163,7 @@ async def test_an_exception_in_a_transaction_reaches_the_caller(world: World) ->
 
 
 async def test_a_server_that_never_answers_is_unavailable() -> None:
-    with pytest.raises(Unavailable, match="the database does not answer"):
+    with pytest.raises(Unavailable, match="the database does not respond"):
         await open_store(
             "postgresql://x@/x?host=/nowhere", size=1, timeout=timedelta(milliseconds=200)
         )
@@ -239,8 +239,8 @@ async def test_one_error_makes_the_pool_check_all_connections(database: str) -> 
         with pytest.raises(Unavailable):
             async with store.begin() as tx:
                 await tx.list_workspaces()
-        assert store._checking is not None
-        await store._checking
+        assert store._check_task is not None
+        await store._check_task
         for _ in range(4):
             async with store.begin() as tx:
                 await tx.list_workspaces()

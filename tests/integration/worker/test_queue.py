@@ -25,7 +25,7 @@ from structlog.testing import capture_logs
 from foretell.ports import Job, Step
 from foretell.store.embedded import EmbeddedPostgres
 from foretell.store.queue import enqueue, install_sql
-from foretell.store.queue.link import Link, QueueDatabase
+from foretell.store.queue.driver import QueueDatabase, QueueDriver
 from foretell.worker.queue import Handler, Queue, QueueOptions
 
 QUICK = QueueOptions(
@@ -83,12 +83,12 @@ async def working(
 
 
 async def test_what_is_sent_before_the_library_listens_is_heard(dsn: str) -> None:
-    async with QueueDatabase(dsn).open() as link:
-        queries = link.queries()
+    async with QueueDatabase(dsn).open() as driver:
+        queries = driver.queries()
         await queries.notify_health_check(HealthCheckId(uuid4()))
         heard = asyncio.Event()
-        async with link:
-            await link.add_listener(queries.qbe.settings.channel, lambda _: heard.set())
+        async with driver:
+            await driver.add_listener(queries.qbe.settings.channel, lambda _: heard.set())
             async with asyncio.timeout(TIMEOUT):
                 await heard.wait()
 
@@ -104,9 +104,9 @@ async def test_changes_between_two_looks_for_jobs_lead_to_one_notification(dsn: 
         else:
             is_up_to_date.set()
 
-    async with QueueDatabase(dsn).open() as link, link:
-        queries = link.queries()
-        await link.add_listener(queries.qbe.settings.channel, receive)
+    async with QueueDatabase(dsn).open() as driver, driver:
+        queries = driver.queries()
+        await driver.add_listener(queries.qbe.settings.channel, receive)
         for expected in (1, 2):
             for number in range(5):
                 await put(dsn, Job(Step.SETTLE, f"{expected}-{number}"))
@@ -441,8 +441,8 @@ class TestPace:
 
 class TestTables:
     async def test_the_tables_match_the_librarys_schema(self, dsn: str) -> None:
-        async with QueueDatabase(dsn).open() as link:
-            upgrade = await link.queries().plan_upgrade()
+        async with QueueDatabase(dsn).open() as driver:
+            upgrade = await driver.queries().plan_upgrade()
         assert upgrade.statements == ()
 
     async def test_the_tables_have_our_two_additional_rules(self, dsn: str) -> None:
@@ -490,7 +490,7 @@ class TestWrongClock:
             return time.time() + offset
 
         await put(dsn, Job(Step.INVOKE, "i"))
-        options = replace(QUICK, check_clock_every=timedelta(milliseconds=10))
+        options = replace(QUICK, clock_check_interval=timedelta(milliseconds=10))
         queue = Queue(QueueDatabase(dsn, machine_time), {Step.INVOKE: calls}, options)
         with capture_logs() as lines:
             running = asyncio.create_task(queue.run())
@@ -527,10 +527,10 @@ async def test_a_failed_job_is_kept_after_another_worker_took_it_over(dsn: str) 
 async def test_a_canceled_worker_ends_even_if_closing_its_connection_fails(dsn: str) -> None:
     class FailsToClose:
         @asynccontextmanager
-        async def open(self) -> AsyncIterator[Link]:
+        async def open(self) -> AsyncIterator[QueueDriver]:
             try:
-                async with QueueDatabase(dsn).open() as link:
-                    yield link
+                async with QueueDatabase(dsn).open() as driver:
+                    yield driver
             finally:
                 raise ConnectionError
 

@@ -5,7 +5,7 @@ import sys
 from datetime import timedelta
 
 from foretell.ports import Step
-from foretell.store.queue.link import QueueDatabase
+from foretell.store.queue.driver import QueueDatabase
 from foretell.worker.queue import Queue, QueueOptions
 
 

@@ -51,7 +51,7 @@ def test_only_errors_that_the_machine_may_recover_from_are_retried() -> None:
         "git could not read https://git.exmaple.test: Could not resolve host",
         "Failed to connect to 127.0.0.1 port 1 after 0 ms: Couldn't connect to server",
         "dial tcp 127.0.0.1:1: connect: connection refused",
-        "no answer: All connection attempts failed",
+        "no response: All connection attempts failed",
     ],
 )
 def test_an_unreachable_host_is_retried_on_a_server_only(message: str) -> None:

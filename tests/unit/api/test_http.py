@@ -85,7 +85,7 @@ async def test_after_all_attempts_the_last_status_or_error_is_returned() -> None
     unreachable, away = Server(httpx.ConnectError("refused")), Server(AWAY)
     async with unreachable.http() as http:
         with pytest.raises(
-            Unavailable, match=r"GET https://host\.test/below/x: no answer: refused"
+            Unavailable, match=r"GET https://host\.test/below/x: no response: refused"
         ):
             await http.request("GET", "x")
     async with away.http() as http:

@@ -175,7 +175,7 @@ async def test_only_idempotent_writes_are_repeated() -> None:
         fake.faults.append(Fault("PATCH", "", 0, after=True))
         await github.patch(APP, f"issues/comments/{mine.id}", {"body": "new"})
         fake.faults.append(Fault("POST", "comments", 0, after=True))
-        with pytest.raises(Unavailable, match="no answer"):
+        with pytest.raises(Unavailable, match="no response"):
             await github.post(APP, COMMENTS, {"body": "another"})
     assert [one.body for one in fake.comments.values()] == ["new", "another"]
 

@@ -20,7 +20,7 @@ from foretell.store.codec import (
     decode,
     decode_all,
     dump,
-    dump_searchable,
+    dump_jsonb,
     escape_text,
     load,
     unescape_text,
@@ -94,7 +94,7 @@ def test_every_value_is_read_back_equal(type_: Any) -> None:
     @given(values(type_))
     def survives(value: Any) -> None:
         assert decode(type_, dump(value)) == value
-        assert decode(type_, dump_searchable(value)) == value
+        assert decode(type_, dump_jsonb(value)) == value
         assert decode_all(type_, dump([value, value])) == (value, value)
 
     survives()
@@ -102,7 +102,7 @@ def test_every_value_is_read_back_equal(type_: Any) -> None:
 
 @given(json_values)
 def test_json_keeps_types_of_numbers_and_the_order_of_keys(value: Any) -> None:
-    for read in (load(dump(value)), load(dump_searchable(value))):
+    for read in (load(dump(value)), load(dump_jsonb(value))):
         assert repr(read) == repr(value)
 
 

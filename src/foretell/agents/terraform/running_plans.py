@@ -207,7 +207,7 @@ def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:
         return False
     except FileNotFoundError:
         return False
-    session.kill_by_variable(DATA_DIR_VARIABLE, str(root / _DATA_DIR))
+    session.kill_by_env_var(DATA_DIR_VARIABLE, str(root / _DATA_DIR))
     session.remove_folder(root)
     return not root.exists()
 

@@ -343,7 +343,7 @@ async def get_policy_input(
     async with services.store.begin() as tx:
         invocation_id = require_uuid(invocation_ref, "invocation")
         await check_results_are_masked(tx, plan)
-        invocation = await tx.get_answered_invocation(plan.id, invocation_id)
+        invocation = await tx.get_invocation_with_results(plan.id, invocation_id)
     if invocation is None:
         raise NotFound(
             f"invocation {invocation_ref!r} of plan {plan.id!r} not found, or not finished"

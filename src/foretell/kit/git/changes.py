@@ -1,4 +1,4 @@
-"""Read a local repository without a checkout: changed files, file names and texts, branches."""
+"""Read a local repository without a checkout: changed files, file names and contents, branches."""
 
 import os
 import re
@@ -43,7 +43,7 @@ async def list_changed_files(repository: Path, base: str, head: str) -> tuple[st
 async def read_commit_files(
     repository: Path, revision: str, should_read: Callable[[str], bool]
 ) -> CommitFiles:
-    """Return all file names, and the texts of files for which `should_read` is true."""
+    """Return all file names, and the contents of files for which `should_read` is true."""
     options = ("-r", "-l", "-z", "--full-tree", "--end-of-options")
     output = await _run_git(repository, "ls-tree", *options, revision)
     entries = [_Entry.parse(line) for line in output.split(b"\0") if line]
@@ -75,12 +75,13 @@ async def get_outdated_branch_warning(repository: Path, base: str, head: str) ->
     if base == "HEAD" or not await find_branch(repository, base):
         return ""
     tip = "HEAD" if head == WORKTREE else head
-    common = await find_merge_base(repository, base, tip)
-    if not common or common == (await _run_git(repository, "rev-parse", base)).decode().strip():
+    merge_base = await find_merge_base(repository, base, tip)
+    base_sha = (await _run_git(repository, "rev-parse", base)).decode().strip()
+    if not merge_base or merge_base == base_sha:
         return ""
     return (
         f"{base} has newer commits that are not in {tip}, so the plan shows them as reverted: "
-        f"merge {base} first, or compare with --base {common[:12]}"
+        f"merge {base} first, or compare with --base {merge_base[:12]}"
     )
 
 
@@ -97,11 +98,10 @@ async def read_parents(repository: Path, sha: str) -> list[str]:
 
 
 async def read_origin(repository: Path) -> str:
-    """Return the address of the remote `origin` without credentials, or "" if there is none."""
+    """Return the URL of the remote `origin` without credentials, or "" if there is none."""
     completed = await run_git("-C", str(repository), "remote", "get-url", "origin", env=EMPTY_ENV)
-    return (
-        _USERINFO.sub("//", completed.stdout.decode().strip()) if completed.returncode == 0 else ""
-    )
+    url = completed.stdout.decode().strip() if completed.returncode == 0 else ""
+    return _USERINFO.sub("//", url)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,13 +131,13 @@ async def _read_blobs(repository: Path, entries: list[_Entry]) -> list[str]:
     """Return the text of each entry. git-cat-file prints `id type size<LF>content<LF>` for each."""
     ids = b"".join(entry.id + b"\n" for entry in entries)
     output = await _run_git(repository, "cat-file", "--batch", stdin=ids) if entries else b""
-    texts, position = [], 0
+    blobs, position = [], 0
     for entry in entries:
         start = output.index(b"\n", position) + 1
         position = start + entry.size_bytes + 1
         content = output[start : start + entry.size_bytes]
-        texts.append(os.fsdecode(content) if entry.is_link else content.decode(errors="replace"))
-    return texts
+        blobs.append(os.fsdecode(content) if entry.is_link else content.decode(errors="replace"))
+    return blobs
 
 
 async def _run_git(repository: Path, *arguments: str, stdin: bytes | None = None) -> bytes:

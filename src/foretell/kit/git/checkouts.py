@@ -11,11 +11,11 @@ import hashlib
 import os
 import re
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Final
 
 from foretell.domain.errors import AgentRejected
 from foretell.formats.address import Address, Url
@@ -25,7 +25,7 @@ from foretell.kit.git.command import (
     MAX_FETCH_BYTES,
     REMOTE,
     Remote,
-    list_candidates,
+    list_candidate_refs,
     make_remote_error,
     parse_refs,
     run_git,
@@ -42,14 +42,14 @@ MAX_FILES: Final = 200_000
 _MAX_DEPTH: Final = 200
 """Python 3.11 can't walk or delete about 1,000 nested folders."""
 _MAX_PACK_FILES: Final = 3_000
-_SHA: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
+FULL_SHA: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 _REVISION: Final = re.compile(r"[\w.+=,#@][\w./+=,#@{}~^-]{0,254}")
-_NAME: Final = re.compile(r"\A(?!.*(?:\.\.|@\{|_HEAD$))[\w+][\w./+=,#@-]{0,254}")
+_REF_NAME: Final = re.compile(r"\A(?!.*(?:\.\.|@\{|_HEAD$))[\w+][\w./+=,#@-]{0,254}")
 """A branch, a tag or a commit, without the operators of gitrevisions(7)."""
-_PRUNE_EVERY: Final = timedelta(hours=1)
-_KEEP_UNUSED_FOR: Final = timedelta(days=7)
+_PRUNE_INTERVAL: Final = timedelta(hours=1)
+_UNUSED_TTL: Final = timedelta(days=7)
 _MAX_FOLDERS: Final = 500
-_SNAPSHOTS: Final = "worktree"
+_WORKTREE_COPIES: Final = "worktree"
 _NO_ATTRIBUTES: Final = "* -text !eol !filter !ident !working-tree-encoding\n"
 """Overrides each `.gitattributes`, so that files are checked out as they were committed."""
 
@@ -73,14 +73,14 @@ class Checkouts:
         limit: CacheLimit = NO_CACHE_LIMIT,
     ) -> None:
         self._network = network
-        self._limit = limit
-        self._revision = _REVISION if roots is None else _NAME
+        self._cache_limit = limit
+        self._revision_pattern = _REVISION if roots is None else _REF_NAME
         self._roots = roots
         self._mirrors = cache_root / "mirrors"
         self._trees = cache_root / "trees"
         self._env = env
-        self._running: dict[tuple[Address, str], asyncio.Task[Path]] = {}
-        self._prune_at = 0.0
+        self._extractions: dict[tuple[Address, str], asyncio.Task[Path]] = {}
+        self._next_prune_at = 0.0
 
     async def resolve(self, repository: Address, revision: str) -> str:
         """Return the full id of the commit that `revision` names now.
@@ -88,10 +88,10 @@ class Checkouts:
         `repository` is a URL, or a path in a local repository. Raises AgentRejected if either
         doesn't exist, AgentUnavailable if the remote doesn't respond.
         """
-        if not self._revision.fullmatch(revision):
+        if not self._revision_pattern.fullmatch(revision):
             raise AgentRejected(f"{revision!r} is not a revision: name a branch, a tag or a commit")
         if isinstance(repository, Path):
-            await self._find_objects(repository)
+            await self._find_objects_dir(repository)
             sha = await self._resolve_commit(("-C", str(repository)), revision)
         else:
             sha = await self._resolve_remote(repository, revision)
@@ -107,15 +107,13 @@ class Checkouts:
         Its links may lead anywhere: open files only through `safe_join` or
         `safe_join_tree`. Raises AgentRejected if the commit is missing or too large.
         """
-        if not _SHA.fullmatch(sha):
+        if not FULL_SHA.fullmatch(sha):
             raise AgentRejected(f"{sha!r} is not a full commit id: resolve it first")
         folder = self._trees / _make_folder_name(repository) / sha
         try:
             os.utime(folder)
         except FileNotFoundError:
-            await self._share_extraction(
-                (repository, sha), lambda: self._extract(repository, sha, folder)
-            )
+            await self._extract_once(repository, sha, folder)
         return folder
 
     async def is_on_a_branch(self, repository: Address, sha: str) -> bool:
@@ -123,7 +121,7 @@ class Checkouts:
         if isinstance(repository, Path):
             return await self._is_on_branch_or_tag(("-C", str(repository)), sha)
         async with self._lock_mirror(repository) as mirror:
-            refs = await self._call_remote(
+            refs = await self._run_remote_git(
                 mirror, repository, "ls-remote", "--heads", "--tags", REMOTE
             )
             if sha in parse_refs(refs.stdout).values():
@@ -133,21 +131,21 @@ class Checkouts:
 
     async def copy_worktree(self, repository: Path) -> Path:
         """Return a read-only copy of the files as they are now, without ignored ones."""
-        top = await self._run_git("-C", str(repository), "rev-parse", "--show-toplevel")
-        if top.returncode != 0:
-            raise AgentRejected(f"{repository} is not a git work tree: {tail(top.stderr)}")
-        source = Path(os.fsdecode(top.stdout.rstrip(b"\n")))
+        toplevel = await self._run_git("-C", str(repository), "rev-parse", "--show-toplevel")
+        if toplevel.returncode != 0:
+            raise AgentRejected(f"{repository} is not a git work tree: {tail(toplevel.stderr)}")
+        source = Path(os.fsdecode(toplevel.stdout.rstrip(b"\n")))
         options = ("--cached", "--others", "--exclude-standard", "--deduplicate", "-z")
         output = await self._run_git("-C", str(source), "ls-files", *options)
         names = [os.fsdecode(name) for name in output.stdout.split(b"\0") if name]
         await self._prune_if_due()
-        folder = self._trees / _SNAPSHOTS
-        with make_staging_dir(folder) as draft:
-            content = draft / "tree"
+        folder = self._trees / _WORKTREE_COPIES
+        with make_staging_dir(folder) as staging_dir:
+            content = staging_dir / "tree"
             content.mkdir()
             await asyncio.to_thread(tree.copy_files, source, names, content)
             return await asyncio.to_thread(
-                tree.publish_read_only, content, folder / draft.stem.lstrip(".")
+                tree.publish_read_only, content, folder / staging_dir.stem.lstrip(".")
             )
 
     async def prune(self, older_than: timedelta, *, max_folders: int = _MAX_FOLDERS) -> int:
@@ -158,49 +156,49 @@ class Checkouts:
         return await asyncio.to_thread(_prune, self._trees, self._mirrors, older_than, max_folders)
 
     async def _prune_if_due(self) -> None:
-        if time.monotonic() >= self._prune_at:
-            self._prune_at = time.monotonic() + _PRUNE_EVERY.total_seconds()
+        if time.monotonic() >= self._next_prune_at:
+            self._next_prune_at = time.monotonic() + _PRUNE_INTERVAL.total_seconds()
             with suppress(OSError):  # retried at the next interval
-                await self.prune(_KEEP_UNUSED_FOR)
+                await self.prune(_UNUSED_TTL)
 
     async def _run_git(self, *arguments: str, **env: str) -> CompletedProcess:
         return await run_git(*arguments, env={**self._env, **env})
 
-    async def _resolve_commit(self, path_options: tuple[str, ...], revision: str) -> str | None:
-        """Return the full commit id, or None. `path_options` point git to the repository."""
+    async def _resolve_commit(self, repo_args: tuple[str, ...], revision: str) -> str | None:
+        """Return the full commit id, or None. `repo_args` point git to the repository."""
         name = f"{revision}^{{commit}}"
-        completed = await self._run_git(*path_options, "rev-parse", "--verify", name)
+        completed = await self._run_git(*repo_args, "rev-parse", "--verify", name)
         if b"not a git repository" in completed.stderr:
-            path = "the copy in the cache" if path_options[0] != "-C" else path_options[-1]
+            path = "the copy in the cache" if repo_args[0] != "-C" else repo_args[-1]
             raise AgentRejected(f"{path} is not a git repository")
         return completed.stdout.decode().strip() if completed.returncode == 0 else None
 
-    async def _is_on_branch_or_tag(self, path_options: tuple[str, ...], sha: str) -> bool:
+    async def _is_on_branch_or_tag(self, repo_args: tuple[str, ...], sha: str) -> bool:
         options = ("--contains", sha, "--count=1", "refs/heads", "refs/tags")
-        return bool((await self._run_git(*path_options, "for-each-ref", *options)).stdout)
+        return bool((await self._run_git(*repo_args, "for-each-ref", *options)).stdout)
 
     async def _resolve_remote(self, repository: Url, revision: str) -> str | None:
         async with self._lock_mirror(repository) as mirror:
-            path_options = (f"--git-dir={mirror}",)
-            if _SHA.fullmatch(revision):
-                fetched = await self._resolve_commit(path_options, revision)
+            repo_args = (f"--git-dir={mirror}",)
+            if FULL_SHA.fullmatch(revision):
+                fetched = await self._resolve_commit(repo_args, revision)
                 return fetched or await self._fetch_commit(mirror, repository, revision)
-            completed = await self._call_remote(mirror, repository, "ls-remote", REMOTE)
+            completed = await self._run_remote_git(mirror, repository, "ls-remote", REMOTE)
             if completed.returncode != 0:
                 raise make_remote_error(repository, completed)
             refs = parse_refs(completed.stdout)
-            for name in list_candidates(revision):
+            for name in list_candidate_refs(revision):
                 if name in refs:
                     return refs[name]
             await self._fetch_all(mirror, repository)
-            return await self._resolve_commit(path_options, revision)
+            return await self._resolve_commit(repo_args, revision)
 
-    async def _call_remote(
+    async def _run_remote_git(
         self, mirror: Path, repository: Url, *arguments: str
     ) -> CompletedProcess:
         """Run a git command in the mirror that contacts the remote, within the size limits."""
         if arguments[0] == "fetch":
-            await self._limit.evict_if_full()
+            await self._cache_limit.evict_if_full()
         remote = Remote(repository, self._network)
         completed = await run_git(f"--git-dir={mirror}", *arguments, remote=remote, env=self._env)
         if completed.returncode != 0 and b"File too large" in completed.stderr:
@@ -214,7 +212,7 @@ class Checkouts:
     async def _fetch_commit(self, mirror: Path, repository: Url, sha: str) -> str | None:
         """Fetch one commit without its history, or everything if the server doesn't allow that."""
         shallow = ("fetch", "--quiet", "--no-tags", "--depth=1", REMOTE, sha)
-        completed = await self._call_remote(mirror, repository, *shallow)
+        completed = await self._run_remote_git(mirror, repository, *shallow)
         if completed.returncode != 0:
             await self._fetch_all(mirror, repository)
         return await self._resolve_commit((f"--git-dir={mirror}",), sha)
@@ -222,7 +220,7 @@ class Checkouts:
     async def _fetch_all(self, mirror: Path, repository: Url) -> None:
         refs = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
         options = ("--unshallow",) if (mirror / "shallow").exists() else ()
-        completed = await self._call_remote(
+        completed = await self._run_remote_git(
             mirror, repository, "fetch", "--quiet", "--prune", *options, REMOTE, *refs
         )
         if completed.returncode != 0:
@@ -242,18 +240,18 @@ class Checkouts:
             os.utime(mirror)
             yield mirror
 
-    async def _share_extraction(
-        self, key: tuple[Address, str], extract: Callable[[], Coroutine[Any, Any, Path]]
-    ) -> Path:
+    async def _extract_once(self, repository: Address, sha: str, folder: Path) -> None:
         """Share one extraction between all callers. Canceling a caller doesn't cancel it."""
-        task = self._running.get(key)
+        key = (repository, sha)
+        task = self._extractions.get(key)
         if task is None:
-            task = self._running[key] = asyncio.create_task(extract())
+            task = asyncio.create_task(self._extract(repository, sha, folder))
             task.add_done_callback(lambda done: self._finish_extraction(key, done))
-        return await asyncio.shield(task)
+            self._extractions[key] = task
+        await asyncio.shield(task)
 
     def _finish_extraction(self, key: tuple[Address, str], task: asyncio.Task[Path]) -> None:
-        del self._running[key]
+        del self._extractions[key]
         if not task.cancelled():
             task.exception()  # otherwise asyncio logs an unretrieved exception
 
@@ -261,14 +259,14 @@ class Checkouts:
         """Write a commit's files to `folder`. Fetch the commit first if the mirror lacks it."""
         if isinstance(repository, Path):
             return await self._write_tree(
-                await self._find_objects(repository), repository, sha, folder
+                await self._find_objects_dir(repository), repository, sha, folder
             )
         async with self._lock_mirror(repository) as mirror:
             if await self._resolve_commit((f"--git-dir={mirror}",), sha) is None:
                 await self._fetch_commit(mirror, repository, sha)
             return await self._write_tree(mirror / "objects", repository, sha, folder)
 
-    async def _find_objects(self, repository: Path) -> Path:
+    async def _find_objects_dir(self, repository: Path) -> Path:
         """Return the folder with the objects of a local repository.
 
         On a server, raise AgentRejected if it leads out of `roots`. Somebody may have committed a
@@ -277,30 +275,32 @@ class Checkouts:
         completed = await self._run_git("-C", str(repository), "rev-parse", "--git-path", "objects")
         if completed.returncode != 0:
             raise AgentRejected(f"{repository} is not a git repository")
-        objects = Path(repository, os.fsdecode(completed.stdout.rstrip(b"\n")))
+        objects_dir = Path(repository, os.fsdecode(completed.stdout.rstrip(b"\n")))
         if self._roots is not None:
-            if (objects / "info" / "alternates").exists():
+            if (objects_dir / "info" / "alternates").exists():
                 raise AgentRejected(
                     f"{repository} uses the objects of another repository: make a complete clone"
                 )
-            await asyncio.to_thread(_check_inside, objects, self._roots)
-        return objects
+            await asyncio.to_thread(_check_within_roots, objects_dir, self._roots)
+        return objects_dir
 
-    async def _write_tree(self, objects: Path, repository: Address, sha: str, folder: Path) -> Path:
+    async def _write_tree(
+        self, objects_dir: Path, repository: Address, sha: str, folder: Path
+    ) -> Path:
         """Check out `sha` from an empty repository that only borrows the objects.
 
         The configuration and attributes of the real one may name programs, which git would run.
         """
         await self._prune_if_due()
-        await self._limit.evict_if_full()
-        with make_staging_dir(folder.parent) as draft:
-            git_dir, content = draft / "git", draft / "tree"
-            _make_shared_repository(git_dir, objects, sha)
+        await self._cache_limit.evict_if_full()
+        with make_staging_dir(folder.parent) as staging_dir:
+            git_dir, content = staging_dir / "git", staging_dir / "tree"
+            _make_shared_repository(git_dir, objects_dir, sha)
             content.mkdir()
             await self._check_size(git_dir, repository, sha)
-            path_options = (f"--git-dir={git_dir}", f"--work-tree={content}")
+            repo_args = (f"--git-dir={git_dir}", f"--work-tree={content}")
             for step in (("read-tree", sha), ("checkout-index", "--all", "--quiet")):
-                completed = await self._run_git(*path_options, *step)
+                completed = await self._run_git(*repo_args, *step)
                 if completed.returncode != 0:
                     raise AgentRejected(
                         f"cannot check out commit {sha} of {repository}: {tail(completed.stderr)}"
@@ -337,7 +337,7 @@ def _must_rebuild(mirror: Path) -> bool:
     )
 
 
-def _make_shared_repository(git_dir: Path, objects: Path, sha: str) -> None:
+def _make_shared_repository(git_dir: Path, objects_dir: Path, sha: str) -> None:
     """Make an empty bare repository that uses the objects in another one's folder.
 
     The layout is that of gitrepository-layout(5). `git init` would be one more process.
@@ -348,7 +348,7 @@ def _make_shared_repository(git_dir: Path, objects: Path, sha: str) -> None:
     (git_dir / "info" / "attributes").write_text(_NO_ATTRIBUTES)
     (git_dir / "HEAD").write_text("ref: refs/heads/main\n")
     (git_dir / "objects" / "info" / "alternates").write_bytes(
-        os.fsencode(objects.resolve()) + b"\n"
+        os.fsencode(objects_dir.resolve()) + b"\n"
     )
     if len(sha) == 64:
         (git_dir / "config").write_text(
@@ -356,7 +356,7 @@ def _make_shared_repository(git_dir: Path, objects: Path, sha: str) -> None:
         )
 
 
-def _check_inside(folder: Path, roots: Sequence[Path]) -> None:
+def _check_within_roots(folder: Path, roots: Sequence[Path]) -> None:
     """Raise AgentRejected if the folder, or a link in it, isn't in one of the roots."""
     for root in roots:
         if is_inside_any(folder, [root]):
@@ -387,21 +387,15 @@ async def _acquire_lock(file: IO[str]) -> None:
 
 
 def _prune(trees: Path, mirrors: Path, older_than: timedelta, max_folders: int) -> int:
-    """Delete old folders. Work tree copies are used only once, so they expire after an hour."""
+    """Delete old checkouts and mirrors, and return how many."""
+    folders = [*trees.glob("*/*"), *mirrors.glob("*.git")]
     now = time.time()
-    by_age = sorted(
-        (timedelta(seconds=now - folder.stat().st_mtime), str(folder))
-        for folder in (*trees.glob("*/*"), *mirrors.glob("*.git"))
-    )
-    to_delete = [
-        Path(folder)
-        for index, (age, folder) in enumerate(by_age)
-        if age > older_than
-        or (
-            age > MIN_EVICTION_AGE
-            and (index >= max_folders or Path(folder).parent.name == _SNAPSHOTS)
-        )
-    ]
-    for folder in to_delete:
-        tree.remove(folder)
-    return len(to_delete)
+    newest_first = sorted((timedelta(seconds=now - path.stat().st_mtime), path) for path in folders)
+    deleted = 0
+    for index, (age, folder) in enumerate(newest_first):
+        # A copy of a work tree is never reused.
+        is_evictable = index >= max_folders or folder.parent.name == _WORKTREE_COPIES
+        if age > older_than or (is_evictable and age > MIN_EVICTION_AGE):
+            tree.remove(folder)
+            deleted += 1
+    return deleted

@@ -77,8 +77,8 @@ class Remote:
         """
         config = {f"remote.{REMOTE}.url": str(self.url)}
         if self.url.scheme in HTTP_SCHEMES and (self.url.user or self.url.password):
-            pair = base64.b64encode(f"{self.url.user}:{self.url.password}".encode()).decode()
-            config[f"http.{self.url}.extraHeader"] = f"Authorization: Basic {pair}"
+            credentials = base64.b64encode(f"{self.url.user}:{self.url.password}".encode()).decode()
+            config[f"http.{self.url}.extraHeader"] = f"Authorization: Basic {credentials}"
             config["http.followRedirects"] = "false"
         return config
 
@@ -163,6 +163,6 @@ def parse_refs(output: bytes) -> dict[str, str]:
     return {name: refs.get(f"{name}^{{}}", sha) for name, sha in refs.items() if name[-3:] != "^{}"}
 
 
-def list_candidates(revision: str) -> Sequence[str]:
+def list_candidate_refs(revision: str) -> Sequence[str]:
     """Return the references that `revision` may name, in the order of gitrevisions(7)."""
     return (revision, f"refs/{revision}", f"refs/tags/{revision}", f"refs/heads/{revision}")

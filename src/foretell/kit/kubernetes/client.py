@@ -69,40 +69,40 @@ class Client:
             "POST", path, _make_type_meta(kind) | body, fieldManager=_FIELD_MANAGER
         )
 
-    async def patch(self, stored: Object, changes: Object) -> Object:
+    async def patch(self, obj: Object, changes: Object) -> Object:
         """Apply a JSON merge patch. Raises Conflict if the object changed since it was read."""
-        version = {"resourceVersion": stored["metadata"]["resourceVersion"]}
+        version = {"resourceVersion": obj["metadata"]["resourceVersion"]}
         body = changes | {"metadata": changes.get("metadata", {}) | version}
         return await self.request(
             "PATCH",
-            _make_object_path(stored),
+            _make_object_path(obj),
             body,
             "merge-patch+json",
             fieldManager=_FIELD_MANAGER,
         )
 
-    async def apply_status(self, stored: Object, status: Object) -> Object:
+    async def apply_status(self, obj: Object, status: Object) -> Object:
         """Set the status with server-side apply, which keeps the fields of other controllers."""
-        metadata = {key: stored["metadata"][key] for key in ("name", "uid")}
-        body = _make_type_meta(stored["kind"]) | {"metadata": metadata, "status": status}
-        path = f"{_make_object_path(stored)}/status"
+        metadata = {key: obj["metadata"][key] for key in ("name", "uid")}
+        body = _make_type_meta(obj["kind"]) | {"metadata": metadata, "status": status}
+        path = f"{_make_object_path(obj)}/status"
         return await self.request(
             "PATCH", path, body, "apply-patch+yaml", fieldManager=_FIELD_MANAGER, force="true"
         )
 
-    async def delete(self, stored: Object) -> None:
+    async def delete(self, obj: Object) -> None:
         """Delete an object if it still exists, but never a newer one with the same name."""
-        preconditions = {"uid": stored["metadata"]["uid"]}
+        preconditions = {"uid": obj["metadata"]["uid"]}
         options = {"preconditions": preconditions, "propagationPolicy": "Background"}
         with suppress(NotFound):
-            await self.request("DELETE", _make_object_path(stored), options)
+            await self.request("DELETE", _make_object_path(obj), options)
 
     async def fetch_username(self) -> str:
         """Return the client's username, as `kubectl auth whoami` does."""
         return str((await self.create("SelfSubjectReview", {}))["status"]["userInfo"]["username"])
 
-    async def watch(self, kind: str, version: str, notify: Callable[[Object], None]) -> str:
-        """Call `notify` with the metadata of each changed object, for up to 5 minutes.
+    async def watch(self, kind: str, version: str, on_change: Callable[[Object], None]) -> str:
+        """Call `on_change` with the metadata of each changed object, for up to 5 minutes.
 
         With the version "", all existing objects count as changed. Returns the version to resume
         from, which is "" after it has expired.
@@ -114,7 +114,8 @@ class Client:
             read_timeout=timedelta(seconds=_WATCH_SECONDS + 30),
         ) as (status, lines):
             if status != 200:
-                self._token = None if status == 401 else self._token
+                if status == 401:
+                    self._token = None
                 raise _ERRORS.get(status, Unavailable)(f"cannot watch {kind}s: status {status}")
             async for line in lines:
                 event = orjson.loads(line)
@@ -124,15 +125,16 @@ class Client:
                 if event["type"] == "BOOKMARK":
                     version = event["object"]["metadata"]["resourceVersion"]
                 else:
-                    notify(event["object"]["metadata"])
+                    on_change(event["object"]["metadata"])
         return version
 
     async def request(
-        self, method: str, path: str, body: Any = None, media: str = "json", **query: str
+        self, method: str, path: str, body: Any = None, media_subtype: str = "json", **query: str
     ) -> Object:
         """Send a request. Waits after status 429, and fetches a new token once after 401."""
         for attempt in range(_RETRIES.attempts):
-            headers = await self._make_auth_headers() | {"Content-Type": f"application/{media}"}
+            headers = await self._make_auth_headers()
+            headers["Content-Type"] = f"application/{media_subtype}"
             response = await self._http.request(
                 method, path, body=body, headers=headers, params=query
             )
@@ -179,9 +181,9 @@ def _make_path(kind: str, namespace: str, name: str = "") -> str:
     return path.rstrip("/")
 
 
-def _make_object_path(stored: Object) -> str:
-    metadata = stored["metadata"]
-    return _make_path(stored["kind"], metadata.get("namespace", ""), metadata["name"])
+def _make_object_path(obj: Object) -> str:
+    metadata = obj["metadata"]
+    return _make_path(obj["kind"], metadata.get("namespace", ""), metadata["name"])
 
 
 def _read_message(response: Response) -> str:

@@ -79,7 +79,8 @@ def load_context(name: str = "", environment: Mapping[str, str] = os.environ) ->
         return _select_context(files, name)
     if name or not (host := environment.get("KUBERNETES_SERVICE_HOST")):
         raise InvalidRequest(f"no kubeconfig at {', '.join(paths)}: set KUBECONFIG to your file")
-    host, port = f"[{host}]" if ":" in host else host, environment["KUBERNETES_SERVICE_PORT"]
+    host = f"[{host}]" if ":" in host else host
+    port = environment["KUBERNETES_SERVICE_PORT"]
     settings = {
         "certificate-authority": _SERVICE_ACCOUNT / "ca.crt",
         "tokenFile": _SERVICE_ACCOUNT / "token",

@@ -48,33 +48,33 @@ class TerraformCli:
         return tuple(map(int, self.version.split(".")[:2])) >= (1, 11)
 
 
-async def find_terraform(program: str) -> TerraformCli:
-    """Return the program with this name or path. If it's empty, search PATH for `EXECUTABLE_NAMES`.
+async def find_terraform(executable: str) -> TerraformCli:
+    """Return the CLI with this name or path. If it's empty, search PATH for `EXECUTABLE_NAMES`.
 
     Raises AgentRejected if there is none, or if it is older than 1.0.
     """
-    names = (program,) if program else EXECUTABLE_NAMES
+    names = (executable,) if executable else EXECUTABLE_NAMES
     for name in names:
         if path := shutil.which(name):
-            return await _check_program(Path(path).absolute())
+            return await _check_executable(Path(path).absolute())
     raise AgentRejected(
         f"{' or '.join(names)} not found: install it on PATH, or set its path in FORETELL_TERRAFORM"
     )
 
 
-async def _check_program(path: Path) -> TerraformCli:
+async def _check_executable(path: Path) -> TerraformCli:
     limits = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True)
     try:
         completed = await run([str(path), "version", "-json"], limits=limits, env=AUTOMATION_ENV)
     except ProcessError as error:
         raise AgentRejected(f"{path} can't run: {error.message}") from error
     version = read_version(completed.stdout)
-    numbers = _VERSION.fullmatch(version)
-    if completed.returncode != 0 or numbers is None:
+    match = _VERSION.fullmatch(version)
+    if completed.returncode != 0 or match is None:
         raise AgentRejected(
             f"{path} is not a working terraform or tofu: {tail(completed.stderr, 300)}"
         )
-    if (int(numbers[1]), int(numbers[2])) < _MIN_VERSION:
+    if (int(match[1]), int(match[2])) < _MIN_VERSION:
         raise AgentRejected(f"{path} has version {version}; Foretell needs 1.0 or newer")
     return TerraformCli(path, "tofu" if "tofu" in path.name else "terraform", version)
 

@@ -22,10 +22,10 @@ _PREAMBLE: Final = re.compile(
     r"(?s)^Error: \w+ encountered problems during initiali.*?(?=^Error: )", re.M
 )
 """`init` prints this before the errors of a configuration."""
-_BLANKS: Final = re.compile(r"\n\s*\n+")
+_BLANK_LINES: Final = re.compile(r"\n\s*\n+")
 _FIRST_ERROR: Final = re.compile(r"(?m)^Error: ")
 _WARNING: Final = re.compile(r"(?ms)^Warning: .*?(?=^Error: |\Z)")
-_ASSIGNED: Final = re.compile(
+_ASSIGNMENT: Final = re.compile(
     r"""([A-Za-z_][\w.-]{0,100})(["']?(?:\s*[=:]\s*|\s+is\s+))("[^"\n]*"|[^\s"',;=]{0,100}\d\S*)"""
 )
 _TRANSIENT_ERROR: Final = re.compile(
@@ -33,7 +33,7 @@ _TRANSIENT_ERROR: Final = re.compile(
     r"|context deadline exceeded|temporary failure in name resolution|unexpected EOF"
     r"|could not connect to|\b50[234]\b|\b429\b|too many requests|service unavailable|throttl"
 )
-_LOCKED: Final = "Error acquiring the state lock"
+_STATE_LOCK_ERROR: Final = "Error acquiring the state lock"
 _ADVICE: Final[tuple[tuple[str, str], ...]] = (
     ("No value for required variable", "set it in a file of varFiles, or as TF_VAR_… in env"),
     ("Input variable is not set", "set it in a file of varFiles, or as TF_VAR_… in env"),
@@ -68,12 +68,13 @@ def make_error(
     """
     text = read_diagnostics(output, aliases, mask, names)
     message = f"{command} failed: {text or 'no reason given'}"
-    if _LOCKED in output:
+    if _STATE_LOCK_ERROR in output:
         return AgentUnavailable(f"{message}\nanother run has locked the state; trying again")
-    advice = next((advice for part, advice in _ADVICE if part in output), "")
+    if advice := next((advice for phrase, advice in _ADVICE if phrase in output), ""):
+        message += f"\n{advice}"
     if _TRANSIENT_ERROR.search(text) and not command.endswith("show"):
-        return AgentUnavailable(message + (f"\n{advice}" if advice else ""))
-    return AgentRejected(message + (f"\n{advice}" if advice else ""))
+        return AgentUnavailable(message)
+    return AgentRejected(message)
 
 
 def read_diagnostics(
@@ -88,8 +89,8 @@ def read_diagnostics(
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
     if first := _FIRST_ERROR.search(text):
         text = _WARNING.sub("", text[first.start() :])
-    text = mask_credentials(mask(_ASSIGNED.sub(partial(_mask_secret, names), text)))
-    text = _BLANKS.sub("\n", text).strip().removeprefix("Error: ")
+    text = mask_credentials(mask(_ASSIGNMENT.sub(partial(_mask_secret, names), text)))
+    text = _BLANK_LINES.sub("\n", text).strip().removeprefix("Error: ")
     return text if len(text) <= MAX_CHARS else text[:MAX_CHARS].rsplit("\n", 1)[0] + "\n…"
 
 

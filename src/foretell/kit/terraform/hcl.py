@@ -56,11 +56,11 @@ def _format_literal(value: Any, path: str, depth: int) -> str:
         case int() | float() | Decimal():
             return _format_number(value, path)
         case Mapping():
-            members = (
-                f"{_quote(key, path)} = {_format_literal(member, f'{path}.{key}', depth + 1)}"
-                for key, member in value.items()
+            attributes = (
+                f"{_quote(key, path)} = {_format_literal(item, f'{path}.{key}', depth + 1)}"
+                for key, item in value.items()
             )
-            return "{ " + ", ".join(members) + " }" if value else "{}"
+            return "{ " + ", ".join(attributes) + " }" if value else "{}"
         case list() | tuple():
             items = (
                 _format_literal(item, f"{path}[{index}]", depth + 1)

@@ -9,7 +9,7 @@ from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import CommitRef, PlanId
 from foretell.formats.address import Address, Url, parse_address
-from foretell.kit.git import Checkouts
+from foretell.kit.git.checkouts import FULL_SHA, Checkouts
 from foretell.kit.sources import AllowList, is_source
 from foretell.kit.terraform.settings import TerraformRepositorySettings
 from foretell.ports import AgentTools, Cache
@@ -20,8 +20,7 @@ LOCAL_REPOSITORY: Final = "."
 """The value of `repository.url` that refers to the repository of a local plan."""
 SHA_KEY: Final = "git/sha"
 """The metadata key of a version that contains its commit."""
-_REVISION: Final = "?ref="
-_SHA_LENGTHS: Final = (40, 64)
+_REF_SEPARATOR: Final = "?ref="
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +91,7 @@ class Repositories:
     async def _resolve_commit(
         self, location: RepositoryLocation, side: Side, head: CommitRef | None
     ) -> Commit:
-        url, _, revision = location.url.partition(_REVISION)
+        url, _, revision = location.url.partition(_REF_SEPARATOR)
         source = _match_source(url, side.source)
         if source is None and url == LOCAL_REPOSITORY:
             raise AgentRejected(
@@ -147,12 +146,12 @@ def _choose_revision(repository: Address, version: Version, head: CommitRef | No
     revision = _find_head(repository, head) or version.metadata.get(SHA_KEY)
     if isinstance(revision, str) and revision:
         return revision
-    if len(version.tag) in _SHA_LENGTHS and not set(version.tag) - set("0123456789abcdef"):
+    if FULL_SHA.fullmatch(version.tag):
         return version.tag
     raise AgentRejected(
         f"no commit of {repository} is set for version {version.tag}: add the pull request to the "
         f"request (`github`), set the metadata {SHA_KEY} of the version, or append a revision to "
-        f"repository.url, such as {_REVISION}{{{{ version.tag }}}}"
+        f"repository.url, such as {_REF_SEPARATOR}{{{{ version.tag }}}}"
     )
 
 

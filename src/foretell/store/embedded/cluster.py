@@ -1,7 +1,7 @@
 """Start and stop one PostgreSQL cluster in one folder, which several processes share.
 
 Two file locks coordinate the processes. The kernel releases both when their holder dies. Every
-process that uses the server holds a shared lock on `users.fd`. Hold `control.fd` when you call
+process that uses the server holds a shared lock on `users.lock`. Hold `control.lock` when you call
 `create`, `ensure_running` or `stop`.
 
 Sources: PostgreSQL 18, "Database File Layout", and `src/include/utils/pidfile.h` for the lines of
@@ -18,19 +18,18 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from foretell.domain.errors import Unavailable
 from foretell.kit.daemon import Account, Daemon, spawn
-from foretell.store.embedded import keeper
-from foretell.store.embedded.keeper import is_server
-from foretell.store.embedded.programs import (
+from foretell.store.embedded import reaper
+from foretell.store.embedded.binaries import (
     ROLE,
     choose_initdb_account,
     format_hba,
     format_ident,
     suggest_fix,
 )
+from foretell.store.embedded.reaper import is_server_process
 
 POLL_SECONDS = 0.01
 
@@ -56,7 +55,7 @@ class UsageLock:
     @classmethod
     async def acquire(cls, home: Path) -> "UsageLock":
         """Acquire the lock. Do that before you check whether the server runs."""
-        fd = open_users_lock(home)
+        fd = open_usage_lock(home)
         try:
             while not _try_lock(fd, fcntl.LOCK_SH):
                 await asyncio.sleep(POLL_SECONDS)
@@ -65,7 +64,7 @@ class UsageLock:
             raise
         return cls(fd)
 
-    def is_only_user(self) -> bool:
+    def is_only_holder(self) -> bool:
         """Return whether no other process uses the server."""
         return _try_lock(self._fd, fcntl.LOCK_EX)
 
@@ -73,8 +72,8 @@ class UsageLock:
         os.close(self._fd)
 
 
-def open_users_lock(home: Path) -> int:
-    """Open the users' lock without acquiring it."""
+def open_usage_lock(home: Path) -> int:
+    """Open the file of `UsageLock` without acquiring it."""
     return _open_lock_file(home / "users.lock")
 
 
@@ -90,18 +89,21 @@ def _try_lock(fd: int, operation: int) -> bool:
     return True
 
 
-T = TypeVar("T")
-
 # Replaying the log after a crash takes longest.
 START_SECONDS = 300.0
 STOP_SECONDS = 60.0
-STILL_IN_USE = "pre-existing shared memory block"
+SHARED_MEMORY_IN_USE = "pre-existing shared memory block"
 LOG_LIMIT_BYTES = 10_000_000
 
-QUIET = ("listen_addresses=", "log_checkpoints=off")
-SOCKET = ("unix_socket_directories=.", "unix_socket_permissions=0700")
+PID_FILE_STATUS_LINE = 7
+SERVER_SETTINGS = (
+    "listen_addresses=",
+    "log_checkpoints=off",
+    "unix_socket_directories=.",
+    "unix_socket_permissions=0700",
+)
 # The tests' cluster doesn't have to survive a power outage.
-EPHEMERAL = ("fsync=off", "full_page_writes=off")
+EPHEMERAL_SETTINGS = ("fsync=off", "full_page_writes=off")
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +111,7 @@ class Cluster:
     """The cluster in `home/data`, with its log in `home/server.log`."""
 
     home: Path
-    programs: Path
+    bin_dir: Path
     ephemeral: bool
     account: Account | None
 
@@ -119,21 +121,21 @@ class Cluster:
 
     async def create(self) -> None:
         """Create the cluster. Deletes the files of an interrupted attempt first."""
-        unfinished = self.home / "unfinished"
-        shutil.rmtree(unfinished, ignore_errors=True)
-        unfinished.mkdir(mode=0o700)
+        staging_dir = self.home / "unfinished"
+        shutil.rmtree(staging_dir, ignore_errors=True)
+        staging_dir.mkdir(mode=0o700)
         initdb_account = choose_initdb_account()
-        _change_owner(unfinished, initdb_account)
-        argv: list[str | Path] = [
-            *(self.programs / "initdb", "-D", unfinished, "-U", ROLE, "-A", "reject"),
-            *("-E", "UTF8", "--locale-provider=builtin", "--locale=C.UTF-8"),
-            *(["--no-sync"] if self.ephemeral else []),
-        ]
+        _change_owner(staging_dir, initdb_account)
+        argv: list[str | Path] = [self.bin_dir / "initdb", "-D", staging_dir, "-U", ROLE]
+        argv += ["-A", "reject", "-E", "UTF8", "--locale-provider=builtin", "--locale=C.UTF-8"]
+        if self.ephemeral:
+            argv.append("--no-sync")
         child = self._spawn(argv, self.home / "initdb.log", initdb_account)
-        if await wait_until(child.read_exit_code, START_SECONDS) != 0:
+        await wait_until(lambda: child.read_exit_code() is not None, START_SECONDS)
+        if child.read_exit_code() != 0:
             raise self._make_error("create its files", child.read_log_tail())
-        _change_owner(unfinished, self.account)
-        unfinished.rename(self.data)
+        _change_owner(staging_dir, self.account)
+        staging_dir.rename(self.data)
 
     async def ensure_running(self) -> None:
         """Start the server unless it's running, and wait until it accepts connections."""
@@ -154,7 +156,7 @@ class Cluster:
             return
         try:
             os.kill(pid, signal.SIGINT)
-            await wait_until(lambda: self.read_server_pid() != pid or None, STOP_SECONDS)
+            await wait_until(lambda: self.read_server_pid() != pid, STOP_SECONDS)
         except ProcessLookupError:
             return
         except TimeoutError as error:
@@ -165,47 +167,45 @@ class Cluster:
         """Return the pid of the running server, or None. Ignores a stale pid file."""
         lines = self._read_pid_file()
         pid = int(lines[0]) if lines and lines[0].isdecimal() else 0
-        return pid if pid and is_server(pid, self.data) else None
+        return pid if pid and is_server_process(pid, self.data) else None
 
     async def _launch(self) -> None:
         """Try to start the server. Returns without an error if an old one is still exiting."""
         self._write_access_rules()
         self._replace_stale_pid()
-        options = [
-            argument
-            for setting in (
-                *QUIET,
-                *SOCKET,
-                *(EPHEMERAL if self.ephemeral else ()),
-                f"hba_file={self.home / 'pg_hba.conf'}",
-                f"ident_file={self.home / 'pg_ident.conf'}",
-            )
-            for argument in ("-c", setting)
+        settings = [
+            *SERVER_SETTINGS,
+            f"hba_file={self.home / 'pg_hba.conf'}",
+            f"ident_file={self.home / 'pg_ident.conf'}",
         ]
-        argv = [self.programs / "postgres", "-D", self.data, *options]
+        if self.ephemeral:
+            settings += EPHEMERAL_SETTINGS
+        argv: list[str | Path] = [self.bin_dir / "postgres", "-D", self.data]
+        for setting in settings:
+            argv += ["-c", setting]
         child = self._spawn(argv, self._rotate_log(), self.account)
         await wait_until(
-            lambda: self._is_ready() or child.read_exit_code() is not None or None, START_SECONDS
+            lambda: self._is_ready() or child.read_exit_code() is not None, START_SECONDS
         )
         if self._is_ready():
-            self._start_keeper(child.pid)
-        elif STILL_IN_USE not in (output := child.read_log_tail()):
+            self._start_reaper(child.pid)
+        elif SHARED_MEMORY_IN_USE not in (output := child.read_log_tail()):
             raise self._make_error(
                 "start", output or f"it exited with code {child.read_exit_code()}"
             )
 
-    def _start_keeper(self, pid: int) -> None:
-        """Start the process that stops the server if all its users are killed.
+    def _start_reaper(self, pid: int) -> None:
+        """Start the process that stops the server if all its clients are killed.
 
         If that fails, the server keeps running, and the next process reuses it.
         """
-        fd = open_users_lock(self.home)
+        fd = open_usage_lock(self.home)
         try:
             with suppress(OSError):
                 spawn(
-                    [sys.executable, "-I", "-S", Path(keeper.__file__), str(pid), self.data],
+                    [sys.executable, "-I", "-S", Path(reaper.__file__), str(pid), self.data],
                     cwd=Path("/"),
-                    log=self.home / "keeper.log",
+                    log=self.home / "reaper.log",
                     env={},
                     stdin=fd,
                 )
@@ -232,7 +232,8 @@ class Cluster:
 
     def _is_ready(self) -> bool:
         lines = self._read_pid_file()
-        return len(lines) > 7 and lines[7].strip() == "ready" and self.read_server_pid() is not None
+        status = lines[PID_FILE_STATUS_LINE].strip() if len(lines) > PID_FILE_STATUS_LINE else ""
+        return status == "ready" and self.read_server_pid() is not None
 
     def _replace_stale_pid(self) -> None:
         """Replace the pid in a stale pid file with our own.
@@ -258,12 +259,11 @@ class Cluster:
         )
 
 
-async def wait_until(probe: Callable[[], T | None], seconds: float) -> T:
-    """Call `probe` until it returns a value. Raises TimeoutError after `seconds`."""
+async def wait_until(condition: Callable[[], bool], seconds: float) -> None:
+    """Poll until `condition` is true. Raises TimeoutError after `seconds`."""
     async with asyncio.timeout(seconds):
-        while (result := probe()) is None:
+        while not condition():
             await asyncio.sleep(POLL_SECONDS)
-        return result
 
 
 def _write_file(path: Path, text: str, flags: int) -> None:

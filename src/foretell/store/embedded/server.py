@@ -5,27 +5,26 @@ import os
 import re
 import tempfile
 from pathlib import Path
-from types import TracebackType
 from urllib.parse import quote
 
 import psycopg
 import structlog
 
 from foretell.domain.errors import Unavailable
-from foretell.store.embedded import programs
+from foretell.store.embedded import binaries
+from foretell.store.embedded.binaries import (
+    DATABASE,
+    ROLE,
+    USE_EXTERNAL_DATABASE,
+    choose_server_account,
+    suggest_fix,
+)
 from foretell.store.embedded.cluster import (
     POLL_SECONDS,
     START_SECONDS,
     Cluster,
     UsageLock,
     lock_cluster,
-)
-from foretell.store.embedded.programs import (
-    DATABASE,
-    ROLE,
-    USE_EXTERNAL_DATABASE,
-    choose_server_account,
-    suggest_fix,
 )
 
 # The size of `sun_path` in unix(7) on macOS, where it's smallest, minus the terminating NUL.
@@ -57,15 +56,10 @@ class EmbeddedPostgres:
 
     async def __aenter__(self) -> str:
         dsn = await self.start()
-        self._watchdog = asyncio.create_task(self._restart_when_gone())
+        self._watchdog = asyncio.create_task(self._restart_on_crash())
         return dsn
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         if self._watchdog is not None:
             self._watchdog.cancel()
             await asyncio.wait({self._watchdog})
@@ -90,7 +84,7 @@ class EmbeddedPostgres:
             return
         try:
             async with lock_cluster(self._home):
-                if usage_lock.is_only_user():
+                if usage_lock.is_only_holder():
                     await cluster.stop()
                 usage_lock.release()
         finally:
@@ -100,12 +94,12 @@ class EmbeddedPostgres:
                 self._symlink_folder = None
 
     async def _start_or_attach(self) -> None:
-        binaries = programs.find_programs()
+        bin_dir = binaries.find_bin_dir()
         _create_folders(self._data_dir, self._home)
         account = choose_server_account()
         async with lock_cluster(self._home):
-            readable = programs.make_readable(binaries, self._home, account)
-            cluster = Cluster(self._home, readable, self._ephemeral, account)
+            bin_dir = binaries.copy_if_inaccessible(bin_dir, self._home, account)
+            cluster = Cluster(self._home, bin_dir, self._ephemeral, account)
             usage_lock = await UsageLock.acquire(self._home)
             try:
                 if not cluster.data.exists():
@@ -117,7 +111,7 @@ class EmbeddedPostgres:
                 raise
             self._usage_lock, self._cluster = usage_lock, cluster
 
-    async def _restart_when_gone(self) -> None:
+    async def _restart_on_crash(self) -> None:
         """Start the server again if it was killed, for example for lack of memory."""
         while self._cluster is not None:
             await asyncio.sleep(WATCHDOG_SECONDS)
@@ -133,12 +127,12 @@ class EmbeddedPostgres:
                 _log.info("database.restarted", folder=str(self._home))
 
     async def _wait_until_ready(self, cluster: Cluster) -> None:
-        """Wait until a session can be opened. A killed server can still look alive."""
+        """Wait until a connection can be opened. A killed server can still look alive."""
         async with asyncio.timeout(START_SECONDS):
             while True:
                 await cluster.ensure_running()
                 try:
-                    session = await psycopg.AsyncConnection.connect(self._make_dsn())
+                    connection = await psycopg.AsyncConnection.connect(self._make_dsn())
                 except psycopg.OperationalError as error:
                     if "FATAL" in str(error) and not TRANSIENT_ERROR.search(str(error)):
                         raise Unavailable(
@@ -146,7 +140,7 @@ class EmbeddedPostgres:
                         ) from error
                     await asyncio.sleep(POLL_SECONDS)
                 else:
-                    await session.close()
+                    await connection.close()
                     return
 
     def _make_dsn(self) -> str:
@@ -178,10 +172,10 @@ def _create_folders(data_dir: Path, home: Path) -> None:
         if account and is_private:
             os.chown(folder, -1, account.gid)
             folder.chmod(0o710)
-    blocked = account and programs.find_inaccessible_folder(home, account)
-    if blocked:
+    parent = account and binaries.find_inaccessible_folder(home, account)
+    if parent:
         raise Unavailable(
-            f"The embedded database can't run as root, and its own user can't access {blocked}, "
+            f"The embedded database can't run as root, and its own user can't access {parent}, "
             f"a parent folder of {home}. Choose a data folder that other users can access, "
             f"such as /var/lib/foretell; or {USE_EXTERNAL_DATABASE}."
         )
@@ -190,7 +184,7 @@ def _create_folders(data_dir: Path, home: Path) -> None:
 def _check_version(cluster: Cluster) -> None:
     """Raise Unavailable if another major version of PostgreSQL created the cluster."""
     cluster_version = (cluster.data / "PG_VERSION").read_text().strip()
-    installed_version = programs.get_major_version()
+    installed_version = binaries.get_major_version()
     if cluster_version != installed_version:
         raise Unavailable(
             f"The embedded database in {cluster.home} was created by PostgreSQL {cluster_version}, "

@@ -34,7 +34,7 @@ async def enqueue(connection: psycopg.AsyncConnection[Any], jobs: Sequence[Job])
     values = {
         "steps": [str(job.step) for job in jobs],
         "ids": [job.id for job in jobs],
-        "afters": [job.after for job in jobs],
+        "delays": [job.after for job in jobs],
     }
     await connection.execute(_ENQUEUE, values)
 

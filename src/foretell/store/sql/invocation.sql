@@ -51,7 +51,7 @@ WHERE anchor.id = %(invocation_id)s
 ORDER BY part.position
 
 -- The id can be that of the invocation or of one of its results.
--- name: answered_invocation
+-- name: invocation_with_results
 SELECT @invocation_columns, @kind_columns
 FROM deployment_plan_target_result AS anchor
 JOIN deployment_plan AS plan ON plan.id = anchor.plan_id
@@ -130,7 +130,7 @@ SELECT pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 FROM anchor
 
--- name: save_settled
+-- name: save_final_status
 UPDATE deployment_plan_target_result
 SET status = %(status)s, reason = %(reason)s, message = %(message)s, completed_at = %(at)s,
     agent_state = NULL

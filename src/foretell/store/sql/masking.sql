@@ -34,7 +34,7 @@ ORDER BY position
 -- name: replace_message
 UPDATE deployment_plan_target_result SET message = %(message)s WHERE id = %(invocation_id)s
 
--- name: replace_texts
+-- name: overwrite_results
 UPDATE deployment_plan_target_result
 SET current = %(current)s, proposed = %(proposed)s, diff = %(diff)s, resources = %(resources)s,
     resource_texts = %(resource_texts)s, policy_sides = %(policy_sides)s

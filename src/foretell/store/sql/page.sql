@@ -32,7 +32,7 @@ DELETE FROM reviewed_edit
 WHERE deployment_id = %(deployment_id)s
     AND (
         (person = %(person)s AND digest = %(digest)s)
-        OR reviewed_at < now() - %(kept_for)s::interval
+        OR reviewed_at < now() - %(retention)s::interval
     )
 
 -- name: plan_history

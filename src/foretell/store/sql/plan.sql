@@ -150,4 +150,4 @@ VALUES (%(key)s, %(deployment_id)s, %(commits)s)
 ON CONFLICT (supersedes_key) DO UPDATE SET commits = EXCLUDED.commits, saved_at = now()
 
 -- name: delete_old_planned_commits
-DELETE FROM planned_push WHERE saved_at < now() - %(kept_for)s::interval
+DELETE FROM planned_push WHERE saved_at < now() - %(retention)s::interval

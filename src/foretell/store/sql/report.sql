@@ -32,7 +32,7 @@ RETURNING
         WHERE own.id = %(deployment_id)s
     )
 
--- name: shown_head
+-- name: reported_commit
 SELECT head FROM github_thread
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND pr_number = %(pr_number)s AND plan_id IN (%(plan_id)s, %(retry_of)s)
@@ -98,7 +98,7 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
 ORDER BY name, external_id
 
 -- name: delete_old_threads
-DELETE FROM github_thread WHERE touched_at < now() - %(kept_for)s::interval
+DELETE FROM github_thread WHERE touched_at < now() - %(retention)s::interval
 
 -- name: delete_old_checks
-DELETE FROM github_check WHERE touched_at < now() - %(kept_for)s::interval
+DELETE FROM github_check WHERE touched_at < now() - %(retention)s::interval

@@ -5,12 +5,12 @@ from typing import Any
 import pytest
 
 from foretell.domain.verdict import Denial, Rule, VerdictStatus
-from foretell.policy.answer import (
+from foretell.policy.result import (
     MAX_DENIALS,
     MAX_DETAIL_BYTES,
     MAX_MESSAGE_CHARACTERS,
-    Answer,
-    read_answer,
+    RuleResult,
+    parse_rule_result,
 )
 
 RULE = Rule("p", "r", "package main", mandatory=False)
@@ -19,18 +19,18 @@ RULE = Rule("p", "r", "package main", mandatory=False)
 def test_denials_of_all_rules_are_sorted() -> None:
     values = ["b", {"msg": "a", "n": 2}, {"msg": "a", "n": 1}]
     expected = (Denial("a", {"n": 1}), Denial("a", {"n": 2}), Denial("b"))
-    assert read_answer({"deny": [values]}, {}).denials == expected
-    assert read_answer({"deny": [values[2:]], "deny_b": [values[:2]]}, {}).denials == expected
+    assert parse_rule_result({"deny": [values]}, {}).denials == expected
+    assert parse_rule_result({"deny": [values[2:]], "deny_b": [values[:2]]}, {}).denials == expected
 
 
 def test_a_warning_is_no_denial() -> None:
-    answer = read_answer({"deny": []}, {"warn": [[{"msg": "look", "n": 1}, "here"]]})
-    assert (answer.denials, answer.warnings) == ((), ("here", "look"))
-    assert answer.make_verdict(RULE).status is VerdictStatus.PASSED
+    result = parse_rule_result({"deny": []}, {"warn": [[{"msg": "look", "n": 1}, "here"]]})
+    assert (result.denials, result.warnings) == ((), ("here", "look"))
+    assert result.make_verdict(RULE).status is VerdictStatus.PASSED
 
 
 def test_an_error_counts_more_than_a_denial() -> None:
-    verdict = Answer((Denial("no"),), error="broken").make_verdict(RULE)
+    verdict = RuleResult((Denial("no"),), error="broken").make_verdict(RULE)
     assert (verdict.status, verdict.message) == (VerdictStatus.ERRORED, "broken")
     assert verdict.blocks
 
@@ -55,13 +55,13 @@ def test_an_error_counts_more_than_a_denial() -> None:
 @pytest.mark.parametrize("name", ["deny", "warn"])
 def test_a_value_of_the_wrong_type_or_size_is_an_error(name: str, value: Any, message: str) -> None:
     rules = {name: [value]}
-    answer = read_answer(rules, {}) if name == "deny" else read_answer({}, rules)
-    assert answer.error.startswith(f"`{name}` ")
-    assert message in answer.error
-    assert len(answer.error) < 400
-    assert answer.make_verdict(RULE).status is VerdictStatus.ERRORED
+    result = parse_rule_result(rules, {}) if name == "deny" else parse_rule_result({}, rules)
+    assert result.error.startswith(f"`{name}` ")
+    assert message in result.error
+    assert len(result.error) < 400
+    assert result.make_verdict(RULE).status is VerdictStatus.ERRORED
 
 
 def test_values_at_the_limits_are_accepted() -> None:
     values = [f"{number:0{MAX_MESSAGE_CHARACTERS}d}" for number in range(MAX_DENIALS)]
-    assert len(read_answer({"deny": [values]}, {}).denials) == MAX_DENIALS
+    assert len(parse_rule_result({"deny": [values]}, {}).denials) == MAX_DENIALS

@@ -1,8 +1,8 @@
-"""Stop the embedded server after all its users were killed. Runs as a separate program:
+"""Stop the embedded server after all its clients were killed. Runs as a script:
 
-    python keeper.py PID DATA < users.lock
+    python reaper.py PID DATA < users.lock
 
-Each user holds a shared lock, which the kernel frees when the user dies. The keeper waits for the
+Each client holds a shared lock, which the kernel frees when it dies. The reaper waits for the
 exclusive lock. It only imports the standard library, to use little memory while it waits.
 """
 
@@ -16,22 +16,22 @@ from pathlib import Path
 POLL_SECONDS = 0.02
 
 
-def is_server(pid: int, data: Path) -> bool:
-    """Return whether `pid` is the server in `data`: the system reuses pids."""
+def is_server_process(pid: int, data_dir: Path) -> bool:
+    """Return whether `pid` is the server in `data_dir`: the system reuses pids."""
     try:
-        return Path(f"/proc/{pid}/cwd").samefile(data)
+        return Path(f"/proc/{pid}/cwd").samefile(data_dir)
     except PermissionError:
         return False
     except FileNotFoundError:
         return not Path("/proc/self").exists() and _is_alive(pid)
 
 
-def stop_when_unused(lock: int, pid: int, data: Path) -> None:
+def stop_when_unused(lock_fd: int, pid: int, data_dir: Path) -> None:
     """Wait for the exclusive lock, then stop the server and hold the lock until it exits."""
-    fcntl.flock(lock, fcntl.LOCK_EX)
-    if is_server(pid, data):
+    fcntl.flock(lock_fd, fcntl.LOCK_EX)
+    if is_server_process(pid, data_dir):
         os.kill(pid, signal.SIGINT)
-    while is_server(pid, data):
+    while is_server_process(pid, data_dir):
         time.sleep(POLL_SECONDS)
 
 

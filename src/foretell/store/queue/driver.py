@@ -29,7 +29,7 @@ from foretell.store.clock import read_time
 from foretell.store.queue import make_queue_settings, read_statement
 
 _REQUEUE = read_statement("requeue")
-_CHANGE = '"table_changed_event"'
+_TABLE_CHANGED_EVENT = '"table_changed_event"'
 # Notices a server that disappeared within 30 s, after which other workers take over the jobs.
 KEEPALIVE: dict[str, Any] = {
     "keepalives_idle": 10,
@@ -40,7 +40,7 @@ KEEPALIVE: dict[str, Any] = {
 }
 
 
-class Link(PsycopgDriver):
+class QueueDriver(PsycopgDriver):
     """pgqueuer's driver on two connections. `lost` is set as soon as one of them is closed.
 
     `listen_connection` must already be listening. pgqueuer tests the connection with a
@@ -59,7 +59,7 @@ class Link(PsycopgDriver):
         self._listen_tasks: list[asyncio.Task[None]] = []
         self.lost = asyncio.Event()
         self.is_notified = False
-        """Whether the library was notified of a change since it last looked for jobs."""
+        """Whether pgqueuer was notified of a change since it last looked for jobs."""
 
     def queries(self) -> Queries:
         """Return pgqueuer's statements, with our names for its tables."""
@@ -82,18 +82,18 @@ class Link(PsycopgDriver):
     async def add_listener(self, channel: str, callback: NotifyCallback) -> None:
         """Call `callback` with the payloads of the queue's channel.
 
-        Only the first change between two polls is passed on. The library keeps one
+        Only the first change between two polls is passed on. pgqueuer keeps one
         notification for each job that it runs, so those of other workers' jobs would pile up.
         """
         self._listen_tasks.append(asyncio.create_task(self._listen(channel, callback)))
 
     async def requeue(
-        self, worker: UUID, job: int | None = None, *, after: timedelta, failures: int
+        self, worker_id: UUID, job_id: int | None = None, *, after: timedelta, failures: int
     ) -> None:
-        """Requeue one job of `worker`, or all of them, to run `after` a delay."""
+        """Requeue one job of `worker_id`, or all of them, to run `after` a delay."""
         with self._detect_lost_connection():
             await self._connection.execute(
-                _REQUEUE, {"worker": worker, "job": job, "after": after, "failures": failures}
+                _REQUEUE, {"worker": worker_id, "job": job_id, "after": after, "failures": failures}
             )
 
     async def measure_clock_skew(self) -> timedelta:
@@ -102,7 +102,7 @@ class Link(PsycopgDriver):
         with self._detect_lost_connection():
             database_time = (await read_time(self._connection)).timestamp()
         max_skew, min_skew = self._machine_time() - database_time, before - database_time
-        # The database read its clock at some time between the two.
+        # The real skew is between these bounds. Return the value that is closest to zero.
         return timedelta(seconds=max(min_skew, min(max_skew, 0)))
 
     async def __aenter__(self) -> Self:
@@ -120,7 +120,7 @@ class Link(PsycopgDriver):
             async for notification in self._listen_connection.notifies():
                 if notification.channel != channel:
                     continue
-                if _CHANGE in notification.payload:
+                if _TABLE_CHANGED_EVENT in notification.payload:
                     if self.is_notified:
                         continue
                     self.is_notified = True
@@ -139,11 +139,11 @@ class Link(PsycopgDriver):
 
 
 class _Queries(Queries):
-    """pgqueuer's statements on a `Link`."""
+    """pgqueuer's statements on a `QueueDriver`."""
 
     async def dequeue(self, *args: Any, **options: Any) -> list[Job]:
         """Dequeue jobs, and let the next change trigger a notification again."""
-        assert isinstance(self.driver, Link)
+        assert isinstance(self.driver, QueueDriver)
         self.driver.is_notified = False
         return await super().dequeue(*args, **options)
 
@@ -156,8 +156,8 @@ class QueueDatabase:
         self._machine_time = machine_time
 
     @asynccontextmanager
-    async def open(self) -> AsyncIterator[Link]:
-        """Yield an open link. Raises Unavailable if the server can't be reached."""
+    async def open(self) -> AsyncIterator[QueueDriver]:
+        """Yield a connected driver. Raises Unavailable if the server can't be reached."""
         try:
             async with (
                 await self._connect() as query_connection,
@@ -166,7 +166,7 @@ class QueueDatabase:
                 await listen_connection.execute(
                     f'LISTEN "{make_queue_settings().channel}"'.encode()
                 )
-                yield Link(query_connection, listen_connection, self._machine_time)
+                yield QueueDriver(query_connection, listen_connection, self._machine_time)
         except psycopg.OperationalError as error:
             raise Unavailable(f"The queue's database is not available: {error}") from error
 

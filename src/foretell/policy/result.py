@@ -16,12 +16,12 @@ MAX_MESSAGE_CHARACTERS: Final = 10_000
 MAX_DETAIL_BYTES: Final = 10_000
 
 
-class InvalidAnswer(Exception):
+class InvalidRuleValue(Exception):
     """A rule's value has the wrong type, or is too large."""
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class RuleResult:
     """The denials and warnings of one module, or its `error`."""
 
     denials: tuple[Denial, ...] = ()
@@ -45,15 +45,15 @@ class Answer:
         )
 
 
-def read_answer(deny: Mapping[str, list[Any]], warn: Mapping[str, list[Any]]) -> Answer:
+def parse_rule_result(deny: Mapping[str, list[Any]], warn: Mapping[str, list[Any]]) -> RuleResult:
     """Read the values of rules by name. An undefined rule has an empty list."""
     try:
-        return Answer(
+        return RuleResult(
             denials=tuple(_read_denials(deny)),
             warnings=tuple(denial.message for denial in _read_denials(warn)),
         )
-    except InvalidAnswer as error:
-        return Answer(error=str(error))
+    except InvalidRuleValue as error:
+        return RuleResult(error=str(error))
 
 
 def _read_denials(rules: Mapping[str, list[Any]]) -> list[Denial]:
@@ -63,48 +63,48 @@ def _read_denials(rules: Mapping[str, list[Any]]) -> list[Denial]:
 
 
 def _read_values(name: str, values: list[Any]) -> Iterator[Denial]:
-    """Yield the messages of the Rego rule `name`. Raises InvalidAnswer unless it's a set."""
+    """Yield the messages of the Rego rule `name`. Raises InvalidRuleValue unless it's a set."""
     for entries in values:
         if not isinstance(entries, list):
-            raise InvalidAnswer(
+            raise InvalidRuleValue(
                 f"`{name}` is {_describe_type(entries)}, expected a set: "
                 f"write `{name} contains msg if {{ … }}`"
             )
         if len(entries) > MAX_DENIALS:
-            raise InvalidAnswer(
+            raise InvalidRuleValue(
                 f"`{name}` has {len(entries):,} entries, the limit is {MAX_DENIALS:,}: summarize "
-                f"them in one message. The first one: {_shorten(entries[0])}"
+                f"them in one message. The first one: {_truncate(entries[0])}"
             )
         yield from (_read_entry(name, entry) for entry in entries)
 
 
 def _read_entry(name: str, entry: Any) -> Denial:
-    """Parse one member of a `deny` or `warn` set: a string, or an object with `msg`."""
+    """Parse one element of a `deny` or `warn` set: a string, or an object with `msg`."""
     match entry:
         case str():
             message, details = entry, {}
         case {"msg": str() as message}:
             details = {key: value for key, value in entry.items() if key != "msg"}
         case _:
-            raise InvalidAnswer(
+            raise InvalidRuleValue(
                 f"`{name}` contains {_describe_type(entry)}, expected a string or an object with a "
-                f"string `msg`: {_shorten(entry)}"
+                f"string `msg`: {_truncate(entry)}"
             )
     if len(message) > MAX_MESSAGE_CHARACTERS:
-        raise InvalidAnswer(
+        raise InvalidRuleValue(
             f"`{name}` contains a message of {len(message):,} characters, the limit is "
-            f"{MAX_MESSAGE_CHARACTERS:,}: {_shorten(message)}"
+            f"{MAX_MESSAGE_CHARACTERS:,}: {_truncate(message)}"
         )
     size = len(json.dumps(details))
     if size > MAX_DETAIL_BYTES:
-        raise InvalidAnswer(
+        raise InvalidRuleValue(
             f"`{name}` contains an object with {size:,} bytes besides its `msg`, the limit is "
             f"{MAX_DETAIL_BYTES:,}"
         )
     return Denial(message, details)
 
 
-def _shorten(value: Any) -> str:
+def _truncate(value: Any) -> str:
     text = value if isinstance(value, str) else json.dumps(value)
     return text if len(text) <= 100 else f"{text[:100]}…"
 
