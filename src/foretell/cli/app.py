@@ -131,7 +131,8 @@ def run(arguments: Sequence[str] | None = None) -> int:
     except CommandExit as command_exit:
         return command_exit.code
     except SystemExit as error:
-        return _convert_exit_code(error)
+        # typer exits with 2 for a usage error, but here 2 means "there are changes".
+        return FAILED if error.code == USAGE_ERROR else int(error.code or 0)
     except ForetellError as error:
         typer.echo(_format_error(error), err=True)
         return FAILED
@@ -170,8 +171,3 @@ def _describe_unexpected_error(error: Exception) -> object:
         f"internal error: {type(error).__name__} in {location}. "
         "This is a bug. Please report it with this line"
     )
-
-
-def _convert_exit_code(error: SystemExit) -> int:
-    """Map typer's exit code for usage errors to 1, because 2 means "changes" here."""
-    return FAILED if error.code == USAGE_ERROR else int(error.code or 0)

@@ -90,7 +90,8 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     Example:  foretell apply infra --expect-plan p2:… --key-env PLAN_KEY
     """
     _check_arguments(folder, expect_plan)
-    key, cache_dir = read_key(key_file, key_env), read_settings().cache_dir
+    plan_key = read_key(key_file, key_env)
+    cache_dir = read_settings().cache_dir
     runtime = asyncio.run(find_terraform(executable))
     var_file_options = tuple(f"-var-file={name}" for name in var_file or ())
     request = Request(
@@ -119,7 +120,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     async def plan_and_apply() -> tuple[RunResult, Plan | None]:
         control = RunControl(log, stop_timeout, stop_on_signal(on_hangup=True))
         terraform = Terraform((str(runtime.path),), folder, env, masker, control)
-        runner = Runner(request, terraform, key, get_scratch_folder())
+        runner = Runner(request, terraform, plan_key, get_scratch_folder())
         return await runner.execute(), runner.plan
 
     result, plan = asyncio.run(plan_and_apply())
@@ -127,7 +128,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         typer.echo(_describe_success(result.changes))
         return
     if result.error.kind is ErrorKind.PLAN_CHANGED and plan is not None:
-        _print_plan_mismatch(expect_plan, plan, key, masker.rules, cache_dir)
+        _print_plan_mismatch(expect_plan, plan, plan_key, masker.rules, cache_dir)
     else:
         log(describe_error(result.error))
     raise CommandExit(FAILED)
@@ -164,10 +165,10 @@ def _describe_success(changes: Changes | None) -> str:
 
 
 def _print_plan_mismatch(
-    expected: str, plan: Plan, key: bytes, rules: MaskingRules, cache_dir: Path
+    expected: str, plan: Plan, plan_key: bytes, rules: MaskingRules, cache_dir: Path
 ) -> None:
     """Print the new plan, how it differs from the approved one, and its hash."""
-    current = make_fingerprint(plan, key, rules)
+    current = make_fingerprint(plan, plan_key, rules)
     save_fingerprint(cache_dir, current)
     typer.echo(
         "\n"

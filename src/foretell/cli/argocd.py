@@ -1,7 +1,7 @@
 """Connect to an Argo CD server, and read the Applications that use a repository."""
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -27,15 +27,13 @@ class ArgoServer:
         return connect(self.url, self.token, ca_file=self.ca_file)
 
 
-def find_argo_server(
-    url_or_host: str, ca_file: str = "", environ: Mapping[str, str] = os.environ
-) -> ArgoServer:
+def make_argo_server(url_or_host: str, ca_file: str = "") -> ArgoServer:
     """Return the server at `url_or_host`. `https://` is optional, as in the `argocd` CLI.
 
     Raises InvalidRequest if the environment has no token. There is no option for the token, because
     everybody on the machine can read command lines.
     """
-    token = environ.get(TOKEN_VARIABLE, "").strip()
+    token = os.environ.get(TOKEN_VARIABLE, "").strip()
     if not token:
         raise InvalidRequest(
             f"{TOKEN_VARIABLE} is not set. Set it to a token of an Argo CD account that may read "

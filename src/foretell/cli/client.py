@@ -117,7 +117,7 @@ class Client:
         return _read_json_or_raise(await self._http.request("GET", path))
 
     async def put_workspace(self, slug: str) -> None:
-        """Create the workspace. Raises Forbidden unless the token is an instance admin's."""
+        """Create the workspace. Raises Forbidden without an instance admin token."""
         path = f"v1/workspaces/{quote(slug, safe='')}"
         _read_json_or_raise(await self._http.request("PUT", path, body={"name": slug}))
 
@@ -233,7 +233,11 @@ _ERRORS: Mapping[int, type[ForetellError]] = {
 def make_error(response: Response) -> ForetellError:
     """Return the error that the server's problem details (RFC 9457) describe."""
     problem = _read_problem(response)
-    detail = str(problem.get("detail") or _explain_unknown_response(response))
+    fallback = (
+        f"the server returned {response.status} without a reason, so it may not be Foretell. "
+        "Check --server or FORETELL_URL"
+    )
+    detail = str(problem.get("detail") or fallback)
     if response.status == 429:
         seconds = response.headers.get("retry-after", "")
         return RateLimited(detail, timedelta(seconds=int(seconds) if seconds.isdecimal() else 10))
@@ -242,13 +246,6 @@ def make_error(response: Response) -> ForetellError:
         return Unavailable(f"the server failed: {detail}{id}")
     error_type = _ERRORS.get(response.status)
     return error_type(detail) if error_type else InvalidRequest(detail, _read_field_errors(problem))
-
-
-def _explain_unknown_response(response: Response) -> str:
-    return (
-        f"the server returned {response.status} without a reason, so it may not be Foretell. "
-        "Check --server or FORETELL_URL"
-    )
 
 
 def _read_problem(response: Response) -> Mapping[str, Any]:

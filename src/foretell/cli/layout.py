@@ -20,7 +20,7 @@ _ENVIRONMENT_NAME = re.compile(
 )
 _VALUES_FILE = re.compile(r"values[-._](.+)\.ya?ml|(.+)[-._]values\.ya?ml")
 _SHARED_FILE = re.compile(r"(values[-._])?(base|common|global|shared)([-._]values)?")
-_CHART_CONTENT = re.compile(
+_STANDARD_CHART_FILE = re.compile(
     r"templates|charts|ci|crds|(Chart|kustomization|values|requirements)\.yaml"
 )
 _GENERIC_FOLDER = re.compile(r"apps|charts|deploy|k8s|kubernetes|kustomize|manifests")
@@ -118,15 +118,13 @@ class RepositoryLayout:
         groups = defaultdict(list)
         for file in files:
             groups[_find_manifest_root(file, folders)].append(file)
-        for root_path, group in groups.items():
-            target = _make_folder_target("manifests", root_path)
-            nested = [
-                path for path in sorted({*excluded_folders, *groups}) if root_path in path.parents
-            ]
-            exclude = (
-                {"exclude": [str(path.relative_to(root_path)) for path in nested]} if nested else {}
-            )
-            yield replace(target, config={**target.config, **exclude}, files=tuple(group))
+        planned_separately = sorted({*excluded_folders, *groups})
+        for root, group in groups.items():
+            target = _make_folder_target("manifests", root)
+            config = dict(target.config)
+            if nested := [path for path in planned_separately if root in path.parents]:
+                config["exclude"] = [str(path.relative_to(root)) for path in nested]
+            yield replace(target, config=config, files=tuple(group))
 
     def _find_charts(self) -> Iterator[DetectedTarget]:
         helm_kustomizations = {
@@ -153,14 +151,14 @@ class RepositoryLayout:
             return False
         if chart in file.parents:
             name = file.relative_to(chart)
-            is_likely = file.parent == chart or "values" in str(name) or _get_environment(name)
-            return bool(is_likely) and not _CHART_CONTENT.fullmatch(name.parts[0])
+            is_candidate = file.parent == chart or "values" in str(name) or _get_environment(name)
+            return bool(is_candidate) and not _STANDARD_CHART_FILE.fullmatch(name.parts[0])
         if any(folder in self._charts or folder in self._kustomizations for folder in file.parents):
             return False
-        looks_like_values = "values" in str(file) or any(
-            map(_ENVIRONMENTS_FOLDER.fullmatch, file.parts)
-        )
-        return chart.name in (*file.parts, file.stem) or (chart_count == 1 and looks_like_values)
+        if chart.name in (*file.parts, file.stem):
+            return True
+        in_environments_folder = any(map(_ENVIRONMENTS_FOLDER.fullmatch, file.parts))
+        return chart_count == 1 and ("values" in str(file) or in_environments_folder)
 
     def _find_root_modules(self) -> Iterator[DetectedTarget]:
         folders = {

@@ -155,9 +155,9 @@ def _print_report(
 
 def print_highlights(console: Console, edits: Sequence[Edit]) -> None:
     """Print the lists of replaced resources and new images."""
-    for title, parts in list_highlights(edits).items():
+    for title, items in list_highlights(edits).items():
         console.print(Text(title, style="bold"))
-        console.print(Text("".join(f"  {escape_invisible(str(part))}\n" for part in parts)))
+        console.print(Text("".join(f"  {escape_invisible(str(item))}\n" for item in items)))
 
 
 def print_table(console: Console, columns: Sequence[Column[R]], rows: Iterable[R]) -> None:

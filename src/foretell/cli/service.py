@@ -155,7 +155,7 @@ def migrate(
     settings = read_settings()
     if new_secret_key:
         _confirm_new_key(settings)
-        asyncio.run(_replace_key(settings))
+        asyncio.run(_replace_secret_key(settings))
         typer.echo("the installation has a new secret key: copy it to every worker")
         return
     if settings.database_url is None:
@@ -175,7 +175,7 @@ def _confirm_new_key(settings: Settings) -> None:
     )
 
 
-async def _replace_key(settings: Settings) -> None:
+async def _replace_secret_key(settings: Settings) -> None:
     from foretell.kit.key import make_installation_key_id, read_installation_key
     from foretell.store.postgres import open_database
 

@@ -166,16 +166,11 @@ def _read_binary_plan(path: Path, executable: str) -> bytes:
 async def _run_show_json(path: Path, executable: str) -> CompletedProcess:
     """Run `show -json`. Warnings go to standard error, which keeps the JSON valid."""
     env = {name: os.environ[name] for name in _INHERITED_ENV_VARS if name in os.environ}
-    command = (
-        executable if Path(executable).name == executable else str(Path(executable).absolute())
-    )
-    argv = [command, "show", "-no-color", "-json", str(path.absolute())]
-    return await run(
-        argv,
-        limits=_LIMITS,
-        cwd=_find_initialized_folder(path),
-        env={**env, "TF_IN_AUTOMATION": "1"},
-    )
+    env["TF_IN_AUTOMATION"] = "1"
+    if Path(executable).name != executable:  # a relative path would break in another folder
+        executable = str(Path(executable).absolute())
+    argv = [executable, "show", "-no-color", "-json", str(path.absolute())]
+    return await run(argv, limits=_LIMITS, cwd=_find_initialized_folder(path), env=env)
 
 
 def _find_initialized_folder(plan: Path) -> Path:

@@ -152,7 +152,7 @@ def is_unresolved(value: Any) -> bool:
 
 
 def _is_definite_error(error: FieldError, config: JsonObject, partial: bool) -> bool:
-    """Return whether the error remains however templates render and other layers are merged."""
+    """Return False if rendering templates or merging another config layer could fix the error."""
     if error.unknown:
         return True
     if error.missing:

@@ -124,11 +124,8 @@ class IgnoreRules:
         if entry.pointers or entry.names:
             rules.append(replace(scope, pointers=entry.pointers, names=entry.names))
         for index, expression in enumerate(entry.jq):
-            rules.append(
-                replace(
-                    scope, transform=self._make_jq_filter(describe(rule_index, index), expression)
-                )
-            )
+            jq_filter = self._make_jq_filter(describe(rule_index, index), expression)
+            rules.append(replace(scope, transform=jq_filter))
         return rules
 
     def _make_jq_filter(

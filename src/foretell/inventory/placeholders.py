@@ -115,7 +115,7 @@ def map_strings(value: Any, transform: Callable[[str], str]) -> Any:
 def _format_placeholder(digest: str, pattern: str) -> str:
     """Return `pattern` with digits in place of `#` and letters in place of `?`.
 
-    Without a pattern, return letters and digits that are also valid base64 of a text.
+    Without a pattern, return letters and digits that are also valid base64, for Secret data.
     """
     digits = digest.partition(":")[2]
     if not pattern:

@@ -60,7 +60,7 @@ async def check_protected_fields(
 
 
 def _select_fields(value: Any, fields: Collection[str]) -> Any:
-    """Return `value` with only these fields. A template in place of a map stays as it is."""
+    """Return `value` with only the dotted paths in `fields`. The path "" selects everything."""
     if isinstance(value, list | tuple):
         return [_select_fields(item, fields) for item in value]
     if not isinstance(value, Mapping) or "" in fields:

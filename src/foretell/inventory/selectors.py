@@ -252,7 +252,8 @@ def _evaluate(text: str, program: "cel.Program", variables: Mapping[str, Any]) -
     except LookupError:
         return None
     except Exception as error:
-        reason = " ".join(str(error).split(". ")[0].split())
+        first_sentence = str(error).partition(". ")[0]
+        reason = " ".join(first_sentence.split())
         _raise_invalid_selector(text, reason.replace(_RE2_MATCHES, "matches"), error)
     except BaseException as error:
         # The engine's panics derive from BaseException. So do cancellations, which must propagate.

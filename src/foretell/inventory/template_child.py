@@ -100,6 +100,7 @@ class _LeadingDotExtension(Extension):
     """Reads `{{ .release.name }}` as `{{ release.name }}`."""
 
     def filter_stream(self, stream: TokenStream) -> Iterator[Token]:
+        """Drop each dot that starts a path. `stream.current` is the token after `token`."""
         previous_type, follows_operand = "", False
         for token in stream:
             starts_path = (
@@ -174,12 +175,6 @@ _ENVIRONMENT: Final = _make_environment()
 _GLOBALS: Final = frozenset(_ENVIRONMENT.globals)
 
 
-def _compile_template(text: str) -> Callable[[Mapping[str, Any]], Any]:
-    # Long templates are rarely reused, and would fill the memory.
-    compile_text = _compile_cached if len(text) <= _MAX_CACHED_LENGTH else _compile
-    return compile_text(text)
-
-
 def _compile(text: str) -> Callable[[Mapping[str, Any]], Any]:
     """Return a render function. A template that is a single `{{ ... }}` keeps its value's type."""
     tree = _ENVIRONMENT.parse(text)
@@ -247,8 +242,10 @@ def _find_used_keys(tree: nodes.Node) -> Iterator[tuple[str, str]]:
 def _render_template(path: str, source: str, variables: Mapping[str, Any]) -> Any:
     _Undefined.source = source
     prefix = f"{path}: " if path else ""
+    # Long templates are rarely reused, and would fill the cache's memory.
+    compile_template = _compile_cached if len(source) <= _MAX_CACHED_LENGTH else _compile
     try:
-        value = _compile_template(source)(variables)
+        value = compile_template(source)(variables)
         text = value if isinstance(value, str) else json.dumps(value, allow_nan=False)
         size_bytes = len(text.encode())
     except Exception as error:

@@ -51,7 +51,7 @@ def format_duration(duration: timedelta) -> str:
 
 
 _EXPECTED: Mapping[str, str] = {
-    "string_type": "text",
+    "string_type": "a string",
     "int_type": "a whole number",
     "float_type": "a number",
     "bool_type": "true or false",
@@ -116,13 +116,13 @@ def _describe_error(detail: Any, path: Sequence[str | int], model: type[BaseMode
 def _describe_type(value: Any) -> str:
     match value:
         case None:
-            return "nothing"
+            return "null"
         case bool():
-            return f"{str(value).lower()} (put it in quotes to make it text)"
+            return f"{str(value).lower()} (quote it to make it a string)"
         case int() | float():
-            return "a number (put it in quotes to make it text)"
+            return "a number (quote it to make it a string)"
         case str():
-            return "text"
+            return "a string"
         case list():
             return "a list"
         case Mapping():

@@ -594,7 +594,7 @@ def test_ignore_rules_hide_only_what_they_select(
         ("- name: [", "ignore.yaml"),
         ("- name: x", "ignore.yaml:1: [0]: ignores nothing"),
         ("- names: [x]\n- kimd: x\n  names: [x]", "[1].kimd: unknown key; did you mean 'kind'?"),
-        ("- names: caBundle", "ignore.yaml:1: [0].names: expected a list, found text"),
+        ("- names: caBundle", "ignore.yaml:1: [0].names: expected a list, found a string"),
         ("- jq:\n  - '.a['", "ignore.yaml:2: [0].jq[0]: not a jq path expression"),
         ("- jq: ['.a) | (.b']", "[0].jq[0]: not a jq path expression"),
         ("- jq: ['import \"x\" as $x; .']", "module are not available"),
@@ -602,7 +602,7 @@ def test_ignore_rules_hide_only_what_they_select(
         ("- pointers: ['']", "[0].pointers[0]: expected a JSON pointer"),
         ("- 1", "ignore.yaml:1: [0]: expected a map"),
         ("- names: [x]\n---\n- names: [y]", "ignore.yaml has more than 1 documents"),
-        ("- names: [x, x: y]", "ignore.yaml:1: [0].names[1]: expected text, found a map"),
+        ("- names: [x, x: y]", "ignore.yaml:1: [0].names[1]: expected a string, found a map"),
         ('[{"kimd": "x",\t"names": ["x"]}]', "[0].kimd: unknown key"),
     ],
 )

@@ -34,7 +34,7 @@ def test_all_keys_are_read() -> None:
     ("change", "message"),
     [
         ({"organisation": "acme"}, "organisation: unknown key; did you mean 'organization'?"),
-        ({"organization": None}, "organization: expected text"),
+        ({"organization": None}, "organization: expected a string"),
         ({"organization": "a/b"}, "organization: expected at most 90 letters"),
         ({"template": {}}, "template.workspace: missing"),
         ({"template": {"workspace": "a b"}}, "template.workspace: expected at most 90"),

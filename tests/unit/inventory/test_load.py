@@ -129,8 +129,8 @@ def test_a_missing_key_is_reported_with_its_place() -> None:
 
 def test_a_wrong_type_is_reported_with_the_expected_one() -> None:
     assert str(entry("resources:\n- identifier: 1\n")) == (
-        "shop.yaml:2: resources[0].identifier: expected text, "
-        "found a number (put it in quotes to make it text)"
+        "shop.yaml:2: resources[0].identifier: expected a string, "
+        "found a number (quote it to make it a string)"
     )
     assert entry("resources: {identifier: x}").message == "expected a list, found a map"
 

@@ -120,10 +120,7 @@ async def _choose_base(root: Path, deployments: Deployments) -> tuple[str, str]:
     exists_in_parent = parent_paths and paths.issubset([".", *parent_paths.split("\0")])
     if exists_in_parent and not uncommitted_files:
         return parent, f"the latest change, as an example: {last_commit}"
-    description = (
-        "your uncommitted changes"
-        if uncommitted_files
-        else "unchanged files, to check that they render"
-    )
     base = "HEAD" if await git("rev-parse", "HEAD") else ""
-    return base, description
+    if uncommitted_files:
+        return base, "your uncommitted changes"
+    return base, "unchanged files, to check that they render"

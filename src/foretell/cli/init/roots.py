@@ -116,7 +116,8 @@ async def select_roots(
         if target not in targets:
             continue
         recorder = _PathRecorder(tools, Sources(tools.settings), SharedState(), config, root)
-        has_gitops_objects, tree = target.path in gitops_paths, ObjectTree()
+        has_gitops_objects = target.path in gitops_paths
+        tree = ObjectTree()
         with suppress(ForetellError):  # the first plan shows the error
             tree = await render_tree(recorder, DeploySpec((_make_source(target),), "default"))
             has_gitops_objects = any(

@@ -58,7 +58,7 @@ def validate(files: Files = DEFAULT_FILES) -> None:
 
 
 def _describe_targets(selected: DeploymentTargets) -> str:
-    """Return a text such as `3 targets (production 2, staging 1)`."""
+    """Count the targets by environment: `3 targets (production 2, staging 1)`."""
     counts = Counter(target.environment.name for target in selected.targets)
     breakdown = ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
     return pluralize(len(selected.targets), "target") + (f" ({breakdown})" if breakdown else "")

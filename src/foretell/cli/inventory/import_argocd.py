@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.argocd import fetch_applications, find_argo_server
+from foretell.cli.argocd import fetch_applications, make_argo_server
 from foretell.cli.options import CaFileOption, RepoOption
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.argo_inventory import Application, build_inventory
@@ -18,11 +18,6 @@ from foretell.formats.yaml import dump
 app = typer.Typer(help="Import an inventory from another system.", no_args_is_help=True)
 
 STDOUT = "-"
-
-
-@app.callback()
-def _group() -> None:
-    """Import an inventory from another system."""
 
 
 @app.command("argo-cd")
@@ -43,14 +38,14 @@ def import_argo_cd(
         ),
     ] = STDOUT,
 ) -> None:
-    """Write an inventory of the Applications that Argo CD deploys from a repository.
+    """Write an inventory of a repository's Argo CD Applications.
 
     Each folder of the repository becomes a deployment, each Application a target, and each
     AppProject an environment. Set ARGOCD_AUTH_TOKEN to a token that can read Applications.
 
     Example:  foretell inventory import argo-cd --server argocd.example.com --repo shop/platform
     """
-    argo_cd_server = find_argo_server(server, ca_file)
+    argo_cd_server = make_argo_server(server, ca_file)
     applications = asyncio.run(fetch_applications(argo_cd_server, repo))
     document = build_inventory(
         applications,

@@ -13,7 +13,7 @@ import typer
 
 from foretell.agents.argocd.config import ProposedCommit
 from foretell.agents.argocd.discovery import Discovery, convert_applications, discover_applications
-from foretell.cli.argocd import ArgoServer, find_argo_server, select_by_source
+from foretell.cli.argocd import ArgoServer, make_argo_server, select_by_source
 from foretell.cli.log import configure_logging
 from foretell.cli.plan.local import make_report_with_context, run_plans
 from foretell.cli.progress import ProgressCallback
@@ -155,7 +155,8 @@ async def _fill_defaults_from_git(
 
 async def _read_inventories(options: ArgoPlanOptions) -> Inventories:
     """Read the affected Applications, and print them with the reasons on standard error."""
-    server, change = find_argo_server(options.server, options.ca_file), await _read_change(options)
+    server = make_argo_server(options.server, options.ca_file)
+    change = await _read_change(options)
     commit = ProposedCommit.model_construct(
         repository=options.repository, commit=options.sha, branch=options.branch
     )
@@ -164,7 +165,7 @@ async def _read_inventories(options: ArgoPlanOptions) -> Inventories:
         existing = convert_applications(live_applications, options.repository)
         current = select_by_source(server, options.repository, existing.values())
         discovery = await discover_applications(argo, live_applications, commit, change)
-    unknown = _assign_parent_errors(discovery)
+    unknown_reasons = _assign_parent_errors(discovery)
     affected = [item.application for item in discovery.affected]
     all_identifiers = {make_identifier(application) for application in (*current, *affected)}
     _print_affected(discovery.affected, len(all_identifiers))
@@ -172,7 +173,9 @@ async def _read_inventories(options: ArgoPlanOptions) -> Inventories:
     before += [existing[item.namespace, item.former_name] for item in affected if item.former_name]
     after = [item for item in affected if not item.is_removed]
     return Inventories(
-        _make_inventory(server, options, before), _make_inventory(server, options, after), unknown
+        _make_inventory(server, options, before),
+        _make_inventory(server, options, after),
+        unknown_reasons,
     )
 
 

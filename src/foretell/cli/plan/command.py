@@ -78,16 +78,12 @@ def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode
     for name, modes in _MODES_BY_OPTION.items():
         source = context.get_parameter_source(name)
         if mode not in modes and source is not None and source.name == "COMMANDLINE":
-            raise InvalidRequest(
-                _explain_misplaced_option(f"--{name.replace('_', '-')}", modes, mode)
-            )
+            option = f"--{name.replace('_', '-')}"
+            if mode is PlanMode.SERVER:
+                mode_options = " or ".join(allowed.option for allowed in modes)
+                raise InvalidRequest(f"{option} needs {mode_options}")
+            raise InvalidRequest(f"{option} has no effect with {mode.option}. Remove one of them")
     return mode
-
-
-def _explain_misplaced_option(option: str, modes: tuple[PlanMode, ...], mode: PlanMode) -> str:
-    if mode is PlanMode.SERVER:
-        return f"{option} needs {' or '.join(mode.option for mode in modes)}"
-    return f"{option} has no effect with {mode.option}. Remove one of them"
 
 
 class PlanCommand(TyperCommand):

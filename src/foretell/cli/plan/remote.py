@@ -49,14 +49,10 @@ async def plan_remotely(
     Raises ForetellError with the server's error. If interrupted, the plan continues on the server.
     """
     deployment = DeploymentRef(options.workspace, options.deployment)
-    idempotency_key = str(uuid4())
     async with open_client(server.url, server.token) as client:
         wait_seconds = FIRST_WAIT_SECONDS if options.wait else 0
         report = await client.submit(
-            deployment,
-            options.make_body(),
-            idempotency_key=idempotency_key,
-            wait_seconds=wait_seconds,
+            deployment, options.make_body(), idempotency_key=str(uuid4()), wait_seconds=wait_seconds
         )
         if options.wait and report.status is PlanStatus.COMPUTING:
             await _wait_for_plan(client, deployment, report, progress)
@@ -81,7 +77,8 @@ async def _wait_for_plan(
     client: Client, deployment: DeploymentRef, report: PlanReport, progress: ProgressCallback
 ) -> None:
     settled: set[str] = set()
-    planned, total = 0, report.summary.total if report.summary else 0
+    planned = 0
+    total = report.summary.total if report.summary else 0
     async for event in client.stream_events(deployment, report.id):
         if event.name == "progress":
             planned, total = event.data["planned"], event.data["total"]

@@ -123,12 +123,9 @@ def _template_to_globs(text: str, report: PlanReport | None) -> set[str]:
         )
 
     environments = {row.target.environment_name for row in report.targets} if report else {"*"}
-    # A value such as "{{ version.tag }}" would match every file.
-    return {
-        pattern
-        for pattern in map(make_glob, environments)
-        if pattern.strip("*/-_.:") or pattern == "."
-    }
+    globs = map(make_glob, environments)
+    # Skip globs without a literal name: "{{ version.tag }}" would match every file.
+    return {glob for glob in globs if glob.strip("*/-_.:") or glob == "."}
 
 
 def _list_unplanned(target: DetectedTarget, patterns: Collection[str]) -> Iterator[Path]:
@@ -157,4 +154,4 @@ def _format_warning(unplanned: Collection[Path]) -> str:
         return ""
     omitted = len(paths) - _MAX_LISTED_PATHS
     names = ", ".join(paths[:_MAX_LISTED_PATHS]) + (f" and {omitted} more" if omitted > 0 else "")
-    return f"changed, but not in the inventory: {names}. Add them to it if you deploy them"
+    return f"changed, but not in the inventory: {names}. Add the paths that you deploy"

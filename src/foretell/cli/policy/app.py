@@ -48,7 +48,7 @@ from foretell.settings import read_settings
 
 app = typer.Typer(help="Check and test policy rules, and override denials.", no_args_is_help=True)
 
-_LISTED_TARGETS = 5
+_MAX_LISTED_TARGETS = 5
 
 Folder = Annotated[Path, typer.Argument(help="A folder of rules with their tests and examples.")]
 PlanOption = Annotated[str, typer.Option("--plan", help="The plan's id.")]
@@ -71,8 +71,8 @@ def _open_opa() -> Opa:
 def check(files: Files = DEFAULT_FILES) -> None:
     """Compile rules, and list the targets of policies.
 
-    Shows errors with their line, and exits with 1. Warns about references to input that never
-    exists, because such a rule never denies anything.
+    Shows errors with their line, and exits with 1. Warns about references to unknown input
+    fields, because such a rule never denies anything.
 
     Examples:
 
@@ -81,7 +81,7 @@ def check(files: Files = DEFAULT_FILES) -> None:
       foretell policy check inventory.yaml
     """
     inventory = read_inventory(files)
-    policies = [*read_rules(files), *inventory.policies]
+    policies = [*_read_standalone_policies(files), *inventory.policies]
     rules = [rule for policy in policies for rule in list_rules(policy)]
     for warning in asyncio.run(_check_rules(rules)):
         typer.echo(f"warning: {warning}", err=True)
@@ -110,8 +110,8 @@ def _describe_targets(policy: Policy, inventory: Inventory) -> str:
                 if matches(policy.selector, make_policy_scope(deployment, target, agent)):
                     target_name = f"{target.environment.name} / {target.resource.identifier}"
                     names.append(f"{deployment.slug} on {target_name}")
-    listed = [*names[:_LISTED_TARGETS], *(["…"] if len(names) > _LISTED_TARGETS else [])]
-    listing = f" ({', '.join(listed)})" if listed else ""
+    ellipsis = ", …" if len(names) > _MAX_LISTED_TARGETS else ""
+    listing = f" ({', '.join(names[:_MAX_LISTED_TARGETS])}{ellipsis})" if names else ""
     return f"policy {policy.name}: {len(names)} of {total} targets{listing}"
 
 
@@ -200,7 +200,7 @@ def evaluate(  # noqa: PLR0913 - a command's options are its parameters
     """
     require_options(workspace=workspace, deployment=deployment, plan=plan)
     plan_ref = PlanRef(DeploymentRef(workspace, deployment), PlanId(plan), target)
-    policies = [*read_rules(files), *read_inventory(files).policies]
+    policies = [*_read_standalone_policies(files), *read_inventory(files).policies]
     raise CommandExit(asyncio.run(_evaluate(Server(server, token), plan_ref, policies)))
 
 
@@ -290,32 +290,26 @@ async def _send_override(
         return await client.override(deployment_ref, plan_id, body)
 
 
-def read_rules(paths: Sequence[Path]) -> list[Policy]:
+def _read_standalone_policies(paths: Sequence[Path]) -> list[Policy]:
     """Return a policy for each folder of rules without an inventory. It applies to all targets."""
-    files = [file for path in paths for file in _find_rules(path)]
-    folders = dict.fromkeys(str(file.parent) for file in sorted(files))
+    files = [file for path in paths for file in _find_standalone_rules(path)]
+    rules_by_folder: dict[Path, list[PolicyRule]] = {file.parent: [] for file in sorted(files)}
+    for file in files:
+        rules_by_folder[file.parent].append(PolicyRule(file.name, read_text(file)))
     return [
-        Policy(
-            "",
-            folder,
-            rules=tuple(
-                PolicyRule(file.name, read_text(file))
-                for file in files
-                if str(file.parent) == folder
-            ),
-        )
-        for folder in folders
+        Policy(id="", name=str(folder), rules=tuple(rules))
+        for folder, rules in rules_by_folder.items()
     ]
 
 
 def read_inventory(paths: Sequence[Path]) -> Inventory:
     """Read the inventory from the paths that aren't rules or folders of rules."""
-    inventory_paths = [path for path in paths if not _find_rules(path)]
+    inventory_paths = [path for path in paths if not _find_standalone_rules(path)]
     return load_inventory(inventory_paths).inventory if inventory_paths else Inventory()
 
 
-def _find_rules(path: Path) -> list[Path]:
-    """Return the rule itself, or all rules of a folder without an inventory."""
+def _find_standalone_rules(path: Path) -> list[Path]:
+    """Return the Rego files at `path`. A folder with an inventory has no standalone rules."""
     if path.suffix == RULE_SUFFIX:
         return [path]
     if not path.is_dir() or has_inventory(path):

@@ -72,7 +72,8 @@ def check_configs(
 ) -> tuple[list[ConfigProblem], list[ConfigProblem]]:
     """Return the errors and the warnings. If there are errors, there are no warnings."""
     errors = list(_find_errors(configs, agents))
-    return errors, [] if errors else list(_find_warnings(configs, agents))
+    warnings = [] if errors else list(_find_warnings(configs, agents))
+    return errors, warnings
 
 
 def add_line_numbers(problems: Sequence[ConfigProblem], files: Mapping[str, str]) -> list[Problem]:

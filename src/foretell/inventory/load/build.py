@@ -103,6 +103,8 @@ def _find_child(node: yaml.Node, step: str | int, line: int) -> tuple[yaml.Node 
     return None, line
 
 
+Located = tuple[SourceFile, KeyPath, T]
+"""A value with its file, and its path in that file."""
 ReadRule = Callable[[SourceFile, str], str]
 """Returns the text of a rule, given the inventory file and the `file` of the rule."""
 
@@ -116,12 +118,12 @@ class ParsedInventory:
     """The items of all files in order, each with its file and its path there."""
 
     def __init__(self) -> None:
-        self.agents: list[tuple[SourceFile, KeyPath, AgentModel]] = []
-        self.deployments: list[tuple[SourceFile, KeyPath, DeploymentModel]] = []
-        self.environments: list[tuple[SourceFile, KeyPath, EnvironmentModel]] = []
-        self.policies: list[tuple[SourceFile, KeyPath, PolicyModel]] = []
-        self.resources: list[tuple[SourceFile, KeyPath, ResourceModel]] = []
-        self.ignore: list[tuple[SourceFile, KeyPath, IgnoreModel]] = []
+        self.agents: list[Located[AgentModel]] = []
+        self.deployments: list[Located[DeploymentModel]] = []
+        self.environments: list[Located[EnvironmentModel]] = []
+        self.policies: list[Located[PolicyModel]] = []
+        self.resources: list[Located[ResourceModel]] = []
+        self.ignore: list[Located[IgnoreModel]] = []
         self.mask_names: list[str] = []
         self.show_names: list[str] = []
 
@@ -136,7 +138,7 @@ class ParsedInventory:
         self.mask_names += model.mask_names
         self.show_names += model.show_names
 
-    def list_ignore_entries(self) -> Iterator[tuple[SourceFile, KeyPath, IgnoreModel]]:
+    def list_ignore_entries(self) -> Iterator[Located[IgnoreModel]]:
         """Yield the ignore entries of the whole inventory, then those of each deployment."""
         yield from self.ignore
         for source, item_path, deployment in self.deployments:
@@ -153,10 +155,7 @@ class ParsedInventory:
         )
 
 
-def _attach_locations(
-    source: SourceFile, key: str, models: list[T]
-) -> list[tuple[SourceFile, KeyPath, T]]:
-    """Return each item of the list at `key` as (file, path in the file, item)."""
+def _attach_locations(source: SourceFile, key: str, models: list[T]) -> list[Located[T]]:
     return [(source, (key, i), model) for i, model in enumerate(models)]
 
 

@@ -12,8 +12,8 @@ from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory
 from foretell.domain.plan import JsonObject, PlanRequest
 from foretell.domain.target import PART_OF, SelectorMatcher, Target, select_agents, select_targets
-from foretell.inventory.load.build import KeyPath, ParsedInventory, SourceFile, get_slug
-from foretell.inventory.load.schema import OpaRuleModel, VariableModel
+from foretell.inventory.load.build import KeyPath, Located, ParsedInventory, SourceFile, get_slug
+from foretell.inventory.load.schema import DeploymentModel, OpaRuleModel, PolicyModel, VariableModel
 from foretell.inventory.selectors import KEYS, CelSelectors, check_selector
 from foretell.inventory.template import find_template_problems, find_undefined_template_keys
 
@@ -21,7 +21,6 @@ _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))
 
 CheckFile = Callable[[SourceFile, str], str | None]
 """Returns why a rule's `file` can't be read, or None, given the inventory file and the path."""
-_LocatedString = tuple[SourceFile, KeyPath, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,58 +99,39 @@ def _find_invalid_parents(parsed: ParsedInventory) -> Iterator[Problem]:
 
 
 def _find_duplicate_names(parsed: ParsedInventory) -> Iterator[Problem]:
-    yield from _find_duplicates("job agent", _list_field_values(parsed.agents, "name"))
-    yield from _find_duplicates("environment", _list_field_values(parsed.environments, "name"))
-    yield from _find_duplicates("resource", _list_field_values(parsed.resources, "identifier"))
-    yield from _find_duplicates("policy", _list_field_values(parsed.policies, "name"))
-    yield from _find_duplicates(
-        "deployment",
-        [
-            (source, (*item_path, "slug"), get_slug(model))
-            for source, item_path, model in parsed.deployments
-        ],
-    )
-    for source, item_path, model in parsed.deployments:
-        if not get_slug(model):
+    yield from _find_duplicates("job agent", parsed.agents, "name")
+    yield from _find_duplicates("environment", parsed.environments, "name")
+    yield from _find_duplicates("resource", parsed.resources, "identifier")
+    yield from _find_duplicates("policy", parsed.policies, "name")
+    yield from _find_duplicates("deployment", parsed.deployments, "slug")
+    for source, item_path, deployment in parsed.deployments:
+        if not get_slug(deployment):
             message = "required here: the name has no letters or digits to derive a slug from"
             yield source.make_problem((*item_path, "slug"), message)
-        yield from _find_duplicates(
-            "variable",
-            [
-                (source, (*item_path, "variables", i, "key"), variable.key)
-                for i, variable in enumerate(model.variables)
-            ],
-        )
+        variables = [
+            (source, (*item_path, "variables", i), variable)
+            for i, variable in enumerate(deployment.variables)
+        ]
+        yield from _find_duplicates("variable", variables, "key")
     for source, item_path, policy in parsed.policies:
-        yield from _find_duplicates(
-            "rule",
-            [
-                (
-                    source,
-                    (*item_path, "rules", i, "planValidationOpa", "name"),
-                    rule.plan_validation_opa.name,
-                )
-                for i, rule in enumerate(policy.rules)
-            ],
-        )
+        yield from _find_duplicates("rule", _list_rules(source, item_path, policy), "name")
 
 
-def _list_field_values(
-    entries: Sequence[tuple[SourceFile, KeyPath, object]], key: str
-) -> list[_LocatedString]:
-    """Return (file, path in the file, value) for the field `key` of each item."""
-    return [
-        (source, (*item_path, key), str(getattr(model, key)))
-        for source, item_path, model in entries
-    ]
+def _list_rules(
+    source: SourceFile, path: KeyPath, policy: PolicyModel
+) -> Iterator[Located[OpaRuleModel]]:
+    for i, rule in enumerate(policy.rules):
+        yield source, (*path, "rules", i, "planValidationOpa"), rule.plan_validation_opa
 
 
-def _find_duplicates(kind: str, names: Iterable[_LocatedString]) -> Iterator[Problem]:
+def _find_duplicates(kind: str, items: Iterable[Located[object]], key: str) -> Iterator[Problem]:
     seen: dict[str, tuple[SourceFile, KeyPath]] = {}
-    for source, path, name in names:
+    for source, item_path, model in items:
+        path = (*item_path, key)
+        name = get_slug(model) if isinstance(model, DeploymentModel) else getattr(model, key)
         if name in seen:
-            first, item_path = seen[name]
-            location = f"{first.name}:{first.find_line(item_path)}"
+            first, first_path = seen[name]
+            location = f"{first.name}:{first.find_line(first_path)}"
             yield source.make_problem(
                 path, f"{kind} {name!r} already exists at {location}; rename or remove one of them"
             )
@@ -167,7 +147,7 @@ def _find_invalid_selectors(parsed: ParsedInventory) -> Iterator[Problem]:
                 yield source.make_problem(path, str(error))
 
 
-def _list_selectors(parsed: ParsedInventory) -> Iterator[_LocatedString]:
+def _list_selectors(parsed: ParsedInventory) -> Iterator[Located[str]]:
     for source, item_path, environment in parsed.environments:
         yield source, (*item_path, "resourceSelector"), environment.resource_selector
     for source, item_path, deployment in parsed.deployments:
@@ -200,9 +180,8 @@ def _find_invalid_templates(parsed: ParsedInventory) -> Iterator[Problem]:
 
 def _find_invalid_rules(parsed: ParsedInventory, check_file: CheckFile) -> Iterator[Problem]:
     for source, item_path, policy in parsed.policies:
-        for i, rule in enumerate(policy.rules):
-            path = (*item_path, "rules", i, "planValidationOpa")
-            yield from _find_rule_problems(source, path, rule.plan_validation_opa, check_file)
+        for _, path, rule in _list_rules(source, item_path, policy):
+            yield from _find_rule_problems(source, path, rule, check_file)
 
 
 def _find_rule_problems(

@@ -158,7 +158,7 @@ def _raise_for_problems(problems: Sequence[Problem]) -> None:
 def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, str]:
     """Return the items of all files, and the slug of their workspace."""
     parsed, problems = ParsedInventory(), []
-    workspaces: dict[str, str] = {}
+    file_by_workspace: dict[str, str] = {}
     for source in sources:
         try:
             model = InventoryModel.model_validate(source.value)
@@ -175,10 +175,16 @@ def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, st
             continue
         parsed.add(source, model)
         if model.workspace is not None:
-            workspaces.setdefault(model.workspace, source.name)
-            problems += _check_workspace(source, model.workspace, workspaces)
+            file_by_workspace.setdefault(model.workspace, source.name)
+            first, first_file = next(iter(file_by_workspace.items()))
+            if model.workspace != first:
+                message = (
+                    f"{model.workspace!r} differs from {first!r} in {first_file}; "
+                    "an inventory has one workspace"
+                )
+                problems.append(source.make_problem(("workspace",), message))
     _raise_for_problems(problems)
-    return parsed, next(iter(workspaces), DEFAULT_WORKSPACE)
+    return parsed, next(iter(file_by_workspace), DEFAULT_WORKSPACE)
 
 
 def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> bool:
@@ -189,15 +195,6 @@ def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> 
         if error.unknown and len(error.path) == 1 and "did you mean" not in error.message
     }
     return bool(unknown) and unknown == set(source.value)
-
-
-def _check_workspace(source: SourceFile, name: str, seen: Mapping[str, str]) -> list[Problem]:
-    """Return a problem if this file names a different workspace than the first one in `seen`."""
-    first = next(iter(seen))
-    if name == first:
-        return []
-    message = f"{name!r} differs from {first!r} in {seen[first]}; an inventory has one workspace"
-    return [source.make_problem(("workspace",), message)]
 
 
 class _RuleFiles:
