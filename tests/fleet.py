@@ -124,7 +124,10 @@ class _Rules(ScriptedValidator):
             return passed
         denial = Denial("payments has no memory limit", {"file": "values/eu.yaml", "line": 41})
         denied = replace(
-            passed[0], status=VerdictStatus.DENIED, denials=(denial,), terms=rules[0].terms
+            passed[0],
+            status=VerdictStatus.DENIED,
+            denials=(denial,),
+            terms=rules[0].override_requirement,
         )
         return [denied, *passed[1:]]
 

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from uuid import UUID
 
 from foretell.domain.context import AgentRef
-from foretell.domain.override import Override, OverrideTerms
+from foretell.domain.override import Override, OverrideRequirement
 from foretell.domain.plan import (
     AgentId,
     CommitRef,
@@ -150,7 +150,7 @@ class RandomValues:
             denials=self.repeat(lambda: Denial(self.text(), self.object()), 2),
             warnings=self.repeat(self.text, 2),
             message=self.text(),
-            terms=self.choose((OverrideTerms(), OverrideTerms(self.word(), 2))),
+            terms=self.choose((OverrideRequirement(), OverrideRequirement(self.word(), 2))),
             overrides=self.repeat(lambda: Override(self.word(), self.text(), self.timestamp()), 3),
         )
 

@@ -39,7 +39,7 @@ MAX_LISTED_TARGETS = 10
 PIPE_WIDTH = 160
 """Width of tables outside a terminal. Rich's default, 80, would wrap names."""
 
-_STYLE_BY_TONE = {
+_STYLE_BY_STATUS = {
     "changed": "yellow",
     "errored": "bold red",
     "unknown": "magenta",
@@ -107,7 +107,7 @@ def _print_reports(console: Console, reports: Sequence[PlanReport]) -> None:
     deployments = defaultdict[Finding, list[str]](list)
     for report, report_sections in zip(reports, sections, strict=True):
         for finding in (finding for section in report_sections for finding in section.findings):
-            if finding.tone == "note":
+            if finding.severity == "note":
                 deployments[finding].append(report.deployment_name)
     shared = {note: tuple(names) for note, names in deployments.items() if len(names) > 1}
     for report, report_sections in zip(reports, sections, strict=True):
@@ -121,7 +121,8 @@ def _print_section(console: Console, section: Section, omitted: Container[Findin
         console.print(Text(f"\n{section.title}", style="bold"))
     for finding in findings:
         text = Text(
-            escape_invisible(section.format_finding(finding)), style=_STYLE_BY_TONE[finding.tone]
+            escape_invisible(section.format_finding(finding)),
+            style=_STYLE_BY_STATUS[finding.severity],
         )
         console.print(text + Text(_format_target_suffix(section.findings[finding]), style="dim"))
 
@@ -172,7 +173,9 @@ def print_table(console: Console, columns: Sequence[Column[R]], rows: Iterable[R
 
 def _format_cell(cell: Cell) -> Text:
     parts = map(str, cell.parts)
-    return Text(escape_invisible(", ".join(parts)) or "—", style=_STYLE_BY_TONE.get(cell.tone, ""))
+    return Text(
+        escape_invisible(", ".join(parts)) or "—", style=_STYLE_BY_STATUS.get(cell.status, "")
+    )
 
 
 def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str) -> None:

@@ -1,18 +1,19 @@
 """Group targets with equal changes, so that reviewers read a few edits instead of 200 targets."""
 
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, cached_property
 from typing import NamedTuple
 
-from foretell.domain.diff import remove_context, split_hunks
+from foretell.domain.diff import has_hunks, remove_context, split_hunks
 from foretell.domain.digest import digest
 from foretell.domain.impact import (
     DENIAL_RANK,
     RANKS,
     assess_fields,
     describe_change,
+    get_impact,
     is_destructive,
     list_changed_fields,
     list_new_images,
@@ -72,33 +73,33 @@ class SharedChange:
     def has_incomplete_diff(self) -> bool:
         """Return whether the diff is missing, or has masked, unknown or suppressed values."""
         return "suppressed" in self.change.tags or any(
-            "\n@@ " not in diff or any(placeholder in diff for placeholder in _PLACEHOLDERS)
+            not has_hunks(diff) or any(placeholder in diff for placeholder in _PLACEHOLDERS)
             for diff in {change.diff for change in self.variants}
         )
 
     @cached_property
     def difference(self) -> ResourceChange:
-        """Return the change with only the hunks, summary and impact that `baseline` lacks."""
+        """Return the part of this change that differs from the one that most targets get.
+
+        Its summary also names the fields that only they change: `without replicas 2 → 3`.
+        """
         if self.baseline is None:
             return self.change
-        diff = self._subtract_hunks(self.baseline)
-        common_diff = self.baseline._subtract_hunks(self)
-        if max(len(diff), len(common_diff)) > _MAX_COMPARED_LENGTH:
-            return replace(self.change, diff=diff) if diff != self._hunks[0] else self.change
-        fields, common_fields = list_changed_fields(diff), list_changed_fields(common_diff)
-        in_both = set(fields).intersection(common_fields)
-        specific = [item for item in fields if item not in in_both]
+        own_diff = self._subtract_hunks(self.baseline)
+        baseline_diff = self.baseline._subtract_hunks(self)
+        reduced = replace(self.change, diff=own_diff)
+        if max(len(own_diff), len(baseline_diff)) > _MAX_COMPARED_LENGTH:
+            return reduced if has_hunks(own_diff) else self.change
+        fields, baseline_fields = list_changed_fields(own_diff), list_changed_fields(baseline_diff)
+        in_both = set(fields).intersection(baseline_fields)
+        extra = [item for item in fields if item not in in_both]
         paths = {item.path for item in fields}
-        missing = [item for item in common_fields if item.path not in paths]
-        change = (
-            assess_fields(replace(self.change, diff=diff), specific) if specific else self.change
-        )
+        missing = [item for item in baseline_fields if item.path not in paths]
+        change = assess_fields(reduced, extra) if extra else self.change
         if not missing:
             return change
-        missing_summary = f"without {assess_fields(self.change, missing).summary}"
-        return replace(
-            change, summary=f"{change.summary}, {missing_summary}" if specific else missing_summary
-        )
+        note = f"without {assess_fields(self.change, missing).summary}"
+        return replace(change, summary=f"{change.summary}, {note}" if extra else note)
 
     @cached_property
     def _hunks(self) -> tuple[str, list[tuple[str, str]]]:
@@ -109,8 +110,9 @@ class SharedChange:
     def _subtract_hunks(self, other: "SharedChange") -> str:
         """Return this change's diff without the hunks that `other` also has."""
         header, hunks = self._hunks
-        other_hunks = dict(other._hunks[1])
-        return header + "".join(hunk for key, hunk in hunks if key not in other_hunks)
+        _, other_hunks = other._hunks
+        other_keys = {key for key, _ in other_hunks}
+        return header + "".join(hunk for key, hunk in hunks if key not in other_keys)
 
 
 @dataclass(frozen=True)
@@ -124,10 +126,10 @@ class Edit:
     """
 
     targets: tuple[TargetRollup, ...]
-    is_common: bool
     specific: tuple[SharedChange, ...]
-    common: tuple[SharedChange, ...]
-    missing: tuple[SharedChange, ...]
+    common: tuple[SharedChange, ...] = ()
+    missing: tuple[SharedChange, ...] = ()
+    is_common: bool = False
 
     @property
     def category(self) -> TargetCategory:
@@ -171,36 +173,48 @@ class Edit:
 
     @property
     def rank(self) -> float:
-        """Return the rank of its most dangerous specific change. Lower is more dangerous."""
-        rank = _rank_difference(self.specific[0]) if self.specific else len(RANKS)
+        """Return a sort key that puts edits with risky changes, errors or denials first."""
+        rank = rank_by_risk(self.specific[0].difference) if self.specific else len(RANKS)
         has_failed = self.category is TargetCategory.ERRORED or is_blocked(self.targets[0])
         return min(rank, DENIAL_RANK) if has_failed else rank
 
     @property
     def title(self) -> str:
         """Name the most dangerous difference, such as `checkout: maxReplicas 24 → 40`."""
-        rollup = self.targets[0]
+        target = self.targets[0]
         if self.category is not TargetCategory.CHANGED:
-            return explain_missing_result(rollup).partition("\n")[0] or describe_changes(rollup)
-        differences = [(shared.difference, "") for shared in self.specific]
-        differences += [(shared.change, "without ") for shared in self.missing]
-        significant = [pair for pair in differences if rank_by_risk(pair[0]) < RANKS[Impact.NONE]]
+            return explain_missing_result(target).partition("\n")[0] or describe_changes(target)
+        differences = [_Difference(shared.difference, is_missing=False) for shared in self.specific]
+        differences += [_Difference(shared.change, is_missing=True) for shared in self.missing]
         if not differences:
-            return "the common edit" if self.common else describe_changes(rollup)
-        (change, prefix), *other_changes = significant or differences
-        similar_count = sum(
-            (other.summary, other_prefix) == (change.summary, prefix)
-            for other, other_prefix in other_changes
-        )
-        count = len(other_changes)
-        if similar_count and change.summary and not change.hook_phases:
-            change = replace(change, name=f"{change.name} and {similar_count} more")
-            count -= similar_count
-        noun = "object" if count == 1 else "objects"
-        return prefix + describe_change(change) + (f"; {count} more {noun}" if count else "")
+            return "the common edit" if self.common else describe_changes(target)
+        significant = [item for item in differences if get_impact(item.change) is not Impact.NONE]
+        return _describe_differences(significant or differences)
+
+
+class _Difference(NamedTuple):
+    change: ResourceChange
+    is_missing: bool
+
+
+def _describe_differences(differences: Sequence[_Difference]) -> str:
+    """Describe the first change and count the rest: `web: replicas 2 → 3; 2 more objects`."""
+    (change, is_missing), *others = differences
+    same_summary_count = sum(
+        other.change.summary == change.summary and other.is_missing == is_missing
+        for other in others
+    )
+    remaining = len(others)
+    if same_summary_count and change.summary and not change.hook_phases:
+        change = replace(change, name=f"{change.name} and {same_summary_count} more")
+        remaining -= same_summary_count
+    text = f"without {describe_change(change)}" if is_missing else describe_change(change)
+    noun = "object" if remaining == 1 else "objects"
+    return f"{text}; {remaining} more {noun}" if remaining else text
 
 
 class _TargetGroup(NamedTuple):
+    category: TargetCategory
     targets: list[TargetRollup]
     changes: list[SharedChange]
 
@@ -210,14 +224,17 @@ def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
     groups: dict[Hashable, _TargetGroup] = {}
     for rollup, changes in zip(targets, _deduplicate_changes(targets), strict=True):
         key = _make_status_key(rollup), frozenset(changes)
-        groups.setdefault(key, _TargetGroup([], changes)).targets.append(rollup)
+        if key not in groups:
+            groups[key] = _TargetGroup(classify_target(rollup), [], changes)
+        groups[key].targets.append(rollup)
     by_size = sorted(groups.values(), key=lambda group: -len(group.targets))
-    changed = [
-        group for group in by_size if classify_target(group.targets[0]) is TargetCategory.CHANGED
-    ]
-    common = changed[0].changes if changed else []
-    edits = [_make_edit(group.targets, group.changes, common) for group in by_size]
-    return tuple(sorted(edits, key=lambda edit: (not edit.is_common, edit.rank)))
+    common = next((group for group in by_size if group.category is TargetCategory.CHANGED), None)
+    common_changes = common.changes if common else []
+    edits = [_make_edit(group, common_changes) for group in by_size if group is not common]
+    edits.sort(key=lambda edit: edit.rank)
+    if common:
+        edits.insert(0, Edit(tuple(common.targets), _sort_by_risk(common.changes), is_common=True))
+    return tuple(edits)
 
 
 def list_shared_changes(edits: Sequence[Edit]) -> list[SharedChange]:
@@ -227,7 +244,7 @@ def list_shared_changes(edits: Sequence[Edit]) -> list[SharedChange]:
 
 def count_images(edits: Sequence[Edit]) -> Counter[str]:
     """Count the targets that get each new image, such as `prometheus v3.8.0 → v3.14.0`."""
-    images = {shared: [*list_new_images(shared.change)] for shared in list_shared_changes(edits)}
+    images = {shared: list(list_new_images(shared.change)) for shared in list_shared_changes(edits)}
     counts = Counter[str]()
     for edit in edits:
         changes = (*edit.common, *edit.specific)
@@ -242,30 +259,32 @@ def is_blocked(rollup: TargetRollup) -> bool:
 
 def describe_edits(edits: Sequence[Edit]) -> str:
     """Summarize the edits: `Of 197 targets, 181 get the same edit, 16 get other edits`."""
-    sizes = Counter[TargetCategory]()
+    counts = Counter[TargetCategory]()
     for edit in edits:
-        sizes[edit.category] += len(edit.targets)
-    changed = [len(edit.targets) for edit in edits if edit.category is TargetCategory.CHANGED]
-    largest = max(changed, default=0)
-    verb_phrase = "get another one" if len(changed) == 2 else "get other edits"
+        counts[edit.category] += len(edit.targets)
+    edit_sizes = [len(edit.targets) for edit in edits if edit.category is TargetCategory.CHANGED]
+    largest = max(edit_sizes, default=0)
+    others_phrase = "get another one" if len(edit_sizes) == 2 else "get other edits"
     common_count = largest if largest > 1 else 0
     parts = (
         (common_count, "gets the same edit", "get the same edit"),
         (
-            sizes[TargetCategory.CHANGED] - common_count,
+            counts[TargetCategory.CHANGED] - common_count,
             "gets another one" if common_count else "changes",
-            verb_phrase if common_count else "get an edit of their own",
+            others_phrase if common_count else "get an edit of their own",
         ),
-        (sizes[TargetCategory.UNCHANGED], "doesn't change", "don't change"),
-        (sizes[TargetCategory.ERRORED], "has an error", "have errors"),
-        (sizes[TargetCategory.UNKNOWN], "is unknown", "are unknown"),
-        (sizes[TargetCategory.UNSUPPORTED], "isn't supported", "aren't supported"),
-        (sizes[TargetCategory.COMPUTING], "is computing", "are computing"),
+        (counts[TargetCategory.UNCHANGED], "doesn't change", "don't change"),
+        (counts[TargetCategory.ERRORED], "has an error", "have errors"),
+        (counts[TargetCategory.UNKNOWN], "is unknown", "are unknown"),
+        (counts[TargetCategory.UNSUPPORTED], "isn't supported", "aren't supported"),
+        (counts[TargetCategory.COMPUTING], "is computing", "are computing"),
     )
     phrases = [
-        f"{size} {singular if size == 1 else plural}" for size, singular, plural in parts if size
+        f"{count} {singular if count == 1 else plural}"
+        for count, singular, plural in parts
+        if count
     ]
-    return f"Of {sizes.total()} targets, {', '.join(phrases)}"
+    return f"Of {counts.total()} targets, {', '.join(phrases)}"
 
 
 def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[SharedChange]]:
@@ -291,7 +310,7 @@ def _list_changes(rollup: TargetRollup) -> Iterator[ResourceChange]:
         # An agent may return output although nothing changes.
         if result.diff and not result.resources and result.has_changes is not False:
             # Helm values only repeat the changes of the objects that are rendered from them.
-            is_repeated = result.kind == _HELM_VALUES_KIND and any(
+            is_redundant = result.kind == _HELM_VALUES_KIND and any(
                 change.action is not Action.NO_OP for change in rollup.resources
             )
             yield ResourceChange(
@@ -302,7 +321,7 @@ def _list_changes(rollup: TargetRollup) -> Iterator[ResourceChange]:
                 additions=result.additions,
                 deletions=result.deletions,
                 result_kind=result.kind,
-                impact=Impact.NONE if is_repeated else Impact.CONFIGURATION,
+                impact=Impact.NONE if is_redundant else Impact.CONFIGURATION,
             )
 
 
@@ -314,33 +333,34 @@ def _has_unlisted_changes(rollup: TargetRollup) -> bool:
     )
 
 
-def _make_edit(
-    targets: Sequence[TargetRollup], changes: list[SharedChange], common: list[SharedChange]
-) -> Edit:
-    """Build the edit of a group of targets by comparing their changes with the common edit's."""
-    in_both = set() if changes is common else set(changes).intersection(common)
-    specific = [shared for shared in changes if shared not in in_both]
-    absent = [] if changes is common else [shared for shared in common if shared not in in_both]
-    absent_by_object = {_make_object_key(shared): shared for shared in absent}
-    for shared in specific:
-        if shared.change.action is Action.MODIFY and shared.change.kind:
-            shared.baseline = shared.baseline or absent_by_object.get(_make_object_key(shared))
-    changed_objects = set(map(_make_object_key, specific))
-    missing = [shared for shared in absent if _make_object_key(shared) not in changed_objects]
+def _make_edit(group: _TargetGroup, common_changes: Sequence[SharedChange]) -> Edit:
+    """Compare the changes of a group of targets with `common_changes`, which most targets get."""
+    in_both = set(group.changes).intersection(common_changes)
+    only_in_group = [shared for shared in group.changes if shared not in in_both]
+    only_in_common = [shared for shared in common_changes if shared not in in_both]
+    _assign_baselines(only_in_group, only_in_common)
+    changed_objects = set(map(_make_object_key, only_in_group))
+    missing = [item for item in only_in_common if _make_object_key(item) not in changed_objects]
     # Without a complete result, it's unknown whether a change is missing.
-    is_complete = classify_target(targets[0]) in (TargetCategory.CHANGED, TargetCategory.UNCHANGED)
+    is_complete = group.category in (TargetCategory.CHANGED, TargetCategory.UNCHANGED)
     return Edit(
-        targets=tuple(targets),
-        is_common=changes is common,
-        specific=tuple(sorted(specific, key=_rank_difference)),
-        common=tuple(sorted((item for item in changes if item in in_both), key=_rank_difference)),
-        missing=tuple(sorted(missing, key=_rank_difference)) if is_complete else (),
+        targets=tuple(group.targets),
+        specific=_sort_by_risk(only_in_group),
+        common=_sort_by_risk(shared for shared in group.changes if shared in in_both),
+        missing=_sort_by_risk(missing) if is_complete else (),
     )
 
 
-def _rank_difference(shared: SharedChange) -> float:
-    """Rank the part of a change that differs from its baseline. Lower is more dangerous."""
-    return rank_by_risk(shared.difference)
+def _assign_baselines(changes: Iterable[SharedChange], candidates: Iterable[SharedChange]) -> None:
+    """Set the `baseline` of each update to the candidate that updates the same object."""
+    by_object = {_make_object_key(shared): shared for shared in candidates}
+    for shared in changes:
+        if shared.baseline is None and shared.change.is_object_update:
+            shared.baseline = by_object.get(_make_object_key(shared))
+
+
+def _sort_by_risk(changes: Iterable[SharedChange]) -> tuple[SharedChange, ...]:
+    return tuple(sorted(changes, key=lambda shared: rank_by_risk(shared.difference)))
 
 
 def _make_object_key(shared: SharedChange) -> Hashable:
@@ -365,8 +385,10 @@ def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
         )
         for verdict in rollup.verdicts
     )
-    group = "rules pending" if rollup.is_planned and not rollup.settled else classify_target(rollup)
-    return group, explain_missing_result(rollup), kinds, verdicts
+    status = (
+        "rules pending" if rollup.is_planned and not rollup.settled else classify_target(rollup)
+    )
+    return status, explain_missing_result(rollup), kinds, verdicts
 
 
 def _make_content_key(rollup: TargetRollup) -> tuple[str, ...]:

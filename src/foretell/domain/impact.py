@@ -114,7 +114,7 @@ def get_impact(change: ResourceChange) -> Impact:
 
 
 def rank_by_risk(change: ResourceChange) -> float:
-    """Return the sort key of a change. Lower is more dangerous."""
+    """Return a sort key: the most dangerous impact first, and within an impact, additions last."""
     return RANKS[get_impact(change)] + (0.5 if change.action is Action.ADD else 0)
 
 
@@ -132,7 +132,10 @@ def describe_change(change: ResourceChange) -> str:
 
 
 def is_destructive(change: ResourceChange) -> bool:
-    """Return whether an object is deleted or replaced, and is neither kept nor regenerated."""
+    """Return whether an object is deleted from the cluster or replaced.
+
+    A ConfigMap or Secret that kustomize regenerates under a new name doesn't count.
+    """
     is_removed = change.action in (Action.DELETE, Action.REPLACE)
     return is_removed and KEPT_TAG not in change.tags and not change.is_regenerated
 
@@ -146,12 +149,12 @@ def assess_change(change: ResourceChange) -> ResourceChange:
         return replace(change, impact=determine_impact(change), summary="")
     if _classify_kind(change.kind) is Impact.SCHEMA:
         # Read all fields of a CRD: `served: false` can follow thousands of changed descriptions.
-        return assess_fields(change, [*find_changed_fields(change.diff)])
+        return assess_fields(change, list(find_changed_fields(change.diff)))
     return assess_fields(change, list_changed_fields(change.diff))
 
 
 def assess_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> ResourceChange:
-    """Return an update with the impact and summary that it would have with only these fields."""
+    """Return the change with its impact and summary computed from `fields`."""
     return replace(
         change, impact=determine_impact(change, fields), summary=_summarize_fields(change, fields)
     )
@@ -159,17 +162,19 @@ def assess_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> Reso
 
 def list_changed_fields(diff: str) -> list[FieldChange]:
     """Return the first 1,000 fields that a unified diff changes."""
-    return [*islice(find_changed_fields(diff), _MAX_FIELDS)]
+    return list(islice(find_changed_fields(diff), _MAX_FIELDS))
 
 
 def sort_hunks(change: ResourceChange) -> str:
     """Return the diff with its most dangerous hunks first. It's for reading, not for `patch`."""
-    return split_hunks(change.diff)[0] + "".join(hunk for _, hunk in rank_hunks(change))
+    header, _ = split_hunks(change.diff)
+    return header + "".join(hunk for _, hunk in rank_hunks(change))
 
 
 def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
     """Return the hunks of a change with their ranks, the most dangerous first."""
-    hunks, rank = split_hunks(change.diff)[1], rank_by_risk(change)
+    _, hunks = split_hunks(change.diff)
+    rank = rank_by_risk(change)
     if len(hunks) < 2 or rank >= MINOR_RANK:
         return [(rank, hunk) for hunk in hunks]
     kind_impact = _classify_kind(change.kind)
@@ -209,8 +214,8 @@ def list_new_images(change: ResourceChange) -> Iterator[str]:
     """Describe each image that an update replaces, such as `prometheus v3.8.0 → v3.14.0`."""
     if change.action is not Action.MODIFY:
         return
-    hunks = filter(_NEW_IMAGE_LINE.search, split_hunks(change.diff)[1])
-    for field in find_changed_fields("".join(hunks)):
+    _, hunks = split_hunks(change.diff)
+    for field in find_changed_fields("".join(filter(_NEW_IMAGE_LINE.search, hunks))):
         if field.before and field.after and not field.is_partial and _IMAGE.search(field.path):
             yield _describe_image(field.before, field.after)
     options = _IMAGE_OPTION.findall(change.diff)
@@ -262,7 +267,7 @@ def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> 
         return Impact.ACCESS
     kind_impact = Impact.METADATA if change.tags == ("labels",) else _classify_kind(change.kind)
     impacts = [_classify_field(field, kind_impact) for field in fields]
-    return min(impacts, key=RANKS.__getitem__, default=kind_impact)
+    return min(impacts, key=lambda impact: RANKS[impact], default=kind_impact)
 
 
 @lru_cache(maxsize=1024)
@@ -284,6 +289,7 @@ def is_metadata(path: str) -> bool:
 
 
 def _classify_field(field: FieldChange, kind_impact: Impact) -> Impact:
+    """Return the impact of a changed field. The default is that of the object's kind."""
     if field.path == "spec.type" and "LoadBalancer" in (field.before, field.after):
         return Impact.ACCESS
     impacts = (impact for impact, pattern in _FIELD_PATTERNS if pattern.search(field.path))
@@ -316,14 +322,16 @@ def _describe_field_change(field: FieldChange) -> str:
         return f"{name} {_describe_image(field.before, field.after)}"
     if before is None or after is None or before == after:
         return f"{name} changes"
-    if (field.is_partial or path != field.path) and not (field.before and field.after):
+    is_list_item = field.is_partial or path != field.path
+    if is_list_item and not (field.before and field.after):
         return f"{after} added to {name}" if field.after else f"{before} removed from {name}"
     return f"{name} {before} → {after}"
 
 
 def _shorten_path(path: str) -> str:
     """Return the last key, with its parent unless that is generic: `limits.memory`."""
-    segments: list[tuple[str, str]] = [("", ""), ("", ""), *_SEGMENT.findall(path)]
+    padding = [("", "")] * 2  # a segment is either (`[element]`, "") or ("", key)
+    segments: list[tuple[str, str]] = [*padding, *_SEGMENT.findall(path)]
     (parent_element, parent), (element, key) = segments[-2:]
     if key == "value" and parent_element:  # `env[LOG_LEVEL].value` becomes `LOG_LEVEL`
         return parent_element

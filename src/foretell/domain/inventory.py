@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 
-from foretell.domain.override import OverrideTerms
+from foretell.domain.override import OverrideRequirement
 from foretell.domain.plan import AgentId, DeploymentId, EnvironmentId, JsonObject, ResourceId
 
 
@@ -189,9 +189,9 @@ class Policy:
         return self.name
 
     @property
-    def overrides(self) -> OverrideTerms:
+    def override_requirement(self) -> OverrideRequirement:
         """Return the requirements for overriding a denial."""
-        return OverrideTerms(self.overrides_role, self.overrides_count)
+        return OverrideRequirement(self.overrides_role, self.overrides_count)
 
 
 @dataclass(frozen=True, slots=True)

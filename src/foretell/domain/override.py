@@ -12,14 +12,14 @@ from foretell.domain.plan import TargetId
 
 
 @dataclass(frozen=True, slots=True)
-class OverrideTerms:
+class OverrideRequirement:
     """An override requires `count` distinct people with `role`. An empty `role` allows nobody."""
 
     role: str = ""
     count: int = 1
 
 
-NOT_OVERRIDABLE = OverrideTerms()
+NOT_OVERRIDABLE = OverrideRequirement()
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +61,7 @@ def list_overriders(overrides: Iterable[Override]) -> tuple[str, ...]:
     return tuple(names.values())
 
 
-def is_overridden(terms: OverrideTerms, overrides: Iterable[Override]) -> bool:
+def is_overridden(requirement: OverrideRequirement, overrides: Iterable[Override]) -> bool:
     """Return whether enough people overrode the denial."""
-    return bool(terms.role) and len(list_overriders(overrides)) >= max(terms.count, 1)
+    required_count = max(requirement.count, 1)
+    return bool(requirement.role) and len(list_overriders(overrides)) >= required_count

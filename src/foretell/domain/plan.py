@@ -120,7 +120,7 @@ class Plan:
         return self.status is not PlanStatus.COMPUTING and self.expires_at <= now
 
     def complete(self, at: datetime) -> "Plan":
-        """Return the completed plan. Raises IllegalTransition if it ended or has no targets."""
+        """Return the completed plan. Raises IllegalTransition before fan-out or after it ended."""
         if self.status is not PlanStatus.COMPUTING or self.fanned_out_at is None:
             raise IllegalTransition(f"plan {self.id} is {self.status} and cannot be completed")
         return replace(self, status=PlanStatus.COMPLETED, completed_at=at)

@@ -112,6 +112,16 @@ class ResourceChange:
         return format_object_title(self.kind, "", self.name)
 
     @property
+    def is_object(self) -> bool:
+        """False if the change wraps the diff of a whole result, such as Helm values."""
+        return bool(self.kind)
+
+    @property
+    def is_object_update(self) -> bool:
+        """Whether it modifies an existing object."""
+        return self.is_object and self.action is Action.MODIFY
+
+    @property
     def hook_phases(self) -> str:
         """The phases of a hook, such as `pre-install, pre-upgrade`. Empty for other objects."""
         return ", ".join(self._get_tag_values(HOOK_TAG_PREFIX))
@@ -251,13 +261,13 @@ class Invocation:
     has_policies: bool = False
 
     def compute_deadline(self, now: datetime) -> datetime:
-        """Return when the invocation or its plan times out. If it hasn't started, start `now`."""
+        """Return when the invocation or its plan times out. `now` is the default start time."""
         deadline = (self.started_at or now) + self.timeout
         return min(deadline, self.plan_deadline_at) if self.plan_deadline_at else deadline
 
 
 def find_kind_problem(results: Sequence[KindResult], reserved: frozenset[str]) -> str | None:
-    """Return an error if the kinds don't all have a distinct, allowed name, else None."""
+    """Return an error message unless each result has a unique, unreserved kind."""
     if not results:
         return "the agent returned no result"
     kinds = [result.kind for result in results]
@@ -272,5 +282,5 @@ def find_kind_problem(results: Sequence[KindResult], reserved: frozenset[str]) -
 
 
 def join_notes(notes: Iterable[str]) -> str:
-    """Return the message of `Done`, with one line per note. Reports list each line separately."""
+    """Join an agent's notes into one message, with one line per note."""
     return "\n".join(" ".join(note.splitlines()) for note in notes)

@@ -143,7 +143,7 @@ class TargetRollup:
 
     @property
     def is_planned(self) -> bool:
-        """Whether all its agents have finished. Unless it's `settled`, it waits for the rules."""
+        """Whether all its agents have finished. Policy evaluation may still be pending."""
         return all(
             invocation.results or invocation.status is not Status.COMPUTING
             for invocation in self.target.invocations
@@ -186,15 +186,14 @@ def aggregate_target(target: TargetState) -> TargetRollup:
     """Aggregate the agents of one target. Reason and message are those of the worst agent."""
     agents = tuple(aggregate_agent(invocation) for invocation in target.invocations)
     status = find_worst_status(agent.status for agent in agents)
+    has_changes = aggregate_has_changes(agent.has_changes for agent in agents)
     worst_invocation = next((agent.invocation for agent in agents if agent.status is status), None)
     return TargetRollup(
         target=target,
         agents=agents,
         status=status,
         settled=are_settled(agent.status for agent in agents),
-        has_changes=aggregate_has_changes(agent.has_changes for agent in agents)
-        if agents
-        else None,
+        has_changes=has_changes if agents else None,
         reason=worst_invocation.reason if worst_invocation else "",
         message=worst_invocation.message if worst_invocation else "",
     )

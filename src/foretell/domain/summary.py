@@ -152,7 +152,7 @@ class PlanReport:
 
     @property
     def is_fully_masked(self) -> bool:
-        """Whether no result can have a copy of another invocation's secret (ADR 16)."""
+        """Whether secrets that one invocation found are masked in all others too (ADR 16)."""
         counts = (len(rollup.target.invocations) for rollup in self.targets)
         return self.status is PlanStatus.COMPLETED or sum(counts) < 2
 
@@ -227,8 +227,10 @@ def classify_target(target: TargetRollup) -> TargetCategory:
         return TargetCategory.ERRORED
     if target.has_changes is not None:
         return TargetCategory.CHANGED if target.has_changes else TargetCategory.UNCHANGED
-    unknown = {agent.status for agent in target.agents if agent.has_changes is None}
-    return TargetCategory.UNSUPPORTED if unknown == {Status.UNSUPPORTED} else TargetCategory.UNKNOWN
+    statuses = {agent.status for agent in target.agents if agent.has_changes is None}
+    return (
+        TargetCategory.UNSUPPORTED if statuses == {Status.UNSUPPORTED} else TargetCategory.UNKNOWN
+    )
 
 
 def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
@@ -305,13 +307,9 @@ def build_selector(
     `is_partial`, its environments can have more resources.
     """
     clauses = []
-    for environment, environment_targets in groupby(
-        targets, key=lambda rollup: rollup.target.environment_name
-    ):
-        rollups, clause = (
-            list(environment_targets),
-            f"environment.name == {_quote_cel(environment)}",
-        )
+    for environment, group in groupby(targets, key=lambda rollup: rollup.target.environment_name):
+        rollups = list(group)
+        clause = f"environment.name == {_quote_cel(environment)}"
         identifiers = [
             _quote_cel(rollup.target.resource_identifier) for rollup in rollups if predicate(rollup)
         ]
@@ -473,8 +471,8 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
 
 def _describe_resource_counts(counts: ResourceCounts) -> str:
     """List the counts with a noun after the first one: `1 resource added, 2 modified`."""
-    count, _, verbs = describe_counts(counts).partition(" ")
-    return f"{count} {'resource' if count == '1' else 'resources'} {verbs}" if verbs else ""
+    count, _, remainder = describe_counts(counts).partition(" ")
+    return f"{count} {'resource' if count == '1' else 'resources'} {remainder}" if remainder else ""
 
 
 def format_denial_note(verdict: Verdict) -> str:
@@ -490,7 +488,7 @@ def describe_overrides(verdict: Verdict) -> str:
     if verdict.overridden_by or not verdict.overrides:
         return f"overridden by {reasons}"
     count = len(list_overriders(verdict.overrides))
-    return f"override by {count} of {verdict.terms.count}, still in force: {reasons}"
+    return f"override by {count} of {verdict.override_requirement.count}, still in force: {reasons}"
 
 
 def format_target_name(rollup: TargetRollup) -> str:
@@ -499,7 +497,7 @@ def format_target_name(rollup: TargetRollup) -> str:
 
 
 def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
-    """Return the name of each target. Equal names get the identifier of the resource."""
+    """Return a unique name for each target. Duplicates get the resource's identifier appended."""
     names = [format_target_name(rollup) for rollup in targets]
     count = Counter(names)
     return [

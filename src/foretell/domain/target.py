@@ -41,7 +41,7 @@ class Target:
 
     @property
     def parent_key(self) -> tuple[str, str] | None:
-        """Return the key of the target that this one is a part of, if there is one."""
+        """Return the key of the parent target, such as the cluster of an application, or None."""
         identifier = self.resource.metadata.get(PART_OF)
         return (self.environment.name, str(identifier)) if identifier else None
 

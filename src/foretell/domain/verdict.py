@@ -15,7 +15,7 @@ from foretell.domain.inventory import Policy
 from foretell.domain.override import (
     NOT_OVERRIDABLE,
     Override,
-    OverrideTerms,
+    OverrideRequirement,
     is_overridden,
     list_overriders,
 )
@@ -47,7 +47,7 @@ class VerdictStatus(StrEnum):
 class Rule:
     """A rule of a policy. A denial of a `mandatory` rule fails the check.
 
-    `terms` are the requirements for an override. `error` says why the rule can't be evaluated.
+    `error` says why the rule can't be evaluated.
     """
 
     policy: str
@@ -55,7 +55,7 @@ class Rule:
     rego: str
     description: str = ""
     mandatory: bool = True
-    terms: OverrideTerms = NOT_OVERRIDABLE
+    override_requirement: OverrideRequirement = NOT_OVERRIDABLE
     error: str = ""
 
 
@@ -71,7 +71,7 @@ class Denial:
 class Verdict:
     """The result of a rule. If it failed to evaluate, `message` says why.
 
-    `overrides` has all recorded overrides, even if the `terms` require more people.
+    `overrides` has all recorded overrides, even if more people are required.
     """
 
     policy: str
@@ -81,15 +81,21 @@ class Verdict:
     denials: tuple[Denial, ...] = ()
     warnings: tuple[str, ...] = ()
     message: str = ""
-    terms: OverrideTerms = NOT_OVERRIDABLE
+    terms: OverrideRequirement = NOT_OVERRIDABLE
     overrides: tuple[Override, ...] = ()
+
+    @property
+    def override_requirement(self) -> OverrideRequirement:
+        """The role and number of people that an override needs. Stored verdicts call it `terms`."""
+        return self.terms
 
     @property
     def overridden_by(self) -> tuple[str, ...]:
         """The people who overrode this denial, each once; empty while there are too few."""
-        if self.status is not VerdictStatus.DENIED or not is_overridden(self.terms, self.overrides):
-            return ()
-        return list_overriders(self.overrides)
+        is_denied = self.status is VerdictStatus.DENIED
+        if is_denied and is_overridden(self.override_requirement, self.overrides):
+            return list_overriders(self.overrides)
+        return ()
 
     @property
     def blocks(self) -> bool:
@@ -140,7 +146,7 @@ def list_rules(policy: Policy, error: str = "") -> tuple[Rule, ...]:
             rego=rule.rego,
             description=rule.description,
             mandatory=rule.mandatory,
-            terms=policy.overrides,
+            override_requirement=policy.override_requirement,
             error=error,
         )
         for rule in policy.rules
@@ -190,7 +196,7 @@ def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict,
             status=VerdictStatus.ERRORED,
             mandatory=rule.mandatory,
             message=message,
-            terms=rule.terms,
+            terms=rule.override_requirement,
         )
         for rule in rules
     )

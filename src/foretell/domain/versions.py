@@ -65,11 +65,11 @@ def collapse_version_bumps(diff: str, bumps: Set[VersionBump]) -> CollapsedDiff:
     )
 
 
-def describe_version_bumps(lines: Mapping[VersionBump, int]) -> Iterator[str]:
+def describe_version_bumps(line_counts: Mapping[VersionBump, int]) -> Iterator[str]:
     """Yield a note about collapsed lines, if any: `39 more lines only swap 2.30.4 for 2.31.0.`"""
-    if count := sum(lines.values()):
+    if count := sum(line_counts.values()):
         verb = "line only swaps" if count == 1 else "lines only swap"
-        yield f"{count:,} more {verb} {', '.join(f'{old} for {new}' for old, new in lines)}."
+        yield f"{count:,} more {verb} {', '.join(f'{old} for {new}' for old, new in line_counts)}."
 
 
 def _changes_image(hunk: str) -> bool:

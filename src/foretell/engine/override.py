@@ -164,14 +164,15 @@ def _find_targets(report: PlanReport, target: str) -> list[TargetRollup]:
 
 def _check_permission(denials: Sequence[_TargetVerdict], person: Person) -> None:
     for verdict in (denial.verdict for denial in denials):
-        if not verdict.terms.role:
+        role = verdict.override_requirement.role
+        if not role:
             raise Forbidden(
                 f"nobody can override rule {verdict.rule!r}: policy {verdict.policy!r} "
                 "has no role in `overrides`"
             )
-        if not person.has_role(verdict.terms.role):
+        if not person.has_role(role):
             raise Forbidden(
-                f"you need the role {verdict.terms.role} to override rule {verdict.rule!r} of "
+                f"you need the role {role} to override rule {verdict.rule!r} of "
                 f"policy {verdict.policy!r}"
             )
 
@@ -205,12 +206,15 @@ def _summarize_override(
         if _TargetVerdict(rollup, verdict).can_be_overridden
     ]
     least_overridden = max(
-        verdicts, key=lambda verdict: verdict.terms.count - len(list_overriders(verdict.overrides))
+        verdicts,
+        key=lambda verdict: (
+            verdict.override_requirement.count - len(list_overriders(verdict.overrides))
+        ),
     )
     return OverrideResult(
         record=record,
         override_count=len(list_overriders(least_overridden.overrides)),
-        required_count=least_overridden.terms.count,
+        required_count=least_overridden.override_requirement.count,
         blocks=any(verdict.blocks for verdict in verdicts),
     )
 

@@ -58,9 +58,8 @@ class Url:
     def server(self) -> str:
         """Return the host, and the port if it isn't the default."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        return (
-            host if self.port in (None, DEFAULT_PORTS.get(self.scheme)) else f"{host}:{self.port}"
-        )
+        has_default_port = self.port in (None, DEFAULT_PORTS.get(self.scheme))
+        return host if has_default_port else f"{host}:{self.port}"
 
     @property
     def repository(self) -> str:

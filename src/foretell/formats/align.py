@@ -3,6 +3,7 @@
 from collections import deque
 from typing import Any, Final
 
+from foretell.domain.diff.matching import measure_common_ends
 from foretell.formats.exact_json import dump_canonical, is_same_value, parse_embedded
 
 Pairing = list[tuple[int | None, int | None]]
@@ -34,10 +35,10 @@ def align(before: list[Any], after: list[Any]) -> Pairing:
     matches = _pair_equal_elements(before, after)
     _pair_by_identity(before, after, matches)
     shared = _find_shared_fields([*before, *after])
-    old = [_remove_fields(item, shared) for item in before]
-    new = [_remove_fields(item, shared) for item in after]
-    _pair_by_similarity(old, new, matches)
-    _pair_by_position(before, after, matches, old, new)
+    stripped_before = [_remove_fields(item, shared) for item in before]
+    stripped_after = [_remove_fields(item, shared) for item in after]
+    _pair_by_similarity(stripped_before, stripped_after, matches)
+    _pair_by_position(before, after, matches, stripped_before, stripped_after)
     return _list_pairs(len(before), len(after), matches)
 
 
@@ -48,11 +49,7 @@ def _pair_equal_elements(before: list[Any], after: list[Any]) -> dict[int, int]:
     """
     old = [dump_canonical(item) for item in before]
     new = [dump_canonical(item) for item in after]
-    shorter = min(len(old), len(new))
-    prefix = next((i for i in range(shorter) if old[i] != new[i]), shorter)
-    suffix = next(
-        (i for i in range(shorter - prefix) if old[-1 - i] != new[-1 - i]), shorter - prefix
-    )
+    prefix, suffix = measure_common_ends(old, new)
     matches = {i: i for i in range(prefix)}
     matches |= {len(new) - 1 - i: len(old) - 1 - i for i in range(suffix)}
     old_indexes: dict[str, list[int]] = {}
@@ -82,14 +79,10 @@ def _find_identity(item: Any) -> tuple[str, str] | None:
     """Return the key and JSON value of the first field that identifies an object, or None."""
     if not isinstance(item, dict):
         return None
-    return next(
-        (
-            (key, dump_canonical(item[key]))
-            for key in IDENTITY_FIELDS
-            if item.get(key) not in (None, "")
-        ),
-        None,
-    )
+    for key in IDENTITY_FIELDS:
+        if item.get(key) not in (None, ""):
+            return key, dump_canonical(item[key])
+    return None
 
 
 def _pair_by_similarity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
@@ -115,19 +108,20 @@ def _pair_by_position(
     before: list[Any],
     after: list[Any],
     matches: dict[int, int],
-    old: list[Any],
-    new: list[Any],
+    stripped_before: list[Any],
+    stripped_after: list[Any],
 ) -> None:
     """Match the rest by position, if both sides have the same number left.
 
-    `old` and `new` are the elements without the fields that all of them have in common.
+    The stripped lists omit the fields that all elements have in common.
     """
     left, right = _find_unpaired(before, after, matches)
     if len(left) == len(right):
         matches.update(
             (j, i)
             for i, j in zip(left, right, strict=True)
-            if _measure_similarity(before[i], after[j]) and _may_match(old[i], new[j])
+            if _measure_similarity(before[i], after[j])
+            and _may_match(stripped_before[i], stripped_after[j])
         )
 
 
@@ -138,10 +132,10 @@ def _may_match(first: Any, second: Any) -> bool:
     name_key = next((key for key in NAME_FIELDS if first.get(key) and second.get(key)), None)
     if name_key is None or is_same_value(first[name_key], second[name_key]):
         return True
-    others = [
+    without_names = [
         {key: item for key, item in side.items() if key != name_key} for side in (first, second)
     ]
-    return _measure_field_similarity(*others) >= _MIN_RENAME_SIMILARITY
+    return _measure_field_similarity(*without_names) >= _MIN_RENAME_SIMILARITY
 
 
 def _find_shared_fields(elements: list[Any]) -> dict[str, Any]:
@@ -183,23 +177,24 @@ def _measure_similarity(first: Any, second: Any) -> float:
 def _measure_text_similarity(first: str, second: str) -> float:
     """Return the fraction of lines, or of JSON fields, that two strings have in common."""
     if "\n" in first and "\n" in second:
-        lines, others = ({*text.split("\n", _MAX_LINES)} - {""} for text in (first, second))
-        return len(lines & others) / max(len(lines), len(others), 1)
-    parsed = parse_embedded(first), parse_embedded(second)
-    return (
-        _measure_field_similarity(*parsed) if all(isinstance(side, dict) for side in parsed) else 0
-    )
+        first_lines = set(first.split("\n", _MAX_LINES)) - {""}
+        second_lines = set(second.split("\n", _MAX_LINES)) - {""}
+        return len(first_lines & second_lines) / max(len(first_lines), len(second_lines), 1)
+    first_json, second_json = parse_embedded(first), parse_embedded(second)
+    if isinstance(first_json, dict) and isinstance(second_json, dict):
+        return _measure_field_similarity(first_json, second_json)
+    return 0
 
 
 def _measure_field_similarity(first: dict[str, Any], second: dict[str, Any]) -> float:
     """Return the fraction of equal non-empty fields. Similar ones count partially."""
-    fields, others = _remove_empty_fields(first), _remove_empty_fields(second)
-    equal = sum(
-        1 if is_same_value(value, others[key]) else _measure_similarity(value, others[key])
-        for key, value in fields.items()
-        if key in others
+    first, second = _remove_empty_fields(first), _remove_empty_fields(second)
+    score = sum(
+        1 if is_same_value(value, second[key]) else _measure_similarity(value, second[key])
+        for key, value in first.items()
+        if key in second
     )
-    return equal / max(len(fields), len(others), 1)
+    return score / max(len(first), len(second), 1)
 
 
 def _remove_empty_fields(mapping: dict[str, Any]) -> dict[str, Any]:

@@ -54,7 +54,7 @@ class TargetReport:
         return describe_changes(self.target) + suffix
 
     def list_rows(self) -> list[ChangeRow]:
-        """Return the rows for `CHANGE_COLUMNS`."""
+        """Return the rows of the table of changed objects."""
         return list_table_rows(self.target.resources)
 
     def list_diffs(self) -> list[DiffGroup]:
@@ -63,16 +63,14 @@ class TargetReport:
 
     def list_notes(self, limit: int | None = None) -> list[str]:
         """Return the first `limit` warnings, followed by counts of the omitted items."""
-        warnings = self.warnings[:limit]
-        counts = (
-            (len(self.warnings) - len(warnings), "and {}", "more warning"),
-            (self.summary.suppressed, "{} with only suppressed changes", "object"),
-            (self.unknown_objects, "{} with unknown changes", "object"),
-        )
-        notes = (
-            template.format(format_count(count, noun)) for count, template, noun in counts if count
-        )
-        return [*warnings, *notes]
+        notes = list(self.warnings[:limit])
+        if count := len(self.warnings) - len(notes):
+            notes.append(f"and {format_count(count, 'more warning')}")
+        if count := self.summary.suppressed:
+            notes.append(f"{format_count(count, 'object')} with only suppressed changes")
+        if count := self.unknown_objects:
+            notes.append(f"{format_count(count, 'object')} with unknown changes")
+        return notes
 
     def make_document(self, *, full: bool = False) -> dict[str, Any]:
         """Return the JSON document. With `full`, each change includes `before` and `after`."""

@@ -6,7 +6,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from foretell.domain.diff import remove_context, remove_header, split_hunks
+from foretell.domain.diff import has_hunks, remove_context, remove_header, split_hunks
 from foretell.domain.edits import MANY_TARGETS, Edit, SharedChange, is_blocked, list_shared_changes
 from foretell.domain.impact import (
     DENIAL_RANK,
@@ -104,7 +104,7 @@ def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
 
 
 def _rank_group(entries: Sequence[_RankedChange]) -> tuple[float, bool]:
-    """Within a rank, put unique changes before an update that many objects share."""
+    """Return a sort key: by risk, then unique changes before those that many objects share."""
     return entries[0].rank, len(entries) > _MAX_UNMERGED_DIFFS
 
 
@@ -122,17 +122,13 @@ def _rank_changes(edits: Sequence[Edit]) -> Iterator[_RankedChange]:
     for shared in changes:
         change = shared.difference if has_many_targets else shared.change
         rank = rank_by_risk(change)
-        can_collapse = change.kind and change.action is Action.MODIFY and rank > DENIAL_RANK
+        can_collapse = change.is_object_update and rank > DENIAL_RANK
         collapsed = collapse_version_bumps(
             change.diff, version_bumps if can_collapse else frozenset()
         )
         # A change that only blocked targets get is probably the reason for the denial.
-        if (
-            rank < MINOR_RANK
-            and unblocked_changes
-            and shared not in unblocked_changes
-            and is_blocked(shared.targets[0])
-        ):
+        is_always_blocked = shared not in unblocked_changes and is_blocked(shared.targets[0])
+        if is_always_blocked and unblocked_changes and rank < MINOR_RANK:
             rank = min(rank, DENIAL_RANK)
         yield _RankedChange(
             shared, change, collapsed, tuple(map(format_target_name, shared.targets)), rank
@@ -143,8 +139,8 @@ def _make_similarity_key(entry: _RankedChange) -> Hashable:
     """Return a key that is equal for objects that change in the same way."""
     change, collapsed = entry.change, entry.collapsed
     impact = get_impact(change)
-    if change.action is not Action.MODIFY or not change.kind or "\n@@ " not in change.diff:
-        return entry.shared
+    if not change.is_object_update or not has_hunks(change.diff):
+        return entry.shared  # unique, so it is never grouped
     if collapsed.has_only_bumps:
         is_minor = entry.rank >= MINOR_RANK
         return change.tags, frozenset(() if is_minor else collapsed.shown_lines)
@@ -170,11 +166,12 @@ def _make_group(
     first = entries[0]
     change = replace(first.change, diff=first.collapsed.diff)
     impact = get_impact(change)
-    is_helm_values = not change.kind and impact is Impact.NONE
-    hunks = rank_hunks(change) if sort and change.kind else []
+    is_helm_values = not change.is_object and impact is Impact.NONE
+    hunks = rank_hunks(change) if sort and change.is_object else []
     diff = change.diff
     if hunks:
-        diff = split_hunks(diff)[0] + "".join(hunk for _, hunk in hunks)
+        header, _ = split_hunks(diff)
+        diff = header + "".join(hunk for _, hunk in hunks)
     return DiffGroup(
         title=title,
         diff=diff,
@@ -193,7 +190,7 @@ def _format_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
     parts = (
         change.title if has_one_namespace else change.short_title,
         f"({change.api_version})" if change.title in ambiguous_titles else "",
-        PAST_TENSE.get(change.action) if change.kind and KEPT_TAG not in change.tags else "",
+        PAST_TENSE.get(change.action) if change.is_object and KEPT_TAG not in change.tags else "",
         f"({', '.join(change.tags)})" if change.tags else "",
         "(context of the first)" if any(v.diff != change.diff for v in shared.variants) else "",
     )
@@ -205,34 +202,34 @@ def _format_notes(
 ) -> Iterator[str]:
     """Yield sentences about what a group's diff omits: similar objects, versions and hunks."""
     first, *others = entries
-    lines = Counter(first.collapsed.collapsed_lines)
+    lines_per_bump = Counter(first.collapsed.collapsed_lines)
     for entry in others:
-        lines.update(entry.collapsed.collapsed_lines)
-        lines.update(entry.collapsed.shown_lines if entry.collapsed.has_only_bumps else ())
+        lines_per_bump.update(entry.collapsed.collapsed_lines)
+        lines_per_bump.update(entry.collapsed.shown_lines if entry.collapsed.has_only_bumps else ())
     if others:
         names = ", ".join(entry.change.short_title for entry in others[:_MAX_LISTED_NAMES])
         ending = ", …" if len(others) > _MAX_LISTED_NAMES else "."
         count = format_count(len(others), "more object")
         yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
         yield from _describe_outliers(first, ungrouped)
-    yield from describe_version_bumps(lines)
+    yield from describe_version_bumps(lines_per_bump)
     full_diff, shown_diff = first.shared.change.diff, first.change.diff
     if full_diff != shown_diff:
-        hunks = full_diff.count("\n@@ ") - shown_diff.count("\n@@ ")
-        yield f"{format_count(hunks, 'more hunk')} as in the common edit."
+        hunk_count = full_diff.count("\n@@ ") - shown_diff.count("\n@@ ")
+        yield f"{format_count(hunk_count, 'more hunk')} as in the common edit."
 
 
 def _describe_outliers(common: _RankedChange, ungrouped: Sequence[_RankedChange]) -> Iterator[str]:
-    """Name the objects of the same kind and targets that change additional fields."""
+    """Yield a note if objects like `common` change more fields: `web also changes timeout.`"""
     if common.collapsed.has_only_bumps or get_impact(common.change) is Impact.SCHEMA:
         return
     key = common.change.kind, Action.MODIFY, common.target_names
-    fields = {
+    paths_by_object = {
         entry.change.short_title: entry.paths
         for entry in ungrouped
         if (entry.change.kind, entry.change.action, entry.target_names) == key
     }
-    if sentence := describe_outliers(common.paths, fields):
+    if sentence := describe_outliers(common.paths, paths_by_object):
         yield f"{sentence}."
 
 

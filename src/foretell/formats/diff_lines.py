@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 
 from foretell.domain.diff import compare_lines, remove_header
+from foretell.domain.diff.matching import measure_common_ends
 
 MAX_LINE_LENGTH = 400
 """The maximum number of characters shown per line. The stored diff is complete."""
@@ -170,12 +171,5 @@ def pair_changed_lines(
 
 def find_changed_ranges(left: str, right: str) -> tuple[range, range]:
     """Return the ranges in which two lines differ, excluding their common prefix and suffix."""
-    start = _measure_common_prefix(left, right)
-    end = _measure_common_prefix(left[start:][::-1], right[start:][::-1])
-    return range(start, len(left) - end), range(start, len(right) - end)
-
-
-def _measure_common_prefix(left: str, right: str) -> int:
-    """Return the number of characters that both texts begin with."""
-    pairs = enumerate(zip(left, right, strict=False))
-    return next((position for position, (a, b) in pairs if a != b), min(len(left), len(right)))
+    prefix, suffix = measure_common_ends(left, right)
+    return range(prefix, len(left) - suffix), range(prefix, len(right) - suffix)

@@ -15,7 +15,7 @@ from foretell.domain.context import AgentRef
 from foretell.domain.edits import Edit, SharedChange, count_images, group_edits
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.impact import describe_change, get_impact
-from foretell.domain.override import NOT_OVERRIDABLE, Override, OverrideTerms
+from foretell.domain.override import NOT_OVERRIDABLE, Override, OverrideRequirement
 from foretell.domain.plan import (
     CommitRef,
     EnvironmentId,
@@ -161,7 +161,7 @@ class VerdictDocument(Document, kw_only=True):
     warnings: tuple[str, ...] = ()
     message: str | None = None
     blocks: bool
-    overridable: OverrideTerms | None = None
+    overridable: OverrideRequirement | None = None
     overridden_by: tuple[str, ...] = ()
     overrides: tuple[Override, ...] = ()
 
@@ -574,7 +574,7 @@ def _make_verdict_document(verdict: Verdict) -> VerdictDocument:
         warnings=verdict.warnings,
         message=verdict.message or None,
         blocks=verdict.blocks,
-        overridable=verdict.terms if verdict.terms.role else None,
+        overridable=verdict.override_requirement if verdict.override_requirement.role else None,
         overridden_by=verdict.overridden_by,
         overrides=verdict.overrides,
     )
@@ -603,6 +603,7 @@ def read_report(body: Mapping[str, Any]) -> PlanReport:
     """
     document = _parse_response(body, PlanDocument)
     deployment, github, push = document.deployment, document.github, document.last_push
+    ref = CommitRef(github.owner, github.repo, github.sha, github.pr_number) if github else None
     return PlanReport(
         id=PlanId(document.id),
         workspace=document.workspace,
@@ -618,9 +619,7 @@ def read_report(body: Mapping[str, Any]) -> PlanReport:
         message=document.message,
         summary=msgspec.convert(document.summary, Summary | None, from_attributes=True),
         targets=aggregate_targets([_read_target(target) for target in document.targets]),
-        github=CommitRef(github.owner, github.repo, github.sha, github.pr_number)
-        if github
-        else None,
+        github=ref,
         environment_selector=document.environment_selector,
         resource_selector=document.resource_selector,
         push=PushChanges(push.sha, push.new, push.gone, push.altered, push.same) if push else None,

@@ -20,6 +20,7 @@ _BASE64_BLOCK = re.compile(
 _SEPARATOR = re.compile(r"[\s:]")
 _DATA_URL = re.compile(r"(data:[^,;\s]*(?:;[^,;\s]+)*?(;base64)?,)(.*)", re.DOTALL)
 _BINARY = re.compile(r"[\0-\x08\x0e-\x1f\x7f-\x9f]")
+_GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
 _GZIP_PREFIX: Final = "H4sI"
 """The start of gzip data in base64."""
 _MAX_DECOMPRESSED_BYTES: Final = 1024 * 1024
@@ -37,24 +38,20 @@ class EncodedText:
     is_base64: bool
 
     def encode(self, text: str) -> str:
-        """Encode another text in the same way."""
-        encoded = (
-            b64encode(text.encode()).decode()
-            if self.is_base64
-            else quote(text, safe=_URL_SAFE_CHARACTERS)
-        )
-        return self.prefix + encoded
+        """Encode `text` like the original value: as base64 or as a `data:` URL."""
+        if self.is_base64:
+            return self.prefix + b64encode(text.encode()).decode()
+        return self.prefix + quote(text, safe=_URL_SAFE_CHARACTERS)
 
 
 def gunzip_text(value: str) -> str:
-    """Return up to 1 MiB of the text in a result of `base64gzip`, or "" for any other value."""
+    """Decode up to 1 MiB of gzipped base64. Return "" for any other value."""
     if not value.startswith(_GZIP_PREFIX):
         return ""
     try:
-        decompressor = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)
-        return decompressor.decompress(b64decode(value), _MAX_DECOMPRESSED_BYTES).decode(
-            errors="replace"
-        )
+        decompressor = zlib.decompressobj(wbits=_GZIP_WBITS)
+        data = decompressor.decompress(b64decode(value), _MAX_DECOMPRESSED_BYTES)
+        return data.decode(errors="replace")
     except (ValueError, zlib.error):
         return ""
 
@@ -124,8 +121,8 @@ def decode_for_display(masked: str) -> str | None:
         return None
     if text.startswith("data:") or _BASE64.fullmatch(text) or parse_embedded(text) is not None:
         return None
-    # A second gzip member would be invisible.
-    decompressor = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)
+    # Only the first gzip stream was decoded. Reject trailing data, which a diff wouldn't show.
+    decompressor = zlib.decompressobj(wbits=_GZIP_WBITS)
     decompressor.decompress(b64decode(masked))
     return text if decompressor.eof and not decompressor.unused_data else None
 

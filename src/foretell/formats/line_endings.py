@@ -15,9 +15,8 @@ def _detect_line_endings(text: str) -> str | None:
     lf_count = text.count("\n") - crlf_count
     if not (crlf_count or lf_count):
         return None
-    return ("mostly " if crlf_count and lf_count else "") + (
-        "CRLF" if crlf_count > lf_count else "LF"
-    )
+    ending = "CRLF" if crlf_count > lf_count else "LF"
+    return f"mostly {ending}" if crlf_count and lf_count else ending
 
 
 def unify_line_endings(before: Any, after: Any) -> tuple[Any, Any] | None:
@@ -36,7 +35,7 @@ def _convert_changed_endings_to_lf(before: Any, after: Any) -> tuple[Any, Any]:
         case dict(), dict() if before != after:
             common_keys = [key for key in before if key in after]
         case list(), list() if before != after:
-            common_keys = [*range(min(len(before), len(after)))]
+            common_keys = list(range(min(len(before), len(after))))
         case _:
             return before, after
     old, new = before.copy(), after.copy()

@@ -67,10 +67,10 @@ class Part(NamedTuple):
 
 
 class Cell(NamedTuple):
-    """A table cell of comma-separated parts. `tone`, a category or action, selects the color."""
+    """A table cell of comma-separated parts. `status`, a category or action, sets its color."""
 
     parts: Sequence[Part]
-    tone: str = ""
+    status: str = ""
 
 
 R = TypeVar("R")
@@ -96,7 +96,7 @@ def _make_target_details_cell(rollup: TargetRollup) -> Cell:
         )
         for change in changes
     ]
-    parts = [*_limit_parts(parts, MAX_NAMES_PER_ROW), *_list_violations(rollup)]
+    parts = [*_limit_parts(parts, MAX_NAMES_PER_ROW), *_format_violation_count(rollup)]
     if rollup.target.change:
         parts.append(Part(f"{rollup.target.change} target"))
     message = explain_missing_result(rollup).partition("\n")[0]
@@ -105,7 +105,7 @@ def _make_target_details_cell(rollup: TargetRollup) -> Cell:
     return Cell(parts)
 
 
-def _list_violations(rollup: TargetRollup) -> list[Part]:
+def _format_violation_count(rollup: TargetRollup) -> list[Part]:
     count = count_violations(rollup)
     return [Part(format_count(count, "violation"), Style.ALERT)] if count else []
 
@@ -131,18 +131,15 @@ TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
 def _make_edit_details_cell(edit: Edit) -> Cell:
     """Return the table cell with the title and violations of changes that targets share."""
     note = "common edit" if edit.is_common and len(edit.targets) > 1 else ""
-    is_repeated = edit.category is not TargetCategory.CHANGED and not explain_missing_result(
-        edit.targets[0]
-    )
-    title = [] if is_repeated else [Part(_shorten_message(edit.title), note=note)]
-    return Cell([*title, *_list_violations(edit.targets[0])])
+    # Any other title would repeat the Changes column.
+    has_title = edit.category is TargetCategory.CHANGED or explain_missing_result(edit.targets[0])
+    title = [Part(_shorten_message(edit.title), note=note)] if has_title else []
+    return Cell([*title, *_format_violation_count(edit.targets[0])])
 
 
 def _make_edit_targets_cell(edit: Edit) -> Cell:
-    others = len(edit.targets) - 1
-    return Cell(
-        [Part(format_target_name(edit.targets[0]), note=f"and {others} more" if others else "")]
-    )
+    first, *others = edit.targets
+    return Cell([Part(format_target_name(first), note=f"and {len(others)} more" if others else "")])
 
 
 EDIT_COLUMNS: tuple[Column[Edit], ...] = (
@@ -159,13 +156,13 @@ EDIT_COLUMNS: tuple[Column[Edit], ...] = (
 class ChangeRow(NamedTuple):
     """A change with a name that is unique in the report.
 
-    `others` is the number of other objects with a similar change that share this table row.
+    `other_count` is the number of other objects with a similar change that share this table row.
     `action` replaces the usual phrase, such as `update, import`. `anchor` links to its diff.
     """
 
     name: str
     change: ResourceChange
-    others: int = 0
+    other_count: int = 0
     action: str = ""
     anchor: str = ""
 
@@ -179,7 +176,8 @@ def _make_notes_cell(row: ChangeRow) -> Cell:
 
 
 def _make_name_cell(row: ChangeRow) -> Cell:
-    return Cell([Part(row.name, Style.NAME, f"and {row.others} more" if row.others else "")])
+    note = f"and {row.other_count} more" if row.other_count else ""
+    return Cell([Part(row.name, Style.NAME, note)])
 
 
 CHANGE_COLUMNS: tuple[Column[ChangeRow], ...] = (
@@ -235,7 +233,7 @@ def list_notable_changes(rollup: TargetRollup) -> list[ResourceChange]:
 
 
 def rank_changes(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
-    """Return all changes with distinct names, the most dangerous first."""
+    """Return a uniquely named table row for each change, the most dangerous first."""
     ordered = sorted(changes, key=rank_by_risk)
     title_counts = Counter(change.title for change in ordered)
     rows = []
@@ -326,12 +324,12 @@ def format_count(count: int, noun: str) -> str:
 class Finding(NamedTuple):
     """A message about some targets, from a rule, an object or (`subject` "") an agent.
 
-    `tone` is the severity: `denied`, `errored`, `warning` or `note`.
+    `severity` is `denied`, `errored`, `warning` or `note`.
     """
 
     subject: str
     message: str
-    tone: str
+    severity: str
     note: str = ""
     is_object: bool = False
 
@@ -385,9 +383,9 @@ def _find_denials(rollup: TargetRollup) -> Iterator[Finding]:
         if verdict.status is VerdictStatus.DENIED:
             note = format_denial_note(verdict)
             suffix = f" ({note})" if note else ""
-            tone = "denied" if verdict.blocks else "warning"
+            severity = "denied" if verdict.blocks else "warning"
             for denial in verdict.denials or (Denial("no reason given"),):
-                yield Finding(verdict.rule, denial.message + suffix, tone)
+                yield Finding(verdict.rule, denial.message + suffix, severity)
 
 
 def _find_failed_rules(rollup: TargetRollup) -> Iterator[Finding]:
@@ -424,8 +422,8 @@ def _find_notes(rollup: TargetRollup) -> Iterator[Finding]:
         yield from (finding._replace(message=line) for line in finding.message.split("\n") if line)
 
 
-def _find_messages(rollup: TargetRollup, status: Status, tone: str) -> Iterator[Finding]:
-    """Yield the messages of the target's agents with this status. `tone` selects the color."""
+def _find_messages(rollup: TargetRollup, status: Status, severity: str) -> Iterator[Finding]:
+    """Yield the messages of the target's agents with this status."""
     for agent in rollup.agents:
         if agent.status is status and agent.invocation.message:
-            yield Finding("", agent.invocation.message, tone)
+            yield Finding("", agent.invocation.message, severity)

@@ -115,9 +115,8 @@ class _RowBuilder:
     def __init__(self, layout: Layout, line_count: int) -> None:
         self._digits = len(str(line_count)) if layout.numbered else 0
         self._prefix_width = self._digits + 1 if self._digits else 0
-        self._width = max(
-            (max(layout.width, MIN_WIDTH) - _GUTTER_WIDTH) // 2 - self._prefix_width, 1
-        )
+        column_width = (max(layout.width, MIN_WIDTH) - _GUTTER_WIDTH) // 2
+        self._width = max(column_width - self._prefix_width, 1)
         self._escape = layout.escape
 
     def make_gap_row(self, count: int) -> Row:
@@ -150,12 +149,14 @@ class _RowBuilder:
 
     def _make_cells(self, line: _Line | None, text: str, changed: range) -> Iterator[Cell]:
         """Wrap a line into cells, each with its part of the `changed` range of characters."""
-        prefix, start = "" if line is None else str(line.number), 0
+        line_number = "" if line is None else str(line.number)
+        offset = 0
         for piece in _wrap_text(text, self._width):
-            begin = self._prefix_width + min(max(changed.start - start, 0), len(piece))
-            end = self._prefix_width + min(max(changed.stop - start, 0), len(piece))
-            yield Cell(self._pad(prefix, piece), range(begin, end))
-            prefix, start = "", start + len(piece)
+            begin = self._prefix_width + min(max(changed.start - offset, 0), len(piece))
+            end = self._prefix_width + min(max(changed.stop - offset, 0), len(piece))
+            yield Cell(self._pad(line_number, piece), range(begin, end))
+            line_number = ""
+            offset += len(piece)
 
     def _pad(self, number: str, text: str) -> str:
         """Return the line number and `text`, padded to the column's width."""

@@ -41,7 +41,7 @@ class RuleResult:
             denials=self.denials,
             warnings=self.warnings,
             message=self.error,
-            terms=rule.terms,
+            terms=rule.override_requirement,
         )
 
 

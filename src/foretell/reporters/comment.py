@@ -21,10 +21,8 @@ def make_marker(thread: ReportThread, signing_key: bytes) -> str:
     It is signed, because others can comment with the same account, such as a workflow's other jobs.
     """
     subject = f"{thread.deployment_id} {thread.owner}/{thread.repo}#{thread.pr_number}".lower()
-    signature = hmac.new(signing_key, subject.encode(), hashlib.sha256).hexdigest()[
-        :_SIGNATURE_DIGITS
-    ]
-    return f"<!-- foretell {thread.deployment_id} {signature} -->"
+    signature = hmac.new(signing_key, subject.encode(), hashlib.sha256).hexdigest()
+    return f"<!-- foretell {thread.deployment_id} {signature[:_SIGNATURE_DIGITS]} -->"
 
 
 class Comments(Protocol):

@@ -134,7 +134,7 @@ async def _write_comment(
     thread = ReportThread(
         DeploymentId(report.deployment_id), ref.owner, ref.repo, ref.pr_number, ref.sha
     )
-    # Jobs share no key, and the next job has to find this comment.
+    # CI jobs have no shared signing key. An empty one lets the next job find this comment.
     marker = make_marker(thread, signing_key=b"")
     footer = f"*See the [job's log]({client.job.url}) for more.*"
 

@@ -12,7 +12,7 @@ _ROUTES = (
     PageRoute("GET", f"{_PLAN}/events", live.follow_plan),
     PageRoute("POST", f"{_PLAN}/reviews", plan.save_review),
     PageRoute("POST", f"{_PLAN}/overrides", plan.override_rule),
-    PageRoute("POST", f"{_PLAN}/retries", plan.plan_again),
+    PageRoute("POST", f"{_PLAN}/retries", plan.retry_plan),
     PageRoute("GET", "/", lists.list_workspaces),
     PageRoute("GET", "/w/{workspace}", lists.list_deployments),
     PageRoute("GET", "/w/{workspace}/{deployment}", lists.list_plans),
@@ -27,5 +27,5 @@ _ROUTES = (
 
 def add_pages(app: FastAPI) -> None:
     """Serve the pages with the services of an application from `create_app`."""
-    app.state.plan_views = plan.PlanViews(app.state.services.store)
+    app.state.plan_views = plan.PlanViewCache(app.state.services.store)
     app.router.routes[:0] = _ROUTES

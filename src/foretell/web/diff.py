@@ -18,11 +18,12 @@ from foretell.formats.invisible import escape_invisible
 
 _BLOCK_LINES = 200
 """Browsers only lay out the blocks that are on the screen. page.css has their height."""
-_HUNK = re.compile(r"@@ (?:-(\d{1,9})\S* \+(\d{1,9})\S* )?(.*)")
-_ELEMENTS = {"+": ("<ins", "</ins>"), "-": ("<del", "</del>"), "!": ('<div class="mod"', "</div>")}
+_HUNK_HEADER = re.compile(r"@@ (?:-(?P<old>\d{1,9})\S* \+(?P<new>\d{1,9})\S* )?(?P<path>.*)")
+_EMPTY_CELL = '<div class="gap"></div>'
+_HTML_TAGS = {"+": ("<ins", "</ins>"), "-": ("<del", "</del>"), "!": ('<div class="mod"', "</div>")}
 
 
-class _Line(NamedTuple):
+class _NumberedLine(NamedTuple):
     """A line with its numbers in the current and the proposed text, "" where it has none."""
 
     line: DiffLine
@@ -46,53 +47,58 @@ def render_diff(diff: str, is_split: bool = False, limit: int | None = None) -> 
         f'<div class="{"full " if len(block) == _BLOCK_LINES else ""}block">{"".join(block)}</div>'
         for block in blocks
     )
-    layout = "split" if is_split else "unified" if "@@ -" in diff else "unnumbered"
+    inline_layout = "unified" if "@@ -" in diff else "unnumbered"
+    layout = "split" if is_split else inline_layout
     return Markup(f'<div class="diff {layout}">{body}</div>')
 
 
-def _number_lines(lines: Iterable[DiffLine]) -> Iterator[_Line]:
+def _number_lines(lines: Iterable[DiffLine]) -> Iterator[_NumberedLine]:
     """Yield each diff line with its old and new line number, "" where it has none."""
     old: Iterator[int | str] = repeat("")
     new = old
     for line in lines:
         sign = line.text[:1]
-        if (hunk := _HUNK.match(line.text)) and hunk[1]:
-            old, new = count(int(hunk[1])), count(int(hunk[2]))
-        yield _Line(line, next(old) if sign in " -" else "", next(new) if sign in " +" else "")
+        if (hunk := _HUNK_HEADER.match(line.text)) and hunk["old"]:
+            old, new = count(int(hunk["old"])), count(int(hunk["new"]))
+        yield _NumberedLine(
+            line, next(old) if sign in " -" else "", next(new) if sign in " +" else ""
+        )
 
 
-def _render_side_by_side(lines: Iterable[_Line]) -> Iterator[str]:
+def _render_side_by_side(lines: Iterable[_NumberedLine]) -> Iterator[str]:
     """Yield the HTML rows of a split diff, with removed lines next to their replacements."""
     for is_changed, group in groupby(lines, key=lambda line: line.sign in ("-", "+")):
         run = list(group)
         if not is_changed:
             yield from map(_render_context_row, run)
             continue
-        sides = [[row for row in run if row.sign == sign] for sign in "-+"]
-        for pair in pair_changed_lines(*([row.line.text[1:] for row in side] for side in sides)):
-            yield "".join(
-                '<div class="gap"></div>' if index is None else _render_line(side[index])
-                for side, index in zip(sides, pair, strict=True)
-            )
+        removed = [row for row in run if row.sign == "-"]
+        added = [row for row in run if row.sign == "+"]
+        old_lines = [row.line.text[1:] for row in removed]
+        new_lines = [row.line.text[1:] for row in added]
+        for i, j in pair_changed_lines(old_lines, new_lines):
+            left = _EMPTY_CELL if i is None else _render_line(removed[i])
+            right = _EMPTY_CELL if j is None else _render_line(added[j])
+            yield left + right
 
 
-def _render_context_row(row: _Line) -> str:
+def _render_context_row(row: _NumberedLine) -> str:
     """Return the HTML of an unchanged line for both columns, or of a hunk header once."""
-    if _HUNK.match(row.line.text):
+    if _HUNK_HEADER.match(row.line.text):
         return _render_line(row)
     return _render_line(row._replace(new="")) + _render_line(row._replace(old=""))
 
 
-def _render_line(row: _Line) -> str:
+def _render_line(row: _NumberedLine) -> str:
     text, changed = row.line.text, row.line.changed
-    if hunk := _HUNK.match(text):
-        return f'<div class="hunk">{_escape(hunk[3].strip("@ "))}</div>'
+    if hunk := _HUNK_HEADER.match(text):
+        return f'<div class="hunk">{_escape(hunk["path"].strip("@ "))}</div>'
     if changed:
         parts = text[: changed.start], text[changed.start : changed.stop], text[changed.stop :]
         content = "{}<mark>{}</mark>{}".format(*map(_escape, parts))
     else:
         content = _escape(text)
-    opening, closing = _ELEMENTS.get(row.sign, ("<div", "</div>"))
+    opening, closing = _HTML_TAGS.get(row.sign, ("<div", "</div>"))
     return f'{opening} data-old="{row.old}" data-new="{row.new}">{content}{closing}'
 
 

@@ -1,4 +1,4 @@
-"""Build the view model of the dialog: one target's kinds, objects and folded hunks."""
+"""Build the view model of the dialog: one target's kinds, objects and collapsed hunks."""
 
 from collections.abc import Set
 from dataclasses import dataclass, replace
@@ -8,7 +8,7 @@ from typing import NamedTuple
 from foretell.domain.diff import remove_context, split_hunks
 from foretell.domain.edits import SharedChange
 from foretell.domain.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk, sort_hunks
-from foretell.domain.result import Action, ResourceChange
+from foretell.domain.result import ResourceChange
 from foretell.domain.rollup import aggregate_has_changes
 from foretell.domain.summary import LineCounts
 from foretell.domain.versions import VersionBump, collapse_version_bumps, describe_version_bumps
@@ -21,17 +21,17 @@ MAX_PRELOADED_LINES = 5_000
 
 
 class Hunks(NamedTuple):
-    """The hunks of an object: the visible ones, and the folded ones by caption.
+    """The hunks of an object: the visible ones, and the collapsed ones by caption.
 
-    `only_swaps` has the swapped versions if nothing else changes.
+    `only_bumps` has the version bumps if nothing else changes.
     """
 
     visible: str
     collapsed: dict[str, str]
-    only_swaps: list[VersionBump]
+    only_bumps: list[VersionBump]
 
 
-class KindOption(NamedTuple):
+class KindSummary(NamedTuple):
     """The totals of one kind."""
 
     lines: LineCounts
@@ -40,49 +40,55 @@ class KindOption(NamedTuple):
 
 @dataclass
 class ObjectDiff:
-    """A change as one target gets it. `is_special`: it isn't part of the common edit."""
+    """A change as one target gets it. `is_specific`: it isn't part of the common edit."""
 
     shared: SharedChange
     change: ResourceChange
     kind: str
-    is_special: bool
-    swaps: Set[VersionBump]
+    is_specific: bool
+    version_bumps: Set[VersionBump]
     is_selected: bool = False
     is_loaded: bool = True
 
     @cached_property
     def hunks(self) -> Hunks:
-        """Fold the hunks that the common edit has too, and those that only swap versions."""
+        """Collapse the hunks that most other targets get too, and those that only bump versions."""
         change = self.change
         header, hunks = split_hunks(change.diff)
-        if not hunks or not change.kind or change.action is not Action.MODIFY:
+        if not hunks or not change.is_object_update:
             return Hunks(change.diff, {}, [])
-        differing = set(map(remove_context, split_hunks(self.shared.difference.diff)[1]))
-        special = dict.fromkeys(
-            [hunk for hunk in hunks if remove_context(hunk) in differing] or hunks
-        )
-        can_fold = rank_by_risk(change) > DENIAL_RANK
-        folded = collapse_version_bumps(
-            header + "".join(special), self.swaps if can_fold else frozenset()
-        )
-        visible = set(split_hunks(folded.diff)[1])
-        swapped = [hunk for hunk in special if hunk not in visible]
-        common = [hunk for hunk in hunks if hunk not in special]
-        collapsed = {
-            " ".join(describe_version_bumps(folded.collapsed_lines)): swapped,
-            f"{format_count(len(common), 'more hunk')} shared with the common edit.": common,
-        }
-        has_only_bumps = folded.has_only_bumps and not common
-        return Hunks(
-            sort_hunks(replace(change, diff=folded.diff)),
-            {caption: "".join(part) for caption, part in collapsed.items() if part},
-            [*(folded.shown_lines + folded.collapsed_lines)] if has_only_bumps else [],
-        )
+        specific, common = self._partition_hunks(hunks)
+        is_dangerous = rank_by_risk(change) <= DENIAL_RANK
+        bumps = frozenset() if is_dangerous else self.version_bumps
+        result = collapse_version_bumps(header + "".join(specific), bumps)
+        visible = set(split_hunks(result.diff)[1])
+        collapsed = {}
+        if bump_hunks := [hunk for hunk in specific if hunk not in visible]:
+            caption = " ".join(describe_version_bumps(result.collapsed_lines))
+            collapsed[caption] = "".join(bump_hunks)
+        if common:
+            caption = f"{format_count(len(common), 'more hunk')} shared with the common edit."
+            collapsed[caption] = "".join(common)
+        all_bumps = list(result.shown_lines + result.collapsed_lines)
+        only_bumps = all_bumps if result.has_only_bumps and not common else []
+        return Hunks(sort_hunks(replace(change, diff=result.diff)), collapsed, only_bumps)
+
+    def _partition_hunks(self, hunks: list[str]) -> tuple[list[str], list[str]]:
+        """Return the hunks to show, and those to collapse because most targets get them too."""
+        _, differing = split_hunks(self.shared.difference.diff)
+        keys = set(map(remove_context, differing))
+        specific, common = [], []
+        for hunk in hunks:
+            if remove_context(hunk) in keys:
+                specific.append(hunk)
+            else:
+                common.append(hunk)
+        return (specific, common) if specific else (hunks, [])
 
     @property
     def is_minor(self) -> bool:
         """Whether only versions, labels, hooks or schemas change."""
-        return rank_by_risk(self.change) >= MINOR_RANK or bool(self.hunks.only_swaps)
+        return rank_by_risk(self.change) >= MINOR_RANK or bool(self.hunks.only_bumps)
 
 
 class EditView:
@@ -92,43 +98,47 @@ class EditView:
         self.target = target
         self.kinds = {kind: _summarize_result_kind(target, kind) for kind in target.kinds}
         self.objects = [
-            *list_objects(plan, target, is_special=True),
-            *list_objects(plan, target, is_special=False),
+            *list_objects(plan, target, is_specific=True),
+            *list_objects(plan, target, is_specific=False),
         ]
         for item in self.objects:
             item.is_selected = escape_invisible(item.change.title) == query.object
-        candidates = (
+        preferred_kinds = (
             *(kind for kind in self.kinds if escape_invisible(kind) == query.kind),
             *(item.kind for item in self.objects if item.is_selected),
             *(item.kind for item in self.objects),
             *self.kinds,
         )
-        self.kind = next(iter(candidates), "")
+        self.kind = next(iter(preferred_kinds), "")
         self.diffs = [item for item in self.objects if item.kind == self.kind]
         remaining = MAX_PRELOADED_LINES
         for item in self.diffs[1:]:
             lines = item.change.diff.count("\n")
             item.is_loaded = item.is_selected or lines <= remaining
-            remaining -= lines if lines <= remaining else 0
+            if lines <= remaining:
+                remaining -= lines
 
 
-def _summarize_result_kind(target: TargetRow, kind: str) -> KindOption:
+def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
     """Return the line counts of a target's results of one kind, and whether they have changes."""
     results = [result for result in target.rollup.results if get_kind_label(result.kind) == kind]
-    return KindOption(
+    return KindSummary(
         sum_lines(results), aggregate_has_changes(result.has_changes for result in results)
     )
 
 
-def list_objects(plan: PlanView, target: TargetRow, *, is_special: bool) -> list[ObjectDiff]:
-    """Return the special or the common changes of a target, the minor ones last."""
+def list_objects(plan: PlanView, target: TargetRow, *, is_specific: bool) -> list[ObjectDiff]:
+    """Return a target's diffs, minor ones last.
+
+    `is_specific` selects those that differ from most other targets, else the remaining ones.
+    """
     edit, rollup = target.edit_row.edit, target.rollup
     # An agent doesn't have to set `result_kind`.
     kinds = {id(change): result.kind for result in rollup.results for change in result.resources}
     objects = []
-    for shared in edit.specific if is_special else edit.common:
+    for shared in edit.specific if is_specific else edit.common:
         variants = zip(shared.targets, shared.variants, strict=True)
         change = next(variant for row, variant in variants if row is rollup)
         kind = get_kind_label(kinds.get(id(change), change.result_kind))
-        objects.append(ObjectDiff(shared, change, kind, is_special, plan.swaps))
+        objects.append(ObjectDiff(shared, change, kind, is_specific, plan.version_bumps))
     return sorted(objects, key=lambda item: item.is_minor)

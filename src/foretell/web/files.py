@@ -27,12 +27,12 @@ class _PlanSection:
         self.first_edits = {shared: row for row in reversed(rows) for shared in row.edit.specific}
 
     def link(self, edit: str = "", show: str = "", **_: str) -> str:
-        """Link to the edit of a target, or to the first edit that passes the filter `show`."""
+        """Return the anchor for the target id `edit`, or for the first with the status `show`."""
         rows = [self.plan.targets[edit]] if edit else self.plan.select_edits(Query(show=show))
         return f"#{self.anchors[rows[0].edit_row]}" if rows else "#"
 
     def list_objects(self, row: EditRow) -> list[ObjectDiff]:
-        return list_objects(self.plan, row.targets[0], is_special=True)
+        return list_objects(self.plan, row.targets[0], is_specific=True)
 
 
 def render_plan_file(reports: Sequence[PlanReport]) -> str:

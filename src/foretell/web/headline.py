@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from foretell.domain.impact import is_destructive, rank_by_risk
 from foretell.domain.plan import PlanReason, PlanStatus
-from foretell.domain.result import RECREATE_TAG_PREFIX, Action
+from foretell.domain.result import Action
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import Summary
 from foretell.domain.verdict import VerdictStatus
@@ -25,6 +25,11 @@ class DisplayStatus(StrEnum):
     CHANGED = "changed"
     UNSUPPORTED = "unsupported"
     UNCHANGED = "unchanged"
+
+    @property
+    def rank(self) -> int:
+        """A sort key that puts the worst status first."""
+        return list(DisplayStatus).index(self)
 
 
 class Clause(NamedTuple):
@@ -48,7 +53,10 @@ def build_headline(
     summary: Summary | None,
     targets: Sequence[TargetRollup] = (),
 ) -> list[Clause]:
-    """Return at least one clause, the worst first. `targets` adds rules and kinds."""
+    """Return the clauses of a plan's headline, the worst first.
+
+    With `targets`, they also count the denying rules and name the kind of deleted object.
+    """
     if status is PlanStatus.FAILED:
         return [_FAILURES.get(reason, Clause("This plan failed", DisplayStatus.ERRORED))]
     if summary is None:
@@ -57,17 +65,15 @@ def build_headline(
         planned = sum(target.is_planned for target in targets)
         return [Clause(f"{planned:,} of {summary.total:,} planned", DisplayStatus.COMPUTING)]
     problems = [
-        Clause(text, display_status, True)
+        Clause(text, display_status, is_problem=True)
         for text, display_status in _list_problems(summary, targets)
     ]
     return problems or [_describe_result(summary)]
 
 
-def changes_immutable_field(row: TargetRollup) -> bool:
+def changes_immutable_field(target: TargetRollup) -> bool:
     """Return whether the target gets an update that its API server rejects."""
-    return any(
-        tag.startswith(RECREATE_TAG_PREFIX) for change in row.resources for tag in change.tags
-    )
+    return any(change.immutable_fields for change in target.resources)
 
 
 def _list_problems(
@@ -76,31 +82,25 @@ def _list_problems(
     if summary.blocking:
         yield _describe_denials(summary, targets), DisplayStatus.BLOCKED
     if summary.validation_errors:
-        yield (
-            f"{format_count(summary.validation_errors, 'rule evaluation')} failed",
-            DisplayStatus.BLOCKED,
-        )
+        text = f"{format_count(summary.validation_errors, 'rule evaluation')} failed"
+        yield text, DisplayStatus.BLOCKED
     if summary.resource_changes.delete and (deletions := _describe_deletions(summary, targets)):
         yield deletions, DisplayStatus.DELETES
     if summary.errored:
-        yield (
-            _pluralize(summary.errored, "target has an error", "targets have errors"),
-            DisplayStatus.ERRORED,
-        )
+        text = _pluralize(summary.errored, "target has an error", "targets have errors")
+        yield text, DisplayStatus.ERRORED
     if count := sum(map(changes_immutable_field, targets)):
         yield f"{format_count(count, 'target')} can't be updated in place", DisplayStatus.IMMUTABLE
     if summary.unknown:
-        yield (
-            _pluralize(summary.unknown, "target is unknown", "targets are unknown"),
-            DisplayStatus.UNKNOWN,
-        )
+        text = _pluralize(summary.unknown, "target is unknown", "targets are unknown")
+        yield text, DisplayStatus.UNKNOWN
 
 
 def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
     rules = {
         (verdict.policy, verdict.rule)
-        for row in targets
-        for verdict in row.verdicts
+        for target in targets
+        for verdict in target.verdicts
         if verdict.blocks and verdict.status is VerdictStatus.DENIED
     }
     if rules:
@@ -111,9 +111,9 @@ def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
 def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> str:
     """Name the kind of the most dangerous deletion, and count the targets that get it."""
     deletions = [
-        (row.target.id, change)
-        for row in targets
-        for change in filter(is_destructive, row.resources)
+        (target.target.id, change)
+        for target in targets
+        for change in filter(is_destructive, target.resources)
     ]
     if not deletions:
         objects = _pluralize(summary.resource_changes.delete, "object is", "objects are")
@@ -126,9 +126,8 @@ def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> st
     subject = _pluralize(len(ids), f"target {verb}s", f"targets {verb}")
     article = "an" if worst.kind.lower().startswith(tuple("aeio")) else "a"
     other_count = len(deletions) - len(ids)
-    return f"{subject} {article} {worst.kind}" + (
-        f" (+{other_count:,} more)" if other_count else ""
-    )
+    suffix = f" (+{other_count:,} more)" if other_count else ""
+    return f"{subject} {article} {worst.kind}{suffix}"
 
 
 def _describe_result(summary: Summary) -> Clause:

@@ -45,7 +45,7 @@ from foretell.web.headline import DisplayStatus, build_headline, changes_immutab
 
 NEW = "new"
 """The filter for targets whose result differs from that of the last push."""
-_HEADER_DENIALS = 3
+_MAX_HEADER_DENIALS = 3
 
 
 class Query(NamedTuple):
@@ -100,11 +100,11 @@ class EditRow:
     @cached_property
     def statuses(self) -> list[DisplayStatus]:
         """All statuses that apply, such as blocked or changed, the worst first."""
-        row = self.edit.targets[0]
+        target = self.edit.targets[0]
         applies = {
-            DisplayStatus.BLOCKED: is_blocked(row),
-            DisplayStatus.DELETES: any(map(is_destructive, row.resources)),
-            DisplayStatus.IMMUTABLE: changes_immutable_field(row),
+            DisplayStatus.BLOCKED: is_blocked(target),
+            DisplayStatus.DELETES: any(map(is_destructive, target.resources)),
+            DisplayStatus.IMMUTABLE: changes_immutable_field(target),
             DisplayStatus(self.edit.category): True,
         }
         return [status for status in DisplayStatus if applies.get(status)]
@@ -132,23 +132,25 @@ class EditRow:
 
     @cached_property
     def extra_notices(self) -> list[Notice]:
-        """The notices that don't repeat the title."""
-        first, special = self.edit.targets[0], self.edit.specific
-        worst = (
-            special[0].change if special and self.edit.category is TargetCategory.CHANGED else None
-        )
-        in_title = worst.title if worst and worst.action is Action.DELETE else None
+        """The notices, without the error or deletion that the title already names."""
+        edit = self.edit
+        error = explain_missing_result(edit.targets[0])
+        notices = [notice for notice in self.notices if notice.text != error]
+        if edit.category is not TargetCategory.CHANGED or not edit.specific:
+            return notices
+        title_change = edit.specific[0].change
+        if title_change.action is not Action.DELETE:
+            return notices
         return [
             notice
-            for notice in self.notices
-            if notice.text != explain_missing_result(first)
-            and (notice.finding.subject, notice.finding.message) != (in_title, "")
+            for notice in notices
+            if notice.finding.message or notice.finding.subject != title_change.title
         ]
 
     @cached_property
-    def special_lines(self) -> LineCounts:
-        """The lines that the common edit doesn't have."""
-        counts = [_count_special_lines(shared) for shared in self.edit.specific]
+    def specific_lines(self) -> LineCounts:
+        """The numbers of added and removed lines, without those that most targets get too."""
+        counts = [_count_specific_lines(shared) for shared in self.edit.specific]
         return sum_lines(counts)
 
     @cached_property
@@ -216,7 +218,7 @@ class ObjectRow(NamedTuple):
         """Return one cell with the distinct values of all variants."""
         cells = [make_cell(ChangeRow(change.title, change)) for _, change, _ in self.variants]
         parts = dict.fromkeys(part for cell in cells for part in cell.parts)
-        return Cell(list(parts), cells[0].tone)
+        return Cell(list(parts), cells[0].status)
 
 
 class PlanView:
@@ -231,7 +233,7 @@ class PlanView:
         self.highlights = list_highlights(edits)
         self.changes = list_shared_changes(edits)
         self.edits = sorted(
-            map(EditRow, edits), key=lambda row: _GROUP_ORDER.index(row.edit.category)
+            map(EditRow, edits), key=lambda row: _CATEGORY_ORDER.index(row.edit.category)
         )
         self.edit_count = sum(edit.category is TargetCategory.CHANGED for edit in edits)
         self.targets = _make_target_rows(report, self.edits)
@@ -239,7 +241,7 @@ class PlanView:
         self.environments = Counter(row.environment for row in self.targets.values())
 
     @cached_property
-    def reviewable(self) -> frozenset[str]:
+    def reviewable_digests(self) -> frozenset[str]:
         """The digests of the edits that can be marked as reviewed."""
         edits = self.edits if self.report.status is PlanStatus.COMPLETED else []
         return frozenset(
@@ -247,8 +249,8 @@ class PlanView:
         )
 
     @cached_property
-    def swaps(self) -> frozenset[VersionBump]:
-        """The versions that this plan replaces."""
+    def version_bumps(self) -> frozenset[VersionBump]:
+        """The old and new versions of the images and charts that this plan updates."""
         return find_version_bumps(shared.change.diff for shared in self.changes)
 
     @cached_property
@@ -267,22 +269,22 @@ class PlanView:
             for notice in row.notices
         )
         denials = list(dict.fromkeys(notice.text for notice in notices if notice.is_denial))
-        omitted = len(denials[_HEADER_DENIALS:])
-        return denials[:_HEADER_DENIALS] + ([f"and {omitted:,} more"] if omitted else [])
+        omitted = len(denials[_MAX_HEADER_DENIALS:])
+        return denials[:_MAX_HEADER_DENIALS] + ([f"and {omitted:,} more"] if omitted else [])
 
     def summarize_objects(self, edit: Edit) -> tuple[list[str], int]:
-        """Name an edit's special objects, but only count those in which just a version changes."""
+        """Return the names of changed objects, and a count of those with only version bumps."""
         # Helm values only repeat the changes of the rendered objects.
         changes = [
             shared.change
             for shared in edit.specific
-            if shared.change.kind or shared.change.impact is not Impact.NONE
+            if shared.change.is_object or shared.change.impact is not Impact.NONE
         ]
         names = [
             change.short_title
             for change in changes
             if rank_by_risk(change) < DENIAL_RANK
-            or not collapse_version_bumps(change.diff, self.swaps).has_only_bumps
+            or not collapse_version_bumps(change.diff, self.version_bumps).has_only_bumps
         ]
         return names, len(changes) - len(names)
 
@@ -300,8 +302,7 @@ class PlanView:
         if self.is_computing:
             return rows
         ranks = {
-            row: ([*DisplayStatus].index(row.statuses[0]), row.icon == "common", row.edit.rank)
-            for row in self.edits
+            row: (row.statuses[0].rank, row.icon == "common", row.edit.rank) for row in self.edits
         }
         return sorted(rows, key=lambda row: ranks[row.edit_row])
 
@@ -316,15 +317,17 @@ class PlanView:
         targets_by_object: dict[tuple[str, str], set[TargetRow]] = {}
         for shared in sorted(self.changes, key=lambda shared: rank_by_risk(shared.change)):
             key = _make_object_key(shared.change)
+            search_text = shared.change.short_title.casefold()
             rows = (self.targets[rollup.target.id] for rollup in shared.targets)
             variants = {
                 row: change
                 for row, change in zip(rows, shared.variants, strict=True)
-                if row.matches(query, key[0].casefold())
+                if row.matches(query, search_text)
             }
             if variants:
                 entry = objects.setdefault(key, ObjectRow(shared.change, Counter(), []))
-                entry.variants.append(Variant(*next(iter(variants.items())), len(variants)))
+                first_row = next(iter(variants))
+                entry.variants.append(Variant(first_row, variants[first_row], len(variants)))
                 targets_by_object.setdefault(key, set()).update(variants)
         for key, entry in objects.items():
             entry.counts.update(row.environment for row in targets_by_object[key])
@@ -339,7 +342,7 @@ class PlanView:
         )
 
 
-_GROUP_ORDER = (
+_CATEGORY_ORDER = (
     TargetCategory.CHANGED,
     TargetCategory.ERRORED,
     TargetCategory.UNKNOWN,
@@ -350,7 +353,7 @@ _GROUP_ORDER = (
 
 
 def get_kind_label(kind: str) -> str:
-    """Return the name of a kind. Legacy results have no kind."""
+    """Return the display name of a result kind. Legacy results have none."""
     return kind or "Manifest"
 
 
@@ -364,7 +367,7 @@ def _format_notice(section: Section, finding: Finding) -> str:
     return f"{section.title.lower()}: {sentence}" if finding.is_object else sentence
 
 
-def _count_special_lines(shared: SharedChange) -> LineCounts:
+def _count_specific_lines(shared: SharedChange) -> LineCounts:
     """Count a change's added and removed lines, without hunks that the common edit has too."""
     if shared.difference.diff == shared.change.diff:
         return LineCounts(shared.change.additions, shared.change.deletions)
@@ -379,10 +382,10 @@ def _make_object_key(change: ResourceChange) -> tuple[str, str]:
 def _make_target_rows(report: PlanReport, edits: Sequence[EditRow]) -> dict[str, TargetRow]:
     """Return the rows by the ids of their targets, and add each to its edit."""
     edit_rows = {rollup.target.id: row for row in edits for rollup in row.edit.targets}
-    new = {*report.push.new, *report.push.altered} if report.push else set()
+    changed_since_push = {*report.push.new, *report.push.altered} if report.push else set()
     rows: dict[str, TargetRow] = {}
     for rollup, name in zip(report.targets, format_target_names(report.targets), strict=True):
-        row = TargetRow(rollup, name, edit_rows[rollup.target.id], name in new)
+        row = TargetRow(rollup, name, edit_rows[rollup.target.id], name in changed_since_push)
         row.edit_row.targets.append(row)
         rows[row.id] = row
     return rows

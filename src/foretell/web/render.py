@@ -36,7 +36,8 @@ def load_assets() -> dict[str, str]:
 @cache
 def _get_asset_url(name: str) -> str:
     """Return a URL that changes with the content, so that browsers can cache it forever."""
-    return f"/static/{name}?v={sha256(load_assets()[name].encode()).hexdigest()[:12]}"
+    content_hash = sha256(load_assets()[name].encode()).hexdigest()
+    return f"/static/{name}?v={content_hash[:12]}"
 
 
 def _escape_invisible_in_output(value: object) -> object:
@@ -55,7 +56,7 @@ def _make_environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    environment.filters.update(counted=format_count, number="{:,}".format, shell=shlex.quote)
+    environment.filters.update(pluralize=format_count, number="{:,}".format, shell=shlex.quote)
     environment.globals.update(
         format_denial_note=format_denial_note,
         describe_action=describe_action,

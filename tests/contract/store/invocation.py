@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from foretell.domain.errors import IllegalTransition
-from foretell.domain.override import OverrideTerms
+from foretell.domain.override import OverrideRequirement
 from foretell.domain.plan import InvocationId, PlanReason, PlanStatus
 from foretell.domain.result import Pending, Status
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
@@ -34,7 +34,7 @@ VERDICTS = (
         VerdictStatus.DENIED,
         False,
         (Denial(ODD, ODD_JSON),),
-        terms=OverrideTerms("admin", 2),
+        terms=OverrideRequirement("admin", 2),
     ),
     Verdict("q", "a", VerdictStatus.ERRORED, message="too slow"),
 )

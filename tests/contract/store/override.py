@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from foretell.domain.override import Override, OverrideTerms, PlanOverride
+from foretell.domain.override import Override, OverrideRequirement, PlanOverride
 from foretell.domain.plan import Plan
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.ports import OverrideRecord
@@ -18,7 +18,7 @@ from tests.contract.store.world import (
 )
 
 DENIED = Verdict(
-    "p", "r", VerdictStatus.DENIED, denials=(Denial(ODD),), terms=OverrideTerms("admin", 2)
+    "p", "r", VerdictStatus.DENIED, denials=(Denial(ODD),), terms=OverrideRequirement("admin", 2)
 )
 
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from foretell.domain.override import (
     Override,
-    OverrideTerms,
+    OverrideRequirement,
     PlanOverride,
     is_overridden,
     list_overriders,
@@ -31,18 +31,18 @@ def by(*names: str) -> tuple[Override, ...]:
 @pytest.mark.parametrize(
     ("terms", "names", "enough"),
     [
-        (OverrideTerms("admin"), (), False),
-        (OverrideTerms("admin"), ("kim",), True),
-        (OverrideTerms("admin", 2), ("kim",), False),
-        (OverrideTerms("admin", 2), ("kim", "kim"), False),
-        (OverrideTerms("admin", 2), ("kim", "KIM "), False),
-        (OverrideTerms("admin", 2), ("kim", "lee"), True),
-        (OverrideTerms("admin", 0), (), False),
-        (OverrideTerms("", 1), ("kim", "lee"), False),
+        (OverrideRequirement("admin"), (), False),
+        (OverrideRequirement("admin"), ("kim",), True),
+        (OverrideRequirement("admin", 2), ("kim",), False),
+        (OverrideRequirement("admin", 2), ("kim", "kim"), False),
+        (OverrideRequirement("admin", 2), ("kim", "KIM "), False),
+        (OverrideRequirement("admin", 2), ("kim", "lee"), True),
+        (OverrideRequirement("admin", 0), (), False),
+        (OverrideRequirement("", 1), ("kim", "lee"), False),
     ],
 )
 def test_it_takes_as_many_distinct_people_as_the_policy_says(
-    terms: OverrideTerms, names: tuple[str, ...], enough: bool
+    terms: OverrideRequirement, names: tuple[str, ...], enough: bool
 ) -> None:
     assert is_overridden(terms, by(*names)) is enough
 
@@ -57,7 +57,11 @@ def test_two_overrides_of_one_person_count_once(names: list[str]) -> None:
 def test_an_overridden_denial_stays_visible(seed: int, names: list[str]) -> None:
     targets = RandomValues(seed).targets()
     denied = Verdict(
-        "p", "r", VerdictStatus.DENIED, denials=(Denial("no"),), terms=OverrideTerms("admin", 2)
+        "p",
+        "r",
+        VerdictStatus.DENIED,
+        denials=(Denial("no"),),
+        terms=OverrideRequirement("admin", 2),
     )
     targets = tuple(
         replace(t, invocations=tuple(replace(i, verdicts=(denied,)) for i in t.invocations))
@@ -87,14 +91,14 @@ def test_an_override_applies_to_one_rule_and_target() -> None:
 
 @pytest.mark.parametrize("status", [VerdictStatus.ERRORED, VerdictStatus.PASSED])
 def test_only_denials_can_be_overridden(status: VerdictStatus) -> None:
-    verdict = Verdict("p", "r", status, terms=OverrideTerms("admin"), overrides=by("kim"))
+    verdict = Verdict("p", "r", status, terms=OverrideRequirement("admin"), overrides=by("kim"))
     assert verdict.overridden_by == ()
     assert verdict.blocks is (status is VerdictStatus.ERRORED)
 
 
 def test_override_words_name_people_and_missing_approvals() -> None:
     verdict = Verdict(
-        "p", "r", VerdictStatus.DENIED, terms=OverrideTerms("admin", 2), overrides=by("kim")
+        "p", "r", VerdictStatus.DENIED, terms=OverrideRequirement("admin", 2), overrides=by("kim")
     )
     assert describe_overrides(verdict) == "override by 1 of 2, still in force: kim: planned"
     both = replace(verdict, overrides=by("kim", "lee"))

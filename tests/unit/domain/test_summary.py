@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.domain.context import AgentRef
-from foretell.domain.override import Override, OverrideTerms
+from foretell.domain.override import Override, OverrideRequirement
 from foretell.domain.plan import (
     AgentId,
     EnvironmentId,
@@ -146,7 +146,7 @@ def test_an_advisory_or_overridden_denial_is_counted_and_does_not_block() -> Non
     advisory = replace(VERDICTS["violates"], mandatory=False)
     overridden = replace(
         VERDICTS["violates"],
-        terms=OverrideTerms("admin"),
+        terms=OverrideRequirement("admin"),
         overrides=(Override("kim", "planned", datetime(2026, 1, 1, tzinfo=UTC)),),
     )
     for verdict in (advisory, overridden):

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from foretell.domain.context import AgentRef, DispatchContext, Side, Version
 from foretell.domain.inventory import Policy, PolicyRule
-from foretell.domain.override import Override, OverrideTerms
+from foretell.domain.override import Override, OverrideRequirement
 from foretell.domain.plan import AgentId, InvocationId, PlanId, PlanStatus, TargetId, WorkspaceId
 from foretell.domain.result import Invocation, Kind, KindResult, find_kind_problem
 from foretell.domain.verdict import (
@@ -42,7 +42,7 @@ CONTEXT = DispatchContext(
     proposed=SIDE,
     current=replace(SIDE, version=Version("v1")),
 )
-ADMIN = OverrideTerms("admin")
+ADMIN = OverrideRequirement("admin")
 KIM = Override("kim", "planned", datetime(2026, 1, 1, tzinfo=UTC))
 DOCUMENT = KindDocument({"a": 1}, {"a": 2}, True, ({"kind": "Deployment"},))
 

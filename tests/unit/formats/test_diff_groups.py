@@ -129,7 +129,9 @@ def test_a_table_folds_changes_that_nobody_has_to_read() -> None:
         ]
         sides.append("---\n".join(f"apiVersion: v1\n{text}" for text in texts))
     changes = compare(sides[0], sides[1]).changes
-    assert [(item.name, item.others, item.change.summary) for item in list_table_rows(changes)] == [
+    assert [
+        (item.name, item.other_count, item.change.summary) for item in list_table_rows(changes)
+    ] == [
         ("PersistentVolumeClaim/x", 0, ""),
         ("NetworkPolicy/x", 0, "cidr 10.0.0.0/8 → 0.0.0.0/0"),
         ("Deployment/x", 0, "image web:1 → web:2"),

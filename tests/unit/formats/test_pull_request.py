@@ -162,7 +162,7 @@ def test_a_comment_that_starts_with_the_command_counts(
     ],
 )
 def test_invalid_commands_are_recognized(comment: str) -> None:
-    assert parse_command(comment) == Command(is_understood=False)
+    assert parse_command(comment) == Command(has_valid_options=False)
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,6 @@
 """Compare two texts line by line."""
 
-from foretell.domain.diff.hunks import remove_context, remove_header, split_hunks
+from foretell.domain.diff.hunks import has_hunks, remove_context, remove_header, split_hunks
 from foretell.domain.diff.matching import DiffLimits
 from foretell.domain.diff.unified import (
     Block,
@@ -18,6 +18,7 @@ __all__ = [
     "compare_lines",
     "diff_texts",
     "group_blocks",
+    "has_hunks",
     "remove_context",
     "remove_header",
     "split_hunks",

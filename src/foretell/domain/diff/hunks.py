@@ -16,19 +16,25 @@ def split_hunks(diff: str) -> tuple[str, list[str]]:
     return f"{header}\n", [*(f"@@ {hunk}\n" for hunk in hunks[:-1]), f"@@ {hunks[-1]}"]
 
 
+def has_hunks(diff: str) -> bool:
+    """Return whether a diff has at least one `@@` hunk after its header."""
+    return "\n@@ " in diff
+
+
 def remove_header(diff: str) -> str:
     """Remove the `---` and `+++` lines, which name the object with its namespace."""
     return diff.split("\n", 2)[-1] if diff.startswith("--- ") else diff
 
 
-def remove_context(hunks: str) -> str:
-    """Normalize hunks, so that equal changes to the same fields have equal text.
+def remove_context(body: str) -> str:
+    """Strip context lines and line numbers, so that equal changes compare equal.
 
     Text that doesn't start with a hunk is returned unchanged.
     """
-    if not hunks.startswith("@@ "):
-        return hunks
-    return "\n".join(map(_remove_hunk_context, split_hunks(f"\n{hunks}")[1]))
+    if not body.startswith("@@ "):
+        return body
+    _, hunks = split_hunks(f"\n{body}")
+    return "\n".join(map(_remove_hunk_context, hunks))
 
 
 def _remove_hunk_context(hunk: str) -> str:

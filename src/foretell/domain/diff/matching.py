@@ -45,10 +45,7 @@ def find_equal_runs(
 
     The last run ends both texts, and may be empty.
     """
-    shorter = min(len(old), len(new))
-    prefix = next((i for i in range(shorter) if old[i] != new[i]), shorter)
-    max_suffix = shorter - prefix
-    suffix = next((i for i in range(max_suffix) if old[-1 - i] != new[-1 - i]), max_suffix)
+    prefix, suffix = measure_common_ends(old, new)
     ids: dict[str, int] = {}
     old_ids = [ids.setdefault(line, len(ids)) for line in old[prefix : len(old) - suffix]]
     new_ids = [ids.setdefault(line, len(ids)) for line in new[prefix : len(new) - suffix]]
@@ -64,7 +61,17 @@ def find_equal_runs(
         ]
     )
     _align_changes(runs, old, new)
-    return [run for run in runs[:-1] if run[2]] + runs[-1:], exact is None
+    non_empty = [(i, j, length) for i, j, length in runs[:-1] if length]
+    return [*non_empty, runs[-1]], exact is None
+
+
+def measure_common_ends(old: Sequence[str], new: Sequence[str]) -> tuple[int, int]:
+    """Return the lengths of the common prefix and the common suffix. They don't overlap."""
+    max_prefix = min(len(old), len(new))
+    prefix = next((i for i in range(max_prefix) if old[i] != new[i]), max_prefix)
+    max_suffix = max_prefix - prefix
+    suffix = next((i for i in range(max_suffix) if old[-1 - i] != new[-1 - i]), max_suffix)
+    return prefix, suffix
 
 
 # Exact search
@@ -150,12 +157,13 @@ def _find_approximate_runs(
     for stop_i, stop_j in [*anchors, (len(old), len(new))]:
         for start_i, start_j, length in _match_blocks(old[i:stop_i], new[j:stop_j], block_lines):
             yield i + start_i, j + start_j, length
-        yield stop_i, stop_j, int(stop_i < len(old))
+        is_anchor = stop_i < len(old)
+        yield stop_i, stop_j, 1 if is_anchor else 0
         i, j = stop_i + 1, stop_j + 1
 
 
 def _match_blocks(old: Sequence[int], new: Sequence[int], block_lines: int) -> Iterator[Run]:
-    """Split both sides into the same number of blocks, and search each pair exactly."""
+    """Split both sides into equally many blocks, and yield the equal lines of each pair."""
     if set(old).isdisjoint(new):
         return
     count = math.ceil(max(len(old), len(new)) / block_lines)
@@ -190,9 +198,9 @@ def _align_changes(runs: list[Run], old: Sequence[str], new: Sequence[str]) -> N
     """
     for index in range(1, len(runs)):
         (i, j, length), (next_i, next_j, next_length) = runs[index - 1], runs[index]
-        if i + length == next_i:
+        if i + length == next_i:  # an insertion
             shift = _find_best_shift(new, range(j + length, next_j), length, next_length)
-        elif j + length == next_j:
+        elif j + length == next_j:  # a deletion
             shift = _find_best_shift(old, range(i + length, next_i), length, next_length)
         else:
             continue
@@ -205,11 +213,13 @@ def _find_best_shift(lines: Sequence[str], block: range, max_up: int, max_down: 
     first, stop = block.start, block.stop
     up = next((k for k in range(max_up) if lines[first - 1 - k] != lines[stop - 1 - k]), max_up)
     down = next((k for k in range(max_down) if lines[first + k] != lines[stop + k]), max_down)
-    return max(range(-up, down + 1), key=lambda shift: (_rank_start(lines[first + shift]), shift))
+    return max(
+        range(-up, down + 1), key=lambda shift: (_score_start_line(lines[first + shift]), shift)
+    )
 
 
-def _rank_start(line: str) -> int:
-    """Rank a line as the start of a change: `---` is best, then the least indented."""
+def _score_start_line(line: str) -> int:
+    """Score a line as the start of a change: `---` is best, then the least indented."""
     if line.startswith("---"):
         return 1
     indentation = len(line) - len(line.lstrip(" "))

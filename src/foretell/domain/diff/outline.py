@@ -7,23 +7,22 @@ from typing import NamedTuple
 
 _LINE = re.compile(
     r"(?P<indent> *)(?P<dashes>(?:- )*)"
-    r'(?:(?P<key>"(?:[^"\\]|\\.)*"|[\w./$@-]+)(?P<sign>:(?= |\Z)| =(?= )) *)?(?P<value>.*)',
+    r'(?:(?P<key>"(?:[^"\\]|\\.)*"|[\w./$@-]+)(?P<operator>:(?= |\Z)| =(?= )) *)?(?P<value>.*)',
     re.DOTALL,
 )
-_HUNK = re.compile(r"@@ -[0-9,]+ \+[0-9,]+ @@ ?(.*)")
+_HUNK_HEADER = re.compile(r"@@ -[0-9,]+ \+[0-9,]+ @@ ?(.*)")
 _SEGMENT = re.compile(r'(\["(?:[^"\\]|\\.)*"\]|[^.\[]+)|(\[[^\]]{0,300}\])')
 _PLAIN_KEY = re.compile(r"[\w$@-]+")
+_INDENT = 2
 _QUOTE = '"'
-_BRACKETS = re.compile(r"|[|>][-+0-9]*|<<-EOT|(?:jsonencode\()?[\[{]|[\]}]\)?,?|EOT")
-"""Values that only open or close a block."""
-_EMPTY = ("{}", "[]")
+_BLOCK_DELIMITER = re.compile(r"|[|>][-+0-9]*|<<-EOT|(?:jsonencode\()?[\[{]|[\]}]\)?,?|EOT")
+_EMPTY_COLLECTIONS = ("{}", "[]")
 _NAME_KEYS = frozenset(("name", "id", "key"))
 """Keys whose value is the name of a list element."""
 _MAX_PATH_LENGTH = 120
 _PREFIX_LENGTH = 40
 """Characters of a long path that are kept before the ellipsis."""
-_ELEMENT_LINES = 60
-"""The number of lines to search for an element's name."""
+_NAME_SEARCH_LINES = 60
 
 
 class FieldChange(NamedTuple):
@@ -39,36 +38,38 @@ class FieldChange(NamedTuple):
     is_partial: bool = False
 
 
-_Lines = list[tuple[str, str]]
-"""The changed lines of a field, each with its value."""
+class _ChangedLine(NamedTuple):
+    text: str
+    value: str
+
+    @property
+    def has_key(self) -> bool:
+        """False for a scalar in a list, and for a line of a multiline string."""
+        return self.text.strip(" -,") != self.value.strip(" -,")
 
 
 class _Segment(NamedTuple):
-    """One key or list element of a path. `line` is the index of an element's first line.
-
-    The name of an element is only read if it's needed.
-    """
+    """One key or list item of a path. An item's name is read lazily, from its `start_line`."""
 
     column: int
     text: str
-    is_element: bool = False
-    line: int | None = None
+    is_list_item: bool = False
+    start_line: int | None = None
 
 
 def find_parent_paths(lines: Sequence[str], indexes: Iterable[int]) -> Iterator[str]:
-    """Yield the path of each line's parent keys, "" at the top level. `indexes` must be sorted."""
+    """Yield the parent path, such as `spec.template`, of the line at each ascending index."""
     segments: list[_Segment] = []
     position = 0
     for index in indexes:
         # A top-level line starts a new path, so the lines before it don't matter.
-        previous = reversed(range(position, index))
-        start = next((number for number in previous if lines[number][:1].isalnum()), position)
-        for number in range(start, index):
-            _advance_path(segments, lines, number)
+        unread = range(position, index)
+        start = next((i for i in reversed(unread) if lines[i][:1].isalnum()), position)
+        for i in range(start, index):
+            _consume_line(segments, lines, i)
         position = index
-        path = _format_path(
-            _find_enclosing_segments(segments, lines[index] if index < len(lines) else ""), lines
-        )
+        line = lines[index] if index < len(lines) else ""
+        path = _format_path(_find_enclosing_segments(segments, line), lines)
         if len(path) > _MAX_PATH_LENGTH:
             path = f"{path[:_PREFIX_LENGTH]}…{path[_PREFIX_LENGTH - _MAX_PATH_LENGTH :]}"
         yield path
@@ -79,33 +80,37 @@ def find_changed_fields(diff: str) -> Iterator[FieldChange]:
 
     A multiline string or a list of scalars counts as one field, whose value is the changed lines.
     """
-    for header_path, lines in _split_hunks(diff):
+    for header_path, lines in _parse_hunks(diff):
         segments = _parse_header_path(header_path, lines)
-        before = _read_fields(segments.copy(), lines, "-")
-        after = _read_fields(segments.copy(), lines, "+")
+        before = _group_lines_by_path(segments.copy(), lines, "-")
+        after = _group_lines_by_path(segments.copy(), lines, "+")
         for path in filter(None, before | after):
             old, new = before.get(path, []), after.get(path, [])
             old_value, new_value = _join_values(old, path, after), _join_values(new, path, before)
             is_moved = old == new
             if old_value != new_value or is_moved:
-                has_no_key = any(line.strip(" -,") == text.strip(" -,") for line, text in old + new)
-                yield FieldChange(path, old_value, new_value, is_partial=has_no_key or is_moved)
+                is_partial = is_moved or not all(line.has_key for line in old + new)
+                yield FieldChange(path, old_value, new_value, is_partial)
 
 
-def _join_values(lines: _Lines, path: str, other_side: Iterable[str]) -> str | None:
-    """Join the values of a field. `{}` and `[]` are ignored if the other side has children."""
-    text = ", ".join(value for _, value in lines)
-    if text in _EMPTY and any(other.startswith((f"{path}.", f"{path}[")) for other in other_side):
+def _join_values(lines: list[_ChangedLine], path: str, other_paths: Iterable[str]) -> str | None:
+    """Return a field's value on one side of a diff, or None if it has none.
+
+    `{}` and `[]` count as none if `other_paths`, the fields of the other side, include children.
+    """
+    text = ", ".join(line.value for line in lines)
+    children = (other for other in other_paths if other.startswith((f"{path}.", f"{path}[")))
+    if text in _EMPTY_COLLECTIONS and any(children):
         return None
     return text or None
 
 
-def _split_hunks(diff: str) -> Iterator[tuple[str, list[str]]]:
+def _parse_hunks(diff: str) -> Iterator[tuple[str, list[str]]]:
     """Yield the path in each hunk's header, and the hunk's lines from its first change on."""
     path: str | None = None
     lines: list[str] = []
     for line in diff.split("\n"):
-        if header := _HUNK.fullmatch(line):
+        if header := _HUNK_HEADER.fullmatch(line):
             if path is not None:
                 yield path, lines
             path, lines = header[1], []
@@ -115,29 +120,35 @@ def _split_hunks(diff: str) -> Iterator[tuple[str, list[str]]]:
         yield path, lines
 
 
-def _read_fields(segments: list[_Segment], lines: Sequence[str], sign: str) -> dict[str, _Lines]:
+def _group_lines_by_path(
+    segments: list[_Segment], lines: Sequence[str], sign: str
+) -> dict[str, list[_ChangedLine]]:
     """Group a hunk's added or removed lines, as `sign` says, by the path of their field."""
     side_lines = [line for line in lines if line[0] in (" ", sign)]
     contents = [line[1:] for line in side_lines]
-    values: dict[str, _Lines] = {}
+    lines_by_path: dict[str, list[_ChangedLine]] = {}
     for index, line in enumerate(side_lines):
-        value = _advance_path(segments, contents, index)
-        if line[0] == sign and not _BRACKETS.fullmatch(value):
-            values.setdefault(_format_path(segments, contents), []).append((contents[index], value))
-    return values
+        value = _consume_line(segments, contents, index)
+        if line[0] == sign and not _BLOCK_DELIMITER.fullmatch(value):
+            path = _format_path(segments, contents)
+            lines_by_path.setdefault(path, []).append(_ChangedLine(contents[index], value))
+    return lines_by_path
 
 
 def _parse_header_path(path: str, lines: Sequence[str]) -> list[_Segment]:
     """Parse the path in a hunk's header. Columns are inferred from the first changed line."""
     if not (path and lines):
         return []
-    first = lines[0][1:]
-    column = _measure_indent(first) + (2 if first.lstrip(" ").startswith("- ") else 0)
-    is_hcl = any(match and match["sign"] == " =" for match in map(_LINE.match, lines))
+    first_line = lines[0][1:]
+    column = _measure_indent(first_line)
+    if first_line.startswith("- ", column):
+        column += _INDENT
+    is_hcl = any(match and match["operator"] == " =" for match in map(_LINE.match, lines))
     segments: list[_Segment] = []
-    for key, element in reversed(_SEGMENT.findall(path)):
-        segments.append(_Segment(column - 2, key or element, is_element=bool(element)))
-        column -= 2 if key or is_hcl else 0  # YAML has the dash at the column of the key
+    for key, item in reversed(_SEGMENT.findall(path)):
+        segments.append(_Segment(column - _INDENT, key or item, is_list_item=bool(item)))
+        if key or is_hcl:  # YAML doesn't indent list items
+            column -= _INDENT
     return segments[::-1]
 
 
@@ -146,26 +157,29 @@ def _measure_indent(line: str) -> int:
 
 
 def _find_enclosing_segments(segments: list[_Segment], line: str) -> list[_Segment]:
-    """Return the segments that are parents of `line`."""
+    """Return the path segments that are parents of `line`, judging by its indentation."""
     column = _measure_indent(line)
-    # A list may start at the column of its key.
-    is_element = line.startswith("- ", column)
+    is_list_item = line.startswith("- ", column)
     return [
         segment
         for segment in segments
-        if (segment.column, segment.is_element) < (column, is_element)
+        if segment.column < column
+        # In YAML, a list may have the same indentation as its key.
+        or (segment.column == column and is_list_item and not segment.is_list_item)
     ]
 
 
-def _advance_path(segments: list[_Segment], lines: Sequence[str], index: int) -> str:
+def _consume_line(segments: list[_Segment], lines: Sequence[str], index: int) -> str:
     """Update `segments` to the path of the line at `index`, and return that line's value."""
     match = _LINE.match(lines[index])
     if match is None or not lines[index].strip():
         return ""
     segments[:] = _find_enclosing_segments(segments, lines[index])
     column, key, value = len(match["indent"]), match["key"], match["value"]
-    if (match["dashes"] and key) or (value == "{" and not key):
-        segments.append(_Segment(column, "", is_element=True, line=index))
+    starts_yaml_item = match["dashes"] and key
+    starts_hcl_item = value == "{" and not key
+    if starts_yaml_item or starts_hcl_item:
+        segments.append(_Segment(column, "", is_list_item=True, start_line=index))
     if key:
         text = key if _PLAIN_KEY.fullmatch(key) else f'["{key.strip(_QUOTE)}"]'
         segments.append(_Segment(column + len(match["dashes"]), text))
@@ -173,22 +187,24 @@ def _advance_path(segments: list[_Segment], lines: Sequence[str], index: int) ->
 
 
 def _format_path(segments: Sequence[_Segment], lines: Sequence[str]) -> str:
+    """Join the segments to a path such as `spec.containers[web].image`."""
     path = ""
     for segment in segments:
-        text = (
-            segment.text if segment.line is None else f"[{_find_element_name(lines, segment.line)}]"
-        )
+        text = segment.text
+        if segment.start_line is not None:
+            text = f"[{_find_list_item_name(lines, segment.start_line)}]"
         path += f".{text}" if path and not text.startswith("[") else text
     return path
 
 
-def _find_element_name(lines: Sequence[str], start: int) -> str:
-    """Return the name of the element that starts at a line, "" if it has none."""
+def _find_list_item_name(lines: Sequence[str], start: int) -> str:
+    """Return the `name`, `id` or `key` of the list item that starts at `lines[start]`, or ""."""
     column = _measure_indent(lines[start])
-    for number, line in enumerate(islice(lines, start, start + _ELEMENT_LINES)):
+    for offset, line in enumerate(islice(lines, start, start + _NAME_SEARCH_LINES)):
         match = _LINE.match(line)
-        if match is None or (number and _measure_indent(line) <= column):
+        if match is None or (offset > 0 and _measure_indent(line) <= column):
             return ""
-        if len(match["indent"] + match["dashes"]) == column + 2 and match["key"] in _NAME_KEYS:
+        is_direct_child = len(match["indent"] + match["dashes"]) == column + _INDENT
+        if is_direct_child and match["key"] in _NAME_KEYS:
             return match["value"].strip('"')
     return ""

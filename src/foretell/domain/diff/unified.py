@@ -67,7 +67,7 @@ def diff_texts(
         return _estimate_diff(header + note, old, new)
     runs, is_approximate = find_equal_runs(old, new, limits)
     equal_count = sum(length for _, _, length in runs)
-    hunks = [*group_blocks(_make_blocks(runs), context)]
+    hunks = list(group_blocks(_make_blocks(runs), context))
     paths = _find_hunk_paths(hunks, old, new)
     text = header + "".join(
         _format_hunk(hunk, old, new, path) for hunk, path in zip(hunks, paths, strict=True)
@@ -134,13 +134,13 @@ def _keep_last_lines(block: Block, count: int) -> Block:
 def _find_hunk_paths(
     hunks: Sequence[Sequence[Block]], old: Sequence[str], new: Sequence[str]
 ) -> Iterator[str]:
-    """Yield the path of the parent keys of the first change of each hunk."""
+    """Yield the YAML path for each hunk's header: the parent of its first changed line."""
     changes = [next(block for block in blocks if not block.equal) for blocks in hunks]
-    in_old = find_parent_paths(old, (change.current.start for change in changes if change.current))
-    in_new = find_parent_paths(
-        new, (change.proposed.start for change in changes if not change.current)
-    )
-    return (next(in_old if change.current else in_new) for change in changes)
+    # An insertion has no line in the old text, so its path comes from the new one.
+    old_starts = (change.current.start for change in changes if change.current)
+    new_starts = (change.proposed.start for change in changes if not change.current)
+    old_paths, new_paths = find_parent_paths(old, old_starts), find_parent_paths(new, new_starts)
+    return (next(old_paths if change.current else new_paths) for change in changes)
 
 
 def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str], path: str) -> str:
@@ -175,17 +175,17 @@ def _escape_newlines(name: str) -> str:
 def _explain_too_large(current: str, proposed: str, limits: DiffLimits) -> str:
     """Return a notice if the texts exceed the limits for a diff, else ""."""
     size = sum(len(text.encode("utf-8", "surrogatepass")) for text in (current, proposed))
-    lines = current.count("\n") + proposed.count("\n")
-    if size <= limits.max_bytes and lines <= limits.max_lines:
+    line_count = current.count("\n") + proposed.count("\n")
+    if size <= limits.max_bytes and line_count <= limits.max_lines:
         return ""
     return (
-        f"The texts differ and are too large to compare line by line: {size} bytes and {lines}"
+        f"The texts differ and are too large to compare line by line: {size} bytes and {line_count}"
         f" lines together, the limits are {limits.max_bytes} bytes and {limits.max_lines} lines.\n"
     )
 
 
 def _estimate_diff(text: str, old: Sequence[str], new: Sequence[str]) -> TextDiff:
-    """Count the lines that only one side has. A real diff has at least as many."""
+    """Return `text` as the diff, with lower bounds for the added and removed lines."""
     old_counts, new_counts = Counter(old), Counter(new)
     additions = (new_counts - old_counts).total()
     deletions = (old_counts - new_counts).total()

@@ -99,7 +99,7 @@ async def add_reaction(services: Services, comment: PlanComment, reaction: React
 
 
 def may_plan_fork(filters: PullRequestFilters, state: PullRequestState) -> bool:
-    """Return whether the settings for forks allow a plan of the head."""
+    """Return False for a fork, unless forks are enabled or a maintainer requested this commit."""
     pull_request = state.pull_request
     match filters.forks:
         case Forks.OFF:
@@ -111,7 +111,7 @@ def may_plan_fork(filters: PullRequestFilters, state: PullRequestState) -> bool:
 
 
 def may_plan_automatically(filters: PullRequestFilters, state: PullRequestState) -> bool:
-    """Return whether the head is planned without a request, whatever files it changes."""
+    """Return whether the fork, draft and label filters allow an automatic plan."""
     pull_request = state.pull_request
     return (
         may_plan_fork(filters, state)

@@ -77,16 +77,16 @@ async def _apply_comment(
     if not comment.is_understood:
         await add_reaction(services, comment, Reaction.CONFUSED)
         return update
-    state = await _find_state_at_comment(services, update.state, comment)
+    state = await _authorize_commented_commit(services, update.state, comment)
     return PullRequestUpdate(state, (*update.comments, comment)) if state else update
 
 
-async def _find_state_at_comment(
+async def _authorize_commented_commit(
     services: Services, state: PullRequestState | None, comment: PlanComment
 ) -> PullRequestState | None:
-    """Return the current state, and allow a plan of the head that the comment's author saw.
+    """Refresh the state from GitHub, and authorize a plan of the commit that the commenter saw.
 
-    GitHub's current head can be newer than the comment, and so can the stored one.
+    That isn't always the head: a push can follow the comment.
     """
     current = await fetch_pull_request(services, comment.owner, comment.repo, comment.number)
     stored = state or (PullRequestState(current) if current else None)

@@ -87,7 +87,7 @@ async def pull_request(services: Services, subject: str) -> None:
 
 
 async def _schedule_retry(tx: Tx, subject: str, error: RateLimited | Unavailable) -> None:
-    """Enqueue the step for the end of a rate limit. Reraise Unavailable for the queue to retry."""
+    """Requeue the job for when the rate limit ends. Reraise Unavailable: the queue retries it."""
     if isinstance(error, Unavailable):
         raise error
     delay = max(error.retry_after, _RETRY_DELAY)
@@ -155,9 +155,8 @@ async def _plan_head(
 ) -> PullRequestState:
     """Plan the head commit if it is new or a comment requests it. Return the updated state."""
     pull_request, filters = state.pull_request, services.filters
-    should_autoplan = state.planned_sha != pull_request.sha and may_plan_automatically(
-        filters, state
-    )
+    is_new_head = state.planned_sha != pull_request.sha
+    should_autoplan = is_new_head and may_plan_automatically(filters, state)
     allowed_comments = comments if may_plan_fork(filters, state) else ()
     if not should_autoplan and not allowed_comments:
         return state
@@ -167,22 +166,17 @@ async def _plan_head(
     autoplanned: Deployments = []
     if should_autoplan:
         autoplanned = await _find_deployments_to_plan(services, pull_request, deployments, files)
-    requested_by_comment = [
-        find_named_deployments(comment, deployments) for comment in allowed_comments
-    ]
+    requests = [(item, find_named_deployments(item, deployments)) for item in allowed_comments]
+    selected = list(autoplanned)
+    requested_by_name: list[tuple[WorkspaceId, Deployment]] = []
+    for comment, requested in requests:
+        selected += requested
+        if comment.deployments:
+            requested_by_name += requested
     plans = _make_plan_requests(
         make_plan_request(pull_request),
-        [
-            pair
-            for pair in deployments
-            if pair in autoplanned or any(pair in requested for requested in requested_by_comment)
-        ],
-        requested_by_name=[
-            pair
-            for comment, requested in zip(allowed_comments, requested_by_comment, strict=True)
-            if comment.deployments
-            for pair in requested
-        ],
+        [deployment for deployment in deployments if deployment in selected],
+        requested_by_name=requested_by_name,
         untouched=find_untouched_deployments(deployments, files),
         other_deployment_count=len(deployments) - 1,
     )
@@ -195,9 +189,9 @@ async def _plan_head(
         planned=len(plans),
     )
     await _submit_plans(services, plans, delivery_id)
-    for comment, requested in zip(allowed_comments, requested_by_comment, strict=True):
+    for comment, requested in requests:
         await add_reaction(services, comment, Reaction.SEEN if requested else Reaction.CONFUSED)
-    is_fully_planned = should_autoplan or deployments in requested_by_comment
+    is_fully_planned = should_autoplan or any(requested == deployments for _, requested in requests)
     return replace(state, planned_sha=pull_request.sha) if is_fully_planned else state
 
 
@@ -205,13 +199,13 @@ async def _find_deployments_to_plan(
     services: Services,
     pull_request: PullRequest,
     deployments: Deployments,
-    files: frozenset[str] | None,
+    changed_files: frozenset[str] | None,
 ) -> Deployments:
     """Return the deployments that the changed files affect, and those with an earlier plan.
 
     If a push reverts the change, the comment of the earlier plan must be updated.
     """
-    changed = select_changed_deployments(services.filters, deployments, files)
+    changed = select_changed_deployments(services.filters, deployments, changed_files)
     # Use a separate transaction: reading locks the plans, which would block submitting new ones.
     async with services.store.begin() as tx:
         planned = {
@@ -235,7 +229,7 @@ def _make_plan_requests(
 ) -> Sequence[_PlanToSubmit]:
     """Return a plan request for each deployment. Those without changed files come last.
 
-    If there are several, only plans that were requested by name get a comment without changes.
+    With several deployments, a "no changes" comment is only posted for those requested by name.
     """
     plans = []
     for workspace, deployment in sorted(deployments, key=lambda pair: pair in untouched):
@@ -259,9 +253,8 @@ async def _submit_plans(
     """
     failure: RateLimited | Unavailable | None = None
     for plan in plans:
-        idempotency_key = WEBHOOK_KEY_PREFIX + digest(
-            "webhook1", [delivery_id, asdict(plan.request)]
-        )
+        request_digest = digest("webhook1", [delivery_id, asdict(plan.request)])
+        idempotency_key = WEBHOOK_KEY_PREFIX + request_digest
         try:
             await services.submit_plan(
                 plan.workspace_id, plan.deployment_id, plan.request, idempotency_key
@@ -342,7 +335,7 @@ async def _rerun_plans(
 
 
 def _with_commit(request: PlanRequest, sha: str) -> PlanRequest:
-    """Return the request for the check's commit. Its merge commit may no longer exist."""
+    """Return the request for the commit `sha`. It may name a merge commit that no longer exists."""
     ref = request.github
     if ref is None or sha.startswith(ref.sha.lower()):
         return request
@@ -430,7 +423,7 @@ def select_changed_deployments(
 def find_untouched_deployments(
     deployments: Deployments, files: frozenset[str] | None
 ) -> Deployments:
-    """Return the deployments that list their source files, if none of those changed."""
+    """Return the deployments whose declared source paths contain none of the changed `files`."""
     if files is None:
         return []
     paths = map(PurePosixPath, files)

@@ -130,7 +130,7 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
     return Check(
         title=truncate_with_hash(title, NAME_LIMIT),
         summary=_format_summary(report, report.targets, edits, parts, limit),
-        text=_format_sections([*_list_sections(edits)], limit),
+        text=_format_sections(list(_list_sections(edits)), limit),
         conclusion=conclusion,
         annotations=make_annotations(report.targets),
         url=report.url,
@@ -228,7 +228,7 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
 
 
 def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
-    """Return the agent's results without the changes of the most common edit."""
+    """Return the agent's results without the changes that most other targets get too."""
     changes_by_id = {id(variant): shared for shared in edit.specific for variant in shared.variants}
 
     def subtract(result: ResultState) -> ResultState:
@@ -255,8 +255,8 @@ def _make_agent_key(agent: AgentRollup) -> tuple[object, ...]:
 
 def _format_sections(sections: Sequence["_AgentSection"], limit: int) -> str:
     """Return the sections that fit in `limit` characters, and a count of the omitted ones."""
-    note = f"*{len(sections):,} sections left out to fit.*"
-    budget = limit - len(note) - 2
+    longest_note = f"*{len(sections):,} sections left out to fit.*"
+    budget = limit - len(longest_note) - 2
     parts = list(
         render_within_budget(sections, budget, _AgentSection.measure, _AgentSection.render)
     )
@@ -277,25 +277,27 @@ class _AgentSection:
         agent = self.agent.invocation.agent
         omit_type = agent.type in ("", agent.name)
         title = agent.name if omit_type else f"{agent.name or 'no agent'} ({agent.type})"
-        headings = (
-            [f"### {join_target_names(format_target_names(self.targets))}"] if self.targets else []
-        )
-        headings += [escape_inline(self.note)] if headings and self.note else []
+        paragraphs = []
+        if self.targets:
+            paragraphs.append(f"### {join_target_names(format_target_names(self.targets))}")
+            if self.note:
+                paragraphs.append(escape_inline(self.note))
+        paragraphs.append(f"#### {escape_inline(title) or 'No agent'}")
         message = self.agent.invocation.message
         lines = message.split("\n") if self.agent.status is Status.COMPLETED else [message]
-        messages = [escape_inline(line) for line in lines if line]
-        return "\n\n".join([*headings, f"#### {escape_inline(title) or 'No agent'}", *messages])
+        paragraphs += [escape_inline(line) for line in lines if line]
+        return "\n\n".join(paragraphs)
 
     def measure(self) -> int:
-        """Return its length when nothing is cut, with an empty line after it."""
+        """Return the length of the untruncated Markdown, including a trailing blank line."""
         results = self.agent.invocation.results
         lengths = (
-            len(_format_kind_heading(result)) + _measure_result(result) for result in results
+            len(_format_result_heading(result)) + _measure_result(result) for result in results
         )
         return len(self._format_heading()) + len("\n\n") + sum(lengths)
 
     def render(self, budget: int) -> str:
-        """Return a block for each kind in `budget` characters; "" if the heading doesn't fit."""
+        """Return the heading and the diffs in `budget` characters, or "" if nothing fits."""
         heading = self._format_heading()
         if len(heading) > budget:
             return ""
@@ -322,7 +324,7 @@ def _take_fitting(parts: Sequence[str], budget: int) -> Iterator[str]:
         yield part
 
 
-def _format_kind_heading(result: ResultState) -> str:
+def _format_result_heading(result: ResultState) -> str:
     counts = f" +{result.additions} -{result.deletions}" if result.diff else ""
     return f"**{escape_inline(result.kind or 'Manifest')}**{counts}"
 
@@ -330,7 +332,7 @@ def _format_kind_heading(result: ResultState) -> str:
 def _measure_result(result: ResultState) -> int:
     """Return the number of characters that a result needs as Markdown."""
     return (
-        len(_format_kind_heading(result))
+        len(_format_result_heading(result))
         + len(result.diff or _explain_missing_diff(result))
         + len("\n\n```diff\n\n```\n\n")
     )
@@ -338,7 +340,7 @@ def _measure_result(result: ResultState) -> int:
 
 def _format_result(result: ResultState, budget: int) -> str:
     """Return a result's heading and diff in `budget` characters, or "" if they don't fit."""
-    heading = _format_kind_heading(result)
+    heading = _format_result_heading(result)
     remaining = budget - len(heading) - 2
     diff = _join_object_diffs(result, remaining)
     body = format_truncated_diff(diff, remaining) if diff else _explain_missing_diff(result)
@@ -361,18 +363,15 @@ def _join_object_diffs(result: ResultState, budget: int) -> str | None:
     diffs = (
         RankedDiff(group.diff, group.ranks, len(note) + _OMISSION_LENGTH) for group, note in pairs
     )
+    excerpts = select_hunks(diffs, budget - 2 * _OMISSION_LENGTH)
     parts = [
         excerpt.text + _format_omission(excerpt.omitted_lines, "more line") + note
-        for excerpt, note in zip(
-            select_hunks(diffs, budget - 2 * _OMISSION_LENGTH), notes, strict=False
-        )
+        for excerpt, note in zip(excerpts, notes, strict=False)
         if excerpt.text
     ]
-    return (
-        "".join(parts) + _format_omission(len(groups) - len(parts), "more diff")
-        if parts
-        else full_diff
-    )
+    if not parts:
+        return full_diff
+    return "".join(parts) + _format_omission(len(groups) - len(parts), "more diff")
 
 
 def _has_object_diffs(result: ResultState) -> bool:
@@ -409,9 +408,8 @@ def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
                 title = f"{change.title} {PAST_TENSE[change.action]}"
                 annotation = Annotation(path, 1, 1, Level.NOTICE, title, title)
                 target_names.setdefault(annotation, []).append(format_target_name(rollup))
-    return tuple(
-        _add_target_names(*item) for item in list(target_names.items())[:ANNOTATIONS_LIMIT]
-    )
+    annotations = list(target_names)[:ANNOTATIONS_LIMIT]
+    return tuple(_add_target_names(item, target_names[item]) for item in annotations)
 
 
 def _make_denial_annotations(verdict: Verdict) -> Iterator[Annotation]:
@@ -433,7 +431,7 @@ def _parse_repository_path(value: Any) -> str:
     """Return a path below the repository's root, "" for anything else."""
     if not isinstance(value, str) or not value.isprintable() or len(value) > PATH_LIMIT:
         return ""
-    is_relative = "\\" not in value and not {"", ".", ".."} & set(value.split("/"))
+    is_relative = "\\" not in value and {"", ".", ".."}.isdisjoint(value.split("/"))
     return value if is_relative else ""
 
 

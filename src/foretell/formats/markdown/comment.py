@@ -78,7 +78,7 @@ def format_comment(
     findings = list(format_finding_lists(sections, remaining // 2))
     remaining -= sum(len(text) + 2 for text in findings)
     diffs = [_make_collapsible(group) for group in group_diffs(edits)]
-    # The first diffs are worth more than the last rows.
+    # If the table must be truncated anyway, leave room for the most important diffs.
     reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), remaining // 4)
     table = format_target_table(report.targets, edits, remaining - 2, reserved) if edits else ""
     overview = "\n\n".join(part for part in [*opening, table, *closing, *findings] if part)
@@ -107,15 +107,12 @@ def estimate_diff_count(report: PlanReport) -> int:
 def _format_opening(report: PlanReport) -> Iterator[str]:
     """Yield the paragraphs above the table: title, version, link, selectors and any failure."""
     yield "### Foretell Deployment Plan"
-    timestamp = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
-    commit = (
-        f" **Commit:** {_format_short_sha(report.github.sha)} at {timestamp}"
-        if report.github
-        else ""
-    )
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
     title = f"**Deployment:** {name} **Version:** {tag}"
-    yield title + commit
+    if report.github:
+        timestamp = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
+        title += f" **Commit:** {_format_short_sha(report.github.sha)} at {timestamp}"
+    yield title
     if report.url:
         yield f"[Review this plan in Foretell]({report.url})"
     selectors = (report.environment_selector, report.resource_selector)
@@ -185,27 +182,22 @@ def _format_alert_lines(
     targets: Sequence[TargetRollup], sections: Sequence[Section]
 ) -> Iterator[str]:
     """Yield a line each for blocking violations, errors and destructive changes."""
-    verdicts = [(rollup, verdict) for rollup in targets for verdict in rollup.verdicts]
-    blocking = [
-        rollup
-        for rollup, verdict in verdicts
-        if verdict.blocks
-        for _ in range(count_denials(verdict))
-    ]
-    failed = [rollup for rollup, verdict in verdicts if verdict.status is VerdictStatus.ERRORED]
-    errored = [rollup for rollup in targets if rollup.status is Status.ERRORED and rollup.settled]
-    yield from _format_alert_line(
-        len(blocking), "blocking violation", "", map(format_target_name, blocking)
-    )
-    yield from _format_alert_line(len(failed), "rule", " errored", map(format_target_name, failed))
-    yield from _format_alert_line(
-        len(errored), "target", " errored", map(format_target_name, errored)
-    )
+    blocked, failed, errored = [], [], []  # a target's name for each occurrence
+    for rollup in targets:
+        name = format_target_name(rollup)
+        for verdict in rollup.verdicts:
+            if verdict.status is VerdictStatus.ERRORED:
+                failed.append(name)
+            elif verdict.blocks:
+                blocked += [name] * count_denials(verdict)
+        if rollup.status is Status.ERRORED and rollup.settled:
+            errored.append(name)
+    yield from _format_alert_line(len(blocked), "blocking violation", "", blocked)
+    yield from _format_alert_line(len(failed), "rule", " errored", failed)
+    yield from _format_alert_line(len(errored), "target", " errored", errored)
     for section in sections:
         if suffix := _ALERT_SUFFIXES.get(section.title):
-            target_names = (
-                name for target_names in section.findings.values() for name in target_names
-            )
+            target_names = (name for names in section.findings.values() for name in names)
             yield from _format_alert_line(len(section.findings), "resource", suffix, target_names)
 
 

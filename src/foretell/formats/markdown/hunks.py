@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from foretell.domain.diff import split_hunks
+from foretell.domain.diff import has_hunks, split_hunks
 from foretell.domain.impact import MINOR_RANK
 from foretell.formats.diff_lines import shorten_lines, truncate_diff_lines
 
@@ -16,14 +16,14 @@ _ELLIPSIS = "# …\n"
 
 
 class RankedDiff(NamedTuple):
-    """A diff, the ranks of its hunks, and the length of the markup around it (`overhead`).
+    """A diff, the ranks of its hunks, and the length of the markup around it.
 
     The ranks ascend. The last one applies to all further hunks.
     """
 
     diff: str
     ranks: Sequence[float]
-    overhead: int
+    markup_length: int
 
 
 @dataclass
@@ -41,12 +41,12 @@ class Excerpt:
 
 
 class _Hunk(NamedTuple):
-    """One hunk. The first hunk of a diff carries the `overhead` of its header and markup."""
+    """One hunk. Only the first hunk of a diff has a `markup_length`, including the header."""
 
     excerpt: Excerpt
     rank: float
     text: str
-    overhead: int
+    markup_length: int = 0
 
     @property
     def is_whole_object(self) -> bool:
@@ -55,10 +55,10 @@ class _Hunk(NamedTuple):
         return " -0,0 " in header or " +0,0 " in header
 
     def estimate_min_length(self) -> int:
-        """Return the minimum number of characters that the hunk needs, including its overhead."""
+        """Return the minimum number of characters that the hunk needs, including its markup."""
         if self.is_whole_object:
-            return self.overhead
-        return self.overhead + min(len(self.text), _TRUNCATION_THRESHOLD // 2)
+            return self.markup_length
+        return self.markup_length + min(len(self.text), _TRUNCATION_THRESHOLD // 2)
 
 
 def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
@@ -69,41 +69,53 @@ def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
     """
     excerpts: list[Excerpt] = []
     hunks: list[_Hunk] = []
-    needed = 0
-    for diff, ranks, overhead in diffs:
-        if needed > budget:
+    min_total_length = 0
+    for diff, ranks, markup_length in diffs:
+        if min_total_length > budget:
             break
-        text = shorten_lines(diff) if len(diff) > _TRUNCATION_THRESHOLD else diff
-        text = text.removesuffix("\n") + "\n"
-        header, parts = (
-            split_hunks(text) if text.startswith("--- ") and "\n@@ " in text else ("", [text])
-        )
-        excerpts.append(Excerpt(header, sum(part.count("\n") for part in parts)))
-        for index, part in enumerate(parts):
-            rank = ranks[min(index, len(ranks) - 1)]
-            hunks.append(_Hunk(excerpts[-1], rank, part, 0 if index else overhead + len(header)))
-        needed += hunks[-len(parts)].estimate_min_length()
+        header, bodies = _split_diff(diff)
+        excerpt = Excerpt(header, omitted_lines=sum(body.count("\n") for body in bodies))
+        excerpts.append(excerpt)
+        first_hunk = _Hunk(excerpt, ranks[0], bodies[0], markup_length + len(header))
+        min_total_length += first_hunk.estimate_min_length()
+        hunks.append(first_hunk)
+        for index, body in enumerate(bodies[1:], start=1):
+            rank = ranks[index] if index < len(ranks) else ranks[-1]
+            hunks.append(_Hunk(excerpt, rank, body))
     hunks.sort(key=lambda hunk: hunk.rank)
-    budget = _add_hunks([hunk for hunk in hunks if hunk.rank < MINOR_RANK], budget)
-    _add_hunks([hunk for hunk in hunks if hunk.rank >= MINOR_RANK], budget)
+    remaining = _add_hunks([hunk for hunk in hunks if hunk.rank < MINOR_RANK], budget)
+    _add_hunks([hunk for hunk in hunks if hunk.rank >= MINOR_RANK], remaining)
     return excerpts
 
 
+def _split_diff(diff: str) -> tuple[str, list[str]]:
+    """Return the header and the hunks. Text that isn't a unified diff counts as one hunk."""
+    if len(diff) > _TRUNCATION_THRESHOLD:
+        diff = shorten_lines(diff)
+    diff = diff.removesuffix("\n") + "\n"
+    is_unified = diff.startswith("--- ") and has_hunks(diff)
+    return split_hunks(diff) if is_unified else ("", [diff])
+
+
 def _add_hunks(hunks: Sequence[_Hunk], budget: int) -> int:
-    """Add hunks to their excerpts. Return the remaining budget, or 0 if a hunk is left out."""
+    """Append each hunk to the excerpt of its diff, until `budget` characters are used up.
+
+    Returns the remaining budget, or 0 if a hunk doesn't fit.
+    """
     for hunk, max_length in zip(hunks, _compute_max_lengths(hunks, budget), strict=True):
-        budget -= hunk.overhead
+        budget -= hunk.markup_length
         text, limit = hunk.text, min(max_length, budget)
-        omitted = 0
+        line_count = text.count("\n")
         if len(text) > limit:
             lines = text.removesuffix("\n").split("\n")
             visible_lines = _take_first_lines(lines, limit - len(_ELLIPSIS))
             may_truncate = hunk.is_whole_object or len(text) > _TRUNCATION_THRESHOLD
             if len(visible_lines) < 2 or not may_truncate:
                 return 0
-            text, omitted = "\n".join([*visible_lines, _ELLIPSIS]), len(lines) - len(visible_lines)
+            text = "\n".join([*visible_lines, _ELLIPSIS])
+            line_count = len(visible_lines)
         hunk.excerpt.hunks.append(text)
-        hunk.excerpt.omitted_lines -= hunk.text.count("\n") - omitted
+        hunk.excerpt.omitted_lines -= line_count
         budget -= len(text)
     return budget
 
@@ -111,7 +123,7 @@ def _add_hunks(hunks: Sequence[_Hunk], budget: int) -> int:
 def _take_first_lines(lines: list[str], budget: int) -> list[str]:
     """Return the first lines of a hunk that fit in `budget` characters."""
     count = "\n".join(lines).count("\n", 0, max(budget, 0))
-    # The added lines that accompany the removed ones may be longer than those.
+    # Truncation may keep later, longer `+` lines in place of `-` lines, so retry with fewer.
     while visible_lines := truncate_diff_lines(lines, count):
         if len("\n".join(visible_lines)) < budget:
             break
@@ -120,24 +132,24 @@ def _take_first_lines(lines: list[str], budget: int) -> list[str]:
 
 
 def _compute_max_lengths(hunks: Sequence[_Hunk], budget: int) -> Iterator[int]:
-    """Yield the maximum length of each hunk.
+    """Divide `budget` characters among the hunks, and yield the limit of each.
 
-    Added and deleted objects share the space that is left after the updates.
+    Updates have priority. Added and deleted objects share the rest, but get at least a quarter.
     """
-    space = budget - sum(hunk.overhead for hunk in hunks)
-    max_length = max(
-        compute_fair_share([len(hunk.text) for hunk in hunks], space), _TRUNCATION_THRESHOLD
-    )
-    space -= sum(min(len(hunk.text), max_length) for hunk in hunks if not hunk.is_whole_object)
+    update_lengths = [len(hunk.text) for hunk in hunks if not hunk.is_whole_object]
     object_lengths = [len(hunk.text) for hunk in hunks if hunk.is_whole_object]
-    max_object_length = compute_fair_share(object_lengths, max(space, budget // 4))
+    available = budget - sum(hunk.markup_length for hunk in hunks)
+    fair_share = compute_fair_share(update_lengths + object_lengths, available)
+    update_limit = max(fair_share, _TRUNCATION_THRESHOLD)
+    available -= sum(min(length, update_limit) for length in update_lengths)
+    object_limit = compute_fair_share(object_lengths, max(available, budget // 4))
     for hunk in hunks:
-        min_length = hunk.text.find("\n", _MIN_OBJECT_LENGTH) + 1 or len(hunk.text)
-        yield (
-            max(max_object_length, min_length + len(_ELLIPSIS))
-            if hunk.is_whole_object
-            else max_length
-        )
+        if hunk.is_whole_object:
+            line_end = hunk.text.find("\n", _MIN_OBJECT_LENGTH)
+            min_length = len(hunk.text) if line_end == -1 else line_end + 1
+            yield max(object_limit, min_length + len(_ELLIPSIS))
+        else:
+            yield update_limit
 
 
 def compute_fair_share(sizes: Sequence[int], budget: int) -> int:

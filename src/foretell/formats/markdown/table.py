@@ -89,24 +89,21 @@ def format_target_table(
     rows fit, the least urgent are left out and counted, and `reserved` characters are left for the
     diffs.
     """
-    above, below = "", ""
+    prefix, suffix = "", ""
     if len(targets) > MANY_TARGETS:
         intro = f"{describe_edits(edits)}:\n\n"
-        above = _format_table(EDIT_COLUMNS, edits[:MAX_EDIT_ROWS], len(edits), budget // 2, intro)
-        above += _DETAILS_START.format(len(targets))
-        below = _DETAILS_END
-        budget -= len(above) + len(below)
+        prefix = _format_table(EDIT_COLUMNS, edits[:MAX_EDIT_ROWS], len(edits), budget // 2, intro)
+        prefix += _DETAILS_START.format(len(targets))
+        suffix = _DETAILS_END
+        budget -= len(prefix) + len(suffix)
     by_urgency = sorted(range(len(targets)), key=lambda index: _rank_urgency(targets[index]))
-    urgent = by_urgency[: max(budget, 0) // MIN_ROW_LENGTH + 1]
-    rows = {index: format_table_row(TARGET_COLUMNS, targets[index]) for index in urgent}
+    max_rows = max(budget, 0) // MIN_ROW_LENGTH + 1
+    rows = {i: format_table_row(TARGET_COLUMNS, targets[i]) for i in by_urgency[:max_rows]}
     header = format_table_header(TARGET_COLUMNS)
-    if (
-        len(rows) < len(targets)
-        or len(header) + sum(len(row) + 1 for row in rows.values()) > budget
-    ):
+    if len(rows) < len(targets) or len("\n".join([header, *rows.values()])) > budget:
         budget -= reserved
     table = join_lines_within_limit(header, rows, budget, len(targets), _format_omission_row)
-    return f"{above}{table}{below}" if table else ""
+    return f"{prefix}{table}{suffix}" if table else ""
 
 
 def _format_table(
@@ -134,10 +131,9 @@ def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> s
 
 def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
     """Return a sort key that puts targets with destructive changes or violations first."""
-    urgent = any(
-        change.action in DESTRUCTIVE_ACTIONS for change in rollup.resources
-    ) or count_violations(rollup)
-    return (not urgent, _URGENCY_ORDER.index(classify_target(rollup)))
+    has_deletions = any(change.action in DESTRUCTIVE_ACTIONS for change in rollup.resources)
+    is_urgent = has_deletions or count_violations(rollup) > 0
+    return (not is_urgent, _URGENCY_ORDER.index(classify_target(rollup)))
 
 
 def format_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:

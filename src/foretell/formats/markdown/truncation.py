@@ -40,8 +40,8 @@ class CollapsibleDiff:
     note: str = ""
     ranks: tuple[float, ...] = (0,)
 
-    def measure_overhead(self) -> int:
-        """Return the length without the diff, with an empty line after it."""
+    def measure_markup(self) -> int:
+        """Return the length of the Markdown around the diff, including a trailing blank line."""
         title_length = len(escape_html(self.title))
         note_length = len(self.note) + _SEPARATOR_LENGTH if self.note else 0
         fence_length = _FENCE_LENGTH
@@ -50,8 +50,8 @@ class CollapsibleDiff:
         return _DETAILS_LENGTH + title_length + note_length + fence_length + _SEPARATOR_LENGTH
 
     def measure(self) -> int:
-        """Return the length when nothing is cut, with an empty line after it."""
-        return self.measure_overhead() + len(self.diff)
+        """Return the length of the untruncated Markdown, including a trailing blank line."""
+        return self.measure_markup() + len(self.diff)
 
 
 def format_collapsible(section: CollapsibleDiff, omitted_lines: int = 0) -> str:
@@ -113,7 +113,7 @@ def append_diffs_within_limit(
         return "\n\n".join([header, *map(format_collapsible, sections)]) + "\n"
     budget -= len(describe_omitted_diffs(len(sections))) + len(footer) + 2 * _SEPARATOR_LENGTH
     diffs = (
-        RankedDiff(section.diff, section.ranks, section.measure_overhead() + _NOTE_LENGTH)
+        RankedDiff(section.diff, section.ranks, section.measure_markup() + _NOTE_LENGTH)
         for section in sections
     )
     parts = [
@@ -159,16 +159,16 @@ def join_lines_within_limit(
     if len(lines) == total and len(full_text) <= budget:
         return full_text
     budget -= len(header) + len(describe_omitted(total)) + 1
-    kept = []
+    positions = []
     for position, line in lines.items():
         budget -= len(line) + 1
         if budget < 0:
             break
-        kept.append(position)
-    if budget < 0 and not kept:
+        positions.append(position)
+    if budget < 0 and not positions:
         return ""
-    fitting = [lines[position] for position in sorted(kept)]
-    return "\n".join([header, *fitting, describe_omitted(total - len(kept))])
+    fitting = [lines[position] for position in sorted(positions)]
+    return "\n".join([header, *fitting, describe_omitted(total - len(positions))])
 
 
 def describe_omitted_diffs(count: int) -> str:

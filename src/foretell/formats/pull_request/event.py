@@ -109,13 +109,10 @@ Event: TypeAlias = PullRequestEvent | PlanComment | CheckRerequested
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """The command `foretell plan [-d NAME]…` of a comment.
-
-    Empty `deployments` means all. `is_understood` is false if the options are invalid.
-    """
+    """The command `foretell plan [-d NAME]…` of a comment. Empty `deployments` means all."""
 
     deployments: tuple[str, ...] = ()
-    is_understood: bool = True
+    has_valid_options: bool = True
 
 
 def get_subject(event: Event) -> str:
@@ -191,7 +188,7 @@ def _parse_comment(payload: Mapping[str, Any]) -> PlanComment | None:
         author=_read_string(payload, "comment.user.login"),
         asked_at=_read_time(payload, "comment.created_at"),
         deployments=command.deployments,
-        is_understood=command.is_understood,
+        is_understood=command.has_valid_options,
     )
 
 
@@ -214,10 +211,8 @@ def parse_pull_request(payload: Mapping[str, Any]) -> PullRequest:
 
     Raises InvalidRequest that names the invalid field.
     """
-    base_id, head_id = (
-        _read_positive_int(payload, "base.repo.id"),
-        _get_nested(payload, "head.repo.id"),
-    )
+    base_id = _read_positive_int(payload, "base.repo.id")
+    head_id = _get_nested(payload, "head.repo.id")
     labels = payload.get("labels")
     return PullRequest(
         host=_read_host(payload, "base.repo.html_url"),
@@ -249,7 +244,7 @@ def parse_command(comment: str) -> Command | None:
     if command is None:
         return None
     if not _OPTIONS.match(command["options"]):
-        return Command(is_understood=False)
+        return Command(has_valid_options=False)
     return Command(tuple(dict.fromkeys(_OPTION.findall(command["options"]))))
 
 

@@ -6,7 +6,7 @@ SSH over port 443.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -138,22 +138,18 @@ def _map_refers_to(mapping: Mapping[str, Any], repository: Repository) -> bool:
     has_owner = _equals_ignoring_case(mapping.get("owner"), repository.owner)
     if has_owner and _equals_ignoring_case(mapping.get("repo"), repository.name):
         return True
-    return any(
-        isinstance(value, str | list | tuple)
-        and any(repository.is_same(parse_repository_url(url)) for url in _find_urls(key, value))
-        for key, value in mapping.items()
-    )
+    urls = (url for key, value in mapping.items() for url in _find_urls(key, value))
+    return any(repository.is_same(parse_repository_url(url)) for url in urls)
 
 
 def _equals_ignoring_case(value: Any, lowercase_name: str) -> bool:
     return isinstance(value, str) and value.lower() == lowercase_name
 
 
-def _find_urls(key: str, value: str | Sequence[Any]) -> Iterator[str]:
+def _find_urls(key: str, value: Any) -> Iterator[str]:
     """Yield the values of a key that holds URLs, or else each `repoURL` in the value's text."""
-    strings = (
-        [value] if isinstance(value, str) else [text for text in value if isinstance(text, str)]
-    )
+    values = value if isinstance(value, list | tuple) else [value]
+    strings = [item for item in values if isinstance(item, str)]
     if key.lower() in _URL_KEYS:
         yield from strings
         return

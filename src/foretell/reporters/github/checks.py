@@ -1,6 +1,7 @@
 """Write the checks of a commit: check runs, or commit statuses without a GitHub App."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
@@ -90,10 +91,8 @@ class CheckRunWriter:
             # It can exist already if the response to its creation was lost.
             run_id = await self._find_newer_run_id(previous, name)
         if run_id is not None:
-            try:
+            with suppress(NotFound):
                 return await self.github.patch(self.repository, f"check-runs/{run_id}", body)
-            except NotFound:
-                pass
         return await self.github.post(
             self.repository, "check-runs", {**body, "head_sha": previous.commit}
         )

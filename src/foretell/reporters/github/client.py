@@ -8,6 +8,7 @@ Everything that uses the same GitHub shares one client. The API of an Enterprise
 import asyncio
 import re
 from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -93,10 +94,8 @@ class Github:
 
     async def delete(self, repository: Repository, path: str) -> None:
         """Delete an item if it exists."""
-        try:
+        with suppress(NotFound):
             await self._request("DELETE", repository, path)
-        except NotFound:
-            return
 
     async def paginate(
         self,
@@ -151,9 +150,8 @@ class Github:
         raise await self._make_error(method, repository, full_path, response)
 
     async def _wait_for_rate_limit(self, repository: Repository, *, is_write: bool) -> None:
-        rate, burst = (
-            (WRITES_PER_SECOND, WRITE_BURST) if is_write else (READS_PER_SECOND, READ_BURST)
-        )
+        rate = WRITES_PER_SECOND if is_write else READS_PER_SECOND
+        burst = WRITE_BURST if is_write else READ_BURST
         key = self._make_rate_limit_key(repository, is_write=is_write)
         try:
             async with asyncio.timeout(self._max_wait.total_seconds()):
@@ -187,10 +185,9 @@ class Github:
 
 def _describe_error(response: Response) -> str:
     permissions = response.headers.get("x-accepted-github-permissions", "")
-    hint = (
-        f"; it needs the permission {permissions}" if permissions and response.status == 403 else ""
-    )
-    return f"{response.text(300)}{hint}"
+    if permissions and response.status == 403:
+        return f"{response.text(300)}; it needs the permission {permissions}"
+    return response.text(300)
 
 
 def parse_retry_delay(response: Response, now: datetime) -> timedelta | None:
@@ -213,11 +210,11 @@ def parse_retry_delay(response: Response, now: datetime) -> timedelta | None:
     return None
 
 
-def _compute_time_until(reset: str, now: datetime) -> timedelta:
-    if not reset.isdecimal():
+def _compute_time_until(unix_time: str, now: datetime) -> timedelta:
+    if not unix_time.isdecimal():
         return DEFAULT_RETRY_DELAY
     # One more second, because the reset time is rounded.
-    return datetime.fromtimestamp(int(reset), UTC) - now + timedelta(seconds=1)
+    return datetime.fromtimestamp(int(unix_time), UTC) - now + timedelta(seconds=1)
 
 
 def _clamp_delay(delay: timedelta) -> timedelta:

@@ -1,5 +1,6 @@
 """Read pull requests from GitHub: their state, files and heads, and users' permissions."""
 
+from contextlib import suppress
 from dataclasses import dataclass
 
 from foretell.domain.errors import NotFound
@@ -48,14 +49,12 @@ class GithubForge:
     async def add_reaction(
         self, owner: str, repo: str, comment_id: int, reaction: Reaction
     ) -> None:
-        try:
+        with suppress(NotFound):  # deleted comment
             await self._github.post(
                 Repository(owner, repo),
                 f"issues/comments/{comment_id}/reactions",
                 {"content": reaction.value},
             )
-        except NotFound:  # deleted comment
-            return
 
 
 @dataclass(frozen=True, slots=True)

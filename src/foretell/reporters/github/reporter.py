@@ -162,7 +162,7 @@ class _PlanWriter:
     async def write_comment(self, report: PlanReport, lease: Lease, pr_number: int) -> None:
         """Write the comment of this deployment and pull request.
 
-        A silent plan updates it, but creates one only for noteworthy results.
+        If the plan `is_silent`, a new comment is only created for changes or failures.
         """
         webhook = self.plan.request.webhook
         may_create = not webhook.is_silent or needs_comment(

@@ -9,7 +9,7 @@ from foretell.web.routes.base import authorize, render_response
 
 
 async def list_approvals(request: Request) -> Response:
-    """Show each plan with its command. The server can't approve on behalf of a person."""
+    """List unfinished TerraformPlans, each with the CLI command that approves it."""
     workspace = (await authorize(request)).workspace
     plans = await get_approvals(request).list_unfinished(workspace.slug)
     status = HTTPStatus.BAD_GATEWAY if plans is None else HTTPStatus.OK

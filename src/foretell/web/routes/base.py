@@ -66,7 +66,7 @@ async def authenticate(request: Request) -> Caller:
 
 
 async def authorize(request: Request, role: Role = Role.VIEWER) -> Access:
-    """Return the access to the path's `workspace`, and to its `deployment` and `plan`, if any.
+    """Check that the caller has `role` in the URL's workspace, and resolve the URL's parameters.
 
     Raises SignInRequired, NotFound or Forbidden, in that order.
     """
@@ -134,9 +134,13 @@ def _check_origin(request: Request) -> None:
     """
     if request.method == "GET":
         return
-    site, origin = request.headers.get("sec-fetch-site"), request.headers.get("origin") or None
-    origins = (str(request.base_url).rstrip("/"), get_services(request).public_url)
-    if not (site == "same-origin" if site else origin in origins):
+    if fetch_site := request.headers.get("sec-fetch-site"):
+        is_same_origin = fetch_site == "same-origin"
+    else:
+        origin = request.headers.get("origin")
+        own_origins = (str(request.base_url).rstrip("/"), get_services(request).public_url)
+        is_same_origin = bool(origin) and origin in own_origins
+    if not is_same_origin:
         raise Forbidden(
             "this form was sent from another site. If the server is behind a proxy, set "
             "FORETELL_PUBLIC_URL to the address in your browser"
@@ -149,7 +153,8 @@ def _redirect_to_login(request: Request) -> Response:
     path = quote(request.scope["path"])
     # Forms are sent to a URL directly below their page.
     page = path if request.method == "GET" else path.rpartition("/")[0]
-    return redirect(f"/login?{urlencode({'next': f'{page}?{request.query_params}'.rstrip('?')})}")
+    next_url = f"{page}?{request.query_params}".rstrip("?")
+    return redirect(f"/login?{urlencode({'next': next_url})}")
 
 
 async def _render_error(request: Request, error: ForetellError) -> Response:
@@ -162,5 +167,5 @@ async def _render_error(request: Request, error: ForetellError) -> Response:
         status,
         heading=status.phrase.capitalize(),
         message=message,
-        address=request.path_params,
+        path_params=request.path_params,
     )

@@ -38,7 +38,8 @@ async def list_workspaces(request: Request) -> Response:
 
 async def list_deployments(request: Request) -> Response:
     """Show each deployment with its newest plan."""
-    services, workspace = get_services(request), (await authorize(request)).workspace
+    services = get_services(request)
+    workspace = (await authorize(request)).workspace
     async with services.store.begin() as tx:
         rows = await _make_rows(tx, await tx.list_newest_plans(workspace.id), services.clock.now())
     has_approvals = workspace.slug in get_approvals(request).namespaces
@@ -75,7 +76,8 @@ async def show_pull_request(request: Request) -> Response:
     owner, repo, number = itemgetter("owner", "repo", "number")(request.path_params)
     if not re.fullmatch(r"[0-9]{1,18}", number):
         raise InvalidRequest("the URL must end with the number of a pull request")
-    services, workspace = get_services(request), (await authorize(request)).workspace
+    services = get_services(request)
+    workspace = (await authorize(request)).workspace
     async with services.store.begin() as tx:
         plans = await tx.list_newest_plans_of_pull_request(workspace.id, owner, repo, int(number))
         rows = await _make_rows(tx, plans, services.clock.now())
@@ -84,7 +86,7 @@ async def show_pull_request(request: Request) -> Response:
         request,
         "pull_request.html",
         workspace=workspace,
-        rows=sorted(rows, key=lambda row: [*DisplayStatus].index(row.headline[0].status)),
+        rows=sorted(rows, key=lambda row: row.headline[0].status.rank),
         name=f"{owner}/{repo}#{number}",
         github_url=host and f"https://{host}/{owner}/{repo}/pull/{number}",
     )
@@ -96,10 +98,11 @@ async def _make_rows(tx: Tx, deployments: Sequence[DeploymentPlan], now: datetim
     def make_row(entry: DeploymentPlan) -> _Row:
         plan = entry.plan
         if plan is None or plan.is_expired(now):
-            return _Row(
-                entry, [Clause("Expired" if plan else "No recent plan", DisplayStatus.UNSUPPORTED)]
-            )
+            text = "Expired" if plan else "No recent plan"
+            return _Row(entry, [Clause(text, DisplayStatus.UNSUPPORTED)])
         summary = summaries.get(plan.id)
-        return _Row(entry, build_headline(plan.status, plan.reason, summary), summary, True)
+        return _Row(
+            entry, build_headline(plan.status, plan.reason, summary), summary, has_page=True
+        )
 
     return [make_row(entry) for entry in deployments]

@@ -40,7 +40,7 @@ class _Page:
     def __init__(self, query: Query, is_empty: bool) -> None:
         self._query = query
         self._is_empty = is_empty
-        self._rows: set[tuple[str, bool, str, str]] = set()
+        self._sent_rows: set[tuple[str, bool, str, str]] = set()
 
     def render_update(self, view: PlanView) -> str:
         """Return the events that bring the page up to date."""
@@ -52,26 +52,29 @@ class _Page:
             for id, row in view.targets.items()
             if row.rollup.is_planned
         }
-        changed = [row for key, row in rows.items() if key not in self._rows]
-        self._rows = set(rows)
+        changed = [row for key, row in rows.items() if key not in self._sent_rows]
+        self._sent_rows = set(rows)
         markup = render("plan/update.html", plan=view, rows=changed, link=self._query.link)
         data = markup.replace("\n", "\ndata: ")
         return f"data: {data}\n\n{'' if view.is_computing else _END}"
 
 
 async def _stream_events(request: Request, plan_id: PlanId, page: _Page) -> AsyncIterator[str]:
-    store, last_state = get_services(request).store, None
+    store = get_services(request).store
+    last_state = None
     # After these errors, the browser connects again and gets the reason as a status.
     with suppress(SignInRequired, NotFound, Unavailable):
         async with store.watch(plan_id) as updates:
             async for _ in updates:
-                started, events = time.monotonic(), _HEARTBEAT
+                started = time.monotonic()
+                events = _HEARTBEAT
                 _access, current = await plan.authorize_plan(request)
                 async with store.begin() as tx:
                     state = current, await tx.count_open_invocations(plan_id)
                 if state != last_state:
                     view = await plan.load_view(request, current)
-                    events, last_state = await asyncio.to_thread(page.render_update, view), state
+                    events = await asyncio.to_thread(page.render_update, view)
+                    last_state = state
                 seconds = time.monotonic() - started
                 yield events
                 if events.endswith(_END):

@@ -27,11 +27,11 @@ from foretell.web.plan_view import PlanView, Query, TargetRow
 from foretell.web.render import render
 from foretell.web.routes.base import authorize, read_form, redirect
 
-_CACHED_VIEWS = 4
-_CACHE_SECONDS = 300
+_MAX_CACHED_VIEWS = 4
+_CACHE_TTL_SECONDS = 300
 
 
-class PlanViews:
+class PlanViewCache:
     """Loads plans, and caches the most recent completed ones so that dialogs open quickly."""
 
     def __init__(self, store: Store) -> None:
@@ -50,8 +50,8 @@ class PlanViews:
         view = await asyncio.to_thread(lambda: PlanView(withhold_details(report)))
         if plan.status is PlanStatus.COMPLETED:
             self._views[key] = view
-            asyncio.get_running_loop().call_later(_CACHE_SECONDS, self._views.pop, key, None)
-        if len(self._views) > _CACHED_VIEWS:
+            asyncio.get_running_loop().call_later(_CACHE_TTL_SECONDS, self._views.pop, key, None)
+        if len(self._views) > _MAX_CACHED_VIEWS:
             del self._views[next(iter(self._views))]
         return view
 
@@ -64,7 +64,7 @@ async def authorize_plan(request: Request, role: Role = Role.VIEWER) -> tuple[Ac
 
 async def load_view(request: Request, plan: Plan) -> PlanView:
     """Return the view model of a plan."""
-    views: PlanViews = request.app.state.plan_views
+    views: PlanViewCache = request.app.state.plan_views
     return await views.load(plan)
 
 
@@ -82,9 +82,10 @@ async def save_review(request: Request) -> Response:
     """Mark the edit with this `digest` as `reviewed` by the user, or remove the mark."""
     access, plan = await authorize_plan(request)
     form = await read_form(request)
-    if form.get("digest") not in (await load_view(request, plan)).reviewable:
+    if form.get("digest") not in (await load_view(request, plan)).reviewable_digests:
         raise NotFound("this plan has no such edit. Reload the page")
-    person, is_reviewed = normalize_token_name(access.caller.name), form.get("reviewed") == "true"
+    person = normalize_token_name(access.caller.name)
+    is_reviewed = form.get("reviewed") == "true"
     async with get_services(request).store.begin() as tx:
         await tx.save_review(plan.deployment_id, person, form["digest"], is_reviewed=is_reviewed)
     return Response(status_code=204)
@@ -92,47 +93,50 @@ async def save_review(request: Request) -> Response:
 
 async def override_rule(request: Request) -> Response:
     """Override a denial as the API does, and return to the dialog."""
-    services, (access, plan) = get_services(request), await authorize_plan(request)
+    services = get_services(request)
+    access, plan = await authorize_plan(request)
     body = validate(await read_form(request), OverrideBody)
-    denials = OverrideRequest(plan.id, body.rule, body.reason, body.policy, body.target)
-    await override(
-        services.store, services.clock, services.ids, require_person(access.caller), denials
-    )
+    person = require_person(access.caller)
+    override_request = OverrideRequest(plan.id, body.rule, body.reason, body.policy, body.target)
+    await override(services.store, services.clock, services.ids, person, override_request)
     return redirect(f"{_make_path(access, plan)}?{request.query_params}")
 
 
-async def plan_again(request: Request) -> Response:
+async def retry_plan(request: Request) -> Response:
     """Plan the errored targets again: those of the form's `edit`, or all of them."""
-    services, (access, plan) = get_services(request), await authorize_plan(request, Role.PLANNER)
-    view, edit = await load_view(request, plan), (await read_form(request)).get("edit")
-    target = _find_target(view, edit) if edit else None
-    if (
-        plan.status is not PlanStatus.COMPLETED
-        or DisplayStatus.ERRORED not in (target or view).filters
-    ):
+    services = get_services(request)
+    access, plan = await authorize_plan(request, Role.PLANNER)
+    view = await load_view(request, plan)
+    form = await read_form(request)
+    target = _find_target(view, form["edit"]) if "edit" in form else None
+    has_errors = DisplayStatus.ERRORED in (target.filters if target else view.filters)
+    if plan.status is not PlanStatus.COMPLETED or not has_errors:
         raise Conflict("only the errored targets of a completed plan can be planned again")
     retry = replace(plan.request, retry_of=plan.id, retry_target=target.id if target else None)
     async with services.store.begin() as tx:
-        key = await make_retry_key(tx, plan, retry.retry_target)
-    submission = Submission(plan.workspace_id, plan.deployment_id, retry, key)
+        idempotency_key = await make_retry_key(tx, plan, retry.retry_target)
+    submission = Submission(plan.workspace_id, plan.deployment_id, retry, idempotency_key)
     created = await services.submit(submission)
     return redirect(_make_path(access, created))
 
 
 async def _render_plan_template(request: Request, template: str) -> Response:
-    services, (access, plan) = get_services(request), await authorize_plan(request)
-    caller, path, query = access.caller, _make_path(access, plan), Query.parse(request.query_params)
-    reviewed, newer_plan = await _read_review_state(
-        services, plan, normalize_token_name(caller.name)
+    services = get_services(request)
+    access, plan = await authorize_plan(request)
+    caller, path = access.caller, _make_path(access, plan)
+    query = Query.parse(request.query_params)
+    reviewer = normalize_token_name(caller.name)
+    reviewed, newer_plan = await _read_review_state(services, plan, reviewer)
+    cache_key = repr(
+        (template, path, query, caller.token_id, plan.overrides, newer_plan, hash(reviewed))
     )
-    key = repr((template, path, query, caller.token_id, plan.overrides, newer_plan, hash(reviewed)))
-    if cached := services.documents.get(key):
+    if cached := services.documents.get(cache_key):
         return HTMLResponse(cached.body)
     view, approvals = await load_view(request, plan), get_approvals(request)
     workspace = access.workspace.slug
     hashes = list_plan_hashes(view.report) if workspace in approvals.namespaces else set()
     has_approvals = template == "plan.html" and bool(hashes)
-    waiting = await approvals.find_matching(workspace, hashes) if has_approvals else []
+    pending = await approvals.find_matching(workspace, hashes) if has_approvals else []
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.targets
     empty_reason = await _explain_empty_plan(services, plan) if is_empty else ""
 
@@ -145,9 +149,9 @@ async def _render_plan_template(request: Request, template: str) -> Response:
             path=path,
             query=query,
             link=query.link,
-            reviewed=reviewed & view.reviewable,
+            reviewed=reviewed & view.reviewable_digests,
             newer_plan=newer_plan,
-            approvals=waiting,
+            approvals=pending,
             empty_reason=empty_reason,
             retry_of=plan.request.retry_of,
             dialog=EditView(view, _find_target(view, query.edit), query) if query.edit else None,
@@ -155,7 +159,7 @@ async def _render_plan_template(request: Request, template: str) -> Response:
 
     body = (await asyncio.to_thread(render_page)).encode()
     if plan.status is PlanStatus.COMPLETED and not (query.q or has_approvals or is_empty):
-        services.documents.add(key, add_etag(body), services.clock.now(), plan.expires_at)
+        services.documents.add(cache_key, add_etag(body), services.clock.now(), plan.expires_at)
     return HTMLResponse(body)
 
 
