@@ -17,9 +17,9 @@ from foretell.controller.scope import (
     CLUSTER_LABEL,
     decode_secret_data,
     find_condition,
-    get_field,
     make_owner_reference,
 )
+from foretell.formats.nested import get_field
 from foretell.kit.clock import SystemClock
 from foretell.kit.kubernetes.client import Client, Object
 from foretell.testing.clock import ManualClock

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import structlog
 
-from foretell.controller.scope import get_field
 from foretell.domain.errors import Conflict, ForetellError
+from foretell.formats.nested import get_field
 from foretell.kit.kubernetes.client import Client
 from foretell.ports import Clock
 

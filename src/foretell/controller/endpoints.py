@@ -7,7 +7,7 @@ from fastapi import FastAPI, HTTPException, Request, Response
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
 from foretell.approval.admission import validate_admission
-from foretell.controller.scope import get_field
+from foretell.formats.nested import get_field
 from foretell.kit.kubernetes.client import Object
 
 _MAX_REVIEW_BYTES: Final = 7 * 1024**2  # two objects of the largest size that Kubernetes accepts

@@ -5,8 +5,9 @@ import re
 from typing import Any, Final
 
 from foretell.approval.names import CLUSTER
-from foretell.controller.scope import CLUSTER_LABEL, Scope, decode_secret_data, get_field
+from foretell.controller.scope import CLUSTER_LABEL, Scope, decode_secret_data
 from foretell.domain.errors import InvalidRequest
+from foretell.formats.nested import get_field
 from foretell.formats.tfplan.inputs import CONTRACT, Inputs
 from foretell.kit.kubernetes.client import Object
 

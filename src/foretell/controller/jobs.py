@@ -18,8 +18,9 @@ from foretell.controller.job_spec import (
     format_annotations,
     make_run_secret_name,
 )
-from foretell.controller.scope import Scope, find_condition, get_field
+from foretell.controller.scope import Scope, find_condition
 from foretell.domain.errors import InvalidRequest
+from foretell.formats.nested import get_field
 from foretell.formats.runner_result import MAX_TAIL_BYTES, ErrorKind, RunResult, parse_result
 from foretell.kit.kubernetes.client import Object
 

@@ -7,7 +7,8 @@ from foretell.approval.history import Job, Operation
 from foretell.approval.names import CLUSTER, short_hash
 from foretell.controller.job_spec import GRACE_SECONDS, get_deadline_seconds
 from foretell.controller.jobs import find_final_condition
-from foretell.controller.scope import Scope, get_field
+from foretell.controller.scope import Scope
+from foretell.formats.nested import get_field
 from foretell.kit.kubernetes.client import Object
 
 

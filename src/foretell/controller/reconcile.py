@@ -25,12 +25,12 @@ from foretell.controller.plans import Plans
 from foretell.controller.scope import (
     Scope,
     encode_secret_data,
-    get_field,
     make_finalizers,
     make_owner_reference,
 )
 from foretell.controller.status import write_target_status
 from foretell.domain.errors import Forbidden, InvalidRequest
+from foretell.formats.nested import get_field
 from foretell.formats.tfplan.inputs import Inputs, hash_exports, hash_for_approval, hash_inputs
 from foretell.kit.kubernetes.client import Object
 

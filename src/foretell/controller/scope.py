@@ -12,6 +12,7 @@ from foretell.approval.messages import Event
 from foretell.approval.names import CLUSTER, Target, short_hash
 from foretell.approval.plan import Condition, truncate
 from foretell.domain.errors import Conflict, Forbidden
+from foretell.formats.nested import get_dotted, get_field
 from foretell.kit.kubernetes.client import Client, Object
 
 CLUSTER_LABEL: Final = "cluster.x-k8s.io/cluster-name"
@@ -61,7 +62,7 @@ class Scope:
     def get_setting(self, path: str, default: Any = None) -> Any:
         """Return a field such as `drift.action` from the target's spec, or from `defaults`."""
         for spec in (self.document["spec"], self.defaults):
-            if (value := get_field(spec, *path.split("."))) is not None:
+            if (value := get_dotted(spec, path)) is not None:
                 return value
         return default
 
@@ -161,13 +162,6 @@ class Scope:
             return stored
         status = {name: value for name, value in fields.items() if value is not None}
         return await self.client.apply_status(stored, status | {"conditions": entries})
-
-
-def get_field(document: Any, *path: str) -> Any:
-    """Return a nested field, or None."""
-    for key in path:
-        document = document.get(key) if isinstance(document, dict) else None
-    return document
 
 
 def find_condition(document: Object, name: str) -> Object:

@@ -24,13 +24,13 @@ from foretell.controller.scope import (
     decode_secret_data,
     encode_secret_data,
     find_controller,
-    get_field,
     is_terminating,
     make_finalizers,
     make_owner_reference,
 )
 from foretell.domain.digest import MIN_KEY_BYTES
 from foretell.domain.errors import Conflict, InvalidRequest
+from foretell.formats.nested import get_field
 from foretell.formats.tfplan.inputs import Inputs, hash_inputs
 from foretell.kit.kubernetes.client import Object
 

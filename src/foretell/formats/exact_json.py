@@ -12,6 +12,7 @@ from json.encoder import encode_basestring
 from typing import Any, Final
 
 from foretell.domain.errors import InvalidRequest
+from foretell.formats.nested import map_strings
 
 _MAX_DIGITS: Final = 4000
 """Python converts at most 4,300 digits between text and int."""
@@ -121,13 +122,7 @@ def _reject_constant(name: str) -> Any:
 
 def replace_surrogates(value: Any) -> Any:
     """Replace halves of surrogate pairs, which UTF-8 can't encode, in all strings of a value."""
-    if isinstance(value, str):
-        return _SURROGATE.sub("\ufffd", value)
-    if isinstance(value, dict):
-        return {replace_surrogates(key): replace_surrogates(item) for key, item in value.items()}
-    if isinstance(value, list | tuple):
-        return [replace_surrogates(item) for item in value]
-    return value
+    return map_strings(value, lambda text: _SURROGATE.sub("\ufffd", text), keys=True)
 
 
 def dumps(value: Any, *, indent: int | None = None) -> str:

@@ -20,7 +20,8 @@ from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.plan import JsonObject, WorkspaceId
 from foretell.domain.secret_reference import read_secret_reference
 from foretell.formats.address import parse_address
-from foretell.inventory.placeholders import Placeholders, map_strings
+from foretell.formats.nested import get_field, map_strings
+from foretell.inventory.placeholders import Placeholders
 from foretell.inventory.protected_fields import UNKNOWN_VERSION, check_protected_fields
 from foretell.inventory.validation import FieldError, describe_field_errors
 from foretell.ports import AgentTools, ResolvedValue
@@ -123,7 +124,7 @@ class ConfigReader(Generic[M]):
             output_placeholders, lambda key: key not in self._connection_keys
         )
         value = renderer.unescape_literals(connection_config | other_config)
-        credentials = {_get_value(value, path) for path in self._secret_paths}
+        credentials = {get_field(value, *path) for path in self._secret_paths}
         secrets |= {secret for secret in credentials if isinstance(secret, str) and secret}
         return ResolvedValue(value, frozenset(secrets), output_placeholders.used)
 
@@ -167,14 +168,8 @@ def _find_plaintext_secrets(
     return [
         FieldError(path, "expected a reference: {env: NAME} or {file: PATH}")
         for path in paths
-        if (value := _get_value(config, path)) is not None and not is_unresolved(value)
+        if (value := get_field(config, *path)) is not None and not is_unresolved(value)
     ]
-
-
-def _get_value(config: Any, path: tuple[str, ...]) -> Any:
-    for step in path:
-        config = config.get(step) if isinstance(config, Mapping) else None
-    return config
 
 
 def _is_unresolved_at(config: Any, path: Sequence[str | int]) -> bool:

@@ -16,7 +16,7 @@ from foretell.domain.errors import AgentRejected, InvalidRequest, Problem
 from foretell.domain.inventory import CompareSettings, IgnoreEntry
 from foretell.domain.result import format_object_title
 from foretell.formats.kubernetes import CompareOptions, IgnoreRule
-from foretell.formats.kubernetes.path import MISSING, replace_at
+from foretell.formats.nested import MISSING, replace_at
 from foretell.formats.secrets.names import Names
 from foretell.inventory.load.build import SourceFile, read_source
 from foretell.inventory.load.schema import IgnoreModel

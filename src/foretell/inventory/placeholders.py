@@ -8,7 +8,7 @@ import re
 import secrets as random
 import string
 from base64 import b64encode
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from itertools import cycle
 from typing import Any, Self
 from urllib.parse import quote
@@ -17,6 +17,7 @@ from foretell.domain.digest import MIN_KEY_BYTES, derive_key, digest_with_key
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import WorkspaceId
 from foretell.domain.secret_reference import PLACEHOLDER, read_secret_reference
+from foretell.formats.nested import map_strings
 from foretell.ports import MaskedSecret, Secrets
 
 _HASH_DIGITS = 24
@@ -101,15 +102,6 @@ class Placeholders:
         )
         self.used[placeholder] = MaskedSecret(secret, alternate)
         return placeholder
-
-
-def map_strings(value: Any, transform: Callable[[str], str]) -> Any:
-    """Return a copy of nested maps and lists with `transform` applied to each string value."""
-    if isinstance(value, Mapping):
-        return {key: map_strings(item, transform) for key, item in value.items()}
-    if isinstance(value, list | tuple):
-        return [map_strings(item, transform) for item in value]
-    return transform(value) if isinstance(value, str) else value
 
 
 def _format_placeholder(digest: str, pattern: str) -> str:

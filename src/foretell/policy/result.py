@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.domain.verdict import Denial, Rule, Verdict, VerdictStatus
+from foretell.formats.nested import describe_type
 
 MAX_DENIALS: Final = 1_000
 MAX_MESSAGE_CHARACTERS: Final = 10_000
@@ -67,7 +68,7 @@ def _read_values(name: str, values: list[Any]) -> Iterator[Denial]:
     for entries in values:
         if not isinstance(entries, list):
             raise InvalidRuleValue(
-                f"`{name}` is {_describe_type(entries)}, expected a set: "
+                f"`{name}` is {describe_type(entries)}, expected a set: "
                 f"write `{name} contains msg if {{ … }}`"
             )
         if len(entries) > MAX_DENIALS:
@@ -87,7 +88,7 @@ def _read_entry(name: str, entry: Any) -> Denial:
             details = {key: value for key, value in entry.items() if key != "msg"}
         case _:
             raise InvalidRuleValue(
-                f"`{name}` contains {_describe_type(entry)}, expected a string or an object with a "
+                f"`{name}` contains {describe_type(entry)}, expected a string or an object with a "
                 f"string `msg`: {_truncate(entry)}"
             )
     if len(message) > MAX_MESSAGE_CHARACTERS:
@@ -107,19 +108,3 @@ def _read_entry(name: str, entry: Any) -> Denial:
 def _truncate(value: Any) -> str:
     text = value if isinstance(value, str) else json.dumps(value)
     return text if len(text) <= 100 else f"{text[:100]}…"
-
-
-def _describe_type(value: Any) -> str:
-    match value:
-        case None:
-            return "null"
-        case bool():
-            return "a boolean"
-        case int() | float():
-            return "a number"
-        case str():
-            return "a string"
-        case list():
-            return "a list"
-        case _:
-            return "an object"

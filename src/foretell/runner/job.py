@@ -12,8 +12,9 @@ from typing import Any, Final
 from msgspec import structs
 
 from foretell.domain.errors import InvalidRequest
+from foretell.formats.nested import get_map
 from foretell.formats.runner_result import ErrorKind, Image, RunResult, make_result
-from foretell.formats.tfplan.redaction import MaskingRules, get_object_at, list_child_objects
+from foretell.formats.tfplan.redaction import MaskingRules, list_child_objects
 from foretell.kit.terraform.cli import AUTOMATION_ENV
 from foretell.kit.terraform.plan_key import read_key_file
 from foretell.runner.masking import Masker, find_marked_strings
@@ -114,9 +115,7 @@ def _find_sensitive_inputs(root: Path) -> Iterator[str]:
 
 def _read_json_object(file: Path) -> Mapping[str, Any]:
     try:
-        return (
-            get_object_at(json.loads(file.read_text("utf-8", "replace"))) if file.exists() else {}
-        )
+        return get_map(json.loads(file.read_text("utf-8", "replace"))) if file.exists() else {}
     except json.JSONDecodeError as error:
         raise InvalidRequest(f"{file.name} is not JSON: {error}") from None
 

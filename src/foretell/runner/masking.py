@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
+from foretell.formats.nested import get_map
 from foretell.formats.secrets.marks import Mark, get_child_mark, normalize_mark
 from foretell.formats.secrets.masking import MASK
 from foretell.formats.secrets.names import Names
@@ -18,7 +19,6 @@ from foretell.formats.tfplan.redaction import (
     DEFAULT_RULES,
     MaskingRules,
     collect_secrets,
-    get_object_at,
     list_resources,
 )
 from foretell.kit.terraform.diagnostics import read_diagnostics
@@ -116,9 +116,7 @@ def _find_sensitive_values(plan: Plan) -> Iterator[str]:
     for change in plan.changes:
         yield from find_marked_strings(change.before, normalize_mark(change.before_sensitive))
         yield from find_marked_strings(change.after, normalize_mark(change.after_sensitive))
-    for resource in list_resources(
-        get_object_at(plan.document, "prior_state", "values", "root_module")
-    ):
+    for resource in list_resources(get_map(plan.document, "prior_state", "values", "root_module")):
         mark = normalize_mark(resource.get("sensitive_values"))
         yield from find_marked_strings(resource.get("values"), mark)
 

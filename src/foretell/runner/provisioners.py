@@ -6,8 +6,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from foretell.formats.nested import get_map
 from foretell.formats.tfplan.plan import Plan
-from foretell.formats.tfplan.redaction import get_object_at, list_child_objects
+from foretell.formats.tfplan.redaction import list_child_objects
 
 MODULE_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
 _INSTANCE_KEY: Final = re.compile(r'\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
@@ -21,7 +22,7 @@ def find_resources_with_provisioners(plan: Plan, root: Path, data_dir: Path) -> 
     The list can have false positives: a plan doesn't say whether a provisioner runs on creation or
     on deletion. `root` is the root module, and `data_dir` its `.terraform`.
     """
-    configured = dict(_list_resources(get_object_at(plan.document, "configuration", "root_module")))
+    configured = dict(_list_resources(get_map(plan.document, "configuration", "root_module")))
     in_removed_block = _has_provisioner_in_removed_block(root, data_dir)
     return [
         change.address
@@ -36,7 +37,7 @@ def _list_resources(module: Mapping[str, Any], prefix: str = "") -> Iterator[tup
     for resource in module.get("resources") or ():
         yield prefix + resource["address"], bool(resource.get("provisioners"))
     for name, call in list_child_objects(module.get("module_calls")):
-        yield from _list_resources(get_object_at(call, "module"), f"{prefix}module.{name}.")
+        yield from _list_resources(get_map(call, "module"), f"{prefix}module.{name}.")
 
 
 def _has_provisioner_in_removed_block(root: Path, data_dir: Path) -> bool:

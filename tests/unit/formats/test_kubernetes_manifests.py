@@ -61,7 +61,7 @@ def test_input_for_kustomize_is_left_out_with_a_warning() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("Saving 1 charts\n---\nkind: X", "document 1 of the proposed side (line 1) is text"),
+        ("Saving 1 charts\n---\nkind: X", "document 1 of the proposed side (line 1) is a string"),
         ("Pulled: a\nStatus: b\n", "document 1 of the proposed side (line 1) has no apiVersion"),
         ("---\n- a\n", "is a list, not an object"),
         ("5", "is a number, not an object"),
@@ -72,7 +72,7 @@ def test_input_for_kustomize_is_left_out_with_a_warning() -> None:
             "of kind X: metadata is a list, expected a mapping",
         ),
         ("apiVersion: v1\nmetadata: {}\n", " has no kind; its fields are apiVersion, metadata"),
-        ("apiVersion: v1\nkind: List\nitems: [null]", "is nothing, not an object"),
+        ("apiVersion: v1\nkind: List\nitems: [null]", "is null, not an object"),
     ],
 )
 def test_error_names_the_document_that_is_not_an_object(text: str, message: str) -> None:
@@ -92,14 +92,14 @@ def test_name_must_be_text(field: str, written: str) -> None:
     assert message.startswith(
         f"document 1 of b.yaml (line 1), of kind ConfigMap: metadata.{field} is "
     )
-    assert "expected text" in message
+    assert "expected a string" in message
     assert ("put it in quotes" in message) == (written[0] not in "[{")
 
 
 def test_kind_and_api_version_must_be_text() -> None:
-    with pytest.raises(InvalidRequest, match=r"kind is true or false, expected text"):
+    with pytest.raises(InvalidRequest, match=r"kind is a boolean, expected a string"):
         compare("", "apiVersion: v1\nkind: n\nmetadata: {name: c}\n")
-    with pytest.raises(InvalidRequest, match=r"apiVersion is a number, expected text"):
+    with pytest.raises(InvalidRequest, match=r"apiVersion is a number, expected a string"):
         compare("", "apiVersion: 1\nkind: X\nmetadata: {name: c}\n")
 
 

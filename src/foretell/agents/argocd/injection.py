@@ -10,6 +10,7 @@ from dataclasses import asdict, replace
 from typing import Any, Final
 
 from foretell.domain.context import Side, Version
+from foretell.formats.nested import map_strings
 
 _PLACEHOLDER: Final = "\u01c2"
 """A rare letter that the filters `upper` and `lower` don't change."""
@@ -28,11 +29,7 @@ def remove_yaml_syntax(side: Side) -> Side:
 
 def _replace_syntax(value: Any) -> Any:
     """Replace YAML syntax with a harmless letter in all strings and keys of `value`."""
-    if isinstance(value, Mapping):
-        return {_replace_syntax(key): _replace_syntax(item) for key, item in value.items()}
-    if isinstance(value, list | tuple):
-        return [_replace_syntax(item) for item in value]
-    return _YAML_SYNTAX.sub(_PLACEHOLDER, value) if isinstance(value, str) else value
+    return map_strings(value, lambda text: _YAML_SYNTAX.sub(_PLACEHOLDER, text), keys=True)
 
 
 def has_same_structure(actual: Any, expected: Any) -> bool:

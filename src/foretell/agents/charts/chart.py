@@ -20,7 +20,7 @@ from foretell.agents.charts.config import ChartReference, HelmConfig, make_chart
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.formats.address import HTTP_SCHEMES, Address, parse_address
-from foretell.formats.kubernetes.path import get_maps
+from foretell.formats.nested import get_maps
 from foretell.formats.yaml import load_documents
 from foretell.kit.scratch import make_staging_dir
 from foretell.kit.sources import Sources, SourceTree

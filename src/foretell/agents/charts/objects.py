@@ -15,7 +15,7 @@ from foretell.formats.address import Url
 from foretell.formats.kubernetes import Comparison
 from foretell.formats.kubernetes.comparison import deletes_from_cluster
 from foretell.formats.kubernetes.manifests import RawRender, parse_renders
-from foretell.formats.kubernetes.path import get_map
+from foretell.formats.nested import get_map
 from foretell.formats.yaml import load_documents
 from foretell.kit.tree import safe_join
 

@@ -30,7 +30,7 @@ from foretell.domain.context import merge_config
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.domain.inventory import CompareSettings
-from foretell.formats.kubernetes.path import get_map, get_maps
+from foretell.formats.nested import get_map, get_maps
 from foretell.formats.yaml import load_documents
 from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.agent_errors import RendererError, mask_values

@@ -16,6 +16,7 @@ from foretell.agents.gitops.objects import YamlDocument
 from foretell.agents.gitops.specs import GitPath, NotRenderable
 from foretell.domain.context import merge_config
 from foretell.domain.errors import AgentRejected
+from foretell.formats.nested import map_strings
 from foretell.formats.yaml import dump, load_documents
 
 GO_TEMPLATE_CHART = Path(__file__).with_name("go_template")
@@ -173,10 +174,4 @@ def _make_application(spec: Fields, render: Callable[[str], str]) -> YamlDocumen
 
 def _map_templates(value: Any, render: Callable[[str], Any]) -> Any:
     """Apply `render` to every key and string that contains a template, at any depth."""
-    if isinstance(value, dict):
-        return {
-            _map_templates(key, render): _map_templates(item, render) for key, item in value.items()
-        }
-    if isinstance(value, list):
-        return [_map_templates(item, render) for item in value]
-    return render(value) if isinstance(value, str) and "{{" in value else value
+    return map_strings(value, lambda text: render(text) if "{{" in text else text, keys=True)

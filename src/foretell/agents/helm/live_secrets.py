@@ -6,8 +6,8 @@ from typing import Any
 
 from foretell.agents.charts.objects import remove_crds_folder
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.kubernetes.path import get_map
 from foretell.formats.kubernetes.secret_values import decode_secret_value
+from foretell.formats.nested import get_map
 from foretell.formats.yaml import dump, load_documents
 from foretell.inventory.placeholders import mask_deployed_secrets
 from foretell.ports import MaskedSecret

@@ -5,7 +5,7 @@ Without the warning, a values file or an overlay that the inventory lacks plans 
 
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -14,6 +14,7 @@ from foretell.cli.layout import DetectedTarget, RepositoryLayout
 from foretell.domain.context import merge_config
 from foretell.domain.inventory import Deployment, Inventory
 from foretell.domain.summary import PlanReport
+from foretell.formats.nested import find_strings
 
 _EXPRESSION = re.compile(r"\{\{([^{}]*)\}\}")
 _GITOPS_GROUP = re.compile(r"argoproj\.io/|fluxcd\.io/")
@@ -101,17 +102,7 @@ def list_config_strings(inventory: Inventory, deployment: Deployment) -> list[st
     configs = [
         merge_config(agent.config, deployment.job_agent_config) for agent in inventory.agents
     ]
-    return list(_find_strings(configs))
-
-
-def _find_strings(value: object) -> Iterator[str]:
-    if isinstance(value, str):
-        yield value
-    elif isinstance(value, Mapping):
-        yield from _find_strings(tuple(value.values()))
-    elif isinstance(value, Sequence):
-        for item in value:
-            yield from _find_strings(item)
+    return list(find_strings(configs))
 
 
 def _template_to_globs(text: str, report: PlanReport | None) -> set[str]:

@@ -22,7 +22,7 @@ from foretell.formats.argo_inventory.application import (
     normalize_path,
 )
 from foretell.formats.argo_inventory.repository import FileTree, tracks_branch
-from foretell.formats.kubernetes.path import get_map, get_maps
+from foretell.formats.nested import find_strings, get_map, get_maps
 from foretell.formats.yaml import load_documents
 
 CHART_FILES = ("Chart.yaml", "requirements.yaml")
@@ -308,7 +308,7 @@ def _find_overlay_references(tree: FileTree, folder: str, name: str) -> Iterator
 
     A path that starts with `../` is included even if it doesn't exist: it may have been deleted.
     """
-    for text in _find_strings(_read_yaml(tree, posixpath.join(folder, name))):
+    for text in find_strings(_read_yaml(tree, posixpath.join(folder, name))):
         for part in (text, text.rpartition("=")[2]):  # configMapGenerator: KEY=PATH
             if not part or "\n" in part or "://" in part or part.startswith("/"):
                 continue
@@ -326,13 +326,3 @@ def _read_yaml(tree: FileTree, path: str) -> Any:
     except InvalidRequest:
         return None  # it renders nothing until it is fixed, which changes this file
     return documents[0].value if documents else None
-
-
-def _find_strings(value: Any) -> Iterator[str]:
-    if isinstance(value, dict):
-        yield from _find_strings(list(value.values()))
-    elif isinstance(value, list):
-        for item in value:
-            yield from _find_strings(item)
-    elif isinstance(value, str):
-        yield value

@@ -12,6 +12,7 @@ from typing import Any
 
 from foretell.domain.plan import JsonObject
 from foretell.formats.argo_inventory.repository import is_same_repository, tracks_branch
+from foretell.formats.nested import get_map
 
 GROUP = "argoproj.io"
 APPLICATION, APPLICATION_SET = "Application", "ApplicationSet"
@@ -206,7 +207,7 @@ def list_sources(spec: Mapping[str, Any]) -> list[Any]:
 
 def list_dry_sources(spec: Mapping[str, Any]) -> list[Any]:
     """Return the source that is hydrated, or [] (Argo CD's `GetDrySource`)."""
-    return [_get_map(spec["sourceHydrator"], "drySource")] if is_hydrated(spec) else []
+    return [get_map(spec["sourceHydrator"], "drySource")] if is_hydrated(spec) else []
 
 
 def replace_sources(spec: Mapping[str, Any], sources: Sequence[dict[str, Any]]) -> dict[str, Any]:
@@ -222,17 +223,12 @@ def _get_sync_source(hydrator: Any) -> dict[str, Any]:
 
     Since 3.5, it may be in a different repository than the dry source.
     """
-    dry, sync = _get_map(hydrator, "drySource"), _get_map(hydrator, "syncSource")
+    dry, sync = get_map(hydrator, "drySource"), get_map(hydrator, "syncSource")
     return {
         "repoURL": sync.get("repoURL") or dry.get("repoURL"),
         "path": sync.get("path"),
         "targetRevision": sync.get("targetBranch"),
     }
-
-
-def _get_map(parent: Any, field: str) -> Mapping[str, Any]:
-    value = parent.get(field) if isinstance(parent, Mapping) else None
-    return value if isinstance(value, Mapping) else {}
 
 
 def normalize_spec(value: Any) -> Any:

@@ -13,7 +13,7 @@ from foretell.domain.plan import JsonObject
 from foretell.formats.argo_inventory.affected import find_source_files
 from foretell.formats.argo_inventory.application import Application
 from foretell.formats.argo_inventory.repository import FileTree
-from foretell.formats.kubernetes.path import get_map
+from foretell.formats.nested import get_map
 from foretell.formats.pull_request.repository import READS_LABEL
 from foretell.formats.yaml import dump
 

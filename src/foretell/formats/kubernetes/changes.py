@@ -24,9 +24,9 @@ from foretell.formats.kubernetes.minor_changes import (
 from foretell.formats.kubernetes.naming import has_generated_name
 from foretell.formats.kubernetes.options import CompareOptions
 from foretell.formats.kubernetes.pairing import Pair
-from foretell.formats.kubernetes.path import get_map, is_equal
 from foretell.formats.kubernetes.sides import Sides
 from foretell.formats.line_endings import unify_line_endings
+from foretell.formats.nested import get_map, is_equal
 from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.marks import is_secret_manifest
 from foretell.formats.yaml import Writer

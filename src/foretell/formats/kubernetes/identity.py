@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from foretell.domain.result import format_object_title
-from foretell.formats.kubernetes.path import get_map
+from foretell.formats.nested import get_map
 
 KubeObject = dict[str, Any]
 """A parsed Kubernetes object."""

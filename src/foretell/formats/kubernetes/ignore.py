@@ -6,7 +6,7 @@ from typing import Any
 
 from foretell.formats.kubernetes.identity import Identity, KubeObject
 from foretell.formats.kubernetes.options import IgnoreRule
-from foretell.formats.kubernetes.path import (
+from foretell.formats.nested import (
     MISSING,
     FieldPath,
     find_by_name,

@@ -12,6 +12,7 @@ from foretell.formats.kubernetes.minor_changes import (
     parse_quantity,
     remove_empty_fields,
 )
+from foretell.formats.nested import get_dotted
 
 _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {
     ("apps", "Deployment"): ("spec.selector",),
@@ -110,15 +111,15 @@ def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
     fields = [
         field
         for field in _IMMUTABLE.get(kind, ())
-        if _get_field(before, field) != _get_field(after, field)
+        if get_dotted(before, field) != get_dotted(after, field)
         and not _only_toggles_default(before, after, field)
         and not _is_elastic_job(after, field)
     ]
-    if _get_field(before, "spec.type") != "ExternalName":
+    if get_dotted(before, "spec.type") != "ExternalName":
         fields += [
             field
             for field in _KEPT_IF_ABSENT.get(kind, ())
-            if _get_field(after, field) not in (None, "", _get_field(before, field))
+            if get_dotted(after, field) not in (None, "", get_dotted(before, field))
         ]
     match kind:
         case ("", "Service"):
@@ -135,15 +136,9 @@ def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
     return fields
 
 
-def _get_field(value: Any, field: str) -> Any:
-    for segment in field.split("."):
-        value = value.get(segment) if isinstance(value, dict) else None
-    return value
-
-
 def _only_toggles_default(before: KubeObject, after: KubeObject, field: str) -> bool:
     """Return whether one side sets the field to its default, and the other side omits it."""
-    old, new, default = _get_field(before, field), _get_field(after, field), _DEFAULTS.get(field)
+    old, new, default = get_dotted(before, field), get_dotted(after, field), _DEFAULTS.get(field)
     return (old, new) in ((None, default), (default, None))
 
 
@@ -151,8 +146,8 @@ def _is_elastic_job(after: KubeObject, field: str) -> bool:
     """Return whether an indexed Job changes its completions together with its parallelism."""
     return (
         field == "spec.completions"
-        and _get_field(after, "spec.completionMode") == "Indexed"
-        and _get_field(after, field) == _get_field(after, "spec.parallelism")
+        and get_dotted(after, "spec.completionMode") == "Indexed"
+        and get_dotted(after, field) == get_dotted(after, "spec.parallelism")
     )
 
 
@@ -160,16 +155,16 @@ def _find_load_balancer_changes(before: KubeObject, after: KubeObject) -> list[s
     """Return the class field if it changes while the Service remains a LoadBalancer."""
     field = "spec.loadBalancerClass"
     is_load_balancer = all(
-        _get_field(side, "spec.type") == "LoadBalancer" for side in (before, after)
+        get_dotted(side, "spec.type") == "LoadBalancer" for side in (before, after)
     )
-    is_changed = _get_field(before, field) != _get_field(after, field)
+    is_changed = get_dotted(before, field) != get_dotted(after, field)
     return [field] if is_load_balancer and is_changed else []
 
 
 def _find_storage_decrease(before: KubeObject, after: KubeObject) -> list[str]:
     """Return the storage field if the volume gets smaller, which Kubernetes rejects."""
     field = "spec.resources.requests.storage"
-    old, new = parse_quantity(_get_field(before, field)), parse_quantity(_get_field(after, field))
+    old, new = parse_quantity(get_dotted(before, field)), parse_quantity(get_dotted(after, field))
     return [field] if old is not None and new is not None and new < old else []
 
 

@@ -19,7 +19,7 @@ from foretell.formats.kubernetes.identity import (
     read_hook_phases,
 )
 from foretell.formats.kubernetes.options import ManifestInput
-from foretell.formats.kubernetes.path import FieldPath, get_at, get_map, replace_at
+from foretell.formats.nested import FieldPath, describe_type, get_at, get_map, replace_at
 from foretell.formats.yaml import Document, ParsedDocument, load_documents
 
 _PULL_PROGRESS = re.compile(r"\A\s*Pulled: \S+\nDigest: sha256:\S*\n")
@@ -137,7 +137,7 @@ def _read_identity(
         raise InvalidRequest(f"{subject}, has no metadata")
     if not isinstance(metadata, dict):
         raise InvalidRequest(
-            f"{subject}: metadata is {_describe_type(metadata)}, expected a mapping"
+            f"{subject}: metadata is {describe_type(metadata)}, expected a mapping"
         )
     name, namespace, prefix = (
         _get_string(metadata, field, f"metadata.{field}", subject)
@@ -247,7 +247,7 @@ def _flatten_lists(value: Any, depth: int, location: str) -> Iterator[_LocatedVa
     """Yield the object, or the objects of a list."""
     if not isinstance(value, dict):
         raise InvalidRequest(
-            f"{location} is {_describe_type(value)}, not an object; the renderer must write only"
+            f"{location} is {describe_type(value)}, not an object; the renderer must write only"
             " manifests to its standard output"
         )
     kind, api_version = (_get_string(value, key, key, location) for key in ("kind", "apiVersion"))
@@ -291,24 +291,7 @@ def _get_string(mapping: Mapping[str, Any], key: str, path: str, location: str) 
     hint = "" if isinstance(value, list | dict) else ": put it in quotes"
     if isinstance(value, bool):
         hint += " (without them n, no, off, y, yes and on are true or false)"
-    raise InvalidRequest(f"{location}: {path} is {_describe_type(value)}, expected text{hint}")
-
-
-def _describe_type(value: Any) -> str:
-    """Name the type of a value. The value itself may be a secret."""
-    match value:
-        case list():
-            return "a list"
-        case dict():
-            return "a mapping"
-        case str():
-            return "text"
-        case None:
-            return "nothing"
-        case bool():
-            return "true or false"
-        case _:
-            return "a number"
+    raise InvalidRequest(f"{location}: {path} is {describe_type(value)}, expected a string{hint}")
 
 
 # Names that YAML reads as true or false

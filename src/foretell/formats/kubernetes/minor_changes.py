@@ -6,11 +6,12 @@ from decimal import Decimal
 from typing import Any
 
 from foretell.formats.kubernetes.identity import GroupKind, KubeObject
-from foretell.formats.kubernetes.path import (
+from foretell.formats.nested import (
     FieldPath,
     find_by_pointer,
     get_at,
     is_equal,
+    map_strings,
     replace_at,
 )
 
@@ -100,11 +101,7 @@ def _remove_pod_metadata(value: KubeObject, kind: GroupKind) -> KubeObject:
 
 
 def _remove_white_space(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: _remove_white_space(item) for key, item in value.items()}
-    if isinstance(value, list):
-        return [_remove_white_space(item) for item in value]
-    return "".join(value.split()) if isinstance(value, str) else value
+    return map_strings(value, lambda text: "".join(text.split()))
 
 
 def _sort_lists(value: Any) -> Any:

@@ -8,7 +8,7 @@ from typing import Any
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.kubernetes.identity import KubeObject
-from foretell.formats.kubernetes.path import get_map
+from foretell.formats.nested import get_map
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.yaml import load_documents
 

@@ -13,7 +13,7 @@ from foretell.formats.kubernetes.manifests import RawRender, Render, parse_rende
 from foretell.formats.kubernetes.naming import RANDOM, has_random_name, unify_identities
 from foretell.formats.kubernetes.normalize import Normalizer
 from foretell.formats.kubernetes.options import CompareOptions, ManifestInput
-from foretell.formats.kubernetes.path import (
+from foretell.formats.nested import (
     MISSING,
     FieldPath,
     find_differences,

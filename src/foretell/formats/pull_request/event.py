@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.formats.address import parse_url
+from foretell.formats.nested import get_dotted
 
 _HANDLED_ACTIONS = frozenset(
     {
@@ -144,13 +145,13 @@ def parse_event(name: str, payload: Mapping[str, Any]) -> Event | None:
     match name, action:
         case "pull_request", str() if action in _HANDLED_ACTIONS:
             return _parse_pull_request_event(payload, action)
-        case "pull_request", "edited" if _get_nested(payload, "changes.base"):
+        case "pull_request", "edited" if get_dotted(payload, "changes.base"):
             return _parse_pull_request_event(payload, "edited")
         case "issue_comment", "created":
             return _parse_comment(payload)
         case "check_run", "rerequested":
             # The check runs of other apps have no external id.
-            external_id = _get_nested(payload, "check_run.external_id")
+            external_id = get_dotted(payload, "check_run.external_id")
             if not external_id or not isinstance(external_id, str):
                 return None
             return _parse_check(payload, "check_run.head_sha", external_id)
@@ -172,7 +173,7 @@ def _parse_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRe
 
 def _parse_comment(payload: Mapping[str, Any]) -> PlanComment | None:
     """Return a person's plan command on a pull request, or None for any other comment."""
-    if _get_nested(payload, "issue.pull_request") is None:
+    if get_dotted(payload, "issue.pull_request") is None:
         return None
     command = parse_command(_read_string(payload, "comment.body"))
     # Bots can quote the command. Replying to them could cause an endless loop.
@@ -212,7 +213,7 @@ def parse_pull_request(payload: Mapping[str, Any]) -> PullRequest:
     Raises InvalidRequest that names the invalid field.
     """
     base_id = _read_positive_int(payload, "base.repo.id")
-    head_id = _get_nested(payload, "head.repo.id")
+    head_id = get_dotted(payload, "head.repo.id")
     labels = payload.get("labels")
     return PullRequest(
         host=_read_host(payload, "base.repo.html_url"),
@@ -248,23 +249,16 @@ def parse_command(comment: str) -> Command | None:
     return Command(tuple(dict.fromkeys(_OPTION.findall(command["options"]))))
 
 
-def _get_nested(value: Any, path: str) -> Any:
-    """Return the value at a path such as `a.b.c`, or None."""
-    for key in path.split("."):
-        value = value.get(key) if isinstance(value, Mapping) else None
-    return value
-
-
 def _read_string(payload: Any, path: str) -> str:
     """Return the string at a path. Raises InvalidRequest that names the path."""
-    text = _get_nested(payload, path)
+    text = get_dotted(payload, path)
     if not isinstance(text, str):
         raise _make_field_error(path, "a string")
     return text
 
 
 def _read_positive_int(payload: Any, path: str) -> int:
-    number = _get_nested(payload, path)
+    number = get_dotted(payload, path)
     if not isinstance(number, int) or isinstance(number, bool) or number < 1:
         raise _make_field_error(path, "a positive number")
     return number
@@ -272,7 +266,7 @@ def _read_positive_int(payload: Any, path: str) -> int:
 
 def _read_bool(payload: Any, path: str) -> bool:
     """Return the boolean at a path; a missing one is false."""
-    flag = _get_nested(payload, path)
+    flag = get_dotted(payload, path)
     if flag is not None and not isinstance(flag, bool):
         raise _make_field_error(path, "true or false")
     return flag is True

@@ -6,6 +6,7 @@ from typing import Any, AnyStr, Final
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.exact_json import dumps, loads
+from foretell.formats.nested import describe_type
 from foretell.formats.tfplan.plan import (
     ActionInvocation,
     Change,
@@ -58,7 +59,7 @@ def parse(text: str | bytes | dict[str, Any]) -> Plan:
             raise InvalidRequest(f"the input has several plans: {_ONE_AT_A_TIME}") from None
         raise InvalidRequest(f"{error}; {_USAGE}") from None
     if not isinstance(document, dict):
-        raise InvalidRequest(f"the plan must be a JSON object, not {_describe_type(document)}")
+        raise InvalidRequest(f"the plan must be a JSON object, not {describe_type(document)}")
     return parse_document(document)
 
 
@@ -164,7 +165,7 @@ def _read_actions(change: dict[str, Any], field_path: str) -> tuple[str, ...]:
     actions = change.get("actions")
     if not isinstance(actions, list) or not all(isinstance(action, str) for action in actions):
         raise InvalidRequest(
-            f"{field_path}.actions must be a list of strings, not {_describe_type(actions)}"
+            f"{field_path}.actions must be a list of strings, not {describe_type(actions)}"
         )
     return tuple(actions)
 
@@ -178,7 +179,7 @@ def _read_paths(paths: Any) -> tuple[tuple[Any, ...], ...]:
 def _read_outputs(document: dict[str, Any]) -> tuple[Change, ...]:
     outputs = document.get("output_changes") or {}
     if not isinstance(outputs, dict):
-        raise InvalidRequest(f"output_changes must be an object, not {_describe_type(outputs)}")
+        raise InvalidRequest(f"output_changes must be an object, not {describe_type(outputs)}")
     return tuple(
         Change(
             address=f"output.{name}",
@@ -247,11 +248,11 @@ def _read_objects(
     if entries is None:
         return
     if not isinstance(entries, list):
-        raise InvalidRequest(f"{field_path} must be a list, not {_describe_type(entries)}")
+        raise InvalidRequest(f"{field_path} must be a list, not {describe_type(entries)}")
     for index, entry in enumerate(entries):
         inner_path = f"{field_path}[{index}]"
         if not isinstance(entry, dict):
-            raise InvalidRequest(f"{inner_path} must be an object, not {_describe_type(entry)}")
+            raise InvalidRequest(f"{inner_path} must be an object, not {describe_type(entry)}")
         yield entry, inner_path
 
 
@@ -259,7 +260,7 @@ def _read_object(parent: dict[str, Any], key: str, field_path: str) -> dict[str,
     value = parent.get(key)
     if not isinstance(value, dict):
         name = key if field_path != "output_changes" else "[…]"  # an output's name may be a value
-        raise InvalidRequest(f"{field_path}.{name} must be an object, not {_describe_type(value)}")
+        raise InvalidRequest(f"{field_path}.{name} must be an object, not {describe_type(value)}")
     return value
 
 
@@ -275,28 +276,12 @@ def _read_string(parent: dict[str, Any], key: str, default: str, field_path: str
         return default
     if not isinstance(value, str):
         inner_path = f"{field_path}.{key}" if field_path else key
-        raise InvalidRequest(f"{inner_path} must be a string, not {_describe_type(value)}")
+        raise InvalidRequest(f"{inner_path} must be a string, not {describe_type(value)}")
     return value
 
 
 def _read_bool(document: dict[str, Any], key: str) -> bool | None:
     value = document.get(key)
     if value is not None and not isinstance(value, bool):
-        raise InvalidRequest(f"{key} must be true or false, not {_describe_type(value)}")
+        raise InvalidRequest(f"{key} must be true or false, not {describe_type(value)}")
     return value
-
-
-def _describe_type(value: Any) -> str:
-    match value:
-        case None:
-            return "null or missing"
-        case bool():
-            return "a boolean"
-        case str():
-            return "a string"
-        case dict():
-            return "an object"
-        case list():
-            return "a list"
-        case _:
-            return "a number"

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from functools import reduce
 from typing import Any, Final
 
+from foretell.formats.nested import get_map, get_maps
 from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.marks import (
     ADDRESS,
@@ -143,7 +144,7 @@ def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
     }
     are_duplicates = all(
         resource.get("values") == changed.get(str(resource.get("address")))
-        for resource in list_resources(get_object_at(document, "planned_values", "root_module"))
+        for resource in list_resources(get_map(document, "planned_values", "root_module"))
     )
     omitted = {
         "resource_changes",
@@ -225,7 +226,7 @@ class _DocumentMarks:
     def mark_document(self) -> dict[str, Mark]:
         """Return the marks of the whole document."""
         get = self._document.get
-        configuration = get_object_at(self._document, "configuration", "root_module")
+        configuration = get_map(self._document, "configuration", "root_module")
         outputs = (
             name
             for name in get("output_changes") or ()
@@ -247,7 +248,7 @@ class _DocumentMarks:
             },
             "planned_values": self._mark_state(get("planned_values")),
             "prior_state": {
-                "values": self._mark_state(get_object_at(self._document, "prior_state", "values"))
+                "values": self._mark_state(get_map(self._document, "prior_state", "values"))
             },
             "configuration": {"root_module": _mark_configured_module(configuration)},
             "action_invocations": _mark_invocations(get("action_invocations")),
@@ -276,8 +277,8 @@ class _DocumentMarks:
 
     def _find_marks(self, provider: str, mode: str, resource_type: str) -> Iterator[Mark]:
         """Yield a type's sensitive attributes from its schema, built-in rules and path rules."""
-        schemas = get_object_at(self._schemas, "provider_schemas", provider, _SCHEMAS.get(mode, ""))
-        yield read_schema_marks(get_object_at(schemas, resource_type, "block"))
+        schemas = get_map(self._schemas, "provider_schemas", provider, _SCHEMAS.get(mode, ""))
+        yield read_schema_marks(get_map(schemas, resource_type, "block"))
         yield _SECRET_ATTRIBUTES if _SECRET_RESOURCE_TYPE.search(resource_type) else None
         yield from (mark for name, mark in self._paths if name in (resource_type, "*"))
 
@@ -285,7 +286,7 @@ class _DocumentMarks:
         """Return which outputs and resource attributes of a state are sensitive."""
         return {
             "outputs": {name: {"value": True} for name in self._outputs},
-            "root_module": self._mark_module(get_object_at(state, "root_module")),
+            "root_module": self._mark_module(get_map(state, "root_module")),
         }
 
     def _mark_module(self, module: Any) -> Mark:
@@ -313,7 +314,7 @@ def _mark_configured_module(module: Mapping[str, Any]) -> Mark:
     """Mark the defaults of sensitive variables, and constants that are passed to them."""
     calls = {}
     for name, call in list_child_objects(module.get("module_calls")):
-        called_module = get_object_at(call, "module")
+        called_module = get_map(call, "module")
         arguments = _list_sensitive_names(called_module.get("variables"))
         calls[name] = {
             "expressions": {argument: {"constant_value": True} for argument in arguments},
@@ -349,7 +350,7 @@ def _find_sensitive_outputs(document: Mapping[str, Any]) -> Iterator[str]:
         ("prior_state", "values", "outputs"),
         ("configuration", "root_module", "outputs"),
     ):
-        yield from _list_sensitive_names(get_object_at(document, *path))
+        yield from _list_sensitive_names(get_map(document, *path))
 
 
 def _list_items(parent: Any, key: str) -> list[Any]:
@@ -359,16 +360,9 @@ def _list_items(parent: Any, key: str) -> list[Any]:
 
 def list_resources(module: Any) -> Iterator[dict[str, Any]]:
     """Yield the resources of a module in a state, with those of its child modules."""
-    yield from (item for item in _list_items(module, "resources") if isinstance(item, dict))
+    yield from get_maps(module, "resources")
     for child in _list_items(module, "child_modules"):
         yield from list_resources(child)
-
-
-def get_object_at(parent: Any, *steps: str) -> Mapping[str, Any]:
-    """Return the object at a path, or {} if there is none."""
-    for step in steps:
-        parent = parent.get(step) if isinstance(parent, dict) else None
-    return parent if isinstance(parent, dict) else {}
 
 
 def list_child_objects(parent: Any) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -10,8 +10,9 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Final
 
+from foretell.formats.nested import get_map
 from foretell.formats.tfplan.plan import FORGET_AND_CREATE, Change, Plan
-from foretell.formats.tfplan.redaction import get_object_at, list_child_objects, list_resources
+from foretell.formats.tfplan.redaction import list_child_objects, list_resources
 
 _COUNT_FIELD_BY_ACTIONS: Final = {
     ("create",): "create",
@@ -122,7 +123,7 @@ def _lacks_resources(plan: Plan) -> bool:
     if _read_version(plan) < _FIRST_VERSION_WITH_FULL_ADDRESSES:
         return False
     listed = {change.address for change in plan.changes}
-    resources = list_resources(get_object_at(plan.document, "prior_state", "values", "root_module"))
+    resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
     return bool(listed) and any(
         resource.get("mode") == "managed" and resource.get("address") not in listed
         for resource in resources
@@ -139,11 +140,11 @@ def _lacks_outputs(plan: Plan) -> bool:
 
 def _list_expected_outputs(plan: Plan) -> object:
     """Return the outputs of the configuration. A destroy plan lists only those in the state."""
-    before = get_object_at(plan.document, "prior_state", "values")
+    before = get_map(plan.document, "prior_state", "values")
     destroys = all("delete" in change.actions for change in plan.changes)
     if destroys and (plan.changes or not before):
         return before.get("outputs")
-    return get_object_at(plan.document, "configuration", "root_module", "outputs")
+    return get_map(plan.document, "configuration", "root_module", "outputs")
 
 
 class PlanCategory(StrEnum):

@@ -1,6 +1,6 @@
 """Find, compare and replace values inside nested mappings and lists."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
 from typing import Any
 
@@ -20,6 +20,18 @@ def get_at(value: Any, path: FieldPath) -> Any:
     return value
 
 
+def get_field(value: Any, *path: str) -> Any:
+    """Return the value at a path of keys, or None."""
+    for key in path:
+        value = value.get(key) if isinstance(value, Mapping) else None
+    return value
+
+
+def get_dotted(value: Any, path: str) -> Any:
+    """Return the value at a path such as `a.b.c`, or None."""
+    return get_field(value, *path.split("."))
+
+
 def get_map(value: Any, *path: str) -> dict[str, Any]:
     """Return the map at `path`, or {} if it is missing or has another type."""
     child = get_at(value, path)
@@ -30,6 +42,29 @@ def get_maps(value: Any, *path: str) -> list[dict[str, Any]]:
     """Return the maps in the list at `path`. Values of other types count as missing."""
     items = get_at(value, path)
     return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
+
+
+def find_strings(value: Any) -> Iterator[str]:
+    """Yield the strings at any depth, except keys."""
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, Mapping | list | tuple):
+        for item in value.values() if isinstance(value, Mapping) else value:
+            yield from find_strings(item)
+
+
+def map_strings(value: Any, convert: Callable[[str], Any], *, keys: bool = False) -> Any:
+    """Return a copy with `convert` applied to the strings at any depth, and optionally to keys."""
+    if isinstance(value, str):
+        return convert(value)
+    if isinstance(value, list | tuple):
+        return [map_strings(item, convert, keys=keys) for item in value]
+    if isinstance(value, Mapping):
+        return {
+            map_strings(key, convert) if keys else key: map_strings(item, convert, keys=keys)
+            for key, item in value.items()
+        }
+    return value
 
 
 def replace_at(value: Any, changes: dict[FieldPath, Any]) -> Any:
@@ -138,3 +173,20 @@ def format_path(path: FieldPath) -> str:
         else:
             text += f".{segment}" if text else segment
     return text
+
+
+def describe_type(value: Any) -> str:
+    """Name the JSON type of a value, for an error. The value itself may be a secret."""
+    match value:
+        case None:
+            return "null"
+        case bool():
+            return "a boolean"
+        case str():
+            return "a string"
+        case dict():
+            return "an object"
+        case list():
+            return "a list"
+        case _:
+            return "a number"
