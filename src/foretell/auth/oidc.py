@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from foretell.auth.tokens import Caller, includes_role
 from foretell.domain.errors import Forbidden, ForetellError, NotFound, Unavailable
 from foretell.domain.plan import WorkspaceId
+from foretell.domain.wording import shorten
 from foretell.formats.address import parse_url
 from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.kit.network import UNRESTRICTED, Network
@@ -226,8 +227,7 @@ def matches_pattern(pattern: str, value: Any) -> bool:
 
 
 def _quote(value: Any) -> str:
-    text = ascii(value)
-    return text if len(text) <= _MAX_QUOTED_LENGTH else f"{text[:_MAX_QUOTED_LENGTH]}…"
+    return shorten(ascii(value), _MAX_QUOTED_LENGTH)
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from foretell.cli.options import Output
 from foretell.domain.edits import MANY_TARGETS, Edit, describe_edits, group_edits
 from foretell.domain.plan import PlanStatus
 from foretell.domain.summary import PlanReport, format_summary_line
+from foretell.domain.wording import format_count
 from foretell.formats.diff_groups import DiffGroup, group_diffs
 from foretell.formats.diff_lines import DiffLine, format_diff_lines
 from foretell.formats.invisible import escape_invisible
@@ -25,7 +26,6 @@ from foretell.formats.report import (
     Finding,
     Section,
     collect_findings,
-    format_count,
     list_highlights,
 )
 

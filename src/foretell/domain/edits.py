@@ -30,6 +30,7 @@ from foretell.domain.summary import (
     iter_keyed_changes,
 )
 from foretell.domain.verdict import VerdictStatus
+from foretell.domain.wording import pluralize
 
 MANY_TARGETS = 20
 """With more targets, reports have a row for each edit instead of each target."""
@@ -209,8 +210,7 @@ def _describe_differences(differences: Sequence[_Difference]) -> str:
         change = replace(change, name=f"{change.name} and {same_summary_count} more")
         remaining -= same_summary_count
     text = f"without {describe_change(change)}" if is_missing else describe_change(change)
-    noun = "object" if remaining == 1 else "objects"
-    return f"{text}; {remaining} more {noun}" if remaining else text
+    return f"{text}; {pluralize(remaining, 'more object')}" if remaining else text
 
 
 class _TargetGroup(NamedTuple):
@@ -279,11 +279,7 @@ def describe_edits(edits: Sequence[Edit]) -> str:
         (counts[TargetCategory.UNSUPPORTED], "isn't supported", "aren't supported"),
         (counts[TargetCategory.COMPUTING], "is computing", "are computing"),
     )
-    phrases = [
-        f"{count} {singular if count == 1 else plural}"
-        for count, singular, plural in parts
-        if count
-    ]
+    phrases = [pluralize(count, singular, plural) for count, singular, plural in parts if count]
     return f"Of {counts.total()} targets, {', '.join(phrases)}"
 
 

@@ -12,6 +12,7 @@ from itertools import islice
 from foretell.domain.diff import split_hunks
 from foretell.domain.diff.outline import FieldChange, find_changed_fields
 from foretell.domain.result import KEPT_TAG, Action, Impact, ResourceChange
+from foretell.domain.wording import join_names, shorten
 
 _KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(rf"(?:^|_)(?:{words})(?:_|$)"))
@@ -87,7 +88,7 @@ _GENERIC_KEYS = frozenset(
 )
 """Parent keys that summaries omit."""
 _ELEMENT_NAME = re.compile(r"\[[^\[\]]*\]\.name$")
-_MAX_NAMES = 3
+_MAX_OUTLIERS = 3
 _MAX_FIELDS = 1000
 _MAX_VALUE_LENGTH = 40
 _PLACEHOLDER_PREFIXES = ("<", "(", "jsonencode(")
@@ -196,18 +197,12 @@ def describe_outliers(common: Set[str], paths_by_object: Mapping[str, Set[str]])
     Returns "" if there are no such objects, or more than three.
     """
     outliers = {name: paths - common for name, paths in paths_by_object.items() if paths > common}
-    if not common or len(outliers) > _MAX_NAMES:
+    if not common or len(outliers) > _MAX_OUTLIERS:
         return ""
     return "; ".join(
         f"{name} also changes {join_names(sorted(set(map(_shorten_path, paths))))}"
         for name, paths in outliers.items()
     )
-
-
-def join_names(names: Sequence[str]) -> str:
-    """Join the first names and count the others: `a, b, c and 2 more`."""
-    omitted = len(names) - _MAX_NAMES
-    return ", ".join(names[:_MAX_NAMES]) + (f" and {omitted} more" if omitted > 0 else "")
 
 
 def list_new_images(change: ResourceChange) -> Iterator[str]:
@@ -240,10 +235,7 @@ def _split_image(image: str) -> tuple[str, str]:
     """Return the last part of the name, and the tag or the start of the digest."""
     repository, _, digest = image.partition("@")
     name, _, tag = repository.rpartition("/")[2].partition(":")
-    version = tag or digest or "latest"
-    if len(version) > _MAX_VERSION_LENGTH:
-        version = f"{version[:_MAX_VERSION_LENGTH]}…"
-    return name, version
+    return name, shorten(tag or digest or "latest", _MAX_VERSION_LENGTH)
 
 
 def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:

@@ -17,6 +17,7 @@ from foretell.domain.result import KEPT_TAG, Action, ResourceChange, Status
 from foretell.domain.rollup import ResultState, TargetRollup
 from foretell.domain.target import is_target_list
 from foretell.domain.verdict import Verdict, VerdictStatus
+from foretell.domain.wording import pluralize
 
 SELECTOR_LIMIT = 4096
 """The longest selector that a summary suggests, in bytes."""
@@ -448,8 +449,7 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
     """Summarize a plan in one line: `2 of 4 targets affected (1 resource modified), 1 errored`."""
     if not summary.total:
         return "no target selected"
-    noun = "target" if summary.total == 1 else "targets"
-    line = f"{summary.changed} of {summary.total} {noun} affected"
+    line = f"{summary.changed} of {pluralize(summary.total, 'target')} affected"
     resources = _describe_resource_counts(count_distinct_changes(targets))
     has_several_errors = summary.validation_errors > 1
     problems = [

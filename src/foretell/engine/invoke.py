@@ -10,6 +10,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.plan import InvocationId, PlanReason, PlanStatus
 from foretell.domain.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
 from foretell.domain.verdict import RESERVED_INPUT_KEYS
+from foretell.domain.wording import pluralize
 from foretell.engine.plan_secrets import derive_fingerprint_key
 from foretell.formats.secrets.fingerprints import make_fingerprints
 from foretell.formats.secrets.masking import Secrets
@@ -161,7 +162,7 @@ def _fail_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> FinalS
 
 def _make_timeout_status(invocation: Invocation) -> FinalStatus:
     seconds = int(invocation.timeout.total_seconds())
-    attempts = f"{invocation.attempts} attempt{'' if invocation.attempts == 1 else 's'}"
+    attempts = pluralize(invocation.attempts, "attempt")
     last_error = f". Last error: {invocation.message}" if invocation.message else ""
     return FinalStatus(
         Status.ERRORED, "timeout", f"timed out after {seconds} s ({attempts}){last_error}"

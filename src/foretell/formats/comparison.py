@@ -23,10 +23,11 @@ from foretell.domain.rollup import (
     aggregate_target,
 )
 from foretell.domain.summary import Summary, describe_changes, summarize
+from foretell.domain.wording import format_count
 from foretell.formats.diff_groups import DiffGroup, group_diffs
 from foretell.formats.document import make_change_document
 from foretell.formats.kubernetes import Comparison
-from foretell.formats.report import ChangeRow, format_count, list_table_rows
+from foretell.formats.report import ChangeRow, list_table_rows
 
 
 @dataclass(frozen=True)

@@ -26,7 +26,7 @@ from foretell.domain.versions import (
     describe_version_bumps,
     find_version_bumps,
 )
-from foretell.formats.report import format_count
+from foretell.domain.wording import format_count
 
 _MAX_UNMERGED_DIFFS = 3
 """Above this number, similar updates share one diff. Updates of labels always share one."""

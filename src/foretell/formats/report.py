@@ -31,7 +31,7 @@ from foretell.domain.summary import (
     format_target_name,
 )
 from foretell.domain.verdict import Denial, VerdictStatus
-from foretell.formats.plural import pluralize
+from foretell.domain.wording import format_count
 
 MAX_NAMES_PER_ROW = 4
 """The maximum number of objects named in one row. The diffs below the table show all."""
@@ -311,11 +311,6 @@ def list_highlights(edits: Sequence[Edit]) -> dict[str, list[Part]]:
 def _limit_parts(parts: list[Part], limit: int) -> list[Part]:
     omitted = len(parts) - limit
     return [*parts[:limit], Part(f"and {omitted} more", Style.SAFE)] if omitted > 0 else parts
-
-
-def format_count(count: int, noun: str) -> str:
-    """Format a count with its noun, such as `1 target` or `1,200 targets`."""
-    return pluralize(count, noun, thousands_separator=",")
 
 
 # Findings

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import zip_longest
 
 from foretell.domain.diff import Block, compare_lines, split_lines
+from foretell.domain.wording import pluralize
 from foretell.formats.diff_lines import find_changed_ranges, pair_changed_lines
 
 MIN_WIDTH = 24
@@ -121,7 +122,7 @@ class _RowBuilder:
 
     def make_gap_row(self, count: int) -> Row:
         """Return the row that counts the omitted unchanged lines."""
-        text = f"⋯ {count} equal {'line' if count == 1 else 'lines'}"
+        text = f"⋯ {pluralize(count, 'equal line')}"
         cell = Cell(self._pad("", next(_wrap_text(text, self._width))))
         return Row(cell, " ", cell)
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.domain.verdict import Denial, Rule, Verdict, VerdictStatus
+from foretell.domain.wording import shorten
 from foretell.formats.nested import describe_type
 
 MAX_DENIALS: Final = 1_000
@@ -107,4 +108,4 @@ def _read_entry(name: str, entry: Any) -> Denial:
 
 def _truncate(value: Any) -> str:
     text = value if isinstance(value, str) else json.dumps(value)
-    return text if len(text) <= 100 else f"{text[:100]}…"
+    return shorten(text, 100)

@@ -12,8 +12,8 @@ from foretell.domain.result import ResourceChange
 from foretell.domain.rollup import aggregate_has_changes
 from foretell.domain.summary import LineCounts
 from foretell.domain.versions import VersionBump, collapse_version_bumps, describe_version_bumps
+from foretell.domain.wording import format_count
 from foretell.formats.invisible import escape_invisible
-from foretell.formats.report import format_count
 from foretell.web.plan_view import PlanView, Query, TargetRow, get_kind_label, sum_lines
 
 MAX_PRELOADED_LINES = 5_000

@@ -10,7 +10,7 @@ from foretell.domain.result import Action
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import Summary
 from foretell.domain.verdict import VerdictStatus
-from foretell.formats.report import format_count
+from foretell.domain.wording import format_count
 
 
 class DisplayStatus(StrEnum):
@@ -87,12 +87,12 @@ def _list_problems(
     if summary.resource_changes.delete and (deletions := _describe_deletions(summary, targets)):
         yield deletions, DisplayStatus.DELETES
     if summary.errored:
-        text = _pluralize(summary.errored, "target has an error", "targets have errors")
+        text = format_count(summary.errored, "target has an error", "targets have errors")
         yield text, DisplayStatus.ERRORED
     if count := sum(map(changes_immutable_field, targets)):
         yield f"{format_count(count, 'target')} can't be updated in place", DisplayStatus.IMMUTABLE
     if summary.unknown:
-        text = _pluralize(summary.unknown, "target is unknown", "targets are unknown")
+        text = format_count(summary.unknown, "target is unknown", "targets are unknown")
         yield text, DisplayStatus.UNKNOWN
 
 
@@ -104,8 +104,8 @@ def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
         if verdict.blocks and verdict.status is VerdictStatus.DENIED
     }
     if rules:
-        return _pluralize(len(rules), "rule denies this", "rules deny this")
-    return _pluralize(summary.blocking, "violation blocks this", "violations block this")
+        return format_count(len(rules), "rule denies this", "rules deny this")
+    return format_count(summary.blocking, "violation blocks this", "violations block this")
 
 
 def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> str:
@@ -116,14 +116,14 @@ def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> st
         for change in filter(is_destructive, target.resources)
     ]
     if not deletions:
-        objects = _pluralize(summary.resource_changes.delete, "object is", "objects are")
+        objects = format_count(summary.resource_changes.delete, "object is", "objects are")
         return "" if targets else f"{objects} deleted or replaced"
     worst = min((change for _, change in deletions), key=rank_by_risk)
     ids = {
         id for id, other in deletions if (other.kind, other.action) == (worst.kind, worst.action)
     }
     verb = "replace" if worst.action is Action.REPLACE else "delete"
-    subject = _pluralize(len(ids), f"target {verb}s", f"targets {verb}")
+    subject = format_count(len(ids), f"target {verb}s", f"targets {verb}")
     article = "an" if worst.kind.lower().startswith(tuple("aeio")) else "a"
     other_count = len(deletions) - len(ids)
     suffix = f" (+{other_count:,} more)" if other_count else ""
@@ -135,7 +135,7 @@ def _describe_result(summary: Summary) -> Clause:
         return Clause("No target is selected", DisplayStatus.UNKNOWN)
     of_total = f"of {format_count(summary.total, 'target')}"
     if summary.changed:
-        text = _pluralize(summary.changed, f"{of_total} changes", f"{of_total} change")
+        text = format_count(summary.changed, f"{of_total} changes", f"{of_total} change")
         return Clause(text, DisplayStatus.CHANGED)
     if summary.unchanged < summary.total:
         return Clause(
@@ -143,7 +143,3 @@ def _describe_result(summary: Summary) -> Clause:
         )
     suppressed = f" ({summary.suppressed:,} suppressed)" if summary.suppressed else ""
     return Clause(f"No changes{suppressed}", DisplayStatus.UNCHANGED)
-
-
-def _pluralize(number: int, singular: str, plural: str) -> str:
-    return f"{number:,} {singular if number == 1 else plural}"

@@ -11,8 +11,9 @@ from markupsafe import Markup
 from foretell.approval.plan import format_approve_command
 from foretell.domain.plan import make_page_path
 from foretell.domain.summary import format_denial_note
+from foretell.domain.wording import format_count
 from foretell.formats.invisible import escape_invisible
-from foretell.formats.report import describe_action, format_count
+from foretell.formats.report import describe_action
 from foretell.web.columns import list_edit_columns, list_object_columns, list_target_columns
 from foretell.web.diff import render_diff
 

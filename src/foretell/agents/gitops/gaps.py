@@ -8,6 +8,7 @@ from typing import Any
 from foretell.agents.gitops.follow import ObjectTree, RenderGap
 from foretell.agents.gitops.objects import RenderedObject
 from foretell.domain.result import KUSTOMIZE_HASH
+from foretell.domain.wording import join_names
 from foretell.formats.yaml import dump
 
 _MAX_LISTED_GAPS = 10
@@ -154,7 +155,6 @@ def describe_gaps(gaps: Iterable[RenderGap], prefix: str) -> Iterator[str]:
     for gap in gaps:
         titles[gap.reason].add(gap.owner or "some objects")
     for reason, names in list(titles.items())[:_MAX_LISTED_GAPS]:
-        others = f" and {len(names) - 1} more" if len(names) > 1 else ""
-        yield f"{prefix} {min(names)}{others}: {reason}"[:2000]
+        yield f"{prefix} {join_names(sorted(names), limit=1)}: {reason}"[:2000]
     if len(titles) > _MAX_LISTED_GAPS:
         yield f"{prefix} {len(titles) - _MAX_LISTED_GAPS} more"

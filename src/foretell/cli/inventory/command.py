@@ -13,7 +13,7 @@ from foretell.cli.inventory import import_argocd
 from foretell.cli.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
 from foretell.domain.errors import InvalidRequest, NotFound, Problem
 from foretell.domain.inventory import Inventory
-from foretell.formats.plural import pluralize
+from foretell.domain.wording import pluralize
 from foretell.formats.yaml import dump, load_documents
 from foretell.inventory.ignore import check_jq
 from foretell.inventory.load import (
@@ -48,7 +48,7 @@ def validate(files: Files = DEFAULT_FILES) -> None:
         pluralize(len(inventory.environments), "environment"),
         pluralize(len(inventory.resources), "resource"),
         pluralize(len(inventory.agents), "job agent"),
-        "1 policy" if len(inventory.policies) == 1 else f"{len(inventory.policies)} policies",
+        pluralize(len(inventory.policies), "policy", "policies"),
     )
     typer.echo(f"workspace {loaded.workspace}: {', '.join(counts)}")
     for slug in sorted(loaded.targets)[:_MAX_LISTED]:

@@ -14,6 +14,7 @@ from foretell.cli.layout import DetectedTarget, RepositoryLayout
 from foretell.domain.context import merge_config
 from foretell.domain.inventory import Deployment, Inventory
 from foretell.domain.summary import PlanReport
+from foretell.domain.wording import join_names
 from foretell.formats.nested import find_strings
 
 _EXPRESSION = re.compile(r"\{\{([^{}]*)\}\}")
@@ -143,6 +144,5 @@ def _format_warning(unplanned: Collection[Path]) -> str:
     paths = sorted(map(str, unplanned))
     if not paths:
         return ""
-    omitted = len(paths) - _MAX_LISTED_PATHS
-    names = ", ".join(paths[:_MAX_LISTED_PATHS]) + (f" and {omitted} more" if omitted > 0 else "")
+    names = join_names(paths, _MAX_LISTED_PATHS)
     return f"changed, but not in the inventory: {names}. Add the paths that you deploy"

@@ -6,13 +6,13 @@ from typing import Any
 
 from foretell.domain.digest import Key, digest_with_key
 from foretell.domain.result import KEPT_TAG, Action, Kind, KindResult, ResourceChange
+from foretell.domain.wording import pluralize
 from foretell.formats.kubernetes.changes import SUPPRESSED_TAG, Differ, ObjectDiff
 from foretell.formats.kubernetes.identity import summarize_titles
 from foretell.formats.kubernetes.options import CompareOptions, ManifestInput
 from foretell.formats.kubernetes.pairing import Pair, pair_objects
 from foretell.formats.kubernetes.secret_values import is_redacted_by_server
 from foretell.formats.kubernetes.sides import Sides, read_sides
-from foretell.formats.plural import pluralize
 from foretell.formats.secrets.marks import is_secret_manifest
 from foretell.formats.secrets.masking import Secrets
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from foretell.domain.result import format_object_title
+from foretell.domain.wording import pluralize
 from foretell.formats.nested import get_map
 
 KubeObject = dict[str, Any]
@@ -48,7 +49,7 @@ def summarize_titles(identities: Sequence[Identity]) -> str:
     first, *others = identities
     if not others:
         return first.title
-    return f"{first.title} and {len(others)} more {'object' if len(others) == 1 else 'objects'}"
+    return f"{first.title} and {pluralize(len(others), 'more object')}"
 
 
 CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(

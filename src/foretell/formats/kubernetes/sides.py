@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from foretell.domain.wording import pluralize
 from foretell.formats.kubernetes.identity import GroupKind, Identity, summarize_titles
 from foretell.formats.kubernetes.live import has_controller, records_applied_fields, select_applied
 from foretell.formats.kubernetes.manifests import RawRender, Render, parse_renders
@@ -237,7 +238,7 @@ class UnstableValues:
             if identity.group_kind in _WITH_POD_TEMPLATE
             and any(path[:2] == ("spec", "template") for path in paths)
         )
-        fields = "1 field differs" if count == 1 else f"{count} fields differ"
+        fields = pluralize(count, "field differs", "fields differ")
         effect = f"; a sync will restart {', '.join(restarting)}" if restarting else ""
         return [f"{fields} on each render{effect}"]
 

@@ -30,6 +30,7 @@ from foretell.domain.summary import (
     summarize,
 )
 from foretell.domain.verdict import Verdict
+from foretell.domain.wording import format_count, join_names, pluralize
 from foretell.formats.comparison import list_object_diffs
 from foretell.formats.markdown.comment import describe_failure
 from foretell.formats.markdown.escape import (
@@ -49,8 +50,7 @@ from foretell.formats.markdown.truncation import (
     format_truncated_diff,
     render_within_budget,
 )
-from foretell.formats.plural import pluralize
-from foretell.formats.report import collect_findings, format_count
+from foretell.formats.report import collect_findings
 
 CHECK_LIMIT = 65_535
 """The maximum length of a check run's summary and text (GitHub's REST docs, "Check runs")."""
@@ -422,8 +422,8 @@ def _make_denial_annotations(verdict: Verdict) -> Iterator[Annotation]:
 
 
 def _add_target_names(annotation: Annotation, target_names: Sequence[str]) -> Annotation:
-    others = f" and {len(target_names) - 1} more" if len(target_names) > 1 else ""
-    message = replace_invisible(f"{annotation.message}\n{target_names[0]}{others}")[:MESSAGE_LIMIT]
+    targets = join_names(target_names, limit=1)
+    message = replace_invisible(f"{annotation.message}\n{targets}")[:MESSAGE_LIMIT]
     return replace(annotation, title=replace_invisible(annotation.title), message=message)
 
 

@@ -18,6 +18,7 @@ from foretell.domain.summary import (
     format_target_name,
 )
 from foretell.domain.verdict import VerdictStatus
+from foretell.domain.wording import format_count
 from foretell.formats.comparison import TargetReport
 from foretell.formats.diff_groups import DiffGroup, group_diffs
 from foretell.formats.markdown.escape import escape_inline, format_code
@@ -33,7 +34,7 @@ from foretell.formats.markdown.truncation import (
     append_diffs_within_limit,
     describe_omitted_diffs,
 )
-from foretell.formats.report import Section, collect_findings, format_count
+from foretell.formats.report import Section, collect_findings
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""

@@ -7,6 +7,7 @@ from typing import TypeVar
 from foretell.domain.edits import MANY_TARGETS, Edit, describe_edits
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import TargetCategory, classify_target
+from foretell.domain.wording import pluralize
 from foretell.formats.markdown.escape import escape_inline, format_code
 from foretell.formats.markdown.hunks import compute_fair_share
 from foretell.formats.markdown.truncation import join_lines_within_limit
@@ -120,8 +121,7 @@ def _format_table(
 
 
 def _format_omission_row(count: int) -> str:
-    noun = "target" if count == 1 else "targets"
-    return f"| … | and {count} more {noun} {'| ' * (len(TARGET_COLUMNS) - 2)}|"
+    return f"| … | and {pluralize(count, 'more target')} {'| ' * (len(TARGET_COLUMNS) - 2)}|"
 
 
 def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> str:

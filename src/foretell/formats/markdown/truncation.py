@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TypeVar
 
+from foretell.domain.wording import format_count
 from foretell.formats.diff_lines import (
     move_signs_to_first_column,
     shorten_lines,
@@ -16,7 +17,6 @@ from foretell.formats.diff_lines import (
 )
 from foretell.formats.markdown.escape import escape_html, format_code_block, truncate_lines
 from foretell.formats.markdown.hunks import RankedDiff, compute_fair_share, select_hunks
-from foretell.formats.report import format_count
 
 MIN_SECTION_LENGTH = 1_000
 """The minimum number of characters per section. If space runs out, the last ones are omitted."""

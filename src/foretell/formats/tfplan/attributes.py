@@ -6,6 +6,7 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from foretell.domain.impact import TAG_ATTRIBUTES, is_metadata
+from foretell.domain.wording import join_names
 from foretell.formats.align import align
 from foretell.formats.secrets.marks import Mark, get_child_mark, normalize_mark
 from foretell.formats.tfplan.plan import Change
@@ -221,9 +222,8 @@ def format_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Itera
 
 def summarize_unknowns(names: list[str]) -> str:
     """Count the attributes that are known only after apply, and name the first few."""
-    listed = ", ".join(format_key(name) for name in names[:_MAX_LISTED])
-    others = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
-    return f"{len(names)} known after apply: {listed}{others}"
+    listed = join_names([format_key(name) for name in names], _MAX_LISTED)
+    return f"{len(names)} known after apply: {listed}"
 
 
 def format_attribute(attribute: Attribute) -> Iterator[Line]:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator
 from itertools import combinations
 from typing import Any, Final, NamedTuple
 
+from foretell.domain.wording import shorten
 from foretell.formats.align import IDENTITY_FIELDS, Pairing
 from foretell.formats.exact_json import dump_canonical
 from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
@@ -47,8 +48,7 @@ class Siblings:
         element = self.elements[index]
         identity = self.identify(index, element) if isinstance(element, dict) else {}
         if not identity:
-            text = format_scalar_or_size(element)
-            return text if len(text) <= _MAX_VALUE_LENGTH else f"{text[:_MAX_VALUE_LENGTH]}…"
+            return shorten(format_scalar_or_size(element), _MAX_VALUE_LENGTH)
         ending = ", …" if len(element) > len(identity) else ""
         return f"{{ {', '.join(format_field(*item) for item in identity.items())}{ending} }}"
 

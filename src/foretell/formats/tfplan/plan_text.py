@@ -9,8 +9,8 @@ from typing import Final
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.impact import RANKS, describe_outliers, determine_impact
 from foretell.domain.result import Action, Impact, ResourceChange
+from foretell.domain.wording import pluralize
 from foretell.formats.line_endings import unify_line_endings
-from foretell.formats.plural import pluralize
 from foretell.formats.tfplan.attributes import (
     NO_DIFFERENCE_NOTE,
     SENSITIVITY_NOTE,

@@ -171,7 +171,7 @@ def _list_unmarked_names(attributes: Mapping[str, Any], mark: Mark) -> Iterator[
     keys = filter(_NAMING_ATTRIBUTE.fullmatch, attributes)
     yield from (attributes[key] for key in keys if not get_child_mark(mark, key))
     if not get_child_mark(mark, "tags"):
-        yield get_object_at(attributes, "tags").get("Name")
+        yield get_map(attributes, "tags").get("Name")
     for metadata in _list_items(attributes, "metadata"):
         if isinstance(metadata, dict) and not get_child_mark(mark, "metadata"):
             yield from (metadata.get("name"), metadata.get("namespace"))

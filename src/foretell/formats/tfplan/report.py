@@ -6,7 +6,8 @@ from dataclasses import replace
 from itertools import count
 from typing import Any, Final
 
-from foretell.domain.impact import is_metadata, join_names
+from foretell.domain.impact import is_metadata
+from foretell.domain.wording import join_names
 from foretell.formats.markdown import escape_inline, format_code, format_code_block, truncate_lines
 from foretell.formats.markdown.table import format_change_table
 from foretell.formats.report import ChangeRow

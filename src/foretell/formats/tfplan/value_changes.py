@@ -5,12 +5,12 @@ from itertools import islice
 from typing import Any, Final
 
 from foretell.domain.diff import compare_lines, group_blocks
+from foretell.domain.wording import pluralize
 from foretell.formats.align import NAME_FIELDS, align
 from foretell.formats.diff_lines import find_changed_ranges
 from foretell.formats.encoded_text import describe_encoding
 from foretell.formats.exact_json import is_same_value, parse_embedded
 from foretell.formats.line_endings import describe_line_endings
-from foretell.formats.plural import pluralize
 from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 from foretell.formats.tfplan.elements import Element, Siblings, find_moved_elements, format_field
 from foretell.formats.tfplan.values import (

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Iterator
 from json.encoder import encode_basestring
 from typing import Any, Final, NamedTuple
 
+from foretell.domain.wording import pluralize
 from foretell.formats.encoded_text import decode_for_display, describe_encoding
 from foretell.formats.exact_json import dumps, format_number, parse_embedded
-from foretell.formats.plural import pluralize
 from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 
 ABSENT: Final = object()
