@@ -2,8 +2,8 @@
 
 from fastapi import FastAPI
 
-from foretell.web.routes import approvals, assets, lists, live, login, plan
-from foretell.web.routes.base import PageRoute
+from foretell.web.routes import lists, live, login, plan
+from foretell.web.routes.base import PageRoute, get_asset
 
 _PLAN = "/w/{workspace}/{deployment}/plans/{plan}"
 _ROUTES = (
@@ -17,8 +17,8 @@ _ROUTES = (
     PageRoute("GET", "/w/{workspace}", lists.list_deployments),
     PageRoute("GET", "/w/{workspace}/{deployment}", lists.list_plans),
     PageRoute("GET", "/w/{workspace}/pulls/{owner}/{repo}/{number}", lists.show_pull_request),
-    PageRoute("GET", "/approvals/{workspace}", approvals.list_approvals),
-    PageRoute("GET", "/static/{name}", assets.get_asset),
+    PageRoute("GET", "/approvals/{workspace}", lists.list_approvals),
+    PageRoute("GET", "/static/{name}", get_asset),
     PageRoute("GET", "/login", login.show_login),
     PageRoute("POST", "/login", login.sign_in),
     PageRoute("POST", "/logout", login.sign_out),

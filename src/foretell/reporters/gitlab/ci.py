@@ -13,8 +13,7 @@ from foretell.domain.summary import Conclusion
 from foretell.formats.markdown import Check
 from foretell.kit.http import HttpClient, HttpOptions
 from foretell.reporters.comment import Comments
-from foretell.reporters.gitlab.client import TOKEN_HINT, Gitlab
-from foretell.reporters.gitlab.notes import Notes
+from foretell.reporters.gitlab.client import TOKEN_HINT, Gitlab, Notes
 from foretell.reporters.pipeline import CiJob, CiSystem, require_env
 from foretell.settings import Settings
 

@@ -1,12 +1,17 @@
-"""A client for GitLab's REST API. Source: GitLab docs, "REST API"."""
+"""A client for GitLab's REST API. Source: GitLab docs, "REST API" and "Notes API"."""
 
+import re
 from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
-from foretell.domain.errors import RateLimited, Unavailable
+from foretell.domain.errors import NotFound, RateLimited, Unavailable
 from foretell.kit.http import HttpClient, Response
 from foretell.reporters.errors import make_status_error
+
+_QUICK_ACTION = re.compile(r"^\r*/", re.MULTILINE)
 
 TOKEN_HINT = "an access token with the role Developer and the scope api"
 _DEFAULT_WAIT_SECONDS = 60
@@ -51,3 +56,36 @@ class Gitlab:
             for item in response.json():
                 yield item
             page = response.headers.get("x-next-page", "")
+
+
+@dataclass(frozen=True, slots=True)
+class Notes:
+    """Implements `Comments`. `path` is `projects/ID/merge_requests/IID/notes`."""
+
+    gitlab: Gitlab
+    path: str
+
+    async def list_own(self) -> Mapping[int, str]:
+        user = (await self.gitlab.send("GET", "user")).json()
+        return {
+            note["id"]: note["body"]
+            async for note in self.gitlab.paginate(self.path, sort="asc")
+            if note["author"]["id"] == user["id"]
+        }
+
+    async def create(self, body: str) -> int:
+        response = await self.gitlab.send("POST", self.path, {"body": _escape_quick_actions(body)})
+        return int(response.json()["id"])
+
+    async def update(self, comment_id: int, body: str) -> None:
+        path = f"{self.path}/{comment_id}"
+        await self.gitlab.send("PUT", path, {"body": _escape_quick_actions(body)})
+
+    async def delete(self, comment_id: int) -> None:
+        with suppress(NotFound):
+            await self.gitlab.send("DELETE", f"{self.path}/{comment_id}")
+
+
+def _escape_quick_actions(body: str) -> str:
+    """Put a zero-width space before lines such as `/merge`, which GitLab runs as commands."""
+    return _QUICK_ACTION.sub("\u200b/", body)

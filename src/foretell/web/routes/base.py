@@ -15,9 +15,11 @@ from foretell.api.responses import handle_foretell_error
 from foretell.api.services import get_services
 from foretell.auth.dependencies import Access, Authentication, PathRefs
 from foretell.auth.tokens import Caller, check_role, check_workspace, find_caller, hash_token
-from foretell.domain.errors import Forbidden, ForetellError
+from foretell.domain.errors import Forbidden, ForetellError, NotFound
 from foretell.ports import RequestContext, Role
-from foretell.web.render import render
+from foretell.web.render import load_assets, render
+
+_MEDIA_TYPES = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
 
 _MAX_FORM_BYTES = 64 * 1024
 _SECURITY_HEADERS = (
@@ -169,3 +171,12 @@ async def _render_error(request: Request, error: ForetellError) -> Response:
         message=message,
         path_params=request.path_params,
     )
+
+
+async def get_asset(request: Request) -> Response:
+    """Send a static file. It needs no session, because the sign-in page uses it."""
+    name = request.path_params["name"]
+    if name not in load_assets():
+        raise NotFound(f"file {name!r} not found")
+    headers = {"Cache-Control": "public, max-age=31536000, immutable"}
+    return Response(load_assets()[name], 200, headers, _MEDIA_TYPES[name.rpartition(".")[2]])

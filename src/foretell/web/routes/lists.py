@@ -1,8 +1,9 @@
-"""Lists of workspaces, of deployments, and of the plans of a deployment or a pull request."""
+"""Lists of workspaces, deployments, approvals, and the plans of a deployment or a pull request."""
 
 import re
 from collections.abc import Sequence
 from datetime import datetime
+from http import HTTPStatus
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -106,3 +107,11 @@ async def _make_rows(tx: Tx, deployments: Sequence[DeploymentPlan], now: datetim
         )
 
     return [make_row(entry) for entry in deployments]
+
+
+async def list_approvals(request: Request) -> Response:
+    """List unfinished TerraformPlans, each with the CLI command that approves it."""
+    workspace = (await authorize(request)).workspace
+    plans = await get_approvals(request).list_unfinished(workspace.slug)
+    status = HTTPStatus.BAD_GATEWAY if plans is None else HTTPStatus.OK
+    return render_response(request, "approvals.html", status, workspace=workspace, plans=plans)
