@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from bench import Line
-from foretell.api import create_app
+from foretell.api.app import create_app
 from foretell.api.server import serve_app
 from foretell.api.services import Services
 from foretell.auth.tokens import Grant, create_token

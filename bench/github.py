@@ -40,7 +40,7 @@ from foretell.domain.rollup import InvocationState, ResultState, TargetState, ag
 from foretell.domain.summary import PlanReport, summarize
 from foretell.engine.progress import make_first_report_job, make_progress_job
 from foretell.formats.diff_groups import group_diffs
-from foretell.formats.markdown import COMMENT_LIMIT, format_comment
+from foretell.formats.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.kit.clock import RandomIds
 from foretell.kit.http import HttpClient, HttpOptions
 from foretell.reporters.github.auth import AppAuth

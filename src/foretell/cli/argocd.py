@@ -6,7 +6,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from foretell.domain.errors import InvalidRequest, NotFound
-from foretell.formats.argo_inventory import TOKEN_VARIABLE, Application
+from foretell.formats.argo_inventory.application import Application
+from foretell.formats.argo_inventory.inventory import TOKEN_VARIABLE
 
 if TYPE_CHECKING:
     from foretell.agents.argocd.client import ArgoCD

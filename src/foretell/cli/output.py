@@ -69,7 +69,7 @@ def write_reports(reports: Sequence[PlanReport], output: Output) -> None:
             documents = [make_report_document(report) for report in reports]
             write_json(documents[0] if len(documents) == 1 else documents)
         case Output.MARKDOWN:
-            from foretell.formats.markdown import format_comment
+            from foretell.formats.markdown.comment import format_comment
 
             write("\n".join(format_comment(report) for report in reports).rstrip("\n"))
         case Output.HTML:

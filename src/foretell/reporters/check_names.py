@@ -6,7 +6,7 @@ from foretell.domain.digest import digest
 from foretell.domain.plan import PlanRequest
 from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import PlanReport, format_target_names
-from foretell.formats.markdown import NAME_LIMIT, truncate_with_hash
+from foretell.formats.markdown.check import NAME_LIMIT, truncate_with_hash
 
 _SCOPE_DIGITS = 8
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from foretell.domain.errors import Forbidden, InvalidRequest, NotFound
-from foretell.formats.markdown import COMMENT_LIMIT
+from foretell.formats.markdown.comment import COMMENT_LIMIT
 from foretell.ports.reports import ReportThread
 
 SHORT_COMMENT_LIMIT = COMMENT_LIMIT // 4

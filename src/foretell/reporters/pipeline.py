@@ -15,7 +15,8 @@ from typing import Protocol, TypeVar
 from foretell.domain.errors import ForetellError, InvalidRequest, RateLimited, Unavailable
 from foretell.domain.plan import CommitRef, DeploymentId, PlanRequest
 from foretell.domain.summary import PlanReport, needs_comment
-from foretell.formats.markdown import MARKER_LENGTH, Check, format_comment, make_plan_check
+from foretell.formats.markdown.check import Check, make_plan_check
+from foretell.formats.markdown.comment import MARKER_LENGTH, format_comment
 from foretell.ports.reports import ReportThread
 from foretell.reporters.check_names import choose_deployment_name, make_plan_check_name
 from foretell.reporters.comment import Comments, CommentWriter, make_marker

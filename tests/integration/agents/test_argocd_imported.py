@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from foretell.domain.result import Done
-from foretell.formats.argo_inventory import build_inventory, read_application
+from foretell.formats.argo_inventory.application import read_application
+from foretell.formats.argo_inventory.inventory import build_inventory
 from foretell.formats.yaml import load_documents
 from foretell.testing.agents import make_context, make_side, plan_until_done
 from tests.integration.agents.argocd_world import (

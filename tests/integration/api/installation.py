@@ -11,7 +11,7 @@ import httpx
 import uvicorn
 from fastapi import FastAPI
 
-from foretell.api import create_app
+from foretell.api.app import create_app
 from foretell.api.services import Services
 from foretell.auth.tokens import Grant, create_token
 from foretell.domain.context import DispatchContext

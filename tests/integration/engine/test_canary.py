@@ -8,7 +8,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.plan import JsonObject
 from foretell.domain.result import Outcome, Pending, Status
 from foretell.formats.document import encode_report
-from foretell.formats.markdown import format_comment
+from foretell.formats.markdown.comment import format_comment
 from foretell.inventory.secrets import SecretResolver
 from foretell.store.queue.driver import QueueDatabase
 from foretell.testing.scripted import ScriptedAgent

@@ -14,8 +14,8 @@ from foretell.domain.plan import JsonObject, Plan, PlanStatus
 from foretell.domain.result import Done, Kind, Outcome, Status
 from foretell.domain.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.formats.document import encode_report
-from foretell.formats.markdown import format_comment
 from foretell.formats.markdown.check import make_target_check
+from foretell.formats.markdown.comment import format_comment
 from foretell.ports import Step
 from foretell.testing.scripted import ScriptedAgent
 from tests.database_dump import dump_database

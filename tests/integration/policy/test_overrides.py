@@ -9,7 +9,7 @@ from typing import Any
 import httpx
 import pytest
 
-from foretell.api import create_app
+from foretell.api.app import create_app
 from foretell.api.server import serve_app
 from foretell.api.services import Services
 from foretell.auth.tokens import Grant, create_token
@@ -19,7 +19,7 @@ from foretell.domain.plan import PlanStatus
 from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, choose_exit_code
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.formats.document import read_report
-from foretell.formats.markdown import format_comment
+from foretell.formats.markdown.comment import format_comment
 from foretell.inventory.selectors import CelSelectors
 from foretell.ports import Role
 from foretell.testing.scripted import ScriptedAgent

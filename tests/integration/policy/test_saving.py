@@ -6,7 +6,7 @@ from typing import Any
 import httpx
 import pytest
 
-from foretell.api import create_app
+from foretell.api.app import create_app
 from foretell.api.services import Services
 from foretell.auth.tokens import Grant, create_token
 from foretell.domain.inventory import PolicyRule

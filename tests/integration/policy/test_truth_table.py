@@ -9,7 +9,7 @@ import pytest
 from foretell.domain.inventory import PolicyRule
 from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, choose_exit_code
 from foretell.formats.document import encode_report
-from foretell.formats.markdown import format_comment
+from foretell.formats.markdown.comment import format_comment
 from tests.integration.policy.gate import KINDS, Gate, policy
 
 RULE = """package main

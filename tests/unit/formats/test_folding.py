@@ -16,12 +16,9 @@ from foretell.domain.verdict import Verdict, VerdictStatus
 from foretell.formats.comparison import list_object_diffs
 from foretell.formats.diff_groups import group_diffs
 from foretell.formats.diff_lines import truncate_diff_lines
-from foretell.formats.markdown import (
-    CollapsibleDiff,
-    append_diffs_within_limit,
-    format_comment,
-    make_plan_check,
-)
+from foretell.formats.markdown.check import make_plan_check
+from foretell.formats.markdown.comment import format_comment
+from foretell.formats.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.formats.report import rank_changes
 from tests.unit.formats.golden_plans import Scenario, answered, change, kind, target
 

@@ -17,7 +17,7 @@ from foretell.formats.kubernetes import (
     Comparison,
     compare,
 )
-from foretell.formats.markdown import format_comparison_comment
+from foretell.formats.markdown.comment import format_comparison_comment
 from tests.unit.formats.manifests import (
     change_tags,
     changed,

@@ -23,18 +23,19 @@ from foretell.domain.summary import (
 )
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.formats.diff_lines import format_diff_lines
-from foretell.formats.markdown import (
-    COMMENT_LIMIT,
-    CollapsibleDiff,
-    append_diffs_within_limit,
+from foretell.formats.markdown.comment import COMMENT_LIMIT, format_comment
+from foretell.formats.markdown.escape import (
     escape_inline,
     format_code,
     format_code_block,
-    format_collapsible,
-    format_comment,
     truncate_lines,
 )
-from foretell.formats.markdown.truncation import format_truncated_diff
+from foretell.formats.markdown.truncation import (
+    CollapsibleDiff,
+    append_diffs_within_limit,
+    format_collapsible,
+    format_truncated_diff,
+)
 from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.verdict import classify_plan

@@ -6,7 +6,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from foretell.domain.summary import Conclusion, choose_conclusion, summarize
-from foretell.formats.markdown import (
+from foretell.formats.markdown.check import (
     CHECK_LIMIT,
     NAME_LIMIT,
     make_plan_check,

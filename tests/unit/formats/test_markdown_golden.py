@@ -18,15 +18,9 @@ from foretell.domain.result import Action, Status
 from foretell.domain.rollup import aggregate_targets
 from foretell.domain.summary import describe_changes, format_summary_line, summarize
 from foretell.formats.diff_groups import group_diffs
-from foretell.formats.markdown import (
-    CHECK_LIMIT,
-    COMMENT_LIMIT,
-    Check,
-    escape_inline,
-    format_comment,
-    make_plan_check,
-    make_target_check,
-)
+from foretell.formats.markdown.check import CHECK_LIMIT, Check, make_plan_check, make_target_check
+from foretell.formats.markdown.comment import COMMENT_LIMIT, format_comment
+from foretell.formats.markdown.escape import escape_inline
 from foretell.formats.markdown.table import format_target_table
 from foretell.formats.report import TARGET_COLUMNS
 from tests.unit.formats.golden_plans import SCENARIOS, answered, change, kind, target

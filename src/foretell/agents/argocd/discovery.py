@@ -11,21 +11,21 @@ from foretell.agents.argocd.config import ProposedCommit
 from foretell.agents.argocd.parents import generate_applications, render_parent
 from foretell.domain.errors import Forbidden, ForetellError, InvalidRequest
 from foretell.domain.plan import JsonObject
-from foretell.formats.argo_inventory import (
+from foretell.formats.argo_inventory.affected import (
     AffectedApplication,
-    Application,
     Change,
     find_affected_applications,
-    read_application,
 )
 from foretell.formats.argo_inventory.application import (
     APPLICATION,
     APPLICATION_SET,
     GROUP,
+    Application,
     NamespacedName,
     has_cascade_finalizer,
     parse_argo_objects,
     pin_git_generators,
+    read_application,
 )
 from foretell.formats.argo_inventory.definitions import (
     Definitions,

@@ -21,7 +21,7 @@ from foretell.agents.argocd.temporary_application import (
 )
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import InvocationId, JsonObject
-from foretell.formats.argo_inventory import Application
+from foretell.formats.argo_inventory.application import Application
 from foretell.formats.argo_inventory.definitions import Documents, index_documents
 from foretell.formats.argo_inventory.inventory import build_manifest
 from foretell.kit.clock import SystemClock

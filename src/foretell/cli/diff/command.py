@@ -36,7 +36,7 @@ from foretell.domain.summary import choose_exit_code
 from foretell.formats.comparison import TargetReport, make_target_report
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.kubernetes import CompareOptions, Comparison, compare
-from foretell.formats.markdown import format_comparison_comment
+from foretell.formats.markdown.comment import format_comparison_comment
 from foretell.formats.report import (
     CHANGE_COLUMNS,
     format_change_title,

@@ -11,8 +11,8 @@ import typer
 from foretell.cli.argocd import fetch_applications, make_argo_server
 from foretell.cli.options import CaFileOption, RepoOption
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.argo_inventory import Application, build_inventory
-from foretell.formats.argo_inventory.inventory import build_manifest
+from foretell.formats.argo_inventory.application import Application
+from foretell.formats.argo_inventory.inventory import build_inventory, build_manifest
 from foretell.formats.yaml import dump
 
 app = typer.Typer(help="Import an inventory from another system.", no_args_is_help=True)

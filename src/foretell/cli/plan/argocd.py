@@ -23,16 +23,15 @@ from foretell.domain.plan import PlanRequest
 from foretell.domain.result import Status
 from foretell.domain.rollup import TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport, summarize
-from foretell.formats.argo_inventory import (
+from foretell.formats.argo_inventory.affected import (
+    CHART_FILES,
+    KUSTOMIZATION_FILES,
     AffectedApplication,
-    Application,
     Change,
-    FileTree,
-    build_inventory,
-    make_identifier,
 )
-from foretell.formats.argo_inventory.affected import CHART_FILES, KUSTOMIZATION_FILES
-from foretell.formats.argo_inventory.inventory import BASE_BRANCH
+from foretell.formats.argo_inventory.application import Application
+from foretell.formats.argo_inventory.inventory import BASE_BRANCH, build_inventory, make_identifier
+from foretell.formats.argo_inventory.repository import FileTree
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.yaml import dump
 from foretell.inventory.load import LoadedInventory, parse_inventory

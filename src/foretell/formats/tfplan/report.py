@@ -8,7 +8,12 @@ from typing import Any, Final
 
 from foretell.domain.impact import is_metadata
 from foretell.domain.wording import join_names
-from foretell.formats.markdown import escape_inline, format_code, format_code_block, truncate_lines
+from foretell.formats.markdown.escape import (
+    escape_inline,
+    format_code,
+    format_code_block,
+    truncate_lines,
+)
 from foretell.formats.markdown.table import format_change_table
 from foretell.formats.report import ChangeRow
 from foretell.formats.tfplan.attributes import list_changed_paths

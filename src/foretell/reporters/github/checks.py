@@ -8,7 +8,7 @@ from typing import Any, Protocol
 from foretell.domain.digest import digest
 from foretell.domain.errors import NotFound
 from foretell.domain.summary import Conclusion
-from foretell.formats.markdown import (
+from foretell.formats.markdown.check import (
     DESCRIPTION_LIMIT,
     NAME_LIMIT,
     Annotation,

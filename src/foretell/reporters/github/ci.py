@@ -13,7 +13,7 @@ from pydantic import SecretStr
 
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import CommitRef
-from foretell.formats.markdown import Check
+from foretell.formats.markdown.check import Check
 from foretell.kit.clock import SystemClock
 from foretell.kit.rate_limit import InMemoryRateLimiter
 from foretell.ports.reports import PublishedCheck

@@ -16,14 +16,8 @@ from foretell.domain.digest import digest
 from foretell.domain.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
 from foretell.domain.plan import Plan, PlanReason, PlanStatus, make_page_path
 from foretell.domain.summary import PlanReport, needs_comment
-from foretell.formats.markdown import (
-    COMMENT_LIMIT,
-    MARKER_LENGTH,
-    Check,
-    format_comment,
-    make_plan_check,
-    make_target_check,
-)
+from foretell.formats.markdown.check import Check, make_plan_check, make_target_check
+from foretell.formats.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_comment
 from foretell.ports import IdGenerator, Store
 from foretell.ports.reports import Lease, PublishedCheck, ReportThread
 from foretell.reporters.check_names import (

@@ -10,7 +10,7 @@ from functools import partial
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import CommitRef
 from foretell.domain.summary import Conclusion
-from foretell.formats.markdown import Check
+from foretell.formats.markdown.check import Check
 from foretell.kit.http import HttpClient, HttpOptions
 from foretell.reporters.comment import Comments
 from foretell.reporters.gitlab.client import TOKEN_HINT, Gitlab, Notes

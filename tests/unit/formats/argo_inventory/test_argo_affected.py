@@ -5,14 +5,13 @@ from typing import Any
 
 import pytest
 
-from foretell.formats.argo_inventory import (
+from foretell.formats.argo_inventory.affected import Change, find_affected_applications
+from foretell.formats.argo_inventory.application import (
+    GENERATE_PATHS,
     Application,
-    Change,
-    FileTree,
-    find_affected_applications,
     read_application,
 )
-from foretell.formats.argo_inventory.application import GENERATE_PATHS
+from foretell.formats.argo_inventory.repository import FileTree
 
 HERE = "https://git.example.com/shop/platform.git"
 ELSEWHERE = "https://git.example.com/shop/other"

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.formats.argo_inventory import Application, build_inventory, read_application
-from foretell.formats.argo_inventory.inventory import make_slugs
+from foretell.formats.argo_inventory.application import Application, read_application
+from foretell.formats.argo_inventory.inventory import build_inventory, make_slugs
 from foretell.formats.argo_inventory.repository import is_same_repository
 from foretell.formats.yaml import dump, load_documents
 from foretell.inventory.load import parse_inventory
