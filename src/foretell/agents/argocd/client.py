@@ -257,9 +257,9 @@ class ArgoCD:
         document = await self._request_json("POST", path, body=body, is_render=True)
         return self._parse(SourceDetails, document).type
 
-    async def has_permission(self, action: str, resource: str) -> bool:
-        """Return whether the token may perform `action` on every object of a kind."""
-        path = f"api/v1/account/can-i/{resource}/{action}/{quote('*/*')}"
+    async def can_read_application_sets(self) -> bool:
+        """Return whether the token may read all ApplicationSets."""
+        path = f"api/v1/account/can-i/applicationsets/get/{quote('*/*')}"
         document = await self._request_json("GET", path)
         return bool(document.get("value") == "yes")
 

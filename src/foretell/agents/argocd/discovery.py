@@ -188,9 +188,7 @@ class _ApplicationFinder:
         """Return the ApplicationSets. Argo CD silently omits those that the token may not read."""
         readable = index_documents(await self._client.list_application_sets())
         unreadable = {owner for owner, _ in self._list_generated()} - readable.keys()
-        if (unreadable or not readable) and not await self._client.has_permission(
-            "get", "applicationsets"
-        ):
+        if (unreadable or not readable) and not await self._client.can_read_application_sets():
             if not unreadable:
                 raise Forbidden(_MISSING_PERMISSION)
             self._errors |= {(APPLICATION_SET, key): _MISSING_PERMISSION for key in unreadable}

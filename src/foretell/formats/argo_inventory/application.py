@@ -60,8 +60,7 @@ class Source:
 
     def get_tool_options(self, name: str) -> JsonObject:
         """Return `helm`, `kustomize`, `directory` or `plugin`, empty if it isn't set."""
-        value = self.fields.get(name)
-        return value if isinstance(value, Mapping) else {}
+        return get_map(self.fields, name)
 
 
 @dataclass(frozen=True, slots=True)

@@ -60,7 +60,6 @@ def make_plan_result(
     key: Key | None = None,
     rules: MaskingRules = DEFAULT_RULES,
     run: RunOutcome = UNKNOWN_RUN,
-    context: int = 3,
 ) -> PlanResult:
     """Redact a plan and return its result.
 
@@ -71,7 +70,7 @@ def make_plan_result(
     verdict = classify_plan(plan, run)
     hashable = key is not None and not plan.is_hcp_redacted and not plan.redacted
     redacted, secrets = redact_and_list_secrets(plan, rules)
-    resources = tuple(_make_resource_changes(redacted, context))
+    resources = tuple(_make_resource_changes(redacted))
     return PlanResult(
         KindResult(
             kind=PLAN_KIND,
@@ -132,18 +131,18 @@ def _parse_float(text: str) -> float | str:
     return number if math.isfinite(number) else text
 
 
-def _make_resource_changes(plan: Plan, context: int) -> Iterator[ResourceChange]:
+def _make_resource_changes(plan: Plan) -> Iterator[ResourceChange]:
     for change in select_resources(plan):
         if change.actions != ("read",):
-            yield make_resource_change(change, list_tags(change), context)
+            yield make_resource_change(change, list_tags(change))
     for output in select_outputs(plan):
         tags = (f"output {escape_text('+'.join(output.actions))}", *list_tags(output))
-        yield make_resource_change(output, tags, context)
+        yield make_resource_change(output, tags)
     yield from (_make_deferred_change(item) for item in plan.deferred)
     yield from (_make_invocation_change(item) for item in plan.invocations)
 
 
-def make_resource_change(change: Change, tags: tuple[str, ...], context: int) -> ResourceChange:
+def make_resource_change(change: Change, tags: tuple[str, ...], context: int = 3) -> ResourceChange:
     """Return a redacted change with its diff, which has `context` lines around each hunk."""
     before, after = format_sides(change)
     diff = diff_texts(before, after, current_name="before", proposed_name="after", context=context)

@@ -168,7 +168,6 @@ class RunOutcome:
     """
 
     exit_code: int | None = None
-    errored: bool = False
     canceled: bool = False
     truncated: bool = False
 
@@ -219,7 +218,7 @@ def _choose_category(
     incomplete_reasons: tuple[str, ...],
     drift_count: int,
 ) -> PlanCategory:
-    if run.exit_code == 1 or run.errored or plan.errored is True:
+    if run.exit_code == 1 or plan.errored is True:
         return PlanCategory.ERRORED
     if run.canceled:
         return PlanCategory.CANCELED

@@ -1,4 +1,4 @@
-"""Shared by all pages: sessions, CSRF protection, security headers and error pages."""
+"""Shared by all pages: sessions, CSRF protection, security headers, error pages and assets."""
 
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
