@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import pytest
 
-from foretell.agents.helm.values import compare_values
+from foretell.agents.helm.agent import compare_values
 from foretell.domain.digest import Key
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.formats.kubernetes import collect_secrets

@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, field, replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from foretell.agents.charts.chart import ChartLoader
 from foretell.agents.charts.client import get_helm, pull_chart
@@ -36,19 +37,22 @@ from foretell.agents.helm.live_secrets import (
     restore_placeholders,
     swap_placeholders,
 )
-from foretell.agents.helm.values import compare_values
 from foretell.agents.manifests import ConfiguredSide, ManifestAgent, Manifests, TargetDiff
 from foretell.domain.context import DispatchContext
-from foretell.domain.digest import Key, derive_key_with_id, digest
-from foretell.domain.result import KindResult
+from foretell.domain.diff import diff_texts
+from foretell.domain.digest import Key, derive_key_with_id, digest, digest_with_key
+from foretell.domain.result import Kind, KindResult
 from foretell.formats.kubernetes import collect_secrets
+from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.masking import MASK, Secrets
 from foretell.formats.secrets.names import Names
+from foretell.formats.yaml import dump
 from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.agent_errors import RendererError
 from foretell.kit.network import Network
 from foretell.ports import AgentTools, MaskedSecret
 
+VALUES = Kind("values")
 _PLACEHOLDER_HINT = (
     "*** may be a placeholder: charts get no secrets. If the chart needs a certain form, add "
     "`placeholder` to the secret's reference in the inventory"
@@ -367,3 +371,41 @@ def _list_chart_warnings(
         )
     if chart.info.uses_lookup:
         yield "the chart looks up objects in the cluster, and finds none here"
+
+
+def compare_values(
+    current: Mapping[str, Any] | None,
+    proposed: Mapping[str, Any] | None,
+    secrets: Secrets,
+    hmac_key: Key,
+) -> KindResult:
+    """Compare the values of both sides as canonical YAML.
+
+    A mask in place of a secret shows only whether it changed. The content hash covers the real
+    values, so it is keyed.
+    """
+    for side in (current, proposed):
+        secrets.collect(side)
+    masked_current, masked_proposed = secrets.mask_value(current), secrets.mask_value(proposed)
+    before = _dump_values(masked_current)
+    after = _dump_values(
+        annotate_changes(secrets, current, proposed, masked_current, masked_proposed)
+    )
+    diff = diff_texts(
+        before, after, current_name="values (current)", proposed_name="values (proposed)"
+    )
+    return KindResult(
+        kind=VALUES,
+        current=before,
+        proposed=after,
+        has_changes=_dump_values(current) != _dump_values(proposed),
+        content_hash=digest_with_key("k1", hmac_key.secret, proposed),
+        plan_key_id=hmac_key.id,
+        diff=diff.text,
+        additions=diff.additions,
+        deletions=diff.deletions,
+    )
+
+
+def _dump_values(values: Mapping[str, Any] | None) -> str:
+    return "" if values is None else dump(values)
