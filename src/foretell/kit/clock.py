@@ -23,7 +23,6 @@ class RandomIds:
     """Random UUIDs (RFC 9562, version 4)."""
 
     def new(self) -> str:
-        """Return a new id."""
         return str(uuid4())
 
 

@@ -269,7 +269,7 @@ class _RestrictedTransport(httpx.AsyncHTTPTransport):
         self._network = network
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Send the request to the IP address that was checked, with TLS for the name."""
+        """Send the request to an allowed IP address. TLS still verifies the host name."""
         host = request.url.host
         try:
             address = await self._network.resolve(host)
@@ -278,7 +278,7 @@ class _RestrictedTransport(httpx.AsyncHTTPTransport):
         pinned_request = httpx.Request(
             request.method,
             request.url.copy_with(host=address),
-            headers=request.headers,  # "Host" is the name
+            headers=request.headers,  # keeps the original Host header
             stream=request.stream,
             extensions={**request.extensions, "sni_hostname": host},
         )

@@ -70,12 +70,12 @@ class Network:
         )
 
     async def check(self, host: str) -> None:
-        """Raise the same errors as `resolve`. On a person's own machine, check nothing."""
+        """Raise the same errors as `resolve`. Does nothing if the network is unrestricted."""
         if self.private_hosts is not None:
             await self.resolve(host)
 
     def is_listed(self, host: str) -> bool:
-        """Return whether `host` can be reached whatever its addresses are."""
+        """Return whether `host` is allowed by name, even if its IP addresses are private."""
         return self.private_hosts is None or host.rstrip(".").lower() in self.private_hosts
 
     def _allows(self, host: str, address: str) -> bool:

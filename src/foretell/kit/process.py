@@ -361,7 +361,7 @@ class _Output(asyncio.Protocol):
 
 @contextmanager
 def _open_input(data: bytes | None) -> Iterator[int]:
-    """Yield an unnamed file with `data`. Unlike a pipe, it can't block us."""
+    """Yield the descriptor of a temporary file with `data`. A write to a pipe could block."""
     if data is None:
         yield asyncio.subprocess.DEVNULL
         return

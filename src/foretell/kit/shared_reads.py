@@ -20,7 +20,7 @@ class SharedReads:
         self._pending: dict[Hashable, asyncio.Task[Any]] = {}
 
     async def run(self, store: Store, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
-        """Return the result of `read`, which must be immutable. `key` holds all of its inputs."""
+        """Return the result of `read`, which must be immutable. Equal keys share one read."""
         if key not in self._pending:
             self._pending[key] = asyncio.create_task(self._start(store, key, read))
         task: asyncio.Task[T] = self._pending[key]

@@ -111,7 +111,7 @@ def publish_read_only(staging_dir: Path, folder: Path) -> Path:
 
 
 def remove(folder: Path) -> None:
-    """Delete a read-only folder, if it exists. No reader ever sees half of it."""
+    """Delete a read-only folder, if it exists. For readers, it disappears atomically."""
     with make_staging_dir(folder.parent) as trash, suppress(FileNotFoundError):
         folder.chmod(0o700)
         folder.rename(trash / "tree")

@@ -42,6 +42,7 @@ async def _find_installer(folder: Path) -> Sequence[str]:
         return [sys.executable, "-m", "pip", *_PIP_INSTALL]
     uv = os.environ.get("UV") or shutil.which("uv")
     if uv is not None:
+        # uv has no --ignore-requires-python, so claim a version that is new enough for any wheel.
         return [uv, "pip", "install", "--python", sys.executable, "--python-version", "3.99"]
     await _run_checked([sys.executable, "-m", "venv", str(folder / "pip")])
     return [str(folder / "pip" / "bin" / "pip"), *_PIP_INSTALL]

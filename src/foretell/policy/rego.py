@@ -11,8 +11,11 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 Segment = str | int | None
-"""A constant key; 0 for an element of a list, such as `[_]`; None for a computed key."""
+"""A constant key, `_ANY_INDEX` for an element of a list such as `[_]`, or None if it's computed."""
 RefPath = tuple[Segment, ...]
+_ANY_INDEX: Final = 0
+_UNKNOWN: Final[RefPath] = ()
+"""The path of a variable that isn't bound to a reference."""
 
 FORBIDDEN_FUNCTIONS: Final = {
     "http.send": "rules have no network",
@@ -131,34 +134,34 @@ def _read_references(node: Any, bindings: Mapping[str, RefPath]) -> Iterator[Ref
 
 def _read_body(node: Mapping[str, Any], bindings: Mapping[str, RefPath]) -> Iterator[Reference]:
     """Yield the references in a rule, comprehension or `every`, which has its own variables."""
-    declared: list[tuple[Any, RefPath]] = [(node.get("head", {}).get("args"), ())]
-    if "domain" in node:
-        declared.append(([node["key"], node["value"]], ()))
+    function_args = node.get("head", {}).get("args")
+    declared: list[tuple[Any, RefPath]] = [(function_args, _UNKNOWN)]
+    if "domain" in node:  # every key, value in domain { … }
+        declared.append(([node["key"], node["value"]], _UNKNOWN))
     for expression in node["body"]:
         declared += _read_declarations(expression["terms"])
-    scope = {
-        **bindings,
-        **{name: () for pattern, _ in declared for name in _find_bound_variables(pattern)},
-    }
+    scope = dict(bindings)
+    for pattern, _ in declared:  # local variables shadow outer ones
+        scope |= dict.fromkeys(_find_bound_variables(pattern), _UNKNOWN)
     for pattern, path in declared:
         if path and isinstance(pattern, dict) and pattern["type"] == "var":
             scope[pattern["value"]] = _resolve_reference(path, scope).path
-        if path[-1:] == (0,):
+        if path and path[-1] == _ANY_INDEX:
             # `some x in list` refers to the elements, though only the list is written.
             yield replace(_resolve_reference(path, scope), literal_path=path[:-1])
     for key, value in node.items():
-        # These two don't see the variables of the body.
+        # The domain of `every` and an `else` branch are outside the body's scope.
         yield from _read_references(value, bindings if key in ("domain", "else") else scope)
 
 
 def _read_declarations(terms: Any) -> list[tuple[Any, RefPath]]:
-    """Return the patterns that an expression declares, each with the reference it stands for."""
+    """Return the patterns that `some` or `:=` declares, each with the path that it's bound to."""
     match terms:
         case {"symbols": [{"type": "call", "value": [_, *keys, value, collection]}]}:
             path = _read_path(collection)
-            return [(keys, ()), (value, (*path, 0) if path else ())]
+            return [(keys, _UNKNOWN), (value, (*path, _ANY_INDEX) if path else _UNKNOWN)]
         case {"symbols": symbols}:
-            return [(symbols, ())]
+            return [(symbols, _UNKNOWN)]
         case [{"type": "ref", "value": [{"value": "assign"}]}, pattern, value]:
             return [(pattern, _read_path(value))]
         case _:
@@ -191,14 +194,14 @@ def _read_path(term: Any) -> RefPath:
 
 
 def _read_segment(term: Any) -> Segment:
-    """Return one segment of a reference: its key, 0 for a number or `_`, or None if unknown."""
+    """Return one segment of a reference: its key, `_ANY_INDEX`, or None if it's computed."""
     match term:
         case {"type": "string", "value": key}:
             return str(key)
         case {"type": "number"}:
-            return 0
-        case {"type": "var", "value": name} if name.startswith("$"):
-            return 0
+            return _ANY_INDEX
+        case {"type": "var", "value": name} if name.startswith("$"):  # the wildcard `_`
+            return _ANY_INDEX
         case _:
             return None
 
@@ -207,7 +210,7 @@ def _resolve_reference(path: RefPath, bindings: Mapping[str, RefPath]) -> Refere
     """Return the reference, with its leading variable expanded to the path that it's bound to."""
     variable, *segments = path
     prefix = bindings.get(str(variable), (variable,))
-    return Reference(path, (*prefix, *segments) if prefix else (), len(prefix))
+    return Reference(path, (*prefix, *segments) if prefix else _UNKNOWN, len(prefix))
 
 
 def _replaces_input(node: Any) -> bool:

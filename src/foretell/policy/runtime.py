@@ -141,7 +141,7 @@ class OpaCli:
         return _read_query_values(response)
 
     async def _read_capabilities(self) -> str:
-        """Return OPA's capabilities without network: annotations can have schemas with URLs."""
+        """Return a capabilities file that allows no hosts, so OPA can't fetch remote schemas."""
         if not self._capabilities:
             argv = [str(self._path), "capabilities", "--current"]
             completed = await run(argv, limits=self._limits, env=_ENVIRONMENT)

@@ -104,7 +104,7 @@ class PullRequestTx(Protocol):
         """Save the event. Returns False if its id or its digest is already stored."""
 
     async def lock_subject(self, subject: str) -> bool:
-        """Lock the subject for this transaction. Returns False if it's already locked."""
+        """Lock a pull request or commit for this transaction. False if it's already locked."""
 
     async def list_pending_deliveries(self, subject: str) -> Sequence[Delivery]:
         """Return the unfinished events, oldest first."""

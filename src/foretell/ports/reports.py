@@ -75,7 +75,7 @@ class ReportTx(Protocol):
     async def acquire_lease(
         self, thread: ReportThread, plan: Plan, holder: str, ttl: timedelta
     ) -> Lease | None:
-        """Register the plan and acquire the lease. Returns None if another reporter holds it."""
+        """Acquire the lease to report `plan` on `thread`. None if another reporter holds it."""
 
     async def get_reported_commit(self, plan: Plan) -> str:
         """Return the pull request's head commit at the time that the plan was first reported.

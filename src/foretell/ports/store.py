@@ -61,7 +61,7 @@ class PlanTx(Protocol):
         """Count the plans. Other callers in the workspace wait until the transaction ends."""
 
     async def find_plan_by_key(
-        self, workspace_id: WorkspaceId, deployment_id: DeploymentId, key: str
+        self, workspace_id: WorkspaceId, deployment_id: DeploymentId, idempotency_key: str
     ) -> tuple[Plan, str] | None:
         """Return the plan of an idempotency key and the digest of its request body."""
 
@@ -73,7 +73,7 @@ class PlanTx(Protocol):
     async def get_plan(self, plan_id: PlanId, *, lock: bool = False) -> Plan | None:
         """Return the plan. `lock` locks its row until the end of the transaction."""
 
-    async def list_plans_to_supersede(self, key: str) -> Sequence[Plan]:
+    async def list_plans_to_supersede(self, supersede_key: str) -> Sequence[Plan]:
         """Return the plans with this key that aren't superseded, oldest first.
 
         Locks the key until the end of the transaction.
@@ -99,7 +99,7 @@ class PlanTx(Protocol):
         """Count an attempt and return the invocation, or None if its agent is no longer needed.
 
         Sets `started_at` at the first attempt. Committed at once if it's the first statement of its
-        block.
+        transaction.
         """
 
     async def save_pending(self, invocation_id: InvocationId, pending: Pending) -> bool: ...
@@ -187,11 +187,11 @@ class PlanTx(Protocol):
     ) -> bool:
         """Save a completed plan and its JSON. Returns False if it was no longer computing."""
 
-    async def list_planned_commits(self, key: str) -> Sequence[PlannedCommit]:
-        """Return the commits saved under a key from `make_supersede_key`, newest first."""
+    async def list_planned_commits(self, supersede_key: str) -> Sequence[PlannedCommit]:
+        """Return the commits that were planned with this key, newest first."""
 
     async def save_planned_commits(
-        self, key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
+        self, supersede_key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
     ) -> None: ...
 
     async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:

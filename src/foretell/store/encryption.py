@@ -46,6 +46,6 @@ class Cipher:
         """Return the plaintext of a stored value, or the value itself if it isn't encrypted."""
         if not stored.startswith(_PREFIX):
             return stored
-        payload = b64decode(stored[len(_PREFIX) : -1])
+        payload = b64decode(stored.removeprefix(_PREFIX).removesuffix(b'"'))
         nonce, ciphertext = payload[:_NONCE_BYTES], payload[_NONCE_BYTES:]
         return zlib.decompress(self._aes.decrypt(nonce, ciphertext, None))

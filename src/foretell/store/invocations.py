@@ -42,7 +42,6 @@ class Invocations(Session):
         )
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
-        """Count the attempt. Committed at once if it's the first statement of its block."""
         row = await self.fetch_first("start_attempt", {"invocation_id": invocation_id, "at": at})
         return decode_invocation(row) if row else None
 

@@ -71,9 +71,8 @@ def check_dsn(dsn: str) -> None:
         timeout_from_conninfo(options)
     except psycopg.Error as error:
         message = str(error)
-        raise _make_error(
-            next((advice for part, advice in _ADVICE if part in message), "")
-        ) from None
+        advice = next((advice for phrase, advice in _ADVICE if phrase in message), "")
+        raise _make_error(advice) from None
     hosts, ports, database = (str(options.get(key) or "") for key in ("host", "port", "dbname"))
     if "@" in hosts:
         raise _make_error("escape @ in the user and the password as %40")

@@ -105,11 +105,11 @@ class Plans(Overrides):
         return PlanUsage(*row) if row else PlanUsage(0, 0, 0, 0)
 
     async def find_plan_by_key(
-        self, workspace_id: WorkspaceId, deployment_id: DeploymentId, key: str
+        self, workspace_id: WorkspaceId, deployment_id: DeploymentId, idempotency_key: str
     ) -> tuple[Plan, str] | None:
         row = await self.fetch_first(
             "plan_by_key",
-            {"workspace_id": workspace_id, "deployment_id": deployment_id, "key": key},
+            {"workspace_id": workspace_id, "deployment_id": deployment_id, "key": idempotency_key},
         )
         return (decode_plan(row), row[-1]) if row else None
 
@@ -141,10 +141,10 @@ class Plans(Overrides):
         row = await self.fetch_first("plan_locked" if lock else "plan", {"plan_id": plan_id})
         return decode_plan(row) if row else None
 
-    async def list_plans_to_supersede(self, key: str) -> Sequence[Plan]:
+    async def list_plans_to_supersede(self, supersede_key: str) -> Sequence[Plan]:
         # Lock separately, so that the later of two simultaneous plans sees the earlier one.
-        await self.execute("lock_key", {"key": key})
-        rows = await self.fetch_rows("plans_to_supersede", {"key": key})
+        await self.execute("lock_key", {"key": supersede_key})
+        rows = await self.fetch_rows("plans_to_supersede", {"key": supersede_key})
         return [decode_plan(row) for row in rows]
 
     async def save_failed_plan(self, plan: Plan) -> None:
@@ -191,14 +191,20 @@ class Plans(Overrides):
             },
         )
 
-    async def list_planned_commits(self, key: str) -> Sequence[PlannedCommit]:
-        return decode_all(PlannedCommit, await self.fetch_value("planned_commits", {"key": key}))
+    async def list_planned_commits(self, supersede_key: str) -> Sequence[PlannedCommit]:
+        return decode_all(
+            PlannedCommit, await self.fetch_value("planned_commits", {"key": supersede_key})
+        )
 
     async def save_planned_commits(
-        self, key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
+        self, supersede_key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
     ) -> None:
         await self.execute("delete_old_planned_commits", {"retention": PUSH_RETENTION})
-        params = {"key": key, "deployment_id": deployment_id, "commits": Json(dump(commits))}
+        params = {
+            "key": supersede_key,
+            "deployment_id": deployment_id,
+            "commits": Json(dump(commits)),
+        }
         await self.execute("save_planned_commits", params)
 
     async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:

@@ -26,7 +26,7 @@ def make_tools(
     settings: Settings,
     templates: Templates,
     rate_limiter: RateLimiter,
-    key: bytes,
+    secret_key: bytes,
     *,
     clock: Clock | None = None,
     isolation: Isolation | None = None,
@@ -44,15 +44,15 @@ def make_tools(
         cache=MemoryCache(),
         isolation=isolation or ThreadIsolation(),
         rate_limiter=rate_limiter,
-        secret_key=key,
+        secret_key=secret_key,
         settings=make_agent_settings(settings, trusted=trusted),
     )
 
 
 def find_installed_agents(settings: Settings) -> Agents:
     """Return the registry of installed agents, without starting anything."""
-    key = bytes(MIN_KEY_BYTES)
-    return Registry(make_tools(settings, Templates(), InMemoryRateLimiter(), key))
+    secret_key = bytes(MIN_KEY_BYTES)
+    return Registry(make_tools(settings, Templates(), InMemoryRateLimiter(), secret_key))
 
 
 @asynccontextmanager
@@ -63,7 +63,7 @@ async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[P
     """
     make_private(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
-    key = read_installation_key(settings)
+    secret_key = read_installation_key(settings)
     async with AsyncExitStack() as stack:
         templates = await stack.enter_async_context(Templates())
         validator = None
@@ -73,7 +73,7 @@ async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[P
 
             opa = Opa(InstalledOpa(settings.opa, settings.cache_dir))
             validator = await stack.enter_async_context(opa)
-        tools = make_tools(settings, templates, InMemoryRateLimiter(), key)
+        tools = make_tools(settings, templates, InMemoryRateLimiter(), secret_key)
         yield PlanRunner(
             agents=await stack.enter_async_context(Registry(tools)),
             validator=validator,

@@ -112,7 +112,7 @@ class Tasks:
         await sweep(self.store, self.agents, self.secrets, self.clock, self.plan_ttl)
 
     async def pull_request(self, id: str) -> None:
-        """Handle the pending webhook events whose subject is `id`."""
+        """Handle the pending webhook events of one pull request or commit."""
         services = Services(
             store=self.store,
             forge=self.forge,
@@ -125,6 +125,10 @@ class Tasks:
         await pull_request(services, id)
 
     async def _submit_plan(
-        self, workspace: WorkspaceId, deployment: DeploymentId, request: PlanRequest, key: str
+        self,
+        workspace: WorkspaceId,
+        deployment: DeploymentId,
+        request: PlanRequest,
+        idempotency_key: str,
     ) -> Plan:
-        return await self.submit(Submission(workspace, deployment, request, key))
+        return await self.submit(Submission(workspace, deployment, request, idempotency_key))

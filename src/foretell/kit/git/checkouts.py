@@ -340,7 +340,7 @@ def _must_rebuild(mirror: Path) -> bool:
 def _make_shared_repository(git_dir: Path, objects_dir: Path, sha: str) -> None:
     """Make an empty bare repository that uses the objects in another one's folder.
 
-    The layout is that of gitrepository-layout(5). `git init` would be one more process.
+    Writing the files of gitrepository-layout(5) directly is faster than running `git init`.
     """
     (git_dir / "objects" / "info").mkdir(parents=True)
     (git_dir / "refs").mkdir()

@@ -142,7 +142,7 @@ def _match_source(url: str, source: Source | None) -> Source | None:
 
 
 def _choose_revision(repository: Address, version: Version, head: CommitRef | None) -> str:
-    """Return the commit to plan. Never guess a branch: another one may be deployed."""
+    """Return the commit to plan. There is no fallback to a branch, which may be the wrong one."""
     revision = _find_head(repository, head) or version.metadata.get(SHA_KEY)
     if isinstance(revision, str) and revision:
         return revision

@@ -41,7 +41,7 @@ def find_bin_dir() -> Path:
 
 
 def get_major_version() -> str:
-    """Return the major version of PostgreSQL, which is that of the package."""
+    """Return the major version of PostgreSQL, which equals the package's."""
     return version(WHEEL).partition(".")[0]
 
 
@@ -49,7 +49,7 @@ def copy_if_inaccessible(bin_dir: Path, home: Path, account: Account | None) -> 
     """Return `bin_dir`, or a copy in `home` if `account` can't read it.
 
     A virtual environment in root's home is unreadable for others. The copy takes 41 MB and keeps
-    the layout, by which the binaries find their libraries.
+    the layout, because the binaries find their libraries by relative paths.
     """
     if account is None or _is_accessible(bin_dir, account):
         return bin_dir

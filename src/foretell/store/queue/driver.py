@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from datetime import timedelta
-from typing import Any, Self
+from typing import Any
 from uuid import UUID
 
 import psycopg
@@ -104,10 +104,6 @@ class QueueDriver(PsycopgDriver):
         max_skew, min_skew = self._machine_time() - database_time, before - database_time
         # The real skew is between these bounds. Return the value that is closest to zero.
         return timedelta(seconds=max(min_skew, min(max_skew, 0)))
-
-    async def __aenter__(self) -> Self:
-        await super().__aenter__()
-        return self
 
     async def __aexit__(self, *error: object) -> None:
         for listener in self._listen_tasks:

@@ -5,7 +5,7 @@
 -- transaction commits its data. Rows are sorted by key to avoid deadlocks.
 INSERT INTO pgqueuer AS job (priority, entrypoint, payload, dedupe_key, execute_after, status)
 SELECT 0, step, convert_to(id, 'UTF8'), step || ':' || id, now() + min(after), 'queued'
-FROM unnest(%(steps)s::text[], %(ids)s::text[], %(delays)s::interval[]) AS job (step, id, after)
+FROM unnest(%(steps)s::text[], %(ids)s::text[], %(delays)s::interval[]) AS batch (step, id, after)
 GROUP BY step, id
 ORDER BY step || ':' || id
 ON CONFLICT (dedupe_key) WHERE status IN ('queued', 'picked') AND dedupe_key IS NOT NULL
