@@ -189,11 +189,12 @@ DOCUMENTS = st.sampled_from(
     OBJECT_NAMES,
     DOCUMENTS,
     st.sampled_from(["create", "delete"]),
-    st.sampled_from([str, b64encode]),
+    ENCODINGS,
 )
 def test_names_of_changed_objects_are_readable(
     name: str, secret_document: str, action: str, encode: Any
 ) -> None:
+    assume(not re.search(r"[^aeiouy\d-]{7}", name))  # seven consonants look random
     text = secret_document.format(name)
     held = {"text": text if encode is str else b64encode(text.encode()).decode()}
     sides = (None, {"bucket": name}) if action == "create" else ({"bucket": name}, None)
