@@ -379,6 +379,14 @@ def test_shows_abbreviated_and_foreign_names(name: str) -> None:
         assert all(name in text for text in show_copy(marked, name))
 
 
+@pytest.mark.parametrize(
+    "name", ["ShopS3BucketV2", "AppEC2InstanceRole", "Route53Zone", "myK8sCluster"]
+)
+def test_shows_destroyed_names_that_contain_acronyms(name: str) -> None:
+    parameter = created("x.p", {"value": name}, "value")
+    assert name in terraform_text(parameter, deleted("x.a", {"name": name}))
+
+
 def test_masks_a_password_that_only_resembles_a_name() -> None:
     values = {"password": "kvshopprdneu", "name": "kvshopprdneu"}
     assert "kvshopprdneu" not in terraform_text(created("x.a", values))

@@ -54,6 +54,9 @@ _WORD: Final = r"(?:[a-z]++|[A-Z]++|(?:[A-Z][a-z]++|[a-z]{2,}+|[A-Z]{2,}+)++)"
 _NUMERONYM: Final = r"[a-z]{1,8}+\d\d?[a-z]{1,5}+"  # k8s, oauth2proxy
 _NAME_PART: Final = rf"(?:{_NUMERONYM}|{_WORD}\d{{0,6}})"
 _NAME: Final = re.compile(rf"{_NAME_PART}(?:[-_.](?:{_NAME_PART}|\d{{1,6}}))*+")
+_ACRONYM_WITH_NUMBER: Final = re.compile(
+    r"(?<=[a-z]{2})(?:[A-Z]{0,3}\d\d?s?(?=[A-Z][a-z]{3})|V\d\Z)"  # S3 and V2 in ShopS3BucketV2
+)
 _GENERATED_SUFFIX: Final = re.compile(r"-[a-z\d]{4,10}\Z")
 
 
@@ -69,6 +72,7 @@ def is_name(text: str, *, allow_suffix: bool = False) -> bool:
 def may_name_object(text: str) -> bool:
     """Return whether the text is a name in a wide sense: also abbreviated, a path or a title."""
     slug = re.sub("[/@ ]", "-", text.strip("/"))
+    slug = _ACRONYM_WITH_NUMBER.sub(lambda match: f"-{match[0].lower()}-", slug).rstrip("-")
     if all(word.isdigit() or is_name(word) for word in re.split("[-_.]", slug)):
         slug = slug.lower()
     return is_name(slug, allow_suffix=True) or is_name(text) or resembles_name(slug)
