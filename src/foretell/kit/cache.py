@@ -72,7 +72,7 @@ def _evict(cache_dir: Path, max_bytes: int) -> None:
 
 
 def _delete_if_unused(path: Path) -> bool:
-    """Return whether the entry is gone. A plan may have used it since it was listed."""
+    """Delete a cache entry unless it was used recently. Return whether it's gone."""
     with suppress(FileNotFoundError):
         if time.time() - path.stat().st_mtime < MIN_EVICTION_AGE.total_seconds():
             return False

@@ -25,11 +25,7 @@ _LENGTH_BYTES = 4
 
 
 def main() -> None:
-    """Set the limits, load the target function, and handle calls.
-
-    Arguments: target, memory in bytes, CPU seconds per call, size of a result, size of a written
-    file.
-    """
+    """Set the limits, load the target function, and handle calls."""
     target = sys.argv[1]
     memory_bytes, cpu_seconds, max_response_bytes, file_bytes = map(int, sys.argv[2:6])
     requests, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
@@ -50,7 +46,7 @@ def main() -> None:
         )
     except BaseException as error:
         return _send(responses, _encode_failure(type(error).__name__, str(error)))
-    _send(responses, b"{}")
+    _send(responses, b"{}")  # tells the parent that the child is ready
     while (request := _receive(requests)) is not None:
         allow_cpu_seconds(cpu_seconds)
         _send(responses, _limit_size(handle(request), max_response_bytes))

@@ -208,13 +208,15 @@ def _assign_file_names(sources: Iterable[str]) -> dict[str, str]:
 
 def _build_query(module: Module) -> str:
     """Return a query for the rules' values. Each is in a list, because it may be undefined."""
-    deny, warn = (
-        ", ".join(
+
+    def format_object(rules: Sequence[str]) -> str:
+        items = (
             f"{json.dumps(rule)}: [x | x := {module.format_rule_reference(rule)}]" for rule in rules
         )
-        for rules in (module.deny_rules, module.warn_rules)
-    )
-    return f'{{"deny": {{{deny}}}, "warn": {{{warn}}}}}'
+        return "{" + ", ".join(items) + "}"
+
+    deny, warn = format_object(module.deny_rules), format_object(module.warn_rules)
+    return f'{{"deny": {deny}, "warn": {warn}}}'
 
 
 def _describe_error(error: ForetellError) -> str:

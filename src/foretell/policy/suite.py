@@ -83,25 +83,25 @@ async def _test_rule(opa: Opa, files: Mapping[str, str], name: str) -> AsyncIter
 
 
 async def _run_test_module(
-    opa: Opa, name: str, text: str, rule_text: str
+    opa: Opa, test_file: str, test_source: str, rule_source: str
 ) -> AsyncIterator[TestResult]:
     try:
-        module = await opa.compile(text, rule_text)
+        module = await opa.compile(test_source, rule_source)
     except (EvaluationFailed, ProcessError) as error:
-        yield TestResult(name, "compiles", error.message)
+        yield TestResult(test_file, "compiles", error.message)
         return
     tests = [rule for rule in module.rules if rule.startswith("test_")]
     if not tests:
-        yield TestResult(name, "has tests", "the file has no rule `test_…`")
+        yield TestResult(test_file, "has tests", "the file has no rule `test_…`")
     for test in tests:
         try:
-            values = await opa.query([rule_text, text], module.format_rule_reference(test))
+            values = await opa.query([rule_source, test_source], module.format_rule_reference(test))
         except EvaluationFailed as error:
-            yield TestResult(name, test, error.message)
+            yield TestResult(test_file, test, error.message)
         else:
             value = repr(values[0]) if values else "undefined"
             failure = "" if value == "True" else f"it is {value:.100}, expected true"
-            yield TestResult(name, test, failure)
+            yield TestResult(test_file, test, failure)
 
 
 async def _run_example(opa: Opa, rule: Rule, name: str, text: str) -> str:

@@ -32,7 +32,7 @@ class Forge(Protocol):
         Returns None if the list is incomplete: GitHub lists at most 3,000 files.
         """
 
-    async def may_write(self, owner: str, repo: str, login: str) -> bool:
+    async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
         """Return whether the person may push to the repository."""
 
     async def add_reaction(

@@ -86,7 +86,7 @@ class OidcGrant(BaseModel):
     @classmethod
     def _check_issuer(cls, value: str) -> str:
         if not value.startswith("https://"):
-            raise ValueError("expected an https:// address, such as " + GITHUB_ISSUER)
+            raise ValueError("expected an https:// URL, such as " + GITHUB_ISSUER)
         return value
 
     @field_validator("repository")
@@ -133,7 +133,7 @@ class ServerSettings(_Group):
     @classmethod
     def _check_public_url(cls, value: str) -> str:
         if value and not re.fullmatch(r"https?://[\w.:\[\]-]+/?", value, re.ASCII):
-            raise ValueError("expected an address without a path, such as https://ft.example.com")
+            raise ValueError("expected a URL without a path, such as https://ft.example.com")
         return value.rstrip("/").lower()
 
 

@@ -150,9 +150,10 @@ def decode_targets(rows: Iterable[Row]) -> tuple[TargetState, ...]:
 
 def _decode_invocations(rows: Iterable[Row]) -> tuple[InvocationState, ...]:
     """Return the invocations of one target. If it has none, its row has no invocation id."""
+    get_invocation_id = itemgetter(TARGET_COLUMN_COUNT)  # the column after the target's
     return tuple(
         _decode_invocation_state(list(group))
-        for id, group in groupby(rows, key=itemgetter(TARGET_COLUMN_COUNT))
+        for id, group in groupby(rows, key=get_invocation_id)
         if id is not None
     )
 

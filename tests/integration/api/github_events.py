@@ -132,7 +132,7 @@ class FakeForge:
         self._may_fail()
         return self.files
 
-    async def may_write(self, owner: str, repo: str, login: str) -> bool:
+    async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
         self._may_fail()
         return login in self.writers
 

@@ -57,7 +57,7 @@ async def test_a_plan_can_be_requested_with_write_access(role: str, may: bool) -
     fake = make_fake_github()
     fake.repo("acme/shop").permissions["kim"] = role
     async with open_client(fake) as github:
-        assert await GithubForge(github).may_write(*SHOP, "kim") is may
+        assert await GithubForge(github).has_write_access(*SHOP, "kim") is may
 
 
 async def test_reactions_are_idempotent_and_a_deleted_comment_is_no_error() -> None:

@@ -50,12 +50,12 @@ class Services:
     max_debounce_delay: timedelta = timedelta(seconds=10)
 
 
-async def may_write(services: Services, owner: str, repo: str, login: str) -> bool:
+async def has_write_access(services: Services, owner: str, repo: str, login: str) -> bool:
     """Return whether a person may push to the repository. False if GitHub refuses the request."""
     if services.forge is None:
         return False
     try:
-        return await services.forge.may_write(owner, repo, login)
+        return await services.forge.has_write_access(owner, repo, login)
     except Forbidden as error:
         _log.warning("forge.forbidden", error=error.message)
         return False

@@ -12,7 +12,7 @@ from foretell.engine.pull_request.services import (
     add_reaction,
     fetch_pull_request,
     has_label,
-    may_write,
+    has_write_access,
 )
 from foretell.formats.pull_request.event import PlanComment, PullRequestEvent
 from foretell.ports import Forks, PullRequestState, Reaction
@@ -62,7 +62,7 @@ async def _apply_label(
     """Allow a plan of a fork's current head if somebody with write access added the label."""
     pull, filters = event.pull_request, services.filters
     allows_fork = pull.is_fork and filters.forks is Forks.ASKED and has_label(filters, event.label)
-    if not allows_fork or not await may_write(services, pull.owner, pull.repo, event.sender):
+    if not allows_fork or not await has_write_access(services, pull.owner, pull.repo, event.sender):
         return state
     return replace(state, asked_sha=pull.sha)
 
@@ -71,7 +71,7 @@ async def _apply_comment(
     services: Services, update: PullRequestUpdate, comment: PlanComment
 ) -> PullRequestUpdate:
     """Add a comment's plan command to `update` if it's valid and its author has write access."""
-    if not await may_write(services, comment.owner, comment.repo, comment.author):
+    if not await has_write_access(services, comment.owner, comment.repo, comment.author):
         _log.info("comment.ignored", comment=comment.comment_id)
         return update
     if not comment.is_understood:

@@ -91,7 +91,7 @@ class Checkouts:
         if not self._revision_pattern.fullmatch(revision):
             raise AgentRejected(f"{revision!r} is not a revision: name a branch, a tag or a commit")
         if isinstance(repository, Path):
-            await self._find_objects_dir(repository)
+            await self._find_objects_dir(repository)  # raises if it may not be read
             sha = await self._resolve_commit(("-C", str(repository)), revision)
         else:
             sha = await self._resolve_remote(repository, revision)

@@ -37,7 +37,7 @@ class GithubForge:
         }
         return frozenset(name for name in names if name)
 
-    async def may_write(self, owner: str, repo: str, login: str) -> bool:
+    async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
         path = f"collaborators/{login}/permission"
         try:
             collaborator = await self._github.get(Repository(owner, repo), path)

@@ -90,7 +90,7 @@ class QueueDriver(PsycopgDriver):
     async def requeue(
         self, worker_id: UUID, job_id: int | None = None, *, after: timedelta, failures: int
     ) -> None:
-        """Requeue one job of `worker_id`, or all of them, to run `after` a delay."""
+        """Requeue one job of `worker_id`, or all of them, and add `failures` to their attempts."""
         with self._detect_lost_connection():
             await self._connection.execute(
                 _REQUEUE, {"worker": worker_id, "job": job_id, "after": after, "failures": failures}
