@@ -111,7 +111,7 @@ def _remove_excluded(
 
 
 def _expand_glob(pattern: str) -> list[str]:
-    """Return a pattern for each alternative, or [] if the pattern is empty or more complex."""
+    """Expand `*.{yaml,json}` to a pattern per alternative. Return [] if empty or unsupported."""
     match = _SIMPLE_GLOB.fullmatch(pattern) if pattern else None
     if match is None:
         return []

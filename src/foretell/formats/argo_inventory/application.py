@@ -25,9 +25,9 @@ _SERVER_ANNOTATIONS = (
     "argocd.argoproj.io/refresh",
 )
 _SOURCE_FIELDS = ("sourceHydrator", "sources", "source")
-_POINTER_FIELDS = frozenset({"enabled"})
+_KEPT_WHEN_EMPTY = frozenset({"enabled"})
 """Pointers in Go's types, for which false differs from absent."""
-_ADDED_FIELDS = frozenset({"jsonnet"})
+_SERVER_ADDED_MAPS = frozenset({"jsonnet"})
 """The server adds these fields, with an empty map."""
 _FREE_FORM_FIELDS = frozenset({"valuesObject"})
 
@@ -97,7 +97,7 @@ class Application:
 
     @property
     def is_temporary(self) -> bool:
-        """Return whether a plan created it."""
+        """Return whether Foretell created this Application only to render a plan."""
         return PLAN_LABEL in self.labels
 
     @property
@@ -116,8 +116,9 @@ class Application:
         for source in self.local_sources:
             if source.fields.get("path"):
                 return source.path or "."
-        values_folders = (posixpath.dirname(file) or "." for file in self._find_values_files())
-        return next(values_folders, "." if self.local_sources else self._get_first_source_name())
+        if values_files := self._find_values_files():
+            return posixpath.dirname(values_files[0]) or "."
+        return "." if self.local_sources else self._get_first_source_name()
 
     def _get_first_source_name(self) -> str:
         """Return the first folder or chart name among the sources, or "."."""
@@ -240,8 +241,8 @@ def normalize_spec(value: Any) -> Any:
         return {
             key: item
             for key, item in items.items()
-            if key in _POINTER_FIELDS
-            or not (_is_empty(item) or (key in _ADDED_FIELDS and item == {}))
+            if key in _KEPT_WHEN_EMPTY
+            or not (_is_empty(item) or (key in _SERVER_ADDED_MAPS and item == {}))
         }
     return [normalize_spec(item) for item in value] if isinstance(value, list) else value
 

@@ -42,8 +42,8 @@ def apply_definitions(
 ) -> list[Application]:
     """Return all Applications as the commit defines them, including the removed ones.
 
-    Only differences between both sides of a parent count, because people and other controllers also
-    edit the Applications on the server.
+    A parent is an ApplicationSet or app of apps. Only the definitions that the commit changes
+    replace `existing` ones, because people and controllers also edit Applications on the server.
     """
     applications = dict(existing)
     for definitions in parents:

@@ -41,7 +41,7 @@ def build_inventory(
 ) -> dict[str, Any]:
     """Return the inventory of `applications`, which are all in `repository`, as one document.
 
-    Each AppProject becomes an environment. The token is a reference.
+    Each AppProject becomes an environment. The Argo CD token comes from an environment variable.
     """
     ordered = sorted(applications, key=lambda app: (app.path, app.name, app.namespace))
     paths = sorted({application.path for application in ordered})
@@ -160,7 +160,7 @@ def _format_equals_selector(variable: str, text: str) -> str:
 
 
 def make_slugs(paths: Sequence[str]) -> list[str]:
-    """Return a unique slug for each path, which rarely depends on the other paths.
+    """Return a unique slug for each path.
 
     A slug that is too long or not unique ends in a digest of its path.
     """
@@ -182,5 +182,6 @@ def _append_digest(path: str, slug: str) -> str:
     digest = hashlib.sha256(path.encode()).hexdigest()[:8]
     slug = f"{slug}-{digest}"
     if len(slug) > _MAX_SLUG_LENGTH:
-        slug = f"{slug[:_SLUG_START_LENGTH]}-{slug[_SLUG_START_LENGTH + 1 - _MAX_SLUG_LENGTH :]}"
+        end_length = _MAX_SLUG_LENGTH - _SLUG_START_LENGTH - 1
+        slug = f"{slug[:_SLUG_START_LENGTH]}-{slug[-end_length:]}"
     return _make_slug(slug)

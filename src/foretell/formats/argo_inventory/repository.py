@@ -24,10 +24,9 @@ def is_same_repository(repository: str, url: str) -> bool:
     SSH URL is the same as an HTTPS URL of that server.
     """
     host, path = _split_repo_url(url)
-    is_owner_and_name = _OWNER_AND_NAME.fullmatch(repository)
-    expected_host, expected_path = (
-        ("", _normalize_path(repository)) if is_owner_and_name else _split_repo_url(repository)
-    )
+    if _OWNER_AND_NAME.fullmatch(repository):
+        return path == _normalize_path(repository)
+    expected_host, expected_path = _split_repo_url(repository)
     return path == expected_path and (not expected_host or expected_host == host)
 
 

@@ -133,9 +133,9 @@ class Differ:
         """Return the action, and tags that classify the modification."""
         before, after = masked.before, masked.after
         if before is None or after is None:
-            is_in_each_render = pair.identity not in self._unstable.objects
-            action = Action.DELETE if after is None else Action.ADD
-            return action if is_in_each_render else Action.NO_OP, []
+            if pair.identity in self._unstable.objects:  # it appears in only some renders
+                return Action.NO_OP, []
+            return (Action.DELETE if after is None else Action.ADD), []
         if is_yaml_equal:
             return Action.NO_OP, []
         if pair.renamed_from is not None:
@@ -156,7 +156,7 @@ class Differ:
     def _make_change(
         self, pair: Pair, action: Action, documents: tuple[str, str], tags: tuple[str, ...]
     ) -> tuple[ResourceChange, bool]:
-        """Return the change, and whether a smaller diff may exist."""
+        """Diff an object's (old, new) YAML. Return (change, whether the diff is approximate)."""
         before, after = documents
         mask = self._secrets.mask_title
         if pair.renamed_to is not None:
@@ -195,15 +195,12 @@ def _decode_binary_data(
     old, new = get_map(before, "binaryData"), get_map(after, "binaryData")
     old_decoded, new_decoded = {}, {}
     for key in old.keys() & new.keys():
-        values = str(old[key]), str(new[key])
-        old_value, new_value = map(decode_for_display, values)
-        if (
-            old_value
-            and new_value
-            and old_value != new_value
-            and describe_encoding(values[0]) == describe_encoding(values[1])
-        ):
-            old_decoded[key], new_decoded[key] = old_value, new_value
+        old_encoded, new_encoded = str(old[key]), str(new[key])
+        old_text, new_text = decode_for_display(old_encoded), decode_for_display(new_encoded)
+        if not old_text or not new_text or old_text == new_text:
+            continue
+        if describe_encoding(old_encoded) == describe_encoding(new_encoded):
+            old_decoded[key], new_decoded[key] = old_text, new_text
     if not old_decoded:
         return None
     return before | {"binaryData": old | old_decoded}, after | {"binaryData": new | new_decoded}

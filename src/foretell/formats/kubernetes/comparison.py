@@ -90,7 +90,7 @@ def compare(
     warnings = (
         *sides.warnings,
         *_warn_about_redacted_secrets(redacted_secrets),
-        *_warn_about_uncertain(sides),
+        *_warn_about_unknown_changes(sides),
         *_warn_about_namespaces(pairs),
         *_warn_about_leaks(diffs),
         *sides.unstable.make_warnings(),
@@ -140,7 +140,7 @@ def _warn_about_redacted_secrets(titles: list[str]) -> Iterator[str]:
         yield f"the server hides values, so they can't be compared: {', '.join(titles)}"
 
 
-def _warn_about_uncertain(sides: Sides) -> Iterator[str]:
+def _warn_about_unknown_changes(sides: Sides) -> Iterator[str]:
     for identity, reason in sorted(sides.uncertain.items()):
         yield f"it is unknown whether {identity.title} changes: it {reason}"
 

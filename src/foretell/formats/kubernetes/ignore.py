@@ -54,15 +54,15 @@ def _apply_rule(
     rule: IgnoreRule, before: KubeObject, after: KubeObject
 ) -> tuple[KubeObject, KubeObject, bool]:
     """Return both objects without the ignored differences, and whether there were any."""
-    changes = _find_ignored_changes(before, after, rule)
-    if changes:
-        before, after = replace_at(before, changes), replace_at(after, changes)
+    replacements = _find_ignored_changes(before, after, rule)
+    if replacements:
+        before, after = replace_at(before, replacements), replace_at(after, replacements)
     if rule.transform is None:
-        return before, after, bool(changes)
+        return before, after, bool(replacements)
     difference_count = len(list(find_differences(before, after)))
     before, after = rule.transform(before), rule.transform(after)
     remaining_count = len(list(find_differences(before, after)))
-    return before, after, bool(changes) or remaining_count < difference_count
+    return before, after, bool(replacements) or remaining_count < difference_count
 
 
 def _remove_emptied(value: KubeObject, original: KubeObject, paths: list[FieldPath]) -> KubeObject:
@@ -79,7 +79,10 @@ def _remove_emptied(value: KubeObject, original: KubeObject, paths: list[FieldPa
 def _find_ignored_changes(
     before: KubeObject, after: KubeObject, rule: IgnoreRule
 ) -> dict[FieldPath, Any]:
-    """Return a marker for each changed path that the rule selects."""
+    """Return {path: replacement} for the changed fields that the rule ignores.
+
+    The replacement is MISSING (remove it) if only one side has the field, otherwise a placeholder.
+    """
     names = frozenset(rule.names)
     paths: set[FieldPath] = set()
     for side in (before, after):
@@ -87,13 +90,13 @@ def _find_ignored_changes(
             paths.update(find_by_pointer(side, pointer))
         if names:
             paths.update(find_by_name(side, names))
-    markers: dict[FieldPath, Any] = {}
+    replacements: dict[FieldPath, Any] = {}
     for path in sorted(paths, key=lambda path: (len(path), repr(path))):
         old, new = get_at(before, path), get_at(after, path)
-        has_ignored_parent = any(path[:length] in markers for length in range(len(path)))
+        has_ignored_parent = any(path[:length] in replacements for length in range(len(path)))
         if not has_ignored_parent and not is_equal(old, new):
-            markers[path] = MISSING if old is MISSING or new is MISSING else SUPPRESSED
-    return markers
+            replacements[path] = MISSING if old is MISSING or new is MISSING else SUPPRESSED
+    return replacements
 
 
 def _list_pointers(rule: IgnoreRule, value: KubeObject) -> Iterator[str]:

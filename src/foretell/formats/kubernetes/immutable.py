@@ -208,5 +208,7 @@ def _remove_defaults(value: Any, parent_key: str = "") -> Any:
 
 
 def _choose_default_pull_policy(image: str) -> str:
-    tag = image.rpartition("/")[2].partition("@")[0].partition(":")[2]
-    return "Always" if tag == "latest" or (not tag and "@" not in image) else "IfNotPresent"
+    name_and_tag = image.split("/")[-1].split("@")[0]
+    _, _, tag = name_and_tag.partition(":")
+    has_digest = "@" in image
+    return "Always" if tag == "latest" or not (tag or has_digest) else "IfNotPresent"

@@ -39,7 +39,10 @@ _LEAST_SPECIFIC_FIRST = (
 
 
 def classify_minor_changes(kind: GroupKind, before: KubeObject, after: KubeObject) -> list[str]:
-    """Return the tags that explain the whole difference, or nothing if other differences remain."""
+    """Return the kinds of minor change, such as reordering, by which two objects differ.
+
+    Return [] if they also differ in any other way.
+    """
     normalizers: dict[str, Callable[[KubeObject], Any]] = {
         EQUAL_QUANTITY: lambda value: normalize_quantities(value, kind),
         STATUS: lambda value: _remove_status(value, kind),

@@ -13,7 +13,6 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
-from itertools import count
 
 from foretell.formats.kubernetes.identity import GENERATED, Identity, read_hook_phases
 from foretell.formats.kubernetes.manifests import Manifest, Render
@@ -21,6 +20,7 @@ from foretell.formats.kubernetes.pairing import (
     collect_nested_lines,
     dump_without_name,
     match_similar,
+    remove_matched,
 )
 
 RANDOM = "<random>"
@@ -35,7 +35,7 @@ SideRenders = Sequence[Render]
 
 
 def unify_identities(sides: Sequence[SideRenders]) -> list[list[Render]]:
-    """Return the renders with the same identity for matching objects."""
+    """Rename objects with random or duplicate names, so that they match across renders."""
     return _number_duplicates(_replace_random_names(_replace_random_namespaces(sides)))
 
 
@@ -53,10 +53,10 @@ def has_generated_name(identity: Identity) -> bool:
 
 
 def _replace_random_names(sides: Sequence[SideRenders]) -> Sequence[SideRenders]:
-    """Replace the random parts of names by `<random>`.
+    """Replace the random parts of object names with `<random>`.
 
-    The two renders of one side show which parts are random. The other side may be rendered only
-    once, but its names have the same pattern.
+    A part is random if it differs between two renders of the same side. The resulting patterns
+    apply to both sides, because one of them may have been rendered only once.
     """
     patterns: dict[Hashable, set[str]] = defaultdict(set)
     for side in sides:
@@ -96,8 +96,8 @@ def _replace_random_namespaces(sides: Sequence[SideRenders]) -> Sequence[SideRen
         )
 
     return [
-        [rename_namespaces(*renders) for renders in zip(*side, strict=True)]
-        for side in zip(sides, namespaces, replaced, strict=True)
+        list(map(rename_namespaces, renders, old_namespaces, new_namespaces))
+        for renders, old_namespaces, new_namespaces in zip(sides, namespaces, replaced, strict=True)
     ]
 
 
@@ -123,7 +123,10 @@ def _group_by_scope(render: Render, exclude: Set[Identity]) -> dict[Hashable, li
 
 
 def _make_name_pattern(first: str, second: str) -> str:
-    """Return a regular expression for both names, with a group for each random part."""
+    """Return a regex for both names that captures the parts that differ.
+
+    Return "" if the names have different separators.
+    """
     first_parts, second_parts = _SEPARATORS.split(first), _SEPARATORS.split(second)
     if _SEPARATORS.findall(first) != _SEPARATORS.findall(second):
         return ""
@@ -196,7 +199,7 @@ def _compute_signature(manifest: Manifest) -> _Signature:
 
 
 def _match_by_content(old: dict[int, _Signature], new: dict[int, _Signature]) -> dict[int, int]:
-    """Match the objects of two renders, the most similar first, until one render runs out."""
+    """Return {old key: new key}, pairing identical objects first, then the most similar ones."""
     keys_by_text: dict[str, list[int]] = defaultdict(list)
     for key in reversed(new):
         keys_by_text[new[key].text].append(key)
@@ -206,25 +209,23 @@ def _match_by_content(old: dict[int, _Signature], new: dict[int, _Signature]) ->
         if keys_by_text[signature.text]
     }
     # Hooks of the same phases belong together, even if hooks of other phases are more similar.
-    for phases in (*dict.fromkeys(signature.phases for signature in old.values()), None):
-        matched = set(matches.values())
-        old_lines, new_lines = (
-            {
-                key: signature.lines
-                for key, signature in side.items()
-                if key not in matched_keys and phases in (None, signature.phases)
-            }
-            for side, matched_keys in ((old, matches), (new, matched))
-        )
-        similar = match_similar(old_lines, new_lines, minimum=0)
-        matched = set(similar.values())
-        leftovers = zip(
-            (key for key in old_lines if key not in similar),
-            (key for key in new_lines if key not in matched),
-            strict=False,
-        )
-        matches |= similar | dict(leftovers)
-    return matches
+    for phases in dict.fromkeys(signature.phases for signature in old.values()):
+        old_hooks = {key: signature for key, signature in old.items() if signature.phases == phases}
+        new_hooks = {key: signature for key, signature in new.items() if signature.phases == phases}
+        matches |= _match_remaining(old_hooks, new_hooks, matches)
+    return matches | _match_remaining(old, new, matches)
+
+
+def _match_remaining(
+    old: dict[int, _Signature], new: dict[int, _Signature], matches: dict[int, int]
+) -> dict[int, int]:
+    """Pair the objects that aren't in `matches` yet: by similarity, and the rest in order."""
+    old_lines = {key: signature.lines for key, signature in old.items()}
+    new_lines = {key: signature.lines for key, signature in new.items()}
+    old_lines, new_lines = remove_matched(old_lines, new_lines, matches)
+    similar = match_similar(old_lines, new_lines, min_similarity=0)
+    old_unmatched, new_unmatched = remove_matched(old_lines, new_lines, similar)
+    return similar | dict(zip(old_unmatched, new_unmatched, strict=False))
 
 
 def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[Render]]:
@@ -235,18 +236,12 @@ def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[Render]]:
         for manifests in manifests_by_render:
             signatures = {id(manifest): _compute_signature(manifest) for manifest in manifests}
             signatures = dict(sorted(signatures.items(), key=lambda item: item[1].text))
-            matches = {
-                manifest_id: number
-                for number, manifest_id in _match_by_content(
-                    signature_by_number, signatures
-                ).items()
-            }
-            free_numbers = (number for number in count(1) if number not in signature_by_number)
+            matches = _match_by_content(signature_by_number, signatures)
+            matched_numbers = {manifest_id: number for number, manifest_id in matches.items()}
             for manifest_id, signature in signatures.items():
-                numbers[manifest_id] = (
-                    matches[manifest_id] if manifest_id in matches else next(free_numbers)
-                )
-                signature_by_number[numbers[manifest_id]] = signature
+                number = matched_numbers.get(manifest_id, len(signature_by_number) + 1)
+                numbers[manifest_id] = number
+                signature_by_number[number] = signature
 
     def add_number(manifest: Manifest) -> Identity:
         identity, number = manifest.identity, numbers.get(id(manifest), 1)

@@ -7,8 +7,8 @@ only by an ignore rule, and is counted.
 import re
 from typing import Any
 
-from foretell.formats.kubernetes.identity import KubeObject
-from foretell.formats.kubernetes.manifests import Manifest
+from foretell.formats.kubernetes.identity import Identity, KubeObject
+from foretell.formats.kubernetes.manifests import Manifest, Render
 from foretell.formats.kubernetes.secret_values import normalize_secret
 from foretell.formats.secrets.marks import is_secret_manifest
 
@@ -22,6 +22,10 @@ class Normalizer:
 
     def __init__(self) -> None:
         self._cache: dict[tuple[int, str], tuple[KubeObject, KubeObject]] = {}
+
+    def normalize_render(self, render: Render) -> dict[Identity, KubeObject]:
+        """Return the normalized objects by identity."""
+        return {manifest.identity: self.normalize(manifest) for manifest in render.manifests}
 
     def normalize(self, manifest: Manifest) -> KubeObject:
         """Return the object with its namespace and without tracking annotations or empty metadata.

@@ -31,8 +31,12 @@ class IgnoreRule:
 
     def applies_to(self, identity: Identity) -> bool:
         """Return whether the rule applies to this object."""
-        globs = (self.group, self.kind, self.namespace, self.name)
-        return all(map(fnmatchcase, (*identity.scope, identity.name), globs))
+        return (
+            fnmatchcase(identity.group, self.group)
+            and fnmatchcase(identity.kind, self.kind)
+            and fnmatchcase(identity.namespace, self.namespace)
+            and fnmatchcase(identity.name, self.name)
+        )
 
 
 @dataclass(frozen=True, slots=True)

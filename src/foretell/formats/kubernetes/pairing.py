@@ -8,6 +8,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import TypeVar
 
 from foretell.domain.result import KUSTOMIZE_HASH
@@ -48,7 +49,7 @@ class Pair:
 def pair_objects(
     old: Mapping[Identity, KubeObject], new: Mapping[Identity, KubeObject], uncertain: Set[Identity]
 ) -> list[Pair]:
-    """Return the pairs in the order of their identities.
+    """Pair the old and new version of each object, detecting renames. Sort by identity.
 
     `uncertain` has the objects that may or may not change, for example because only one of two
     renders of the same input contains them. They never count as renamed.
@@ -97,18 +98,17 @@ def find_renamed(
     """
     if not deleted or not added:
         return {}
-    old, new = (
-        {
-            identity: collect_nested_lines(dump_without_name(side[identity]))
-            for identity in sorted(side)
-        }
-        for side in (deleted, added)
-    )
+    old, new = _index_lines(deleted), _index_lines(added)
     old_by_scope, new_by_scope = _group_by_scope(old), _group_by_scope(new)
     renamed: dict[Identity, Identity] = {}
     for scope in old_by_scope.keys() & new_by_scope.keys():
         renamed |= _match_in_namespace(old_by_scope[scope], new_by_scope[scope])
-    return renamed | _match_moved(*_remove_matched(old, new, renamed))
+    return renamed | _match_moved(*remove_matched(old, new, renamed))
+
+
+def _index_lines(objects: Mapping[Identity, KubeObject]) -> dict[Identity, Lines]:
+    """Return the YAML lines of each object without its name, sorted by identity."""
+    return {key: collect_nested_lines(dump_without_name(objects[key])) for key in sorted(objects)}
 
 
 def _group_by_scope(objects: dict[Identity, Lines]) -> dict[Hashable, dict[Identity, Lines]]:
@@ -125,10 +125,10 @@ def _match_in_namespace(
     """Match renamed objects by equal content, then by name without suffix, then by similarity."""
     matches = _match_by_key(old, new, lambda _, lines: lines or None)
     matches |= _match_by_key(
-        *_remove_matched(old, new, matches),
+        *remove_matched(old, new, matches),
         lambda identity, _: _strip_version_suffix(identity.name),
     )
-    return matches | match_similar(*_remove_matched(old, new, matches))
+    return matches | match_similar(*remove_matched(old, new, matches))
 
 
 def _match_moved(
@@ -146,13 +146,14 @@ def _match_moved(
     }
 
 
-def _remove_matched(
-    old: dict[Identity, Lines], new: dict[Identity, Lines], matches: dict[Identity, Identity]
-) -> tuple[dict[Identity, Lines], dict[Identity, Lines]]:
+def remove_matched(
+    old: dict[K, Lines], new: dict[K, Lines], matches: dict[K, K]
+) -> tuple[dict[K, Lines], dict[K, Lines]]:
+    """Return `old` and `new` without the objects in `matches`, which maps old to new keys."""
     matched = set(matches.values())
     return (
-        {identity: lines for identity, lines in old.items() if identity not in matches},
-        {identity: lines for identity, lines in new.items() if identity not in matched},
+        {key: lines for key, lines in old.items() if key not in matches},
+        {key: lines for key, lines in new.items() if key not in matched},
     )
 
 
@@ -195,14 +196,14 @@ def dump_without_name(value: KubeObject) -> str:
 
 
 def collect_nested_lines(text: str) -> Lines:
-    """Return the nested lines. Top-level lines such as `metadata:` are the same in all objects."""
-    return frozenset(line for line in text.split("\n") if line[:1] in (" ", "-") and line)
+    """Return the indented lines of a manifest. Top-level lines are similar in all objects."""
+    return frozenset(line for line in text.split("\n") if line.startswith((" ", "-")))
 
 
 def match_similar(
-    old: Mapping[K, Lines], new: Mapping[K, Lines], minimum: float = _MIN_SIMILARITY
+    old: Mapping[K, Lines], new: Mapping[K, Lines], min_similarity: float = _MIN_SIMILARITY
 ) -> dict[K, K]:
-    """Match the most similar objects first. `minimum` is the fraction of lines in common."""
+    """Return {old key: new key}, greedily pairing the objects with the most lines in common."""
     keys_by_line: dict[str, list[K]] = defaultdict(list)
     for key, lines in old.items():
         for line in lines:
@@ -211,16 +212,17 @@ def match_similar(
         line: keys for line, keys in keys_by_line.items() if len(keys) <= _MAX_OBJECTS_PER_LINE
     }
     candidates = [
-        pair
+        candidate
         for key, lines in new.items()
-        for pair in _score_candidates(key, lines, rare_lines, old, minimum)
+        for candidate in _score_candidates(key, lines, rare_lines, old, min_similarity)
     ]
     matches: dict[K, K] = {}
     matched: set[K] = set()
-    for _, before, after in sorted(candidates, key=lambda pair: (-pair[0], pair[1], pair[2])):
-        if before not in matches and after not in matched:
-            matches[before] = after
-            matched.add(after)
+    candidates.sort()  # break ties by key
+    for _, old_key, new_key in sorted(candidates, key=itemgetter(0), reverse=True):
+        if old_key not in matches and new_key not in matched:
+            matches[old_key] = new_key
+            matched.add(new_key)
     return matches
 
 
@@ -229,14 +231,14 @@ def _score_candidates(
     lines: Lines,
     rare_lines: Mapping[str, Sequence[K]],
     old: Mapping[K, Lines],
-    minimum: float,
+    min_similarity: float,
 ) -> Iterator[tuple[float, K, K]]:
     """Yield (similarity, old key, new key) for old objects that share rare lines with `lines`."""
-    shared = Counter(old_key for line in lines for old_key in rare_lines.get(line, ()))
-    best = sorted(shared.items(), key=lambda pair: (-pair[1], pair[0]))[:_MAX_OBJECTS_PER_LINE]
-    for old_key, _ in best:
+    shared_line_counts = Counter(old_key for line in lines for old_key in rare_lines.get(line, ()))
+    ranked = sorted(shared_line_counts, key=lambda old_key: (-shared_line_counts[old_key], old_key))
+    for old_key in ranked[:_MAX_OBJECTS_PER_LINE]:
         similarity = _measure_similarity(old[old_key], lines)
-        if similarity >= minimum:
+        if similarity >= min_similarity:
             yield similarity, old_key, new_key
 
 

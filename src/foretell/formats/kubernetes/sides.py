@@ -64,7 +64,7 @@ class Sides:
 def read_sides(
     current: ManifestInput, proposed: ManifestInput, options: CompareOptions, secrets: Secrets
 ) -> Sides:
-    """Read both sides, and add their secrets to `secrets`.
+    """Parse and normalize the current and proposed manifests. Add their secrets to `secrets`.
 
     Raises InvalidRequest with the document, source and line.
     """
@@ -74,15 +74,11 @@ def read_sides(
     second_before = [second_renders.pop(0)] if options.current_second_render is not None else []
     sides = unify_identities([[before, *second_before], [after, *second_renders]])
     normalizer = Normalizer()
-    objects = [
-        [
-            {manifest.identity: normalizer.normalize(manifest) for manifest in render.manifests}
-            for render in side
-        ]
-        for side in sides
-    ]
-    unstable = find_unstable_values(objects)
-    values = {id(value): value for side in objects for render in side for value in render.values()}
+
+    old_renders, new_renders = (list(map(normalizer.normalize_render, side)) for side in sides)
+    unstable = find_unstable_values([old_renders, new_renders])
+    # Renders share their unchanged objects, so scan each for secrets only once.
+    values = {id(value): value for render in old_renders + new_renders for value in render.values()}
     for key in ("name", "namespace"):
         secrets.add_object_names(value["metadata"].get(key) for value in values.values())
     for value in values.values():
@@ -92,9 +88,8 @@ def read_sides(
     for manifest in (*before.manifests, *after.manifests):
         if "stringData" in manifest.value:  # it may override a value under `data`
             secrets.collect(manifest.value)
-    old_renders, new_renders = objects
-    old = unstable.mark_objects(old_renders, new_renders, secrets)
-    new = unstable.mark_objects(new_renders, old_renders, secrets)
+    old = unstable.replace_in_renders(old_renders, new_renders, secrets)
+    new = unstable.replace_in_renders(new_renders, old_renders, secrets)
     warnings = [*before.warnings, *after.warnings]
     if options.live:
         warnings += _warn_about_removed_fields(old, new)
@@ -103,22 +98,11 @@ def read_sides(
             for identity, value in old.items()
             if identity in new or not has_controller(value)
         }
-    return Sides(
-        old=old,
-        new=new,
-        unstable=unstable,
-        secrets=secrets,
-        warnings=tuple(warnings),
-        uncertain={
-            **dict.fromkeys(
-                unstable.objects & (old.keys() ^ new.keys()), "is missing from some renders"
-            ),
-            **dict.fromkeys(
-                _find_overridden_changes((before, after), (old, new), normalizer),
-                "is defined several times, and an overridden definition changes",
-            ),
-        },
-    )
+    added_or_removed = old.keys() ^ new.keys()
+    uncertain = dict.fromkeys(unstable.objects & added_or_removed, "is missing from some renders")
+    for identity in _find_overridden_changes((before, after), (old, new), normalizer):
+        uncertain[identity] = "is defined several times, and an overridden definition changes"
+    return Sides(old, new, unstable, secrets, tuple(warnings), uncertain)
 
 
 def _list_raw_renders(
@@ -140,7 +124,10 @@ def _list_raw_renders(
 def _find_overridden_changes(
     renders: tuple[Render, Render], objects: tuple[Objects, Objects], normalizer: Normalizer
 ) -> list[Identity]:
-    """Find the objects that are unchanged, but have an overridden definition that changes."""
+    """Return the objects that are defined several times, and change only in an unused definition.
+
+    Both tuples are (current, proposed).
+    """
     overridden: dict[Identity, tuple[list[Any], list[Any]]] = defaultdict(lambda: ([], []))
     for index, render in enumerate(renders):
         for manifest in render.overridden:
@@ -187,38 +174,38 @@ class UnstableValues:
     objects: frozenset[Identity] = frozenset()
     keys: dict[Identity, frozenset[FieldPath]] = field(default_factory=dict)
 
-    def mark_objects(
+    def replace_in_renders(
         self, renders: Sequence[Objects], other_side: Sequence[Objects], secrets: Secrets
     ) -> Objects:
-        """Return the objects in any render of one side, with markers for random values."""
+        """Merge repeated renders of one input, with a placeholder for each value that varies."""
         # A side that was rendered once is compared with both renders of the other side.
         others = renders[1:] or other_side
         return {
-            identity: self._mark_object(
+            identity: self._replace_in_object(
                 identity, value, [other.get(identity) for other in others], secrets
             )
             for identity, value in (renders[-1] | renders[0]).items()
         }
 
-    def _mark_object(
+    def _replace_in_object(
         self,
         identity: Identity,
         value: dict[str, Any],
         other_renders: Sequence[dict[str, Any] | None],
         secrets: Secrets,
     ) -> dict[str, Any]:
-        """Return the object with a marker in place of each unstable field, key or word."""
-        markers: dict[FieldPath, Any] = {}
+        """Return the object with placeholders for values and keys that vary between renders."""
+        placeholders: dict[FieldPath, Any] = {}
         for path in self.fields.get(identity, ()):
             if path == _NAME_PATH:
-                markers[path] = identity.name
+                placeholders[path] = identity.name
             else:
                 others = [get_at(render, path) for render in other_renders]
-                markers[path] = _mark_random_value(value, path, others, secrets)
-        if not markers:
+                placeholders[path] = _replace_random_value(value, path, others, secrets)
+        if not placeholders:
             return value
         random_keys = self.keys.get(identity, frozenset())
-        return _merge_random_keys(replace_at(value, markers), random_keys)
+        return _merge_random_keys(replace_at(value, placeholders), random_keys)
 
     def make_tags(self, identity: Identity) -> list[str]:
         """Return a tag for each unstable field of the object, or one for the whole object."""
@@ -244,7 +231,7 @@ class UnstableValues:
 
 
 def find_unstable_values(sides: Iterable[Sequence[Objects]]) -> UnstableValues:
-    """Compare the renders of each side that was rendered twice."""
+    """Return the fields, keys and objects that differ between two renders of the same input."""
     fields: dict[Identity, frozenset[FieldPath]] = defaultdict(frozenset)
     keys: dict[Identity, frozenset[FieldPath]] = defaultdict(frozenset)
     objects: set[Identity] = set()
@@ -277,7 +264,7 @@ def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dic
     return value
 
 
-def _mark_random_value(
+def _replace_random_value(
     value: dict[str, Any], path: FieldPath, others: Sequence[Any], secrets: Secrets
 ) -> str:
     """Return the value at `path` with a placeholder for the parts that vary between renders.
@@ -288,25 +275,26 @@ def _mark_random_value(
     if not isinstance(text, str):
         return _RANDOM_VALUE
     if is_secret_manifest(value):
-        return _mark_random_words_in_base64(text, others)
-    return _mark_random_words(text, others, secrets)
+        return _replace_random_words_in_base64(text, others)
+    return _replace_random_words(text, others, secrets)
 
 
-def _mark_random_words_in_base64(text: str, others: Sequence[Any]) -> str:
-    """Mark the random words in a value of a Secret. All of it is masked later."""
+def _replace_random_words_in_base64(text: str, others: Sequence[Any]) -> str:
+    """Decode a Secret's value, replace the words that vary between renders, and encode it again."""
     try:
         decoded, *others = (b64decode(item).decode() for item in (text, *others))
     except (TypeError, ValueError):
         return _RANDOM_VALUE
-    marked = _mark_random_words(decoded, others)
-    is_random = marked == _RANDOM_VALUE
-    return marked if is_random else b64encode(marked.encode()).decode()
+    replaced = _replace_random_words(decoded, others)
+    is_random = replaced == _RANDOM_VALUE
+    return replaced if is_random else b64encode(replaced.encode()).decode()
 
 
-def _mark_random_words(text: str, others: Sequence[Any], secrets: Secrets | None = None) -> str:
-    """Return `text` with a marker in place of the words that the other renders don't all have.
+def _replace_random_words(text: str, others: Sequence[Any], secrets: Secrets | None = None) -> str:
+    """Return `text` with a placeholder for each word that varies between renders.
 
-    Numbers and days in the same line are marked too: they may be part of a timestamp.
+    `others` are the same field's values in the other renders. Numbers and names of days or months
+    on an affected line are replaced too: they may be part of a timestamp.
     """
     for start, end in reversed(secrets.find_spans(text) if secrets else []):
         text = text[:start] + _SENTINEL + text[end:]
@@ -319,15 +307,13 @@ def _mark_random_words(text: str, others: Sequence[Any], secrets: Secrets | None
         text,
     )
     stable_words = set.intersection(*(set(_WORD.findall(other)) for other in other_strings))
+
+    def replace_if_random(match: re.Match[str]) -> str:
+        word = match[0]
+        return word if word in stable_words and not _MAYBE_RANDOM.fullmatch(word) else _SENTINEL
+
     lines = text.split("\n")
     for index, line in enumerate(lines):
         if not stable_words.issuperset(_WORD.findall(line)):
-            lines[index] = _WORD.sub(
-                lambda word: (
-                    word[0]
-                    if word[0] in stable_words and not _MAYBE_RANDOM.fullmatch(word[0])
-                    else _SENTINEL
-                ),
-                line,
-            )
+            lines[index] = _WORD.sub(replace_if_random, line)
     return _ADJACENT_SENTINELS.sub(_RANDOM_VALUE, "\n".join(lines)).strip()

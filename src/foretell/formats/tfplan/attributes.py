@@ -14,7 +14,7 @@ from foretell.formats.tfplan.value_changes import (
     FORMATTING_NOTE,
     REPLACEMENT_NOTE,
     are_equal,
-    compare_values,
+    diff_values,
     format_hidden_count,
     format_unchanged,
     is_reformatted,
@@ -51,6 +51,11 @@ class Attribute:
     after: Any
     notes: tuple[str, ...]
     replace_paths: tuple[Path, ...] = ()
+
+    @property
+    def assignment_prefix(self) -> str:
+        """The text before the value, `name = `. Empty if the attribute has no name."""
+        return f"{format_key(self.name)} = " if self.name else ""
 
     @property
     def differs(self) -> bool:
@@ -90,17 +95,21 @@ def remove_nulls(value: Any) -> Any:
             return value
 
 
-def add_unknowns(after: Any, unknown: Any) -> Any:
-    """Return the new value with `UNKNOWN` for everything known only after apply."""
-    if unknown is True:
+def add_unknowns(after: Any, after_unknown: Any) -> Any:
+    """Return `after` with `UNKNOWN` wherever Terraform's `after_unknown` tree is true."""
+    if after_unknown is True:
         return UNKNOWN
-    match after, unknown:
-        case ((dict() | None), dict()) if any(normalize_mark(mark) for mark in unknown.values()):
+    match after, after_unknown:
+        case ((dict() | None), dict()) if any(
+            normalize_mark(flags) for flags in after_unknown.values()
+        ):
             fields = after or {}
-            marked = {name: add_unknowns(fields.get(name), mark) for name, mark in unknown.items()}
-            return fields | {name: value for name, value in marked.items() if value is not None}
+            merged = {
+                name: add_unknowns(fields.get(name), flags) for name, flags in after_unknown.items()
+            }
+            return fields | {name: value for name, value in merged.items() if value is not None}
         case list(), list():
-            return [add_unknowns(item, mark) for item, mark in zip_longest(after, unknown)]
+            return [add_unknowns(item, flags) for item, flags in zip_longest(after, after_unknown)]
         case _:
             return after
 
@@ -116,38 +125,38 @@ def _list_notes(change: Change, name: str, before: Any, after: Any) -> Iterator[
     """Yield notes if the attribute forces a replacement, or changes sensitivity or formatting."""
     if any(path[:1] == (name,) for path in change.replace_paths):
         yield REPLACEMENT_NOTE
-    marks = change.before_sensitive, change.after_sensitive
+    before_sensitive, after_sensitive = change.before_sensitive, change.after_sensitive
     if name:
-        marks = get_child_mark(marks[0], name), get_child_mark(marks[1], name)
-    if changes_sensitivity(before, after, *marks):
+        before_sensitive = get_child_mark(before_sensitive, name)
+        after_sensitive = get_child_mark(after_sensitive, name)
+    if changes_sensitivity(before, after, before_sensitive, after_sensitive):
         yield SENSITIVITY_NOTE
     if is_reformatted(before, after):
         yield FORMATTING_NOTE
 
 
-def changes_sensitivity(before: Any, after: Any, old: Mark, new: Mark) -> bool:
-    """Return whether a value becomes sensitive, or stops being sensitive, at any depth."""
-    old, new = normalize_mark(old), normalize_mark(new)
-    if old == new or is_unset(before) or is_unset(after):
+def changes_sensitivity(before: Any, after: Any, old_mark: Mark, new_mark: Mark) -> bool:
+    """Return whether a value becomes sensitive, or stops being sensitive, at any depth.
+
+    The marks are Terraform's `before_sensitive` and `after_sensitive` for the value.
+    """
+    old_mark, new_mark = normalize_mark(old_mark), normalize_mark(new_mark)
+    if old_mark == new_mark or is_unset(before) or is_unset(after):
         return False
+    if True in (old_mark, new_mark):  # only one side is sensitive as a whole
+        return True
     match before, after:
-        case dict(), dict() if True not in (old, new):
-            return any(
-                changes_sensitivity(
-                    before[key], after[key], get_child_mark(old, key), get_child_mark(new, key)
-                )
-                for key in before.keys() & after.keys()
-            )
-        case list(), list() if True not in (old, new):
-            return any(
-                changes_sensitivity(
-                    before[i], after[j], get_child_mark(old, i), get_child_mark(new, j)
-                )
-                for i, j in align(before, after)
-                if i is not None and j is not None
-            )
+        case dict(), dict():
+            key_pairs = [(key, key) for key in before.keys() & after.keys()]
+        case list(), list():
+            key_pairs = [pair for pair in align(before, after) if None not in pair]
         case _:
             return True
+    for old_key, new_key in key_pairs:
+        child_marks = get_child_mark(old_mark, old_key), get_child_mark(new_mark, new_key)
+        if changes_sensitivity(before[old_key], after[new_key], *child_marks):
+            return True
+    return False
 
 
 def find_changed_tags(change: Change) -> tuple[str, ...]:
@@ -227,9 +236,9 @@ def summarize_unknowns(names: list[str]) -> str:
 
 
 def format_attribute(attribute: Attribute) -> Iterator[Line]:
-    """Yield the attribute's lines. Notes that no inner line shows are on the first one."""
-    prefix = f"{format_key(attribute.name)} = " if attribute.name else ""
-    lines = compare_values(prefix, attribute.before, attribute.after, attribute.replace_paths)
+    """Yield an attribute's diff. Its notes go on the first line, unless a nested line has them."""
+    prefix = attribute.assignment_prefix
+    lines = diff_values(prefix, attribute.before, attribute.after, attribute.replace_paths)
     first, *others = lines or [Line(f"{prefix}{format_scalar_or_size(attribute.after)}", "~")]
     nested = [line.text for line in others]
     notes = (note for note in attribute.notes if not any(text.endswith(note) for text in nested))

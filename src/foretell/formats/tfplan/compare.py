@@ -49,7 +49,7 @@ def compare(
         raise InvalidRequest("redacted plans cannot be compared, because their values are missing")
     differences = [
         *_compare_changes(first, second),
-        *_compare_invocations(first, second),
+        *_compare_actions_and_deferred_changes(first, second),
         *_compare_completeness(first, second),
     ]
     if not differences:
@@ -62,14 +62,13 @@ def compare(
 
 
 def _compare_changes(first: Plan, second: Plan) -> Iterator[Difference]:
-    old, new = _index_by_identity(first), _index_by_identity(second)
-    for identity in old.keys() | new.keys():
-        yield from _compare_changes_at_address(
-            identity[0], old.get(identity, []), new.get(identity, [])
-        )
+    old, new = _group_by_address(first), _group_by_address(second)
+    for key in old.keys() | new.keys():
+        address, _ = key
+        yield from _compare_changes_at_address(address, old.get(key, []), new.get(key, []))
 
 
-def _index_by_identity(plan: Plan) -> dict[tuple[str, str], list[Change]]:
+def _group_by_address(plan: Plan) -> dict[tuple[str, str], list[Change]]:
     """Group the changes by address and deposed key. Duplicates are unexpected, but kept."""
     changes: dict[tuple[str, str], list[Change]] = {}
     for change in select_hashed_changes(plan):
@@ -125,13 +124,13 @@ def _find_leaf_paths(first: Change, second: Change) -> set[Path]:
 
 
 def _find_differences(first: Any, second: Any) -> Iterator[Path]:
-    """Yield the paths where two values, or two trees of marks, differ."""
+    """Yield the paths where two JSON values differ, by treating them as the sides of an update."""
     old, new = ({} if side is None else side for side in (first, second))
     change = Change("", ("update",), before=old, after=new)
     yield from (path for path, _ in find_changed_leaves(change))
 
 
-def _compare_invocations(first: Plan, second: Plan) -> Iterator[Difference]:
+def _compare_actions_and_deferred_changes(first: Plan, second: Plan) -> Iterator[Difference]:
     """Yield the provider actions and deferred changes that only one of the plans has."""
     for plan, other_plan, side in ((first, second, ONLY_FIRST), (second, first, ONLY_SECOND)):
         other_effects = {
@@ -178,4 +177,5 @@ def format_path(path: Path) -> str:
 
 
 def _make_path_sort_key(path: Path) -> list[tuple[int, int, str]]:
+    """Return a key that sorts list indexes numerically, and before names."""
     return [(0, segment, "") if isinstance(segment, int) else (1, 0, segment) for segment in path]

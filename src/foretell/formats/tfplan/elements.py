@@ -28,10 +28,11 @@ class Siblings:
         self._values = [dict(_flatten(item)) for item in elements]
         self._counts: dict[tuple[Path, ...], Counter[tuple[str | None, ...]]] = {}
 
-    def identify(self, index: int, fields: Collection[str]) -> dict[Path, Any]:
-        """Return the fewest values below `fields` that only this element has, by path.
+    def find_key_fields(self, index: int, fields: Collection[str]) -> dict[Path, Any]:
+        """Return the fewest {path: value} that distinguish an element from the others, or {}.
 
-        Returns {} if they don't identify it. In a list with one element, only a name counts.
+        Only paths under the top-level `fields` are considered. If the list has one element, return
+        its identity field, such as `name`.
         """
         values = self._values[index]
         paths = sorted((path for path in values if path[0] in fields), key=_rank_identifying_path)
@@ -44,13 +45,14 @@ class Siblings:
         return {}
 
     def describe(self, index: int) -> str:
-        """Return an element on one line: a scalar, or what identifies an object."""
+        """Summarize a list element on one line, such as `{ name = "web", … }`."""
         element = self.elements[index]
-        identity = self.identify(index, element) if isinstance(element, dict) else {}
+        identity = self.find_key_fields(index, element) if isinstance(element, dict) else {}
         if not identity:
             return shorten(format_scalar_or_size(element), _MAX_VALUE_LENGTH)
         ending = ", …" if len(element) > len(identity) else ""
-        return f"{{ {', '.join(format_field(*item) for item in identity.items())}{ending} }}"
+        assignments = ", ".join(format_field(path, value) for path, value in identity.items())
+        return f"{{ {assignments}{ending} }}"
 
     def _is_unique(self, paths: tuple[Path, ...], index: int) -> bool:
         """Return whether only the element at `index` has its combination of values at `paths`."""
@@ -65,9 +67,9 @@ class Element(NamedTuple):
     siblings: Siblings
     position: int
 
-    def identify(self, fields: Collection[str]) -> dict[Path, Any]:
-        """Return the fewest values below `fields` that only this element has, by path."""
-        return self.siblings.identify(self.position, fields)
+    def find_key_fields(self, fields: Collection[str]) -> dict[Path, Any]:
+        """Return the fewest {path: value} under `fields` that are unique in the element's list."""
+        return self.siblings.find_key_fields(self.position, fields)
 
     @property
     def is_only_element(self) -> bool:
@@ -116,22 +118,22 @@ def format_field(path: Path, value: Any) -> str:
 
 
 def find_moved_elements(pairs: Pairing) -> dict[int, int]:
-    """Return {index after: index before} of the fewest elements whose move explains the order."""
-    kept = [(i, j) for i, j in pairs if i is not None and j is not None]
-    in_order = _find_longest_increasing([i for i, _ in kept])
-    return {j: i for i, j in kept if i not in in_order}
+    """Return {new index: old index} for the fewest moves that turn the old order into the new."""
+    kept = [(old, new) for old, new in pairs if old is not None and new is not None]
+    in_order = _find_longest_increasing([old for old, _ in kept])
+    return {new: old for old, new in kept if old not in in_order}
 
 
 def _find_longest_increasing(numbers: list[int]) -> set[int]:
-    """Return the longest increasing subsequence of different numbers."""
-    ends: list[int] = []
+    """Return the longest increasing subsequence of distinct numbers, by patience sorting."""
+    pile_tops: list[int] = []
     previous: dict[int, int | None] = {}
     for number in numbers:
-        position = bisect_left(ends, number)
-        previous[number] = ends[position - 1] if position else None
-        ends[position : position + 1] = [number]
+        position = bisect_left(pile_tops, number)
+        previous[number] = pile_tops[position - 1] if position else None
+        pile_tops[position : position + 1] = [number]
     longest: set[int] = set()
-    last = ends[-1] if ends else None
+    last = pile_tops[-1] if pile_tops else None
     while last is not None:
         longest.add(last)
         last = previous[last]

@@ -40,14 +40,22 @@ class Fingerprint:
     changes: dict[str, ChangeFingerprint]
 
 
-def make_fingerprint(plan: Plan, key: bytes, rules: MaskingRules = DEFAULT_RULES) -> Fingerprint:
-    """Return the fingerprint. Raises InvalidRequest for a short key and for a redacted plan."""
-    plan_hash, mask = hash_plan(plan, key), collect_secrets(plan, rules=rules).mask_text
+def make_fingerprint(
+    plan: Plan, hmac_key: bytes, rules: MaskingRules = DEFAULT_RULES
+) -> Fingerprint:
+    """Return digests of each change, to compare plans later without storing their values.
+
+    Raises InvalidRequest for a short key and for a redacted plan.
+    """
+    plan_hash = hash_plan(plan, hmac_key)
+    mask = collect_secrets(plan, rules=rules).mask_text
     changes = {
-        _digest(key, change.address, change.deposed): _make_change_fingerprint(change, key, mask)
+        _digest(hmac_key, change.address, change.deposed): _make_change_fingerprint(
+            change, hmac_key, mask
+        )
         for change in select_hashed_changes(plan)
     }
-    return Fingerprint(plan_hash, make_key_with_id(key).id, changes)
+    return Fingerprint(plan_hash, make_key_with_id(hmac_key).id, changes)
 
 
 def compare_fingerprints(approved: Fingerprint, current: Fingerprint) -> list[Difference]:
@@ -74,28 +82,30 @@ def _find_differences(
 
 
 def _make_change_fingerprint(
-    change: Change, key: bytes, mask: Callable[[str], str]
+    change: Change, hmac_key: bytes, mask: Callable[[str], str]
 ) -> ChangeFingerprint:
     """Return the digests of a change and of each changed top-level attribute.
 
     Nested keys are left out, because they're user data and may be secret.
     """
-    mark = merge_marks(
+    sensitive = merge_marks(
         normalize_mark(change.before_sensitive), normalize_mark(change.after_sensitive)
     )
     leaves: dict[str, list[str]] = {}
     if change.mode != "output" and change.after is not None:
         for path, leaf in find_changed_leaves(replace(change, before=change.before or {})):
-            attribute = format_path(tuple(truncate_path_at_mark(path[:1], mark)))
+            attribute = format_path(tuple(truncate_path_at_mark(path[:1], sensitive)))
             leaves.setdefault(attribute, []).append(leaf)
     # With the address in each digest, equal values of two resources can't be recognized.
     return ChangeFingerprint(
         address=mask(change.address),
         actions=format_actions(change),
-        digest=_digest(key, change.address, change.actions, serialize_change(change)),
-        attributes={name: _digest(key, change.address, values) for name, values in leaves.items()},
+        digest=_digest(hmac_key, change.address, change.actions, serialize_change(change)),
+        attributes={
+            name: _digest(hmac_key, change.address, values) for name, values in leaves.items()
+        },
     )
 
 
-def _digest(key: bytes, *parts: object) -> str:
-    return digest_with_key("fingerprint1", key, *parts)[-_DIGEST_LENGTH:]
+def _digest(hmac_key: bytes, *parts: object) -> str:
+    return digest_with_key("fingerprint1", hmac_key, *parts)[-_DIGEST_LENGTH:]

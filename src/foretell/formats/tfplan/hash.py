@@ -27,7 +27,7 @@ def serialize_change(change: Change) -> str:
     """Return what a change does as canonical JSON. Equal strings mean equal effects."""
     fields = [
         *_dump_optional_field("importing", change.importing),
-        *(_dump_optional_field("previous_address", change.previous_address or None)),
+        *_dump_optional_field("previous_address", change.previous_address or None),
     ]
     if change.actions in _HASHED_IN_FULL:
         fields += _dump_created_fields(change)
@@ -52,7 +52,7 @@ def _dump_optional_field(name: str, value: Any) -> list[str]:
 
 
 def find_changed_leaves(change: Change) -> Iterator[tuple[Path, str]]:
-    """Yield (path, canonical leaf) of everything that differs between the sides of a change."""
+    """Yield (path, JSON to hash) for each innermost value that the change modifies."""
     marks = change.before_sensitive, change.after_sensitive
     yield from _find_leaves((), change.before, change.after, change.after_unknown, marks)
 
@@ -71,7 +71,7 @@ def _find_leaves(
         return
     keys = _list_child_keys(before, after, unknown)
     if keys is None:
-        yield from _compare_values(path, before, after, unknown, sensitive)
+        yield from _dump_leaf_if_changed(path, before, after, unknown, sensitive)
         return
     for key in keys:
         yield from _find_leaves(
@@ -84,19 +84,22 @@ def _find_leaves(
 
 
 def _list_child_keys(before: Any, after: Any, unknown: Any) -> list[str] | range | None:
-    """Return the keys of two maps or the indexes of two lists, or None to compare them whole."""
+    """Return all keys of two maps, all indexes of two lists, or None for empty or other values.
+
+    `unknown` is Terraform's `after_unknown`, which has the keys that are known only after apply.
+    """
     match before, after:
         case dict(), dict() if before or after:
-            extra = unknown if isinstance(unknown, dict) else {}
-            return sorted(before.keys() | after.keys() | extra.keys())
+            unknown_fields = unknown if isinstance(unknown, dict) else {}
+            return sorted(before.keys() | after.keys() | unknown_fields.keys())
         case list(), list() if before or after:
-            extra_length = len(unknown) if isinstance(unknown, list) else 0
-            return range(max(len(before), len(after), extra_length))
+            unknown_length = len(unknown) if isinstance(unknown, list) else 0
+            return range(max(len(before), len(after), unknown_length))
         case _:
             return None
 
 
-def _compare_values(
+def _dump_leaf_if_changed(
     path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
 ) -> Iterator[tuple[Path, str]]:
     """Yield (path, JSON to hash) if the value is unknown, or it or its sensitivity changes."""

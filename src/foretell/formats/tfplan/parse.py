@@ -75,11 +75,11 @@ def _extract_json(text: str | bytes) -> str | bytes:
     return _slice_json(text, start, b"\n::", b"}")
 
 
-def _slice_json(text: AnyStr, start: int, stop: AnyStr, close: AnyStr) -> AnyStr:
-    """Return the text up to the last `close` before `stop`. Plans are large, so copy only once."""
-    end = text.find(stop, start)
-    last = text.rfind(close, start, len(text) if end < 0 else end)
-    return text[start : last + 1] or text
+def _slice_json(text: AnyStr, start: int, trailer: AnyStr, closing_brace: AnyStr) -> AnyStr:
+    """Slice from `start` through the last brace before `trailer`, or return all if there's none."""
+    end = text.find(trailer, start)
+    last_brace = text.rfind(closing_brace, start, len(text) if end < 0 else end)
+    return text[start : last_brace + 1] or text  # one slice, because plans are large
 
 
 def _decode_bytes(text: str | bytes) -> str:
@@ -144,7 +144,7 @@ def _read_change(entry: dict[str, Any], field_path: str) -> Change:
         deposed=_read_string(entry, "deposed", "", field_path),
         previous_address=_read_string(entry, "previous_address", "", field_path),
         reason=_read_string(entry, "action_reason", "", field_path),
-        replace_paths=_read_paths(change.get("replace_paths")),
+        replace_paths=_read_replace_paths(change.get("replace_paths")),
         importing=change.get("importing"),
         **_read_actions_and_values(change, f"{field_path}.change"),
     )
@@ -170,7 +170,7 @@ def _read_actions(change: dict[str, Any], field_path: str) -> tuple[str, ...]:
     return tuple(actions)
 
 
-def _read_paths(paths: Any) -> tuple[tuple[Any, ...], ...]:
+def _read_replace_paths(paths: Any) -> tuple[tuple[Any, ...], ...]:
     if not isinstance(paths, list):
         return ()
     return tuple(tuple(path) for path in paths if isinstance(path, list))
@@ -213,7 +213,7 @@ def _read_invocations(document: dict[str, Any], key: str) -> tuple[ActionInvocat
 
 
 def _read_invocation(entry: dict[str, Any], field_path: str) -> ActionInvocation:
-    """Read an invocation. Deferred ones wrap the same shape in `action_invocation`."""
+    """Parse a call of a provider action. A deferred one is nested under `action_invocation`."""
     inner = entry.get("action_invocation")
     invocation = inner if isinstance(inner, dict) else entry
     return ActionInvocation(
@@ -229,11 +229,13 @@ def _read_failing_checks(document: dict[str, Any]) -> Iterator[Check]:
             address = entry.get("address")
             name = address.get("to_display") if isinstance(address, dict) else None
             yield Check(
-                str(name or "?"), str(entry["status"]), tuple(_read_messages(entry, field_path))
+                str(name or "?"),
+                str(entry["status"]),
+                tuple(_read_check_messages(entry, field_path)),
             )
 
 
-def _read_messages(check: dict[str, Any], field_path: str) -> Iterator[str]:
+def _read_check_messages(check: dict[str, Any], field_path: str) -> Iterator[str]:
     for instance, inner_path in _read_objects(check, "instances", f"{field_path}.instances"):
         for problem, _ in _read_objects(instance, "problems", f"{inner_path}.problems"):
             if isinstance(message := problem.get("message"), str):
@@ -259,7 +261,7 @@ def _read_objects(
 def _read_object(parent: dict[str, Any], key: str, field_path: str) -> dict[str, Any]:
     value = parent.get(key)
     if not isinstance(value, dict):
-        name = key if field_path != "output_changes" else "[…]"  # an output's name may be a value
+        name = key if field_path != "output_changes" else "[…]"  # the name may contain a secret
         raise InvalidRequest(f"{field_path}.{name} must be an object, not {describe_type(value)}")
     return value
 

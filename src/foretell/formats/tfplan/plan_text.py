@@ -30,7 +30,6 @@ from foretell.formats.tfplan.values import (
     Line,
     decode,
     escape_text,
-    format_key,
     format_lines,
     format_scalar,
 )
@@ -126,16 +125,19 @@ def select_changes(plan: Plan) -> list[Change]:
 
 
 def select_resources(plan: Plan) -> list[Change]:
-    """Return the changed resources, the most dangerous first.
+    """Return the changed resources, highest impact first.
 
-    Within a rank, updates of the same attributes on many resources come last.
+    At equal impact, bulk updates (the same attributes on many resources) come last.
     """
-    changes = [(change, list_changed_paths(change)) for change in plan.changes if change.is_shown]
-    counts = Counter(paths for _, paths in changes if paths)
-    changes.sort(
-        key=lambda pair: _rank_resource(pair[0], is_frequent=counts[pair[1]] > _GROUPING_THRESHOLD)
-    )
-    return [change for change, _ in changes]
+    changes = [change for change in plan.changes if change.is_shown]
+    changed_paths = {id(change): list_changed_paths(change) for change in changes}
+    counts = Counter(paths for paths in changed_paths.values() if paths)
+
+    def sort_key(change: Change) -> tuple[int, bool, object]:
+        resource_count = counts[changed_paths[id(change)]]
+        return _make_impact_sort_key(change, is_bulk_update=resource_count > _GROUPING_THRESHOLD)
+
+    return sorted(changes, key=sort_key)
 
 
 def classify_resource(change: Change) -> Impact:
@@ -151,7 +153,7 @@ def classify_resource(change: Change) -> Impact:
 
 
 def group_resources(plan: Plan) -> list[list[Change]]:
-    """Group the resources that are updated in the same way. Within a rank, groups come last."""
+    """Group resources with the same update. Sort by impact, then single resources before groups."""
     similar: dict[Hashable, list[Change]] = {}
     ordered = select_resources(plan)
     positions = {id(change): index for index, change in enumerate(ordered)}
@@ -187,24 +189,25 @@ def _have_identical_diffs(changes: Sequence[Change]) -> bool:
 
 
 def _list_changed_lines(change: Change) -> tuple[Line, ...]:
-    return tuple(
-        format_body(
-            [item for item in list_attributes(change) if item.differs], collapse_unknown=False
-        )
-    )
+    changed = [attribute for attribute in list_attributes(change) if attribute.differs]
+    return tuple(format_body(changed, collapse_unknown=False))
 
 
-def _rank_resource(change: Change, *, is_frequent: bool = False) -> tuple[int, bool, object]:
-    """Return a sort key: highest impact first, and rare updates before frequent ones."""
-    return RANKS[classify_resource(change)], is_frequent, _rank_by_action(change)
+def _make_impact_sort_key(
+    change: Change, *, is_bulk_update: bool = False
+) -> tuple[int, bool, object]:
+    """Return a sort key: highest impact first, then bulk updates after individual ones."""
+    return RANKS[classify_resource(change)], is_bulk_update, _make_action_sort_key(change)
 
 
 def select_outputs(plan: Plan) -> list[Change]:
     """Return the changed outputs."""
-    return sorted((output for output in plan.outputs if not output.is_no_op), key=_rank_by_action)
+    return sorted(
+        (output for output in plan.outputs if not output.is_no_op), key=_make_action_sort_key
+    )
 
 
-def _rank_by_action(change: Change) -> tuple[int, list[tuple[int, int, str]], str]:
+def _make_action_sort_key(change: Change) -> tuple[int, list[tuple[int, int, str]], str]:
     """Return a key that sorts by action, then by address.
 
     The order is: delete, replace, unknown, update, create, forget, move, read.
@@ -218,11 +221,14 @@ def _rank_by_action(change: Change) -> tuple[int, list[tuple[int, int, str]], st
 
 def make_natural_sort_key(address: str) -> list[tuple[int, int, str]]:
     """Sort key for addresses: index 2 comes before index 10."""
-    return [
-        (0, len(part.lstrip("0")), part.lstrip("0")) if part.isdecimal() else (1, 0, part)
-        for part in _DIGITS.split(address)
-        if part
-    ]
+    key = []
+    for part in _DIGITS.split(address):
+        if part.isdecimal():
+            digits = part.lstrip("0")  # not int(), which rejects very long numbers
+            key.append((0, len(digits), digits))
+        elif part:
+            key.append((1, 0, part))
+    return key
 
 
 def split_address(address: str) -> list[str]:
@@ -285,13 +291,13 @@ def _format_banner(verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
 
 
 def list_replacements(plan: Plan) -> list[tuple[str, str]]:
-    """Return up to 20 replaced addresses with their reasons, then the number of the others.
+    """Return (address, reason) for up to 20 replaced resources, then ("", "and N more").
 
-    The list is empty for a plan with one change, which it would only repeat.
+    Return [] if the plan has only one change, which needs no summary.
     """
     visible_changes = [change for change in plan.changes if change.is_shown]
     replaced = sorted(
-        (change for change in visible_changes if change.is_replace), key=_rank_resource
+        (change for change in visible_changes if change.is_replace), key=_make_impact_sort_key
     )
     items = [(format_title(change), ", ".join(_list_action_tags(change))) for change in replaced]
     if len(items) > _MAX_LISTED:
@@ -300,9 +306,11 @@ def list_replacements(plan: Plan) -> list[tuple[str, str]]:
 
 
 def _format_replacements(plan: Plan) -> Iterator[Line]:
-    if items := list_replacements(plan):
+    if replacements := list_replacements(plan):
         yield Line("Replaced:")
-        yield from (Line(f"  {', '.join(filter(None, item))}") for item in items)
+        for address, reason in replacements:
+            separator = ", " if address and reason else ""
+            yield Line(f"  {address}{separator}{reason}")
 
 
 def _format_resources(plan: Plan) -> Iterator[Iterable[Line]]:
@@ -321,7 +329,7 @@ def _format_resources(plan: Plan) -> Iterator[Iterable[Line]]:
 
 
 def is_move_only(change: Change) -> bool:
-    """Return whether the change is listed under the moves, without a block of its own."""
+    """Return whether a change that has an effect does nothing but move the resource's address."""
     return change.is_no_op and not change.is_imported
 
 
@@ -330,7 +338,7 @@ def format_resource(change: Change) -> Iterator[Line]:
     unknown = f"has unknown actions: {escape_text(', '.join(change.actions) or 'none')}"
     yield from _format_heading(change, _ACTION_PHRASES.get(change.actions, unknown))
     if change.actions != ("forget",) and not change.is_no_op:
-        yield from _format_block(change, _SIGNS.get(change.actions, "?"))
+        yield from _format_resource_block(change, _SIGNS.get(change.actions, "?"))
 
 
 def _format_similar_updates(
@@ -350,7 +358,7 @@ def _format_similar_updates(
     yield Line(f"({note})", "#")
     if outliers := describe_outliers(set(list_changed_paths(first)), ungrouped_paths):
         yield Line(f"({outliers})", "#")
-    yield from _format_block(first, "~")
+    yield from _format_resource_block(first, "~")
     for change in others:
         yield from _format_heading(change, f"{_ACTION_PHRASES[change.actions]}, as above")
 
@@ -366,7 +374,7 @@ def _format_heading(change: Change, action_phrase: str) -> Iterator[Line]:
         yield Line(f"(imported from {describe_import(change)})", "#")
 
 
-def _format_block(change: Change, sign: str) -> Iterator[Line]:
+def _format_resource_block(change: Change, sign: str) -> Iterator[Line]:
     yield Line(_format_block_header(change), sign)
     collapse_unknown = change.is_replace or "create" in change.actions
     attributes = list_attributes(change)
@@ -393,6 +401,7 @@ def _format_moves(plan: Plan) -> Iterator[Line]:
 
 
 def _describe_moves(moves: list[Change]) -> Iterator[str]:
+    """Yield `old -> new` for each move. Resources that move with their module share a line."""
     for (old, new), group in sorted(group_moves(moves).items()):
         if len(group) == 1:
             (move,) = group
@@ -413,10 +422,10 @@ def _format_outputs(plan: Plan) -> Iterator[Line]:
 def _format_output(change: Change) -> Iterator[Line]:
     """Yield the lines of one output, starting with its name."""
     (attribute,) = list_attributes(change)
-    unchanged = [Line("(unchanged value)", "~")]
-    first, *others = (
-        format_body([attribute], collapse_unknown=False) if attribute.differs else unchanged
-    )
+    if not attribute.differs:
+        yield Line(f"{escape_text(change.name)} = (unchanged value)", "~")
+        return
+    first, *others = format_body([attribute], collapse_unknown=False)
     yield first._replace(text=f"{escape_text(change.name)} = {first.text}")
     yield from others
 
@@ -447,12 +456,12 @@ def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
             "Changed outside of this plan:", [escape_text(change.address) for change in drifted]
         )
         return
-    for change in sorted(drifted, key=_rank_by_action):
+    for change in sorted(drifted, key=_make_action_sort_key):
         if change.is_no_op:
             yield _format_heading(change, "has another address")
         else:
             action_phrase = "has been deleted" if change.is_destructive else "has changed"
-            block = _format_block(change, _SIGNS.get(change.actions, "~"))
+            block = _format_resource_block(change, _SIGNS.get(change.actions, "~"))
             yield [*_format_heading(change, action_phrase), *block]
 
 
@@ -479,8 +488,10 @@ def format_counts(verdict: PlanVerdict) -> str:
         "unknown": counts.unknown,
     }
     parts = [totals, *(f"{number} {label}" for label, number in other_counts.items() if number)]
-    parts += [f"{pluralize(counts.outputs, 'output')} to change"] if counts.outputs else []
-    parts += [f"{pluralize(counts.actions, 'action')} to invoke"] if counts.actions else []
+    if counts.outputs:
+        parts.append(f"{pluralize(counts.outputs, 'output')} to change")
+    if counts.actions:
+        parts.append(f"{pluralize(counts.actions, 'action')} to invoke")
     return f"Plan: {', '.join(parts)}."
 
 
@@ -490,12 +501,16 @@ def format_actions(change: Change, separator: str = ", ") -> str:
     `separator` joins the parts of an action that has no name, such as create and forget.
     """
     action = "replace" if change.is_replace else separator.join(map(escape_text, change.actions))
-    actions = {action: not change.is_no_op, "import": change.is_imported, "move": change.is_moved}
-    return ", ".join(name for name, applies in actions.items() if applies) or "none"
+    actions = [] if change.is_no_op else [action]
+    if change.is_imported:
+        actions.append("import")
+    if change.is_moved:
+        actions.append("move")
+    return ", ".join(actions) or "none"
 
 
 def list_tags(change: Change) -> tuple[str, ...]:
-    """Return the tags of a redacted change, in a fixed order."""
+    """Return the labels to show next to a change, such as `deposed`. It must be redacted."""
     return (*_list_action_tags(change), *_list_value_tags(change))
 
 
@@ -534,14 +549,14 @@ def _list_value_tags(change: Change) -> Iterator[str]:
         yield "no difference"
     if find_changed_tags(change):
         yield "tags only"
-    if changed and all(_has_only_note(item, SENSITIVITY_NOTE) for item in changed):
+    if changed and all(_is_explained_by_note(item, SENSITIVITY_NOTE) for item in changed):
         yield "sensitivity only"
-    if changed and all(_has_only_note(item, FORMATTING_NOTE) for item in changed):
+    if changed and all(_is_explained_by_note(item, FORMATTING_NOTE) for item in changed):
         yield "formatting only"
 
 
-def _has_only_note(attribute: Attribute, note: str) -> bool:
-    """Return whether the note describes everything that changes."""
+def _is_explained_by_note(attribute: Attribute, note: str) -> bool:
+    """Return whether `note`, such as "formatting only", explains the attribute's whole change."""
     if note == SENSITIVITY_NOTE:
         return attribute.notes == (note,) and attribute.before == attribute.after
     return attribute.notes == (note,)
@@ -651,10 +666,7 @@ def _format_assignment(
     attribute: Attribute, value: object, notes: tuple[str, ...]
 ) -> Iterator[str]:
     """Yield the indented lines of `name = value`, with the notes as a comment."""
-    value_or_null = None if value is ABSENT else value
-    first, *others = _format_value(
-        value_or_null, f"{format_key(attribute.name)} = " if attribute.name else ""
-    )
+    first, *others = _format_value(None if value is ABSENT else value, attribute.assignment_prefix)
     yield _INDENT + first + (f" # {', '.join(notes)}" if notes else "")
     yield from (_INDENT + line for line in others)
 
@@ -664,20 +676,14 @@ def _format_value(value: object, prefix: str) -> list[str]:
 
 
 def _format_output_sides(change: Change) -> tuple[str, str]:
+    """Return the text of an output before and after the change."""
     (attribute,) = list_attributes(change)
-    old = (
-        []
-        if change.actions == ("create",)
-        else _format_value(attribute.before, f"{change.name} = ")
-    )
-    new = (
-        [] if change.actions == ("delete",) else _format_value(attribute.after, f"{change.name} = ")
-    )
-    notes = (
-        (NO_DIFFERENCE_NOTE,)
-        if is_update_without_difference(change, [attribute])
-        else attribute.notes
-    )
+    prefix = f"{change.name} = "
+    old = [] if change.actions == ("create",) else _format_value(attribute.before, prefix)
+    new = [] if change.actions == ("delete",) else _format_value(attribute.after, prefix)
+    notes = attribute.notes
+    if is_update_without_difference(change, [attribute]):
+        notes = (NO_DIFFERENCE_NOTE,)
     if new and notes:
         new[0] += f" # {', '.join(notes)}"
     return _join_lines(map(escape_text, old)), _join_lines(map(escape_text, new))

@@ -129,7 +129,7 @@ def _collect_from_documents(
 
 
 def _list_change_sides(document: Mapping[str, Any], mark: Mark) -> Iterator[tuple[Any, Mark]]:
-    """Yield both sides of each changed resource with their marks."""
+    """Yield (value, its sensitive flags) for `before` and `after` of each resource change."""
     entries = document.get("resource_changes") or ()
     for entry, entry_mark in zip(entries, mark["resource_changes"], strict=True):
         for side in ("before", "after"):
@@ -137,7 +137,7 @@ def _list_change_sides(document: Mapping[str, Any], mark: Mark) -> Iterator[tupl
 
 
 def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
-    """Leave out changed resources, also from the planned values, which usually repeat them all."""
+    """Return the plan without `resource_changes`, and without `planned_values` if redundant."""
     changed = {
         str(entry.get("address")): entry["change"].get("after")
         for entry in document.get("resource_changes") or ()
@@ -180,31 +180,31 @@ def _list_unmarked_names(attributes: Mapping[str, Any], mark: Mark) -> Iterator[
 def _annotate_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
     """Return `masked`, the masked copy of `value`, with a note at each secret that changes."""
     if isinstance(value, list) and isinstance(masked, list):
-        pairs = enumerate(zip(value, masked, strict=True))
         return [
-            _annotate_changes(secrets, *pair, get_child_mark(mark, index)) for index, pair in pairs
+            _annotate_changes(secrets, item, masked_item, get_child_mark(mark, index))
+            for index, (item, masked_item) in enumerate(zip(value, masked, strict=True))
         ]
     if not (isinstance(value, dict) and isinstance(masked, dict)):
         return masked
-    if "actions" not in value:
-        pairs_by_key = zip(value.items(), masked.items(), strict=True)
-        return {
-            masked_key: masked_item
-            if masked_item is item
-            else _annotate_changes(secrets, item, masked_item, get_child_mark(mark, key))
-            for (key, item), (masked_key, masked_item) in pairs_by_key
-        }
-    marked = merge_marks(get_child_mark(mark, "before"), get_child_mark(mark, "after"))
+    if "actions" not in value:  # not a change itself, but it may contain some
+        annotated = dict(masked)
+        for key, masked_key in zip(value, masked, strict=True):
+            if masked[masked_key] is not value[key]:
+                annotated[masked_key] = _annotate_changes(
+                    secrets, value[key], masked[masked_key], get_child_mark(mark, key)
+                )
+        return annotated
+    sensitive = merge_marks(get_child_mark(mark, "before"), get_child_mark(mark, "after"))
     paths = value.get("replace_paths") or ()
     sides = value.get("before"), value.get("after"), masked.get("before"), masked.get("after")
     return {
         **masked,
         "after": annotate_changes(secrets, *sides),
         "after_unknown": secrets.mask_value(
-            remove_marked_keys(value.get("after_unknown"), marked), REPEATED
+            remove_marked_keys(value.get("after_unknown"), sensitive), REPEATED
         ),
         "replace_paths": [
-            secrets.mask_value(truncate_path_at_mark(path, marked)) for path in paths
+            secrets.mask_value(truncate_path_at_mark(path, sensitive)) for path in paths
         ],
     }
 
@@ -224,7 +224,7 @@ class _DocumentMarks:
         self._outputs = frozenset(_find_sensitive_outputs(document))
 
     def mark_document(self) -> dict[str, Mark]:
-        """Return the marks of the whole document."""
+        """Return a tree in the shape of the plan JSON that says which values are sensitive."""
         get = self._document.get
         configuration = get_map(self._document, "configuration", "root_module")
         outputs = (
@@ -258,18 +258,22 @@ class _DocumentMarks:
     def _mark_entry(self, entry: Mapping[str, Any]) -> Mark:
         """Return which fields of one resource change are sensitive, and which are public."""
         change, type_mark = entry["change"], self._mark_by_type(entry)
-        old, new = (normalize_mark(change.get(f"{side}_sensitive")) for side in ("before", "after"))
-        if old != new:
-            old, new = share_marks(change.get("before"), change.get("after"), old, new)
+        old_mark, new_mark = (
+            normalize_mark(change.get(f"{side}_sensitive")) for side in ("before", "after")
+        )
+        if old_mark != new_mark:
+            old_mark, new_mark = share_marks(
+                change.get("before"), change.get("after"), old_mark, new_mark
+            )
         sides = {
-            "before": merge_marks(old, type_mark),
-            "after": merge_marks(new, type_mark),
+            "before": merge_marks(old_mark, type_mark),
+            "after": merge_marks(new_mark, type_mark),
             "actions": PUBLIC,
         }
         return {**_PUBLIC_FIELDS, "change": sides | _FLAG_TREES}
 
     def _mark_by_type(self, entry: Mapping[str, Any]) -> Mark:
-        """Return the marks from schemas and path rules for this type of resource."""
+        """Return which attributes are sensitive for every resource of the entry's type. Cached."""
         key = str(entry.get("provider_name")), str(entry.get("mode")), str(entry.get("type"))
         if key not in self._by_type:
             self._by_type[key] = reduce(merge_marks, self._find_marks(*key))
@@ -304,14 +308,17 @@ class _DocumentMarks:
         """Return which fields of a resource in a state are sensitive, and which are public."""
         if not isinstance(resource, dict):
             return None
-        marked = merge_marks(
+        sensitive = merge_marks(
             normalize_mark(resource.get("sensitive_values")), self._mark_by_type(resource)
         )
-        return {**_PUBLIC_FIELDS, "values": marked, "sensitive_values": REPEATED}
+        return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": REPEATED}
 
 
 def _mark_configured_module(module: Mapping[str, Any]) -> Mark:
-    """Mark the defaults of sensitive variables, and constants that are passed to them."""
+    """Return the sensitive parts of a module's configuration.
+
+    These are the defaults of sensitive variables, and the constants that are passed to them.
+    """
     calls = {}
     for name, call in list_child_objects(module.get("module_calls")):
         called_module = get_map(call, "module")
@@ -325,7 +332,7 @@ def _mark_configured_module(module: Mapping[str, Any]) -> Mark:
 
 
 def _mark_invocations(node: Any) -> Mark:
-    """Mark `config_values` by `config_sensitive`, at any depth."""
+    """Return which `config_values` of provider actions are sensitive, per `config_sensitive`."""
     if isinstance(node, list):
         return [_mark_invocations(item) for item in node]
     if not isinstance(node, dict):

@@ -88,27 +88,28 @@ def format_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = _MAX_MARKD
     )
     if 0 < len(replaced) < limit // 8:
         head += f"**Replaced**\n\n{replaced}\n"
-    if rows := _list_rows(plan):
+    if rows := _group_by_table_row(plan):
         budget = min(_MAX_TABLE_LENGTH, limit // 2)
         head += format_change_table(map(_make_table_row, rows), len(rows), budget) + "\n\n"
     text = format_plan_text(plan, verdict, Line.format_diff)
     return head + _format_diff_block(text, limit - len(head)) + "\n"
 
 
-def _list_rows(plan: Plan) -> list[list[Change]]:
-    """Return the changes of each row of the table, in the order of the text."""
+def _group_by_table_row(plan: Plan) -> list[list[Change]]:
+    """Return a group of changes for each row of the summary table: resources, then outputs."""
     return [*group_resources(plan), *([output] for output in select_outputs(plan))]
 
 
 def _format_diff_block(text: str, limit: int) -> str:
     """Return a code block of at most `limit` characters, with a note about omitted changes."""
     available = limit - _NOTE_LENGTH
+    # The code fence needs room too, and its length depends on the text.
     excess = len(format_code_block(truncate_lines(text, available), "diff")) - available
     truncated = truncate_lines(text, available - max(excess, 0))
-    if truncated != text and _HEADING.search(blocks := truncated.rpartition("\n\n")[0]):
-        truncated = (
-            f"{blocks}\n\n…"  # a partial block could show removed lines without the added ones
-        )
+    complete_changes, _, _ = truncated.rpartition("\n\n")
+    if truncated != text and _HEADING.search(complete_changes):
+        # A partial change could show removed lines without the added ones.
+        truncated = f"{complete_changes}\n\n…"
     omitted = len(_HEADING.findall(text)) - len(_HEADING.findall(truncated))
     note = f"\n\n{omitted} more changes are not in this text." if omitted else ""
     return format_code_block(truncated, "diff") + note
@@ -129,12 +130,14 @@ def _make_table_row(changes: list[Change], anchor: str = "") -> ChangeRow:
 
 
 def list_linked_rows(plan: Plan) -> Iterator[ChangeRow]:
-    """Yield the rows of the table, each with the anchor of its text if it has one."""
+    """Yield the summary table's rows, each with the HTML anchor of its diff, if it has one."""
     number = 0
-    for changes in _list_rows(plan):
-        has_text = changes[0].mode != "output" and not is_move_only(changes[0])
-        yield _make_table_row(changes, f"change-{number}" if has_text else "")
-        number += len(changes) if has_text else 0
+    for changes in _group_by_table_row(plan):
+        if changes[0].mode == "output" or is_move_only(changes[0]):
+            yield _make_table_row(changes)
+        else:
+            yield _make_table_row(changes, f"change-{number}")
+            number += len(changes)
 
 
 def list_linked_lines(plan: Plan, verdict: PlanVerdict) -> Iterator[tuple[str, Line]]:

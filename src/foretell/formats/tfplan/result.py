@@ -109,7 +109,7 @@ def _describe_failed_checks(checks: Sequence[Check]) -> Iterator[str]:
 
 
 def _make_policy_sides(redacted: Plan) -> PolicySides:
-    """Return the JSON for rules, without the timestamp, so equal plans give equal results."""
+    """Return the prior state and the plan as policy input. Omit the timestamp, which varies."""
     stable = {name: part for name, part in redacted.document.items() if name != "timestamp"}
     document = _convert_to_native_numbers(stable)
     return PolicySides(document.get("prior_state"), document)
@@ -174,7 +174,7 @@ def _make_invocation_change(item: ActionInvocation) -> ResourceChange:
 
 
 def _make_one_line_change(kind: str, name: str, tag: str) -> ResourceChange:
-    """Return a change without two sides, as one line that is added."""
+    """Return a change whose diff is one added comment line, `# <name> <tag>`."""
     after = f"# {name} {tag}\n"
     diff = diff_texts("", after, current_name="before", proposed_name="after")
     return ResourceChange(

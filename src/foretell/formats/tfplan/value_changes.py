@@ -84,7 +84,7 @@ def format_unchanged(name: str, value: Any) -> Line:
     return Line(f"{format_key(name)} = {format_scalar_or_size(value)}", "")
 
 
-def compare_values(
+def diff_values(
     prefix: str,
     before: Any,
     after: Any,
@@ -103,12 +103,12 @@ def compare_values(
     match before, after:
         case dict(), dict():
             return _nest_lines(
-                prefix, "{", _compare_objects(before, after, replace_paths, element), "}"
+                prefix, "{", _diff_objects(before, after, replace_paths, element), "}"
             )
         case list(), list():
-            return _nest_lines(prefix, "[", _compare_lists(before, after, replace_paths), "]")
+            return _nest_lines(prefix, "[", _diff_lists(before, after, replace_paths), "]")
         case str(), str() if before is not UNKNOWN and after is not UNKNOWN:
-            return _compare_strings(prefix, before, after)
+            return _diff_strings(prefix, before, after)
         case _:
             if is_same_value(before, after):
                 return []
@@ -124,21 +124,22 @@ def _format_replaced_value(prefix: str, before: Any, after: Any) -> list[Line]:
     return [*format_lines(before, prefix, "-"), *format_lines(after, prefix, "+")]
 
 
-def _compare_strings(prefix: str, before: str, after: str) -> list[Line]:
+def _diff_strings(prefix: str, before: str, after: str) -> list[Line]:
     """Compare two strings after decoding them, and say if their encoding changes."""
-    old, new = decode(before), decode(after)
-    old_text, new_text = old.text if old else before, new.text if new else after
-    old_encoding = _describe_encoding(before) if old else "plain text"
-    new_encoding = _describe_encoding(after) if new else "plain text"
+    old_decoded, new_decoded = decode(before), decode(after)
+    old_text = old_decoded.text if old_decoded else before
+    new_text = new_decoded.text if new_decoded else after
+    old_encoding = _describe_encoding(before) if old_decoded else "plain text"
+    new_encoding = _describe_encoding(after) if new_decoded else "plain text"
     is_masked = any(map(MASKED_VALUE_PATTERN.fullmatch, (before, after)))
     if old_encoding != new_encoding and not is_masked:
         note = f"encoding changes from {old_encoding} to {new_encoding}"
-    elif old and new and old_text != new_text:
-        note = old.note
+    elif old_decoded and new_decoded and old_text != new_text:
+        note = old_decoded.note
     else:
-        return _compare_decoded_strings(prefix, before, after)
-    changes = _compare_decoded_strings(prefix, old_text, new_text)
-    first, *others = changes or [Line(prefix + format_scalar_or_size(new_text), "~")]
+        return _diff_decoded_strings(prefix, before, after)
+    lines = _diff_decoded_strings(prefix, old_text, new_text)
+    first, *others = lines or [Line(prefix + format_scalar_or_size(new_text), "~")]
     return [add_notes(first, [note]), *others]
 
 
@@ -149,25 +150,27 @@ def _describe_encoding(encoded: str) -> str:
     return describe_encoding(encoded)
 
 
-def _compare_decoded_strings(prefix: str, before: str, after: str) -> list[Line]:
+def _diff_decoded_strings(prefix: str, before: str, after: str) -> list[Line]:
     """Return the diff lines of two strings: as JSON, line by line, or as `old -> new`."""
     if before == after:
         return []
-    old, new = parse_embedded(before), parse_embedded(after)
-    if type(old) is not type(new):
+    old_json, new_json = parse_embedded(before), parse_embedded(after)
+    if type(old_json) is not type(new_json):
         return [*format_lines(before, prefix, "-"), *format_lines(after, prefix, "+")]
-    if old is not None:
+    if old_json is not None:
         if is_reformatted(before, after):
             return [Line(f"{prefix}jsonencode(…)", "~")]
-        return [*append_to_last_line(compare_values(f"{prefix}jsonencode(", old, new, ()), ")")]
-    if change := describe_line_endings(before, after):
-        changes = _compare_decoded_strings(
+        return [
+            *append_to_last_line(diff_values(f"{prefix}jsonencode(", old_json, new_json, ()), ")")
+        ]
+    if note := describe_line_endings(before, after):
+        lines = _diff_decoded_strings(
             prefix, before.replace("\r\n", "\n"), after.replace("\r\n", "\n")
         )
-        first, *others = changes or [Line(f"{prefix}{format_scalar_or_size(after)}", "~")]
-        return [add_notes(first, [change]), *others]
+        first, *others = lines or [Line(f"{prefix}{format_scalar_or_size(after)}", "~")]
+        return [add_notes(first, [note]), *others]
     if is_multiline(before) and is_multiline(after):
-        return _nest_lines(prefix, "<<-EOT", [*_compare_text_lines(before, after)], "EOT")
+        return _nest_lines(prefix, "<<-EOT", [*_diff_multiline_strings(before, after)], "EOT")
     old_text, new_text = _elide_common_ends(before, after)
     return [Line(f"{prefix}{format_scalar(old_text)} -> {format_scalar(new_text)}", "~")]
 
@@ -197,19 +200,22 @@ def _nest_lines(prefix: str, opening: str, inner: list[Line], closing: str) -> l
     return [Line(f"{prefix}{opening}", "~"), *indented, Line(closing, "")]
 
 
-def _compare_objects(
+def _diff_objects(
     before: dict[str, Any],
     after: dict[str, Any],
     replace_paths: tuple[Path, ...],
     element: Element | None,
 ) -> list[Line]:
-    """Compare the fields of an object. For an element of a list, show which one it is."""
+    """Return the diff lines of two objects.
+
+    If they're an `element` of a list, start with the fields or the index that identify it.
+    """
     lines: list[Line] = []
     unchanged: list[str] = []
     is_renamed = False
     for name in sorted(before.keys() | after.keys()):
         old, new = before.get(name, ABSENT), after.get(name, ABSENT)
-        changes = _compare_entry(f"{format_key(name)} = ", old, new, name, replace_paths)
+        changes = _diff_entry(f"{format_key(name)} = ", old, new, name, replace_paths)
         if changes:
             lines += changes
             is_renamed |= name in NAME_FIELDS
@@ -217,15 +223,15 @@ def _compare_objects(
             unchanged.append(name)
     if not lines:
         return []
-    identity = element.identify(unchanged) if element and not is_renamed else {}
-    header = [Line(format_field(path, value), "") for path, value in identity.items()]
-    if element and not (identity or is_renamed or element.is_only_element):
+    key_fields = element.find_key_fields(unchanged) if element and not is_renamed else {}
+    header = [Line(format_field(path, value), "") for path, value in key_fields.items()]
+    if element and not (key_fields or is_renamed or element.is_only_element):
         header = [make_comment_line(f"element [{element.position}]")]
-    omitted_count = len(unchanged) - sum(len(path) == 1 for path in identity)
+    omitted_count = len(unchanged) - sum(len(path) == 1 for path in key_fields)
     return [*header, *lines, *format_hidden_count(omitted_count, "unchanged attribute")]
 
 
-def _compare_entry(
+def _diff_entry(
     prefix: str,
     before: Any,
     after: Any,
@@ -235,24 +241,21 @@ def _compare_entry(
 ) -> list[Line]:
     """Return the diff lines of a map entry or list element, noting a forced replacement."""
     inner_paths = tuple(path[1:] for path in replace_paths if path[:1] == (key_or_index,))
-    changes = compare_values(prefix, before, after, inner_paths, element)
-    if changes:
-        changes = changes if prefix else [*append_to_last_line(changes, ",")]
-        notes = {
-            REPLACEMENT_NOTE: () in inner_paths,
-            FORMATTING_NOTE: _is_reformatted_string(before, after),
-        }
-        changes[0] = add_notes(changes[0], (note for note, applies in notes.items() if applies))
-    return changes
+    lines = diff_values(prefix, before, after, inner_paths, element)
+    if not lines:
+        return []
+    if not prefix:  # a list element
+        lines = list(append_to_last_line(lines, ","))
+    notes = []
+    if (key_or_index,) in replace_paths:
+        notes.append(REPLACEMENT_NOTE)
+    if isinstance(before, str) and isinstance(after, str) and is_reformatted(before, after):
+        notes.append(FORMATTING_NOTE)
+    lines[0] = add_notes(lines[0], notes)
+    return lines
 
 
-def _is_reformatted_string(before: Any, after: Any) -> bool:
-    return isinstance(before, str) and isinstance(after, str) and is_reformatted(before, after)
-
-
-def _compare_lists(
-    before: list[Any], after: list[Any], replace_paths: tuple[Path, ...]
-) -> list[Line]:
+def _diff_lists(before: list[Any], after: list[Any], replace_paths: tuple[Path, ...]) -> list[Line]:
     """Compare the elements of a list.
 
     A count replaces consecutive unchanged elements. Those next to an added or removed element are
@@ -263,8 +266,7 @@ def _compare_lists(
     moves = find_moved_elements(pairs)
     listed_moves = dict(islice(moves.items(), _MAX_MOVES))
     blocks = [
-        _compare_element(before, after, pair, replace_paths, siblings, listed_moves)
-        for pair in pairs
+        _diff_element(before, after, pair, replace_paths, siblings, listed_moves) for pair in pairs
     ]
     if not (any(blocks) or moves):
         return []
@@ -286,29 +288,32 @@ def _compare_lists(
     return lines
 
 
-def _compare_element(
+def _diff_element(
     before: list[Any],
     after: list[Any],
-    pair: tuple[int | None, int | None],
+    indexes: tuple[int | None, int | None],
     replace_paths: tuple[Path, ...],
     siblings: Siblings,
     moves: dict[int, int],
 ) -> list[Line]:
-    """Compare one pair of elements, and say from which index it moves."""
-    old_index, new_index = pair
+    """Return the diff lines of one list element, with a note if it moves.
+
+    `indexes` is its (old, new) index, None where it's absent. `moves` maps new to old indexes.
+    """
+    old_index, new_index = indexes
     old = ABSENT if old_index is None else before[old_index]
     if new_index is None:
-        return _compare_entry("", old, ABSENT, old_index, replace_paths)
-    changes = _compare_entry(
+        return _diff_entry("", old, ABSENT, old_index, replace_paths)
+    lines = _diff_entry(
         "", old, after[new_index], new_index, replace_paths, Element(siblings, new_index)
     )
     if new_index not in moves:
-        return changes
-    first, *others = changes or [Line(f"{siblings.describe(new_index)},", "~")]
+        return lines
+    first, *others = lines or [Line(f"{siblings.describe(new_index)},", "~")]
     return [add_notes(first, [f"moved from [{moves[new_index]}] to [{new_index}]"]), *others]
 
 
-def _compare_text_lines(before: str, after: str) -> Iterator[Line]:
+def _diff_multiline_strings(before: str, after: str) -> Iterator[Line]:
     """Yield the diff of two multiline strings, with counts in place of distant equal lines."""
     old, new = (side.removesuffix("\n").split("\n") for side in (before, after))
     shown_until = 0

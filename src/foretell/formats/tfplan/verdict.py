@@ -67,7 +67,8 @@ def count_changes(plan: Plan) -> Counts:
     """Count the changes of a plan."""
     counts: Counter[str] = Counter()
     for change in plan.changes:
-        counts.update(_choose_action_field(change))
+        if counter := _choose_counter(change):
+            counts[counter] += 1
         counts["move"] += change.is_moved
         counts["import_"] += change.is_imported
         counts["forget"] += "forget" in change.actions
@@ -82,23 +83,19 @@ def count_changes(plan: Plan) -> Counts:
     )
 
 
-def _choose_action_field(change: Change) -> list[str]:
-    """Return the field of `Counts` for the change's main action, or [] if it isn't counted."""
+def _choose_counter(change: Change) -> str | None:
+    """Return the field of `Counts` for the change's main action, or None if it isn't counted."""
     if not change.is_known:
-        return ["unknown"]
+        return "unknown"
     if change.actions == ("read",) or change.is_ephemeral:
-        return ["read"]
+        return "read"
     if change.mode == "data":
-        return []  # it has no object that could be created, changed or destroyed
+        return None  # it has no object that could be created, changed or destroyed
     if change.is_replace:
-        return ["replace"]
+        return "replace"
     if change.actions in FORGET_AND_CREATE:
-        return ["create"]
-    return (
-        [_COUNT_FIELD_BY_ACTIONS[change.actions]]
-        if change.actions in _COUNT_FIELD_BY_ACTIONS
-        else []
-    )
+        return "create"
+    return _COUNT_FIELD_BY_ACTIONS.get(change.actions)
 
 
 def is_partial(plan: Plan) -> bool:
@@ -188,7 +185,8 @@ class PlanVerdict:
 
     @property
     def has_changes(self) -> bool | None:
-        if self.counts.changes - self.counts.unknown > 0:
+        """Whether an apply would change anything, or None if the plan doesn't prove either."""
+        if self.counts.changes > self.counts.unknown:
             return True
         if self.category in (PlanCategory.NO_CHANGES, PlanCategory.DRIFT_ONLY):
             return False
@@ -196,9 +194,9 @@ class PlanVerdict:
 
 
 def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
-    """Return the verdict of a plan. `run` adds what the JSON doesn't say."""
+    """Return the plan's category and counts. `run` is how the `terraform plan` process ended."""
     counts = count_changes(plan)
-    reasons = _explain_incomplete(plan, run)
+    reasons = _list_incomplete_reasons(plan, run)
     drift = sum(change.has_effect for change in plan.drift)
     category = _choose_category(plan, run, counts, reasons, drift)
     return PlanVerdict(
@@ -236,11 +234,14 @@ def _choose_category(
 
 
 def _proves_no_changes(plan: Plan, run: RunOutcome, drift_count: int) -> bool:
-    """Return whether the plan lists everything and nothing changes."""
+    """Return whether a plan without counted changes can be trusted to change nothing.
+
+    With `-detailed-exitcode`, Terraform exits with 0 for an empty plan, and 2 if it needs an apply.
+    """
     if plan.applyable is True or run.exit_code == 2:
         return _has_state_only_changes(plan, drift_count)
-    is_reported = plan.applyable is False or run.exit_code == 0
-    return is_reported or (_has_resource_sections(plan) and not plan.is_hcp_redacted)
+    is_reported_empty = plan.applyable is False or run.exit_code == 0
+    return is_reported_empty or (_has_resource_sections(plan) and not plan.is_hcp_redacted)
 
 
 def _has_state_only_changes(plan: Plan, drift_count: int) -> bool:
@@ -256,7 +257,7 @@ def _has_resource_sections(plan: Plan) -> bool:
     return "resource_changes" in plan.document or "planned_values" in plan.document
 
 
-def _explain_incomplete(plan: Plan, run: RunOutcome) -> tuple[str, ...]:
+def _list_incomplete_reasons(plan: Plan, run: RunOutcome) -> tuple[str, ...]:
     deferred = bool(plan.deferred or plan.deferred_invocations)
     targeted = not deferred and not plan.errored and is_partial(plan)
     reasons = {"targeted": targeted, "deferred": deferred, "truncated": run.truncated}

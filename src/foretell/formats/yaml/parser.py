@@ -222,7 +222,7 @@ class _DocumentBuilder:
         tag, text = event.tag, event.value
         if tag is not None:
             return _convert_tagged(tag, text, event.start_mark.line)
-        if not event.implicit[0]:
+        if not event.implicit[0]:  # a quoted or block scalar
             return str(text)
         value: Scalar = self._plain_scalars.get(text, _NO_KEY)
         if value is _NO_KEY:
@@ -257,7 +257,7 @@ class _DocumentBuilder:
         return ".".join("<<" if segment is _MERGE_KEY else segment for segment in segments)
 
     def _add_value(self, value: Any, size: int, line: int) -> None:
-        """Add a value to the open collection. `size` is its cost if an alias repeats it."""
+        """Add a value to the open collection. `size` counts toward the limit on alias expansion."""
         if not self._stack:
             self._root = value
             return

@@ -234,7 +234,9 @@ def _find_duplicate_keys(value: Any, path: str = "") -> Iterator[str]:
 
 
 def _parse_integer(text: str) -> int | float:
-    return to_json_number(float(text)) if len(text) > 20 else overflow_to_float(int(text))
+    if len(text) > 20:  # beyond 64 bits, and int() rejects very long numbers
+        return to_json_number(float(text))
+    return overflow_to_float(int(text))
 
 
 def _reject_constant(name: str) -> None:

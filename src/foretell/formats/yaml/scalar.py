@@ -55,8 +55,9 @@ def _parse_integer(digits: str) -> int | None:
     match = _INTEGER.fullmatch(digits)
     if match is None:
         return None
-    sign, *groups = match.groups()
-    base, text = next(pair for pair in zip(_BASES, groups, strict=True) if pair[1] is not None)
+    sign, *groups = match.groups()  # one group for each base; exactly one of them matches
+    text = next(group for group in groups if group is not None)
+    base = _BASES[groups.index(text)]
     if base == 10 and len(text) > 20:
         return None  # beyond 64 bits, and Python refuses more than 4,300 digits
     value = int(text or "0", base)
@@ -125,8 +126,8 @@ def _round_to_float32(value: float) -> float:
 
 def _expand_exponent(mantissa: str, exponent: int) -> str:
     """Write a number without its exponent: `1.5` and 2 become `150`."""
-    sign, digits = ("-", mantissa[1:]) if mantissa.startswith("-") else ("", mantissa)
-    digits = digits.replace(".", "")
+    sign = "-" if mantissa.startswith("-") else ""
+    digits = mantissa.removeprefix("-").replace(".", "")
     if exponent < 0:
         return f"{sign}0.{'0' * (-exponent - 1)}{digits}"
     whole, fraction = digits[: exponent + 1].ljust(exponent + 1, "0"), digits[exponent + 1 :]

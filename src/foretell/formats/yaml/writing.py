@@ -145,7 +145,9 @@ def _format_quoted_lines(text: str, indent: str) -> str:
     A backslash at the end of a line joins it with the next one.
     """
     lines = [_quote_with_escapes(line)[1:-1] for line in _LINE.findall(text)]
-    return '"' + f"\\\n{indent}".join(_LEADING_SPACE.sub(r"\\ ", line) for line in lines) + '"'
+    lines = [_LEADING_SPACE.sub(r"\\ ", line) for line in lines]
+    continuation = "\\\n" + indent
+    return f'"{continuation.join(lines)}"'
 
 
 def _can_be_literal_block(text: str) -> bool:
@@ -154,10 +156,11 @@ def _can_be_literal_block(text: str) -> bool:
 
 
 def _format_block(text: str, indent: str) -> str:
-    """Write a literal block. It states its indentation if the text begins with white space."""
+    """Format a `|` block scalar, with an indentation indicator if it begins with white space."""
     indentation = "2" if text[0] in " \n\t" else ""
     body = text.rstrip("\n")
     newlines = len(text) - len(body)
     chomping = {0: "-", 1: ""}.get(newlines, "+")
     lines = [indent + line if line else "" for line in body.split("\n")]
-    return "\n".join([f"|{indentation}{chomping}", *lines, *[""] * (newlines - 1)])
+    trailing_blank_lines = [""] * (newlines - 1)
+    return "\n".join([f"|{indentation}{chomping}", *lines, *trailing_blank_lines])
