@@ -27,7 +27,7 @@ _DESCRIPTION = """\
 Shows what a deployment will change before it happens. Bodies are JSON with camelCase keys, times \
 are RFC 3339 in UTC, and errors are problem documents (RFC 9457). Every call except the health \
 checks needs `Authorization: Bearer ft_…`."""
-_BODIES: tuple[type[BaseModel], ...] = (
+_REQUEST_MODELS: tuple[type[BaseModel], ...] = (
     requests.PlanBody,
     requests.NestedPlanBody,
     requests.CurrentBody,
@@ -62,7 +62,7 @@ def create_app(
 
 
 def create_bare_app() -> FastAPI:
-    """Return the API without ports, which is enough for its OpenAPI description."""
+    """Return the app with routes but no services, which is enough to generate OpenAPI."""
     app = FastAPI(
         title="Foretell",
         version=version("foretell"),
@@ -76,7 +76,7 @@ def create_bare_app() -> FastAPI:
     for module in (plans, overrides, inventory, webhook, health):
         # include_router() would analyze all routes again, for each app and during a request.
         app.router.routes.extend(module.router.routes)
-    app.openapi = lambda: _describe_openapi(app)  # type: ignore[method-assign]
+    app.openapi = lambda: _build_openapi_schema(app)  # type: ignore[method-assign]
     return app
 
 
@@ -86,7 +86,7 @@ def make_openapi_document() -> bytes:
     return orjson.dumps(create_bare_app().openapi(), option=options)
 
 
-def _describe_openapi(app: FastAPI) -> dict[str, Any]:
+def _build_openapi_schema(app: FastAPI) -> dict[str, Any]:
     """Return the OpenAPI 3.1 description, with the bodies that routes read themselves."""
     if app.openapi_schema is None:
         schema = get_openapi(
@@ -123,7 +123,7 @@ def _add_access_parameters(path: str, operation: dict[str, Any]) -> None:
 
 def _collect_schemas() -> dict[str, Any]:
     schemas = list_response_schemas()
-    for model in _BODIES:
+    for model in _REQUEST_MODELS:
         schema = model.model_json_schema(ref_template="#/components/schemas/{model}")
         schemas |= schema.pop("$defs", {})
         schemas[model.__name__] = schema

@@ -56,11 +56,13 @@ class Approvals:
         Pass the workspace's current slug. The slug in a stored plan may be outdated.
         """
         plans = await self.list_unfinished(workspace)
-        return plans and [stored for stored in plans if stored.plan.plan_hash in hashes]
+        if plans is None:
+            return None
+        return [stored for stored in plans if stored.plan.plan_hash in hashes]
 
 
 def get_approvals(request: Request) -> Approvals:
-    """Return the server's access to Kubernetes."""
+    """Return the app's reader of TerraformPlan objects in Kubernetes."""
     approvals: Approvals = request.app.state.approvals
     return approvals
 
@@ -77,19 +79,19 @@ async def link_terraform_plans(
     if not hashes:
         return document
     plans = await approvals.find_matching(workspace, hashes)
-    page = f"{get_services(request).public_url}/approvals/{workspace}"
-    links = None if plans is None else [_make_link(page, stored) for stored in plans]
+    page_url = f"{get_services(request).public_url}/approvals/{workspace}"
+    links = None if plans is None else [_make_link(page_url, stored) for stored in plans]
     return add_etag(add_terraform_plans(document.body, links))
 
 
-def _make_link(page: str, stored: StoredPlan) -> TerraformPlanDocument:
+def _make_link(page_url: str, stored: StoredPlan) -> TerraformPlanDocument:
     plan, namespace = stored.plan, stored.target.namespace
     return TerraformPlanDocument(
         namespace=namespace,
         name=plan.name,
         phase=plan.phase,
         plan_hash=plan.plan_hash,
-        url=f"{page}#{namespace}.{plan.name}",
+        url=f"{page_url}#{namespace}.{plan.name}",
     )
 
 

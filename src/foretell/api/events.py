@@ -101,16 +101,17 @@ class _Stream:
     def _make_new_events(self, report: PlanReport, *, has_ended: bool) -> list[bytes]:
         events = []
         report = withhold_details(report)
-        for index, row in enumerate(report.targets):
-            if row.settled and not self.sent_bitmap >> index & 1:
-                self.sent_bitmap |= 1 << index
-                document = encode(make_target_document(row, self.mode))
+        for index, target in enumerate(report.targets):
+            bit = 1 << index
+            if target.settled and not self.sent_bitmap & bit:
+                self.sent_bitmap |= bit
+                document = encode(make_target_document(target, self.mode))
                 events.append(_format_event("target", f"{self.sent_bitmap:x}", document))
         if has_ended:
             events.append(_format_event("summary", END, encode(make_end_document(report))))
             return events
         planned = sum(target.is_planned for target in report.targets)
-        if planned > self.sent_bitmap.bit_count():  # the others wait for the rules
+        if planned > self.sent_bitmap.bit_count():  # some targets await policy checks
             progress = encode({"planned": planned, "total": len(report.targets)})
             events.append(_format_event("progress", f"{self.sent_bitmap:x}", progress))
         return events

@@ -141,7 +141,7 @@ async def save_inventory(
 async def _replace_inventory(
     tx: Tx, workspace: Workspace, old: Inventory, new: Inventory, changes: list[ItemChange]
 ) -> None:
-    remaining = []
+    items_to_save = []
     for kind in InventoryKind:
         old_items = index_items(old, kind)
         deleted = [
@@ -152,8 +152,10 @@ async def _replace_inventory(
         if deleted:
             await tx.delete_items(workspace.id, kind, deleted)
         for ref, item in index_items(new, kind).items():
-            remaining.append(_copy_with_id(item, old_items[ref].id) if ref in old_items else item)
-    await tx.put_items(workspace.id, remaining)
+            items_to_save.append(
+                _copy_with_id(item, old_items[ref].id) if ref in old_items else item
+            )
+    await tx.put_items(workspace.id, items_to_save)
 
 
 async def _check_rules(services: Services, policies: Iterable[Policy]) -> list[Problem]:
@@ -172,7 +174,7 @@ async def _check_rules(services: Services, policies: Iterable[Policy]) -> list[P
 
 @asynccontextmanager
 async def _translate_conflict() -> AsyncIterator[None]:
-    """Replace the database's message, which names tables."""
+    """Re-raise a database Conflict with a message for users, which doesn't name tables."""
     try:
         yield
     except Conflict as error:
@@ -189,7 +191,8 @@ async def _parse_item(
     Raises InvalidRequest whose problems name the fields of the body.
     """
     key, id = _FILE_KEYS[lookup.kind], parse_uuid(lookup.ref)
-    value = {**({lookup.ref_field: lookup.ref} if id is None else {}), **body}
+    value = {lookup.ref_field: lookup.ref, **body} if id is None else dict(body)
+    # Wrap the item in an inventory file, to reuse its validation.
     text = json.dumps({key: [value]}, ensure_ascii=False)
     text = _UNSAFE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
     try:
@@ -233,9 +236,7 @@ async def _parse_inventory(services: Services, workspace: str, text: str) -> Loa
 
 
 def _copy_with_id(item: InventoryItem, id: str) -> InventoryItem:
-    changed: Any = replace(item, id=id)  # type: ignore[arg-type]  # each kind's id is text
-    result: InventoryItem = changed
-    return result
+    return replace(item, id=id)  # type: ignore[arg-type]  # every id type is a str
 
 
 def make_item_document(item: InventoryItem) -> dict[str, Any]:

@@ -12,10 +12,10 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from foretell.api.responses import make_problem_response
 
-_REQUESTS = Counter(
+_REQUEST_COUNT = Counter(
     "foretell_http_requests", "Requests by route, method and status.", ["route", "method", "status"]
 )
-_SECONDS = Histogram(
+_REQUEST_DURATION = Histogram(
     "foretell_http_request_seconds", "Time to the last byte, by route.", ["route", "method"]
 )
 _SECURITY_HEADERS = ((b"x-content-type-options", b"nosniff"),)
@@ -86,7 +86,7 @@ async def _handle_crash(
 
 @lru_cache(maxsize=256)
 def _get_metrics(route: str, method: str, status: int) -> tuple[Counter, Histogram]:
-    return _REQUESTS.labels(route, method, status), _SECONDS.labels(route, method)
+    return _REQUEST_COUNT.labels(route, method, status), _REQUEST_DURATION.labels(route, method)
 
 
 def _record_request(scope: Scope, status: int, seconds: float) -> None:

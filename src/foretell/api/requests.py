@@ -120,7 +120,7 @@ def parse_json_object(body: bytes, max_values: int = MAX_VALUES) -> dict[str, An
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     value = dict(pairs)
     if len(value) < len(pairs):
-        ((duplicate, _),) = Counter(key for key, _ in pairs).most_common(1)
+        duplicate, _ = Counter(key for key, _ in pairs).most_common(1)[0]
         raise _make_body_error(f"has the key {duplicate!r} twice in one object")
     return value
 
@@ -141,7 +141,8 @@ def _check_structure(body: dict[str, Any], max_values: int) -> None:
             continue
         if depth > MAX_DEPTH:
             raise _make_body_error(f"is nested deeper than {MAX_DEPTH} levels")
-        if (count := count + len(value)) > max_values:
+        count += len(value)
+        if count > max_values:
             raise _make_body_error(f"has more than {max_values:,} values")
         items = value.items() if isinstance(value, dict) else (("", item) for item in value)
         pending += [(item, depth + 1, path_length + len(key)) for key, item in items]
@@ -272,7 +273,7 @@ class NestedPlanBody(_PlanOptions):
 
 
 def parse_plan_request(body: JsonObject) -> PlanRequest:
-    """Return the request in either of the two forms."""
+    """Parse a plan request. The version's fields are top-level, or nested under `version`."""
     if "version" in body:
         return validate(body, NestedPlanBody).to_domain()
     return validate(body, PlanBody).to_domain()
@@ -302,21 +303,17 @@ def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
     if None in values.values():
         return None
     number = metadata.get(_PULL_REQUEST_LABEL)
-    is_numeric_string = isinstance(number, str) and _NUMBER.match(number)
-    values["prNumber"] = int(number) if is_numeric_string and number else number
+    if isinstance(number, str) and _NUMBER.match(number):
+        number = int(number)
+    values["prNumber"] = number
     try:
         return GithubBody.model_validate(values).to_domain()
     except ValidationError as error:
-        raise make_validation_error(
-            [
-                Problem(
-                    "body",
-                    f"metadata.{_LABELS.get(field_error.field, _PULL_REQUEST_LABEL)}",
-                    field_error.message,
-                )
-                for field_error in describe_field_errors(error, GithubBody)
-            ]
-        ) from error
+        problems = []
+        for field_error in describe_field_errors(error, GithubBody):
+            label = _LABELS.get(field_error.field, _PULL_REQUEST_LABEL)
+            problems.append(Problem("body", f"metadata.{label}", field_error.message))
+        raise make_validation_error(problems) from error
 
 
 class CurrentBody(StrictModel):

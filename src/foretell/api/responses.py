@@ -43,7 +43,7 @@ from foretell.formats.document import (
 from foretell.inventory.changes import ItemChange
 from foretell.ports import Workspace
 
-_PRIVATE = "private, no-cache"
+_CACHE_CONTROL = "private, no-cache"
 """Only the client may cache the response, and has to revalidate it by its ETag."""
 
 
@@ -64,13 +64,13 @@ def make_json_response(
     body: bytes, status: int = 200, headers: Mapping[str, str] | None = None
 ) -> Response:
     """Return a response with encoded JSON."""
-    headers = {"Cache-Control": _PRIVATE, **(headers or {})}
+    headers = {"Cache-Control": _CACHE_CONTROL, **(headers or {})}
     return Response(body, status, headers, media_type="application/json")
 
 
 def make_etag_response(request: Request, document: ETaggedDocument) -> Response:
     """Return the document, or 304 if the request has its ETag in `If-None-Match`."""
-    headers = {"ETag": document.etag, "Cache-Control": _PRIVATE}
+    headers = {"ETag": document.etag, "Cache-Control": _CACHE_CONTROL}
     header = request.headers.get("if-none-match", "")
     tags = [tag.strip().removeprefix("W/") for tag in header.split(",")]
     if request.method == "GET" and (document.etag in tags or "*" in tags):
@@ -159,7 +159,7 @@ class OverridePageDocument(Document, kw_only=True):
     next: str | None
 
 
-RETRY_SECONDS = 5
+RETRY_AFTER_SECONDS = 5
 MAX_PROBLEMS = 100
 _MAX_MESSAGE_LENGTH = 1_000
 _PROBLEM_JSON = "application/problem+json"
@@ -187,7 +187,7 @@ def make_problem_response(
     id: str = "",
     headers: Mapping[str, str] | None = None,
 ) -> Response:
-    """Return a response with a problem document. `id` is that of the request in the log.
+    """Return an `application/problem+json` response. `id` is the request id in the log.
 
     Messages can quote a request, so their number and length are limited.
     """
@@ -231,7 +231,7 @@ async def handle_foretell_error(request: Request, error: Exception) -> Response:
     if isinstance(error, Unavailable):
         _log.warning("request.unavailable", error=error.message)
         detail = "the server is temporarily unavailable; try again"
-        headers = {"Retry-After": str(RETRY_SECONDS)}
+        headers = {"Retry-After": str(RETRY_AFTER_SECONDS)}
         return make_problem_response(503, "unavailable", detail, headers=headers)
     for error_type, (status, kind) in _STATUSES.items():
         if isinstance(error, error_type):
@@ -292,7 +292,7 @@ _RESPONSE_MODELS = (
     HealthDocument,
     ProblemDocument,
 )
-_REFERENCE = "#/components/schemas/{name}"
+_SCHEMA_REF_TEMPLATE = "#/components/schemas/{name}"
 _PROBLEMS = {
     401: "No token, or one that is unknown, revoked or expired.",
     403: "The token's role does not allow this.",
@@ -312,7 +312,7 @@ WRITE_ERRORS = (401, 403, 404, 409, 413, 415, 422, 503, 504)
 
 def list_response_schemas() -> dict[str, Any]:
     """Return the JSON schemas of all responses by name."""
-    _, schemas = msgspec.json.schema_components(_RESPONSE_MODELS, ref_template=_REFERENCE)
+    _, schemas = msgspec.json.schema_components(_RESPONSE_MODELS, ref_template=_SCHEMA_REF_TEMPLATE)
     return schemas
 
 
@@ -333,13 +333,13 @@ def describe_success(model: type, description: str, *headers: str) -> dict[str, 
 
 
 def _describe_response(model: type, description: str, media: str) -> dict[str, Any]:
-    schema = {"$ref": _REFERENCE.format(name=model.__name__)}
+    schema = {"$ref": _SCHEMA_REF_TEMPLATE.format(name=model.__name__)}
     return {"description": description, "content": {media: {"schema": schema}}}
 
 
 def describe_body(*models: type[BaseModel], media: tuple[str, ...] = ("application/json",)) -> Any:
     """Return `openapi_extra` for a body that the route reads itself."""
-    references = [{"$ref": _REFERENCE.format(name=model.__name__)} for model in models]
+    references = [{"$ref": _SCHEMA_REF_TEMPLATE.format(name=model.__name__)} for model in models]
     schema = references[0] if len(references) == 1 else {"oneOf": references}
-    content = {kind: {"schema": schema} for kind in media}
+    content = {media_type: {"schema": schema} for media_type in media}
     return {"requestBody": {"required": True, "content": content}}

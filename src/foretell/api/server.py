@@ -14,11 +14,11 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from foretell.domain.errors import InvalidRequest
 
-GRACE_SECONDS = 5
+SHUTDOWN_TIMEOUT_SECONDS = 5
 """How long running requests may take after the server starts to stop."""
-REQUEST_SECONDS = 45.0
+READ_TIMEOUT_SECONDS = 45.0
 """How long a client may take to send a request. Load balancers usually close after 60 s."""
-UNREAD_RESPONSE_SECONDS = 60
+WRITE_TIMEOUT_SECONDS = 60
 """How long a client may leave a response unread, where the system supports it (Linux)."""
 
 
@@ -28,36 +28,37 @@ class _Connection(H11Protocol):
     uvicorn has a time limit only between two requests.
     """
 
-    _deadline: asyncio.TimerHandle | None = None
+    _read_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._deadline = self.loop.call_later(REQUEST_SECONDS, transport.abort)
+        self._read_timer = self.loop.call_later(READ_TIMEOUT_SECONDS, transport.abort)
 
     def data_received(self, data: bytes) -> None:
         super().data_received(data)
-        self._update_deadline()
+        self._update_read_timer()
 
     def on_response_complete(self) -> None:
         super().on_response_complete()
         # The beginning of the next request may have arrived together with this one.
         if self.conn.their_state is h11.SEND_BODY:
-            self._update_deadline()
+            self._update_read_timer()
 
-    def _update_deadline(self) -> None:
+    def _update_read_timer(self) -> None:
+        """Keep the read timeout running until the client has sent a complete request."""
         if self.conn.their_state not in (h11.IDLE, h11.SEND_BODY):
-            self._cancel_deadline()
-        elif self._deadline is None:
-            self._deadline = self.loop.call_later(REQUEST_SECONDS, self.transport.abort)
+            self._cancel_read_timer()
+        elif self._read_timer is None:
+            self._read_timer = self.loop.call_later(READ_TIMEOUT_SECONDS, self.transport.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._cancel_deadline()
+        self._cancel_read_timer()
         super().connection_lost(exc)
 
-    def _cancel_deadline(self) -> None:
-        if self._deadline is not None:
-            self._deadline.cancel()
-            self._deadline = None
+    def _cancel_read_timer(self) -> None:
+        if self._read_timer is not None:
+            self._read_timer.cancel()
+            self._read_timer = None
 
 
 class _Server(uvicorn.Server):
@@ -83,7 +84,7 @@ async def serve_app(
         log_config=None,
         access_log=False,
         server_header=False,
-        timeout_graceful_shutdown=GRACE_SECONDS,
+        timeout_graceful_shutdown=SHUTDOWN_TIMEOUT_SECONDS,
         ssl_context_factory=(lambda *_: tls) if tls else None,
     )
     server = _Server(config)
@@ -109,7 +110,7 @@ def _listen(host: str, port: int) -> socket.socket:
     # after 40 ms.
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     if hasattr(socket, "TCP_USER_TIMEOUT"):
-        milliseconds = UNREAD_RESPONSE_SECONDS * 1000
+        milliseconds = WRITE_TIMEOUT_SECONDS * 1000
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, milliseconds)
     return listener
 

@@ -122,7 +122,7 @@ async def find_deployment(tx: Tx, access: Access) -> Deployment:
     return deployment
 
 
-def find_plan(services: Services, access: Access) -> Plan:
+def require_plan(services: Services, access: Access) -> Plan:
     """Return the plan in the URL. Raises NotFound if it doesn't exist or has expired."""
     plan, refs = access.plan, access.refs
     if plan is None or plan.is_expired(services.clock.now()):

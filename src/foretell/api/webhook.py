@@ -112,7 +112,7 @@ async def _read_signed_body(chunks: AsyncIterator[bytes], secret: bytes, signatu
 
 
 def _read_delivery(id: str, name: str, body: bytes, now: datetime) -> Delivery | None:
-    """Return the event to store, or None if it needs no action.
+    """Parse a webhook delivery. Return None if it needs no action.
 
     An event that is too old is ignored, because a replay of it wouldn't be recognized. Raises
     InvalidRequest that names the field or the header.

@@ -83,7 +83,8 @@ class OidcCaller:
 def _find_highest_role(roles: Iterable[Role]) -> Role:
     highest = Role.VIEWER
     for role in roles:
-        highest = role if includes_role(role, highest) else highest
+        if includes_role(role, highest):
+            highest = role
     return highest
 
 
@@ -168,8 +169,9 @@ def _check_times(claims: Mapping[str, Any], now: datetime) -> None:
     now_seconds, skew = now.timestamp(), MAX_CLOCK_SKEW.total_seconds()
     if _read_timestamp(claims, "exp") <= now_seconds - skew:
         raise InvalidToken("it has expired (`exp`); request a new one")
-    for name in ("iat", "nbf"):
-        if (name == "iat" or name in claims) and _read_timestamp(claims, name) > now_seconds + skew:
+    start_claims = ("iat", "nbf") if "nbf" in claims else ("iat",)
+    for name in start_claims:
+        if _read_timestamp(claims, name) > now_seconds + skew:
             raise InvalidToken(f"its `{name}` is in the future; check the clocks")
 
 
@@ -193,7 +195,7 @@ def _match_grants(claims: Mapping[str, Any], grants: Sequence[OidcGrant]) -> Oid
     matching = tuple(grant for grant, names in mismatches if not names)
     if not matching:
         # Name the claim of the closest grant, but not what the grant expects.
-        _, names = min(mismatches, key=lambda pair: len(pair[1]))
+        names = min((names for _, names in mismatches), key=len)
         value = _quote(claims.get(names[0]))
         raise Forbidden(f"the token's `{names[0]}` is {value}, which matches no grant")
     return OidcCaller(f"{claims.get('repository')}@{claims.get('ref')}"[:300], matching)
@@ -218,12 +220,14 @@ def matches_pattern(pattern: str, value: Any) -> bool:
         return value == pattern
     if not value.startswith(first):
         return False
+    *middle, last = others
     position = len(first)
-    for part in others[:-1]:
-        position = value.find(part, position) + len(part)
-        if position < len(part):
+    for part in middle:
+        start = value.find(part, position)
+        if start < 0:
             return False
-    return value.endswith(others[-1]) and position <= len(value) - len(others[-1])
+        position = start + len(part)
+    return value[position:].endswith(last)
 
 
 def _quote(value: Any) -> str:
@@ -252,17 +256,17 @@ class IssuerKeys:
 
         Raises Unavailable if there are no keys at all.
         """
-        if key := self._find_fresh(key_id):
+        if key := self._find_cached_key(key_id):
             return key
         async with self._lock:
             # Another request may have fetched the keys meanwhile.
-            return self._find_fresh(key_id) or (await self._refresh()).get(key_id)
+            return self._find_cached_key(key_id) or (await self._refresh()).get(key_id)
 
-    def _find_fresh(self, key_id: str) -> RSAPublicKey | None:
-        keys = self._get_recent_keys(KEYS_TTL)
+    def _find_cached_key(self, key_id: str) -> RSAPublicKey | None:
+        keys = self._get_cached_keys(KEYS_TTL)
         return keys.get(key_id) if keys is not None else None
 
-    def _get_recent_keys(self, max_age: timedelta) -> Mapping[str, RSAPublicKey] | None:
+    def _get_cached_keys(self, max_age: timedelta) -> Mapping[str, RSAPublicKey] | None:
         if self._fetched is None or self._clock.now() - self._fetched.at >= max_age:
             return None
         return self._fetched.keys
@@ -275,13 +279,13 @@ class IssuerKeys:
                 self._fetched = _FetchedKeys(await self._fetch(), now)
             except ForetellError as error:
                 _log.warning("oidc.no_keys", issuer=self._issuer, error=error.message)
-        keys = self._get_recent_keys(STALE_KEYS_TTL)
+        keys = self._get_cached_keys(STALE_KEYS_TTL)
         if keys is None:
             raise Unavailable(f"cannot fetch the keys of {self._issuer}")
         return keys
 
     async def _fetch(self) -> Mapping[str, RSAPublicKey]:
-        configuration = await self._get(
+        configuration = await self._fetch_json(
             f"{self._issuer.rstrip('/')}/.well-known/openid-configuration"
         )
         url = configuration.get("jwks_uri")
@@ -289,10 +293,10 @@ class IssuerKeys:
             raise Unavailable(f"the configuration of {self._issuer} names another issuer")
         if not isinstance(url, str) or not url.startswith("https://"):
             raise Unavailable(f"the configuration of {self._issuer} has no jwks_uri with https://")
-        keys = (await self._get(url)).get("keys")
+        keys = (await self._fetch_json(url)).get("keys")
         return select_usable_keys(keys if isinstance(keys, list) else [])
 
-    async def _get(self, url: str) -> Mapping[str, Any]:
+    async def _fetch_json(self, url: str) -> Mapping[str, Any]:
         parts = parse_url(url)
         # The URL of the keys comes from a response, so any other host must be public.
         is_same_host = parts.host == parse_url(self._issuer).host
@@ -311,12 +315,12 @@ def select_usable_keys(jwks: list[Any]) -> Mapping[str, RSAPublicKey]:
     """Return the keys that can sign tokens, by id. Others are ignored."""
     keys: dict[str, RSAPublicKey] = {}
     for jwk in jwks:
-        if isinstance(jwk, dict) and isinstance(jwk.get("kid"), str) and (key := _read_key(jwk)):
+        if isinstance(jwk, dict) and isinstance(jwk.get("kid"), str) and (key := _parse_jwk(jwk)):
             keys.setdefault(jwk["kid"], key)
     return keys
 
 
-def _read_key(jwk: Mapping[str, Any]) -> RSAPublicKey | None:
+def _parse_jwk(jwk: Mapping[str, Any]) -> RSAPublicKey | None:
     can_sign = (
         jwk.get("kty") == "RSA"
         and jwk.get("use", "sig") == "sig"

@@ -50,10 +50,8 @@ def check_role(caller: Caller, required: Role) -> None:
 
 def check_workspace(caller: Caller, workspace: Workspace | None, ref: str) -> Workspace:
     """Return the workspace. Raises NotFound if it doesn't exist or the caller may not see it."""
-    is_hidden = caller.workspace_id is not None and (
-        workspace is None or workspace.id != caller.workspace_id
-    )
-    if workspace is None or is_hidden:
+    sees_all_workspaces = caller.workspace_id is None
+    if workspace is None or not (sees_all_workspaces or workspace.id == caller.workspace_id):
         raise NotFound(f"workspace {ref!r} not found, or not visible to this token")
     return workspace
 

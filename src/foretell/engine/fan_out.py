@@ -163,7 +163,7 @@ class _TargetBuilder:
         ids: IdGenerator,
     ) -> None:
         self._plan = plan
-        self._basis = inputs
+        self._inputs = inputs
         self._agents = agents
         self._ids = ids
         self._head = _Revision(
@@ -186,9 +186,10 @@ class _TargetBuilder:
     def _build_split_targets(
         self, selected: Sequence[Target]
     ) -> Mapping[tuple[str, str], PlannedTarget]:
-        """Build the clusters that are split into a target per application, and those "parts".
+        """Build the targets of clusters that are reported per application, by `Target.key`.
 
-        A part gets the same agent input as its parent. Raises InvalidRequest for an invalid part.
+        Each application is a "part" of its parent cluster, and gets the same agent input.
+        Raises InvalidRequest for an invalid part.
         """
         parts_by_parent = defaultdict(list)
         for target in selected:
@@ -215,7 +216,7 @@ class _TargetBuilder:
         assert target is not None, "a target is in the head or in the base"
         if head is None:
             change = "removed"
-        elif base is None and self._basis.base is not None:
+        elif base is None and self._inputs.base is not None:
             change = "new"
         else:
             change = ""
@@ -292,7 +293,7 @@ class _TargetBuilder:
 
     def _explain_disabled(self, spec: AgentSpec) -> str:
         """Return why this agent doesn't plan the deployment, or ""."""
-        enabled = self._basis.deployment.plan.enabled
+        enabled = self._inputs.deployment.plan.enabled
         if enabled is False:
             return "plans are turned off for this deployment (plan.enabled: false)"
         agent = self._agents.find(spec.type)
@@ -305,7 +306,7 @@ class _TargetBuilder:
 
     def _get_timeout(self, spec: AgentSpec) -> timedelta:
         agent = self._agents.find(spec.type)
-        return self._basis.deployment.plan.timeout or (agent.timeout if agent else timedelta(0))
+        return self._inputs.deployment.plan.timeout or (agent.timeout if agent else timedelta(0))
 
     def _build_proposed_side(self, spec: AgentSpec | None, head: Target | None) -> Side | None:
         """Return the agent's input for the proposed version; None if target or agent is removed."""
@@ -323,7 +324,7 @@ class _TargetBuilder:
         """Return the input to compare with: the base revision, or else the deployed version."""
         if spec is None:
             return None
-        if self._basis.base is None:
+        if self._inputs.base is None:
             return self._build_deployed_side(spec, head)
         if self._base is None or base is None:
             return None
@@ -336,7 +337,7 @@ class _TargetBuilder:
         """Return the agent's input for the version recorded as deployed, or None."""
         if head is None:
             return None
-        deployed = self._basis.deployed.get((head.environment.id, head.resource.id))
+        deployed = self._inputs.deployed.get((head.environment.id, head.resource.id))
         if deployed is None:
             return None
         return self._head.side_builder.build_side(
@@ -345,7 +346,10 @@ class _TargetBuilder:
 
 
 def _check_part(part: Target, parent: Target | None, base: Target | None) -> None:
-    """Raise InvalidRequest if the part has no valid parent, or was an ordinary target before."""
+    """Raise InvalidRequest unless `part`, one application of a cluster, has a valid `parent`.
+
+    `base` is the same target before the change. It must not be a standalone target.
+    """
     subject = f"resource {part.resource.identifier!r}"
     if parent is None or parent.parent_key:
         raise InvalidRequest(
@@ -361,7 +365,11 @@ def _check_part(part: Target, parent: Target | None, base: Target | None) -> Non
 def _restrict_to_part(
     parent: PlannedTarget, target: Target, parts: tuple[str, ...]
 ) -> PlannedTarget:
-    """Copy `parent` so that it reports only `target`: one of `parts`, or all other objects."""
+    """Copy a cluster's target so that it reports only the objects of `target`.
+
+    `parts` names the applications that have their own target. If `target` is the cluster itself,
+    it reports the objects that belong to none of them.
+    """
     part = target.resource.name if target.parent_key else ""
     invocations = (
         replace(invocation, context=replace(invocation.context, part=part, parts=parts))

@@ -240,7 +240,7 @@ class _PlanRun:
         result_states = []
         for index, result in enumerate(response.results):
             # As in the database, the first result has the id of its invocation.
-            id = ResultId(self._runner.ids.new() if index else invocation.id)
+            id = ResultId(invocation.id if index == 0 else self._runner.ids.new())
             self.results[id] = result
             result_states.append(ResultState.from_result(id, result))
         return replace(
@@ -263,7 +263,7 @@ class _PlanRun:
         raise AssertionError("the last attempt returns")
 
     def _show_progress(self, message: str = "") -> None:
-        """Report progress. `message` is only included if nothing has settled for a while."""
+        """Report progress. Include `message` only if no agent has finished for a while."""
         if self._on_progress:
             is_stalled = self._runner.clock.now() - self._last_finished_at >= _STALL_TIMEOUT
             self._on_progress(

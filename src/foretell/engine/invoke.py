@@ -59,7 +59,7 @@ async def invoke(
 async def _save_response(
     tx: Tx, invocation: Invocation, response: AgentResponse, now: datetime
 ) -> bool:
-    """Save the response and enqueue the next job. Returns False if there is a final one already."""
+    """Save the response and enqueue the next job. Return False if the invocation had ended."""
     next_job = Job(Step.SETTLE, invocation.plan_id)
     match response:
         case Requeue(pending=Pending() as pending):

@@ -23,7 +23,7 @@ WITHHELD: Final = "Details are shown only for a completed plan."
 
 
 async def derive_fingerprint_key(tx: Tx, installation_key: bytes, plan_id: PlanId) -> bytes:
-    """Return the hash key of a plan's fingerprints. Only a plan and its retries share one."""
+    """Return the key for hashing a plan's secrets. Only a plan and its retries share a key."""
     return derive_key(installation_key, "secret-fingerprints", await tx.get_root_plan_id(plan_id))
 
 
@@ -46,7 +46,10 @@ async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -
 
 async def check_results_are_masked(tx: Tx, plan: Plan) -> None:
     """Raise Conflict if the plan's results may still have another target's secrets."""
-    if plan.status is not PlanStatus.COMPLETED and len(await tx.list_messages(plan.id)) > 1:
+    if plan.status is PlanStatus.COMPLETED:
+        return
+    invocation_count = len(await tx.list_messages(plan.id))
+    if invocation_count > 1:
         raise Conflict(
             f"plan {plan.id!r} is {plan.status}. Results are shown only for a completed plan, "
             "because they may contain the secrets of an unfinished target"
@@ -65,9 +68,8 @@ def withhold_details(report: PlanReport) -> PlanReport:
     @cache
     def make_placeholder(diff: str) -> str:
         # Targets are grouped by their diffs, so different diffs need different placeholders.
-        number = number_by_diff.setdefault(
-            remove_context(remove_header(diff)), len(number_by_diff) + 1
-        )
+        changed_lines = remove_context(remove_header(diff))
+        number = number_by_diff.setdefault(changed_lines, len(number_by_diff) + 1)
         return f"# Change {number}. {WITHHELD}\n"
 
     targets = [_withhold_target(rollup.target, make_placeholder) for rollup in report.targets]
@@ -79,7 +81,7 @@ def _withhold_target(target: TargetState, make_placeholder: Callable[[str], str]
     invocations = (
         replace(
             invocation,
-            message=invocation.message and WITHHELD,
+            message=WITHHELD if invocation.message else "",
             results=tuple(
                 _withhold_result(result, make_placeholder) for result in invocation.results
             ),
@@ -98,13 +100,15 @@ def _withhold_result(result: ResultState, make_placeholder: Callable[[str], str]
             name=_mask_random_words(change.name),
             namespace=_mask_random_words(change.namespace),
             tags=tuple(map(_mask_random_words, change.tags)),
-            diff=change.diff and make_placeholder(change.diff),
+            diff=make_placeholder(change.diff) if change.diff else "",
             summary="",
-            file="",  # GitHub would keep its annotation and add the final one
+            file="",  # no check annotation yet, because GitHub can't replace it later
         )
         for change in result.resources
     )
-    diff = result.diff and (f"# {WITHHELD}\n" if changes else make_placeholder(result.diff))
+    diff = ""
+    if result.diff:
+        diff = f"# {WITHHELD}\n" if changes else make_placeholder(result.diff)
     return replace(result, diff=diff, resources=changes)
 
 
@@ -120,5 +124,5 @@ def _withhold_verdict(verdict: Verdict) -> Verdict:
         verdict,
         denials=(Denial(WITHHELD),) * len(verdict.denials),
         warnings=(WITHHELD,) * len(verdict.warnings),
-        message=verdict.message and WITHHELD,
+        message=WITHHELD if verdict.message else "",
     )

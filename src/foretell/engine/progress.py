@@ -15,12 +15,12 @@ MIN_DELAY = timedelta(seconds=10)
 
 
 def make_first_report_job(plan: Plan) -> list[Job]:
-    """Return the job that reports a new plan, if it's shown on GitHub."""
+    """Return a job that reports the new plan to GitHub, or [] if it isn't for a GitHub commit."""
     return [Job(Step.REPORT, plan.id)] if plan.request.github else []
 
 
 def make_progress_job(plan: Plan, now: datetime) -> list[Job]:
-    """Return the job for the next update, if the plan is shown on GitHub."""
+    """Return a job that updates GitHub after a growing delay, or [] without a GitHub commit."""
     if plan.request.github is None:
         return []
     if plan.fanned_out_at is None:

@@ -86,10 +86,10 @@ class RepositoryDeployments:
         workspace: WorkspaceId,
         deployment: DeploymentId,
     ) -> PlanRequest:
-        """Return the request with the number of the repository's other deployments.
+        """Check that the deployment may report to the request's GitHub repository on `host`.
 
-        Raises InvalidRequest if the repository doesn't belong to the workspace, or the deployment
-        doesn't name it. `host` is the host of the repository.
+        Return the request, with the number of the repository's other deployments added. Raises
+        InvalidRequest unless the repository belongs to the workspace and the deployment names it.
         """
         if request.github is None:
             return request

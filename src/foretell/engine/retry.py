@@ -16,7 +16,7 @@ from foretell.ports import FinalStatus, PlannedTarget, Tx
 
 
 async def make_retry_key(tx: Tx, plan: Plan, target_id: TargetId | None) -> str:
-    """Return the idempotency key of a retry. It keeps the prefix that marks the webhook's plans."""
+    """Return the idempotency key of a retry. It keeps the webhook prefix of the original key."""
     previous_key = await tx.get_idempotency_key(plan.id)
     prefix = WEBHOOK_KEY_PREFIX if previous_key.startswith(WEBHOOK_KEY_PREFIX) else ""
     return f"{prefix}retry:{plan.id}:{target_id or ''}"
@@ -25,7 +25,10 @@ async def make_retry_key(tx: Tx, plan: Plan, target_id: TargetId | None) -> str:
 async def reuse_results(
     tx: Tx, plan: Plan, targets: Sequence[PlannedTarget], now: datetime
 ) -> Collection[InvocationId]:
-    """Copy results and fingerprints into a retry. Returns the invocations that got a copy."""
+    """If `plan` is a retry, copy the previous results that it doesn't need to compute again.
+
+    Return the ids of the invocations that got a copy, and so don't have to run.
+    """
     previous_plan_id = plan.request.retry_of
     if previous_plan_id is None or not await tx.is_masked(previous_plan_id):
         return ()
@@ -47,8 +50,8 @@ async def reuse_results(
         if context and await _copy_outcome(tx, previous, context, now, has_policies=has_policies):
             new_ids[previous.id] = context.invocation_id
     # Secrets stay secret, even if their target was removed or fails this time.
-    for id, packed in fingerprints.items():
-        await tx.save_fingerprints(plan.id, new_ids.get(id, id), packed)
+    for previous_id, secret_hashes in fingerprints.items():
+        await tx.save_fingerprints(plan.id, new_ids.get(previous_id, previous_id), secret_hashes)
     return set(new_ids.values())
 
 

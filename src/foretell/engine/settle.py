@@ -24,7 +24,7 @@ from foretell.ports import Clock, FinalStatus, Job, Step, Store, Tx
 
 
 async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
-    """Mask, validate and complete the plan, as far as its invocations have finished."""
+    """Finish the plan if no agent is still running. Otherwise, schedule a progress report."""
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id)
         if plan is None or plan.status is PlanStatus.COMPLETED or not plan.fanned_out_at:
@@ -36,6 +36,7 @@ async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: P
 
 
 async def _finish_plan(tx: Tx, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
+    """Mask secrets across targets, enqueue policy checks, and complete the plan after those."""
     # Each of the last invocations enqueues this step, but only one job should load all results.
     await tx.lock_results(plan_id)
     plan = await tx.get_plan(plan_id)
@@ -71,8 +72,8 @@ async def _save_completed_plan(tx: Tx, plan: Plan) -> None:
     if not can_be_retried:
         await tx.delete_fingerprints(plan.id)
     push = await _compare_with_previous_commit(tx, plan, report)
-    final = replace(report, status=plan.status, completed_at=plan.completed_at, push=push)
-    if await tx.complete_plan(plan, await asyncio.to_thread(encode_report, final), push):
+    final_report = replace(report, status=plan.status, completed_at=plan.completed_at, push=push)
+    if await tx.complete_plan(plan, await asyncio.to_thread(encode_report, final_report), push):
         await tx.enqueue([Job(Step.REPORT, plan.id)])
 
 

@@ -163,7 +163,8 @@ async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> No
     if key is None:
         return
     older_plans = await tx.list_plans_to_supersede(key)
-    if plan.request.retry_of not in (None, *(older.id for older in older_plans)):
+    retry_of = plan.request.retry_of
+    if retry_of is not None and retry_of not in {older.id for older in older_plans}:
         raise Conflict("cannot plan again: the pull request has a newer plan, or is closed")
     for older in older_plans:
         if older.status is PlanStatus.COMPUTING:

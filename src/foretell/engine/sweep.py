@@ -20,7 +20,7 @@ async def sweep(
     clock: Clock,
     plan_ttl: timedelta = DEFAULT_PLAN_TTL,
 ) -> Leftovers:
-    """Clean up once. Whatever fails is retried in the next sweep."""
+    """Stop overdue plans, requeue lost jobs, and delete expired data and agents' leftovers."""
     now = clock.now()
     async with store.begin() as tx:
         await _stop_overdue_plans(tx, now)

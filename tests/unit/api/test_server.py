@@ -28,7 +28,7 @@ async def count_bytes(request: Request) -> int:
 async def test_a_request_that_never_ends_is_closed_although_bytes_arrive(
     beginning: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(server, "REQUEST_SECONDS", 0.3)
+    monkeypatch.setattr(server, "READ_TIMEOUT_SECONDS", 0.3)
     async with server.serve_app(app, "127.0.0.1", 0) as address:
         reader, writer = await asyncio.open_connection("127.0.0.1", urlsplit(address).port)
         writer.write(beginning)
@@ -51,7 +51,7 @@ def test_connections_send_small_responses_without_delay() -> None:
 
 
 async def test_half_a_request_after_a_whole_one_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server, "REQUEST_SECONDS", 0.3)
+    monkeypatch.setattr(server, "READ_TIMEOUT_SECONDS", 0.3)
     async with server.serve_app(app, "127.0.0.1", 0) as address:
         reader, writer = await asyncio.open_connection("127.0.0.1", urlsplit(address).port)
         writer.write(HEADER + b"\r\n" + BODY)

@@ -85,6 +85,7 @@ async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -
 
 
 async def _find_workspace(tx: Tx, ref: str, caller: Caller) -> Workspace | None:
+    """Return the workspace. If it's missing, return None only to a caller who may create it."""
     workspace = await tx.find_workspace(ref)
     if workspace is None and caller.workspace_id is None:
         return None
@@ -130,9 +131,9 @@ async def put_inventory(
 
     Rules must be in the body as text (`rego`). An empty inventory returns 422: use DELETE instead.
     """
-    kind = read_media_type(request)
-    if kind not in _INVENTORY_MEDIA_TYPES:
-        raise HTTPException(415, f"expected the content type application/yaml, found {kind}")
+    media_type = read_media_type(request)
+    if media_type not in _INVENTORY_MEDIA_TYPES:
+        raise HTTPException(415, f"expected the content type application/yaml, found {media_type}")
     text = decode_text(await read_body(request))
     changes, warnings = await save_inventory(
         get_services(request), access.workspace, text, dry_run=dry_run

@@ -21,7 +21,7 @@ from foretell.api.routes.plans import (
     Cursor,
     PageSize,
 )
-from foretell.api.services import find_plan, get_services, require_uuid
+from foretell.api.services import get_services, require_plan, require_uuid
 from foretell.auth.dependencies import Admin, Viewer
 from foretell.auth.tokens import Caller, includes_role
 from foretell.domain.errors import Forbidden
@@ -51,12 +51,10 @@ async def override_rule(request: Request, access: Viewer) -> Response:
     """
     services, person = get_services(request), require_person(access.caller)
     body = await read_model(request, OverrideBody)
-    plan = find_plan(services, access)
+    plan = require_plan(services, access)
     override_request = OverrideRequest(plan.id, body.rule, body.reason, body.policy, body.target)
-    overridden = await override(
-        services.store, services.clock, services.ids, person, override_request
-    )
-    return make_json_response(encode(_make_override_response(overridden)), 201)
+    result = await override(services.store, services.clock, services.ids, person, override_request)
+    return make_json_response(encode(_make_override_response(result)), 201)
 
 
 def require_person(caller: Caller) -> Person:
@@ -73,25 +71,25 @@ def require_person(caller: Caller) -> Person:
     return Person(caller.name, caller.token_id, has_role)
 
 
-def _make_override_response(overridden: OverrideResult) -> OverriddenDocument:
+def _make_override_response(result: OverrideResult) -> OverriddenDocument:
     return OverriddenDocument(
-        id=overridden.record.id,
-        **_serialize_override(overridden.record),
-        given=overridden.override_count,
-        needed=overridden.required_count,
-        blocks=overridden.blocks,
+        id=result.record.id,
+        **_serialize_override(result.record),
+        given=result.override_count,
+        needed=result.required_count,
+        blocks=result.blocks,
     )
 
 
 def _serialize_override(record: OverrideRecord) -> dict[str, Any]:
-    overridden = record.plan_override
+    plan_override = record.plan_override
     return {
-        "policy": overridden.policy,
-        "rule": overridden.rule,
-        "target_id": overridden.target_id,
-        "by": overridden.override.by,
-        "reason": overridden.override.reason,
-        "at": overridden.override.at,
+        "policy": plan_override.policy,
+        "rule": plan_override.rule,
+        "target_id": plan_override.target_id,
+        "by": plan_override.override.by,
+        "reason": plan_override.override.reason,
+        "at": plan_override.override.at,
     }
 
 

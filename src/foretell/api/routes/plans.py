@@ -34,9 +34,9 @@ from foretell.api.responses import (
 from foretell.api.services import (
     Services,
     find_deployment,
-    find_plan,
     get_services,
     read_plan_document,
+    require_plan,
     require_uuid,
     wait_for_plan,
 )
@@ -73,8 +73,8 @@ from foretell.ports import Tx
 
 router = APIRouter(prefix="/v1/workspaces/{workspaceId}/deployments/{deploymentId}", tags=["plans"])
 
-POLL_SECONDS = 2
-READ_SECONDS = 10
+POLL_INTERVAL_SECONDS = 2
+READ_TIMEOUT_SECONDS = 10
 """If reading a new plan takes longer, the response omits its targets."""
 DEFAULT_PAGE_SIZE = 20
 MAX_PAGE_SIZE = 100
@@ -133,14 +133,14 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
             raise
         # Don't fail: the plan is saved, and the client would request another one.
         _log.warning("request.without_targets", plan=created.id, error=error.message)
-        plan, document = created, _make_document(access, deployment, created)
+        plan, document = created, _make_fallback_document(access, deployment, created)
     if plan.status is not PlanStatus.COMPUTING:
         document = await link_terraform_plans(request, access.workspace.slug, document)
         return _add_page_link(services, access, plan, make_etag_response(request, document))
     workspace, slug = quote(access.refs.workspace, safe=""), quote(access.refs.deployment, safe="")
     headers = {
         "Location": f"/v1/workspaces/{workspace}/deployments/{slug}/plan/{plan.id}",
-        "Retry-After": str(POLL_SECONDS),
+        "Retry-After": str(POLL_INTERVAL_SECONDS),
         "Preference-Applied": f"wait={seconds}",
     }
     return _add_page_link(services, access, plan, make_json_response(document.body, 202, headers))
@@ -154,8 +154,8 @@ def _add_page_link(services: Services, access: Access, plan: Plan, response: Res
     return response
 
 
-def _make_document(access: Access, deployment: Deployment, plan: Plan) -> ETaggedDocument:
-    """Return the plan's document without targets, for a response that can't fail."""
+def _make_fallback_document(access: Access, deployment: Deployment, plan: Plan) -> ETaggedDocument:
+    """Return the plan's JSON without targets, for use when the database is unavailable."""
     names = (deployment.slug, deployment.name)
     plan = replace(plan, fanned_out_at=None)
     return add_etag(encode_report(make_report(plan, access.workspace.slug, names, ())))
@@ -166,11 +166,11 @@ async def _wait_for_document(
 ) -> tuple[Plan, ETaggedDocument]:
     """Return the plan when it has ended, or after `seconds`. Raises Unavailable."""
     try:
-        async with asyncio.timeout(seconds + READ_SECONDS):
+        async with asyncio.timeout(seconds + READ_TIMEOUT_SECONDS):
             plan = await wait_for_plan(services, plan, seconds)
             return plan, await read_plan_document(services, plan, DiffMode.FULL)
     except TimeoutError as error:
-        raise Unavailable(f"the plan can't be read within {READ_SECONDS} s") from error
+        raise Unavailable(f"the plan can't be read within {READ_TIMEOUT_SECONDS} s") from error
 
 
 async def _check_config(
@@ -218,7 +218,7 @@ async def get_plan(
 ) -> Response:
     """Returns 404 once the plan has expired: after an hour, or with its pull request."""
     services = get_services(request)
-    plan = find_plan(services, access)
+    plan = require_plan(services, access)
     document = await read_plan_document(services, plan, diff)
     document = await link_terraform_plans(request, access.workspace.slug, document)
     return _add_page_link(services, access, plan, make_etag_response(request, document))
@@ -238,7 +238,7 @@ async def get_plan(
 async def cancel_plan(request: Request, access: Planner) -> Response:
     """Remote runs are stopped and temporary objects deleted after the response."""
     services = get_services(request)
-    plan = find_plan(services, access)
+    plan = require_plan(services, access)
     async with services.store.begin() as tx:
         deployment = await find_deployment(tx, access)
     plan = await cancel(services.store, services.clock, plan.id) or plan
@@ -247,7 +247,7 @@ async def cancel_plan(request: Request, access: Planner) -> Response:
     except Unavailable:
         if plan.status is PlanStatus.COMPLETED:
             raise
-        document = _make_document(access, deployment, plan)
+        document = _make_fallback_document(access, deployment, plan)
     return make_json_response(document.body)
 
 
@@ -312,7 +312,7 @@ async def follow_plan(
 ) -> Response:
     """Continues after `Last-Event-ID`. A comment every 15 seconds keeps the connection open."""
     services = get_services(request)
-    plan = find_plan(services, access)
+    plan = require_plan(services, access)
     if last_event_id == END:
         return Response(status_code=204)
     events = stream_plan_events(services, plan, diff, last_event_id)
@@ -339,7 +339,7 @@ async def get_policy_input(
 ) -> Response:
     """See docs/reference/policy-input.md. Returns 409 if the texts are withheld or malformed."""
     services = get_services(request)
-    plan = find_plan(services, access)
+    plan = require_plan(services, access)
     async with services.store.begin() as tx:
         invocation_id = require_uuid(invocation_ref, "invocation")
         await check_results_are_masked(tx, plan)
@@ -374,7 +374,7 @@ async def get_result(
 ) -> Response:
     """`current` and `proposed` are redacted. Returns 409 while the texts are withheld."""
     services = get_services(request)
-    plan = find_plan(services, access)
+    plan = require_plan(services, access)
     async with services.store.begin() as tx:
         await check_results_are_masked(tx, plan)
         result = await tx.get_result(plan.id, ResultId(require_uuid(result_ref, "result")))

@@ -10,7 +10,7 @@ from foretell.api.approvals import get_approvals, list_plan_hashes
 from foretell.api.requests import OverrideBody, validate
 from foretell.api.responses import add_etag
 from foretell.api.routes.overrides import require_person
-from foretell.api.services import Services, find_plan, get_services
+from foretell.api.services import Services, get_services, require_plan
 from foretell.auth.dependencies import Access
 from foretell.domain.errors import Conflict, InvalidRequest, NotFound
 from foretell.domain.override import normalize_token_name
@@ -59,7 +59,7 @@ class PlanViewCache:
 async def authorize_plan(request: Request, role: Role = Role.VIEWER) -> tuple[Access, Plan]:
     """Return the plan that the URL names. Raises the same errors as `authorize`."""
     access = await authorize(request, role)
-    return access, find_plan(get_services(request), access)
+    return access, require_plan(get_services(request), access)
 
 
 async def load_view(request: Request, plan: Plan) -> PlanView:
