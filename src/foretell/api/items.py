@@ -159,7 +159,7 @@ async def _replace_inventory(
 
 
 async def _check_rules(services: Services, policies: Iterable[Policy]) -> list[Problem]:
-    """Return the warnings of the rule engine. Raises InvalidRequest for an invalid rule."""
+    """Check the Rego rules and return their warnings. Raises InvalidRequest for an invalid one."""
     warnings: list[Problem] = []
     for policy in policies:
         for rule in list_rules(policy):

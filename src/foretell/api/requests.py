@@ -35,8 +35,8 @@ M = TypeVar("M", bound=BaseModel)
 _JSON_TYPES = {"", "application/json", "application/x-www-form-urlencoded"}
 """Includes the form content type, because `curl -d` sends it for JSON, too."""
 _SURROGATE = re.compile(rb"\\u[dD][89a-fA-F]")
-_WAIT = re.compile(r'wait\s*=\s*"?(\d{1,9})"?\s*(?:;.*)?', re.IGNORECASE)
-_ASYNC = re.compile(r"respond-async\s*(?:;.*)?", re.IGNORECASE)
+_PREFER_WAIT = re.compile(r'wait\s*=\s*"?(\d{1,9})"?\s*(?:;.*)?', re.IGNORECASE)
+_PREFER_ASYNC = re.compile(r"respond-async\s*(?:;.*)?", re.IGNORECASE)
 
 
 async def read_body(request: Request) -> bytes:
@@ -189,15 +189,15 @@ def read_wait_seconds(headers: Iterable[str]) -> int:
     """
     preferences = [part.strip() for header in headers for part in header.split(",")]
     for preference in preferences:
-        if match := _WAIT.fullmatch(preference):
+        if match := _PREFER_WAIT.fullmatch(preference):
             return min(int(match[1]), MAX_WAIT_SECONDS)
-    return 0 if any(map(_ASYNC.fullmatch, preferences)) else DEFAULT_WAIT_SECONDS
+    return 0 if any(map(_PREFER_ASYNC.fullmatch, preferences)) else DEFAULT_WAIT_SECONDS
 
 
 _GITHUB_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}\Z")
 _SHA = re.compile(r"[0-9a-fA-F]{4,64}\Z")
 _NUMBER = re.compile(r"[0-9]{1,9}\Z")
-_LABELS = {"owner": "github/owner", "repo": "github/repo", "sha": "git/sha"}
+_COMMIT_LABELS = {"owner": "github/owner", "repo": "github/repo", "sha": "git/sha"}
 _PULL_REQUEST_LABEL = "github/pull-request"
 
 
@@ -299,7 +299,7 @@ def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
 
     The pull request comes from `github/pull-request`. Raises InvalidRequest for an invalid label.
     """
-    values: dict[str, Any] = {name: metadata.get(label) for name, label in _LABELS.items()}
+    values: dict[str, Any] = {name: metadata.get(label) for name, label in _COMMIT_LABELS.items()}
     if None in values.values():
         return None
     number = metadata.get(_PULL_REQUEST_LABEL)
@@ -311,7 +311,7 @@ def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
     except ValidationError as error:
         problems = []
         for field_error in describe_field_errors(error, GithubBody):
-            label = _LABELS.get(field_error.field, _PULL_REQUEST_LABEL)
+            label = _COMMIT_LABELS.get(field_error.field, _PULL_REQUEST_LABEL)
             problems.append(Problem("body", f"metadata.{label}", field_error.message))
         raise make_validation_error(problems) from error
 

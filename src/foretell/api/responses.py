@@ -164,7 +164,7 @@ MAX_PROBLEMS = 100
 _MAX_MESSAGE_LENGTH = 1_000
 _PROBLEM_JSON = "application/problem+json"
 _log = structlog.get_logger()
-_STATUSES: Mapping[type[ForetellError], tuple[int, str]] = {
+_STATUS_BY_ERROR: Mapping[type[ForetellError], tuple[int, str]] = {
     InvalidRequest: (422, "invalid-request"),
     NotFound: (404, "not-found"),
     Forbidden: (403, "forbidden"),
@@ -233,7 +233,7 @@ async def handle_foretell_error(request: Request, error: Exception) -> Response:
         detail = "the server is temporarily unavailable; try again"
         headers = {"Retry-After": str(RETRY_AFTER_SECONDS)}
         return make_problem_response(503, "unavailable", detail, headers=headers)
-    for error_type, (status, kind) in _STATUSES.items():
+    for error_type, (status, kind) in _STATUS_BY_ERROR.items():
         if isinstance(error, error_type):
             problems = error.problems if isinstance(error, InvalidRequest) else ()
             headers = {}
@@ -293,7 +293,7 @@ _RESPONSE_MODELS = (
     ProblemDocument,
 )
 _SCHEMA_REF_TEMPLATE = "#/components/schemas/{name}"
-_PROBLEMS = {
+_ERROR_DESCRIPTIONS = {
     401: "No token, or one that is unknown, revoked or expired.",
     403: "The token's role does not allow this.",
     404: "Not found, or not visible to this token.",
@@ -319,7 +319,7 @@ def list_response_schemas() -> dict[str, Any]:
 def describe_problems(*statuses: int) -> dict[int | str, dict[str, Any]]:
     """Return the OpenAPI entries for these errors."""
     return {
-        status: _describe_response(ProblemDocument, _PROBLEMS[status], _PROBLEM_JSON)
+        status: _describe_response(ProblemDocument, _ERROR_DESCRIPTIONS[status], _PROBLEM_JSON)
         for status in statuses
     }
 

@@ -149,14 +149,14 @@ class _PlanRun:
         self._hash_key = os.urandom(MIN_KEY_BYTES)
         self._fingerprints: dict[InvocationId, bytes] = {}
         self._responses: dict[InvocationId, Done] = {}
-        self._outcomes: dict[InvocationId, FinalStatus] = {}
+        self._final_statuses: dict[InvocationId, FinalStatus] = {}
         self.invocations: dict[InvocationId, Invocation] = {}
         self.results: dict[ResultId, KindResult] = {}
 
     async def invoke(self, target: PlannedTarget, planned: PlannedInvocation) -> None:
         """Run the agent, and keep its results, its status and the fingerprints of its secrets."""
-        if planned.context is None:
-            self._outcomes[planned.id] = FinalStatus(
+        if planned.context is None:  # nothing to run, for example because no agent matches
+            self._final_statuses[planned.id] = FinalStatus(
                 planned.status, planned.reason, planned.message
             )
         else:
@@ -178,7 +178,7 @@ class _PlanRun:
                 self._responses[planned.id] = replace(response, results=results)
                 self.invocations[planned.id] = invocation
                 response = FinalStatus.from_outcome(response)
-            self._outcomes[planned.id] = response
+            self._final_statuses[planned.id] = response
         self._finished_count += 1
         self._last_finished_at = self._runner.clock.now()
         self._show_progress()
@@ -187,13 +187,13 @@ class _PlanRun:
         """Mask the secrets of each invocation in the results and messages of all others."""
         fingerprints = Fingerprints(self._fingerprints.values(), self._hash_key)
         masker = PlanMasker(fingerprints)
-        for id, outcome in self._outcomes.items():
+        for id, outcome in self._final_statuses.items():
             if fingerprints.has_more_than(self._fingerprints.get(id, b"")):
                 done = self._responses.get(id)
                 results, message = masker.mask_results(
                     done.results if done else (), outcome.message
                 )
-                self._outcomes[id] = replace(outcome, message=message)
+                self._final_statuses[id] = replace(outcome, message=message)
                 if done:
                     self._responses[id] = replace(done, results=results)
                 await asyncio.sleep(0)  # lets Ctrl-C stop a large plan
@@ -225,7 +225,7 @@ class _PlanRun:
 
     async def settle(self, planned: PlannedInvocation) -> InvocationState:
         """Evaluate the rules, and return the final state of the invocation."""
-        outcome = self._outcomes[planned.id]
+        outcome = self._final_statuses[planned.id]
         state = InvocationState(
             planned.id, planned.agent, outcome.status, outcome.reason, outcome.message
         )

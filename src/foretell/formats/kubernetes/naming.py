@@ -70,10 +70,10 @@ def _replace_random_names(sides: Sequence[SideRenders]) -> Sequence[SideRenders]
         scope: sorted(map(re.compile, regexes), key=lambda regex: (-regex.groups, regex.pattern))
         for scope, regexes in patterns.items()
     }
-    in_all_renders = frozenset.intersection(
+    stable_identities = frozenset.intersection(
         *(render.identities for side in sides for render in side)
     )
-    return [_replace_random_parts(side, compiled, in_all_renders) for side in sides]
+    return [_replace_random_parts(side, compiled, stable_identities) for side in sides]
 
 
 def _replace_random_namespaces(sides: Sequence[SideRenders]) -> Sequence[SideRenders]:
@@ -144,27 +144,29 @@ def _make_part_pattern(first: str, second: str) -> str:
 
 
 def _replace_random_parts(
-    side: SideRenders,
+    renders: SideRenders,
     patterns: Mapping[Hashable, Sequence[re.Pattern[str]]],
-    in_all_renders: Set[Identity],
+    stable_identities: Set[Identity],
 ) -> list[Render]:
-    """Return the renders of one side with `<random>` in the names that match a pattern."""
-    in_both = side[0].identities & side[1].identities if len(side) == 2 else frozenset()
+    """Put `<random>` in the object names that match a pattern, except for `stable_identities`."""
+    first, *reruns = renders
+    in_both_renders = first.identities & reruns[0].identities if reruns else frozenset()
 
     def make_identity(manifest: Manifest) -> Identity:
         identity = manifest.identity
-        if identity in in_all_renders:
+        if identity in stable_identities:
             return identity
         for pattern in patterns.get(identity.scope, ()):
             match = pattern.fullmatch(identity.name)
             if match is None:
                 continue
             # A short random part may be equal in both renders by chance.
-            if identity not in in_both or max(map(len, match.groups())) <= _MAX_COLLISION_LENGTH:
+            is_short = all(len(part) <= _MAX_COLLISION_LENGTH for part in match.groups())
+            if is_short or identity not in in_both_renders:
                 return identity._replace(name=_replace_random_groups(match))
         return identity
 
-    return [render.rename(make_identity) for render in side]
+    return [render.rename(make_identity) for render in renders]
 
 
 def _replace_random_groups(match: re.Match[str]) -> str:

@@ -208,14 +208,14 @@ class UnstableValues:
         return _merge_random_keys(replace_at(value, placeholders), random_keys)
 
     def make_tags(self, identity: Identity) -> list[str]:
-        """Return a tag for each unstable field of the object, or one for the whole object."""
+        """Return a tag for each field that varies between renders, or one for the whole object."""
         if identity in self.objects:
             return [UNSTABLE_TAG]
         fields = sorted(map(format_path, self.fields.get(identity, ())))
         return [f"{UNSTABLE_TAG}: {name}" for name in fields]
 
     def make_warnings(self) -> list[str]:
-        """Return how many fields are unstable, and which workloads restart because of them."""
+        """Warn about fields that vary between renders, and the workloads that they restart."""
         count = sum(len(paths) for paths in self.fields.values())
         if not count:
             return []

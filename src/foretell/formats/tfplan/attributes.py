@@ -62,7 +62,7 @@ class Attribute:
         return bool(self.notes) or not are_equal(self.before, self.after)
 
     @property
-    def is_computed_only(self) -> bool:
+    def is_only_known_after_apply(self) -> bool:
         """Whether its new value is only known after apply, and it doesn't force a replacement."""
         return self.after is UNKNOWN and not self.notes
 
@@ -212,7 +212,9 @@ def is_update_without_difference(change: Change, attributes: list[Attribute]) ->
 def format_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Iterator[Line]:
     """Yield the diff of a resource body. `collapse_unknown` lists unknown values on one line."""
     collapsed = [
-        item.name for item in attributes if collapse_unknown and item.name and item.is_computed_only
+        item.name
+        for item in attributes
+        if collapse_unknown and item.name and item.is_only_known_after_apply
     ]
     unchanged_count = 0
     for attribute in attributes:

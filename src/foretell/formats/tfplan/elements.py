@@ -25,8 +25,8 @@ class Siblings:
 
     def __init__(self, elements: list[Any]) -> None:
         self.elements = elements
-        self._values = [dict(_flatten(item)) for item in elements]
-        self._counts: dict[tuple[Path, ...], Counter[tuple[str | None, ...]]] = {}
+        self._flattened = [dict(_flatten(item)) for item in elements]
+        self._value_counts: dict[tuple[Path, ...], Counter[tuple[str | None, ...]]] = {}
 
     def find_key_fields(self, index: int, fields: Collection[str]) -> dict[Path, Any]:
         """Return the fewest {path: value} that distinguish an element from the others, or {}.
@@ -34,7 +34,7 @@ class Siblings:
         Only paths under the top-level `fields` are considered. If the list has one element, return
         its identity field, such as `name`.
         """
-        values = self._values[index]
+        values = self._flattened[index]
         paths = sorted((path for path in values if path[0] in fields), key=_rank_identifying_path)
         if len(self.elements) == 1:
             return {path: values[path] for path in paths[:1] if path[-1] in IDENTITY_FIELDS}
@@ -56,9 +56,11 @@ class Siblings:
 
     def _is_unique(self, paths: tuple[Path, ...], index: int) -> bool:
         """Return whether only the element at `index` has its combination of values at `paths`."""
-        if paths not in self._counts:
-            self._counts[paths] = Counter(_dump_values_at(values, paths) for values in self._values)
-        return self._counts[paths][_dump_values_at(self._values[index], paths)] == 1
+        if paths not in self._value_counts:
+            self._value_counts[paths] = Counter(
+                _dump_values_at(values, paths) for values in self._flattened
+            )
+        return self._value_counts[paths][_dump_values_at(self._flattened[index], paths)] == 1
 
 
 class Element(NamedTuple):

@@ -49,12 +49,10 @@ def make_fingerprint(
     """
     plan_hash = hash_plan(plan, hmac_key)
     mask = collect_secrets(plan, rules=rules).mask_text
-    changes = {
-        _digest(hmac_key, change.address, change.deposed): _make_change_fingerprint(
-            change, hmac_key, mask
-        )
-        for change in select_hashed_changes(plan)
-    }
+    changes = {}
+    for change in select_hashed_changes(plan):
+        address_digest = _digest(hmac_key, change.address, change.deposed)
+        changes[address_digest] = _make_change_fingerprint(change, hmac_key, mask)
     return Fingerprint(plan_hash, make_key_with_id(hmac_key).id, changes)
 
 
@@ -67,17 +65,17 @@ def compare_fingerprints(approved: Fingerprint, current: Fingerprint) -> list[Di
 def _find_differences(
     approved: dict[str, ChangeFingerprint], current: dict[str, ChangeFingerprint]
 ) -> Iterator[Difference]:
-    for identity, old in approved.items():
-        new = current.get(identity)
+    for address_digest, old in approved.items():
+        new = current.get(address_digest)
         if new is None:
             yield Difference(old.address, f"{old.actions} is no longer planned")
         elif new.actions != old.actions:
             yield Difference(new.address, f"{new.actions} instead of {old.actions}")
         elif new.digest != old.digest:
-            names = {name for name, _ in old.attributes.items() ^ new.attributes.items()}
-            yield Difference(new.address, VALUES_DIFFER, tuple(sorted(names)))
-    for identity, new in current.items():
-        if identity not in approved:
+            changed_names = {name for name, _ in old.attributes.items() ^ new.attributes.items()}
+            yield Difference(new.address, VALUES_DIFFER, tuple(sorted(changed_names)))
+    for address_digest, new in current.items():
+        if address_digest not in approved:
             yield Difference(new.address, f"{new.actions} was not approved")
 
 

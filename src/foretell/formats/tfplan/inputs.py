@@ -68,5 +68,6 @@ def _reject_fractions(value: Any, path: str) -> None:
     if isinstance(value, float | Decimal):
         raise InvalidRequest(f"{path}: expected an integer. Pass other numbers as strings")
     if isinstance(value, dict | list):
-        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+        children = value.items() if isinstance(value, dict) else enumerate(value)
+        for key, item in children:
             _reject_fractions(item, f"{path}.{key}")

@@ -55,7 +55,7 @@ def parse(text: str | bytes | dict[str, Any]) -> Plan:
     try:
         document = loads(_extract_json(text), source="the plan")
     except InvalidRequest as error:
-        if len(_PLAN_START.findall(_decode_bytes(text))) > 1:
+        if len(_PLAN_START.findall(_decode_latin1(text))) > 1:
             raise InvalidRequest(f"the input has several plans: {_ONE_AT_A_TIME}") from None
         raise InvalidRequest(f"{error}; {_USAGE}") from None
     if not isinstance(document, dict):
@@ -65,7 +65,7 @@ def parse(text: str | bytes | dict[str, Any]) -> Plan:
 
 def _extract_json(text: str | bytes) -> str | bytes:
     """Return the JSON without surrounding output, such as warnings and logs of CI wrappers."""
-    match = _PLAN_START.search(_decode_bytes(text[:_MAX_PREAMBLE_LENGTH]))
+    match = _PLAN_START.search(_decode_latin1(text[:_MAX_PREAMBLE_LENGTH]))
     if match is None:
         return text
     start = match.start(1)
@@ -82,7 +82,7 @@ def _slice_json(text: AnyStr, start: int, trailer: AnyStr, closing_brace: AnyStr
     return text[start : last_brace + 1] or text  # one slice, because plans are large
 
 
-def _decode_bytes(text: str | bytes) -> str:
+def _decode_latin1(text: str | bytes) -> str:
     """Decode as Latin-1, so that character offsets equal byte offsets."""
     return text if isinstance(text, str) else text.decode("latin-1")
 

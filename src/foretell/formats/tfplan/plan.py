@@ -48,8 +48,8 @@ class Change:
         return self.actions in REPLACE
 
     @property
-    def is_known(self) -> bool:
-        """Return whether Foretell knows these actions."""
+    def has_known_actions(self) -> bool:
+        """Return whether Foretell recognizes the actions. A newer Terraform may add others."""
         known_actions = {NO_OP} | _SINGLE_ACTIONS | REPLACE | FORGET_AND_CREATE
         return self.actions in known_actions or self.is_ephemeral
 
@@ -138,7 +138,7 @@ class Plan:
 
 
 def read_entry_address(entry: Mapping[str, Json]) -> str:
-    """Return the address of an entry. Terraform 1.0 omits it in `resource_drift`."""
+    """Return a resource's address. Build it if it's missing, as in Terraform 1.0's drift."""
     if address := entry.get("address"):
         return str(address)
     parts = (entry.get("module_address"), entry.get("type"), entry.get("name"))

@@ -142,7 +142,7 @@ def select_resources(plan: Plan) -> list[Change]:
 
 def classify_resource(change: Change) -> Impact:
     """Return the impact of a change by its action and the type of its resource."""
-    if not change.is_known or "forget" in change.actions:
+    if not change.has_known_actions or "forget" in change.actions:
         return Impact.RECREATION
     if change.mode == "output" or change.is_no_op or change.actions == ("read",):
         return Impact.NONE
@@ -202,9 +202,8 @@ def _make_impact_sort_key(
 
 def select_outputs(plan: Plan) -> list[Change]:
     """Return the changed outputs."""
-    return sorted(
-        (output for output in plan.outputs if not output.is_no_op), key=_make_action_sort_key
-    )
+    changed = [output for output in plan.outputs if not output.is_no_op]
+    return sorted(changed, key=_make_action_sort_key)
 
 
 def _make_action_sort_key(change: Change) -> tuple[int, list[tuple[int, int, str]], str]:
@@ -516,7 +515,7 @@ def list_tags(change: Change) -> tuple[str, ...]:
 
 def _list_action_tags(change: Change) -> Iterator[str]:
     """Yield tags for unusual actions, such as `create before destroy`, and for their causes."""
-    if not change.is_known:
+    if not change.has_known_actions:
         yield f"unknown action: {escape_text('+'.join(change.actions) or 'none')}"
     if change.actions == ("create", "delete"):
         yield "create before destroy"
@@ -630,7 +629,9 @@ def _format_before(
     yield f"# {escape_text(change.previous_address) if change.is_moved else format_title(change)}"
     yield _format_block_header(change)
     for attribute in attributes:
-        if not (collapse_unknown and attribute.is_computed_only) and not is_unset(attribute.before):
+        if not (collapse_unknown and attribute.is_only_known_after_apply) and not is_unset(
+            attribute.before
+        ):
             yield from _format_assignment(attribute, attribute.before, ())
     yield "}"
 
@@ -645,7 +646,7 @@ def _format_after(
     collapsed = [
         attribute.name
         for attribute in attributes
-        if collapse_unknown and attribute.name and attribute.is_computed_only
+        if collapse_unknown and attribute.name and attribute.is_only_known_after_apply
     ]
     for attribute in attributes:
         if attribute.name not in collapsed and (attribute.notes or not is_unset(attribute.after)):

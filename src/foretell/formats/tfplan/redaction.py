@@ -31,8 +31,13 @@ _OMITTED_SECTIONS: Final = frozenset({"provider_schemas"})
 """Schemas have hundreds of kilobytes and no values."""
 _POLICY_SECTIONS: Final = frozenset({"planned_values", "prior_state", "configuration"})
 """Only policies read these sections. They are the largest part of most plans."""
-_CHANGES: Final = ("resource_changes", "resource_drift", "deferred_changes", "output_changes")
-_BOTH_SIDES: Final = {"before": True, "after": True}
+_CHANGE_SECTIONS: Final = (
+    "resource_changes",
+    "resource_drift",
+    "deferred_changes",
+    "output_changes",
+)
+_SENSITIVE_CHANGE: Final = {"before": True, "after": True}
 _PUBLIC_FIELDS: Final = {
     **dict.fromkeys(("action_reason", "mode", "provider_name", "type"), PUBLIC),
     **dict.fromkeys(("address", "module_address", "previous_address"), ADDRESS),
@@ -89,17 +94,17 @@ def redact(plan: Plan, rules: MaskingRules = DEFAULT_RULES, *, for_policies: boo
 def redact_and_list_secrets(
     plan: Plan, rules: MaskingRules, *, for_policies: bool = True
 ) -> tuple[Plan, frozenset[str]]:
-    """Return the result of `redact`, and the secrets that it masked everywhere."""
+    """Return the plan with all secrets masked, and the secret values. See `redact`."""
     if plan.redacted:
         return plan, frozenset()
-    mark = _DocumentMarks(plan.document, rules).mark_document()
-    secrets = _collect_from_documents([(plan.document, mark)], rules)
+    sensitivity = _DocumentMarks(plan.document, rules).mark_document()
+    secrets = _collect_from_documents([(plan.document, sensitivity)], rules)
     omitted = _OMITTED_SECTIONS if for_policies else _OMITTED_SECTIONS | _POLICY_SECTIONS
-    document = {name: part for name, part in plan.document.items() if name not in omitted}
-    masked = secrets.mask_value(document, mark)
+    document = {name: section for name, section in plan.document.items() if name not in omitted}
+    masked = secrets.mask_value(document, sensitivity)
     changes: dict[str, Any] = {
-        name: _annotate_changes(secrets, document[name], masked[name], mark[name])
-        for name in _CHANGES
+        name: _annotate_changes(secrets, document[name], masked[name], sensitivity[name])
+        for name in _CHANGE_SECTIONS
         if name in document
     }
     return parse_document({**masked, **changes}, redacted=True), secrets.list_values()
@@ -119,21 +124,23 @@ def _collect_from_documents(
 ) -> Secrets:
     """Return the secrets of plans, each given as its JSON and its tree of sensitive flags."""
     secrets = Secrets(rules.names, rules.secrets, rules.patterns)
-    for document, mark in documents:
-        secrets.add_object_names(_find_object_names(document, mark))
-    for document, mark in documents:
-        for value, value_mark in _list_change_sides(document, mark):
-            secrets.collect(value, value_mark)
-        secrets.collect(_omit_resource_changes(document), mark)
+    for document, sensitivity in documents:
+        secrets.add_object_names(_find_object_names(document, sensitivity))
+    for document, sensitivity in documents:
+        for value, value_sensitivity in _list_change_sides(document, sensitivity):
+            secrets.collect(value, value_sensitivity)
+        secrets.collect(_omit_resource_changes(document), sensitivity)
     return secrets
 
 
-def _list_change_sides(document: Mapping[str, Any], mark: Mark) -> Iterator[tuple[Any, Mark]]:
+def _list_change_sides(
+    document: Mapping[str, Any], sensitivity: Mark
+) -> Iterator[tuple[Any, Mark]]:
     """Yield (value, its sensitive flags) for `before` and `after` of each resource change."""
     entries = document.get("resource_changes") or ()
-    for entry, entry_mark in zip(entries, mark["resource_changes"], strict=True):
+    for entry, entry_sensitivity in zip(entries, sensitivity["resource_changes"], strict=True):
         for side in ("before", "after"):
-            yield entry["change"].get(side), entry_mark["change"][side]
+            yield entry["change"].get(side), entry_sensitivity["change"][side]
 
 
 def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
@@ -154,26 +161,26 @@ def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
     return {name: part for name, part in document.items() if name not in omitted}
 
 
-def _find_object_names(document: Mapping[str, Any], mark: Mark) -> Iterator[Any]:
+def _find_object_names(document: Mapping[str, Any], sensitivity: Mark) -> Iterator[Any]:
     """Yield the names of changed objects that nothing marks as sensitive."""
     for entry in document.get("resource_changes") or ():
         yield entry.get("name")
         if isinstance(key := entry.get("index"), str):
             yield f"{entry.get('name')}.{key}"  # as only part of a name, a password stays masked
-    for value, value_mark in _list_change_sides(document, mark):
+    for value, value_sensitivity in _list_change_sides(document, sensitivity):
         # The ID of a `random_string` is its result, which may be used as a password.
         if isinstance(value, dict) and "result" not in value:
-            yield from _list_unmarked_names(value, value_mark)
+            yield from _list_nonsensitive_names(value, value_sensitivity)
 
 
-def _list_unmarked_names(attributes: Mapping[str, Any], mark: Mark) -> Iterator[Any]:
+def _list_nonsensitive_names(attributes: Mapping[str, Any], sensitivity: Mark) -> Iterator[Any]:
     """Yield a resource's naming attributes, its `Name` tag and its Kubernetes name."""
     keys = filter(_NAMING_ATTRIBUTE.fullmatch, attributes)
-    yield from (attributes[key] for key in keys if not get_child_mark(mark, key))
-    if not get_child_mark(mark, "tags"):
+    yield from (attributes[key] for key in keys if not get_child_mark(sensitivity, key))
+    if not get_child_mark(sensitivity, "tags"):
         yield get_map(attributes, "tags").get("Name")
     for metadata in _list_items(attributes, "metadata"):
-        if isinstance(metadata, dict) and not get_child_mark(mark, "metadata"):
+        if isinstance(metadata, dict) and not get_child_mark(sensitivity, "metadata"):
             yield from (metadata.get("name"), metadata.get("namespace"))
 
 
@@ -241,7 +248,7 @@ class _DocumentMarks:
                 {"reason": PUBLIC, "resource_change": self._mark_entry(entry["resource_change"])}
                 for entry in get("deferred_changes") or ()
             ],
-            "output_changes": {name: _BOTH_SIDES for name in outputs},
+            "output_changes": {name: _SENSITIVE_CHANGE for name in outputs},
             "variables": {
                 name: {"value": True}
                 for name in _list_sensitive_names(configuration.get("variables"))

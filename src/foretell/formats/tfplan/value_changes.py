@@ -160,9 +160,8 @@ def _diff_decoded_strings(prefix: str, before: str, after: str) -> list[Line]:
     if old_json is not None:
         if is_reformatted(before, after):
             return [Line(f"{prefix}jsonencode(…)", "~")]
-        return [
-            *append_to_last_line(diff_values(f"{prefix}jsonencode(", old_json, new_json, ()), ")")
-        ]
+        lines = diff_values(f"{prefix}jsonencode(", old_json, new_json, ())
+        return list(append_to_last_line(lines, ")"))
     if note := describe_line_endings(before, after):
         lines = _diff_decoded_strings(
             prefix, before.replace("\r\n", "\n"), after.replace("\r\n", "\n")
@@ -227,7 +226,7 @@ def _diff_objects(
     header = [Line(format_field(path, value), "") for path, value in key_fields.items()]
     if element and not (key_fields or is_renamed or element.is_only_element):
         header = [make_comment_line(f"element [{element.position}]")]
-    omitted_count = len(unchanged) - sum(len(path) == 1 for path in key_fields)
+    omitted_count = len([name for name in unchanged if (name,) not in key_fields])
     return [*header, *lines, *format_hidden_count(omitted_count, "unchanged attribute")]
 
 

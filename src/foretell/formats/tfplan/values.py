@@ -92,7 +92,7 @@ def is_multiline(value: Any) -> bool:
 def format_lines(value: Any, prefix: str = "", sign: str = "", depth: int = 0) -> Iterator[Line]:
     """Format the value on as many lines as it needs, with `prefix` before the first.
 
-    Each line has the sign, except for those that only close a bracket.
+    `sign` is the diff marker, such as `+`. Lines that only close a bracket don't get it.
     """
     match value:
         case dict() if value:

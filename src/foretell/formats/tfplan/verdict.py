@@ -75,7 +75,7 @@ def count_changes(plan: Plan) -> Counts:
     for output in plan.outputs:
         if not output.is_no_op:
             counts["outputs"] += 1
-            counts["unknown"] += not output.is_known
+            counts["unknown"] += not output.has_known_actions
     return Counts(
         **counts,
         deferred=len(plan.deferred) + len(plan.deferred_invocations),
@@ -85,7 +85,7 @@ def count_changes(plan: Plan) -> Counts:
 
 def _choose_counter(change: Change) -> str | None:
     """Return the field of `Counts` for the change's main action, or None if it isn't counted."""
-    if not change.is_known:
+    if not change.has_known_actions:
         return "unknown"
     if change.actions == ("read",) or change.is_ephemeral:
         return "read"

@@ -229,7 +229,8 @@ def _find_duplicate_keys(value: Any, path: str = "") -> Iterator[str]:
     if isinstance(value, _ObjectWithDuplicates):
         yield from (path + key for key in value.duplicates)
     if isinstance(value, dict | list):
-        for segment, item in value.items() if isinstance(value, dict) else enumerate(value):
+        children = value.items() if isinstance(value, dict) else enumerate(value)
+        for segment, item in children:
             yield from _find_duplicate_keys(item, f"{path}{segment}.")
 
 
