@@ -87,7 +87,7 @@ def make_openapi_document() -> bytes:
 
 
 def _build_openapi_schema(app: FastAPI) -> dict[str, Any]:
-    """Return the OpenAPI 3.1 description, with the bodies that routes read themselves."""
+    """Return the OpenAPI 3.1 description, including the manually parsed request bodies."""
     if app.openapi_schema is None:
         schema = get_openapi(
             title=app.title,
@@ -104,7 +104,10 @@ def _build_openapi_schema(app: FastAPI) -> dict[str, Any]:
 
 
 def _add_access_parameters(path: str, operation: dict[str, Any]) -> None:
-    """Describe the path parameters that authorization reads from the request itself."""
+    """Add path parameters such as `workspaceId` to an OpenAPI operation.
+
+    FastAPI doesn't know them, because the auth dependency reads them from the raw request.
+    """
     parameters = {
         name: {
             "name": name,

@@ -338,7 +338,7 @@ def _describe_response(model: type, description: str, media: str) -> dict[str, A
 
 
 def describe_body(*models: type[BaseModel], media: tuple[str, ...] = ("application/json",)) -> Any:
-    """Return `openapi_extra` for a body that the route reads itself."""
+    """Return the `openapi_extra` for a request body that the route parses manually."""
     references = [{"$ref": _SCHEMA_REF_TEMPLATE.format(name=model.__name__)} for model in models]
     schema = references[0] if len(references) == 1 else {"oneOf": references}
     content = {media_type: {"schema": schema} for media_type in media}

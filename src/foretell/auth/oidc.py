@@ -89,7 +89,7 @@ def _find_highest_role(roles: Iterable[Role]) -> Role:
 
 
 def connect(url: str, network: Network) -> HttpClient:
-    """Return a client with short timeouts, because a request waits for it."""
+    """Return an HTTP client for the issuer. Timeouts are short, because an API call is waiting."""
     return HttpClient(
         url, HttpOptions(retry_policy=_RETRY_POLICY, max_bytes=_MAX_RESPONSE_BYTES, network=network)
     )
@@ -156,11 +156,11 @@ def _decode_segment(part: str) -> Mapping[str, Any]:
 def _verify_signature(token: str, key: RSAPublicKey) -> Mapping[str, Any]:
     """Return the claims after checking the signature."""
     try:
-        signed = jwt.PyJWS(algorithms=[ALGORITHM]).decode(token, key, algorithms=[ALGORITHM])
+        payload = jwt.PyJWS(algorithms=[ALGORITHM]).decode(token, key, algorithms=[ALGORITHM])
     except jwt.PyJWTError:
         # No `from error`: its message may quote the token.
         raise InvalidToken("its signature doesn't match the issuer's key") from None
-    claims = json.loads(signed)
+    claims = json.loads(payload)
     assert isinstance(claims, dict), "_read_unverified checked it"
     return claims
 

@@ -71,9 +71,10 @@ async def _save_completed_plan(tx: Tx, plan: Plan) -> None:
     can_be_retried = any(rollup.status is Status.ERRORED for rollup in report.targets)
     if not can_be_retried:
         await tx.delete_fingerprints(plan.id)
-    push = await _compare_with_previous_commit(tx, plan, report)
-    final_report = replace(report, status=plan.status, completed_at=plan.completed_at, push=push)
-    if await tx.complete_plan(plan, await asyncio.to_thread(encode_report, final_report), push):
+    changes = await _compare_with_previous_commit(tx, plan, report)
+    report = replace(report, status=plan.status, completed_at=plan.completed_at, push=changes)
+    document = await asyncio.to_thread(encode_report, report)
+    if await tx.complete_plan(plan, document, changes):
         await tx.enqueue([Job(Step.REPORT, plan.id)])
 
 

@@ -33,7 +33,7 @@ async def sweep(
 
 
 async def _stop_overdue_plans(tx: Tx, now: datetime) -> None:
-    """Fail plans without targets; let the open invocations of the others time out."""
+    """Fail overdue plans that have no targets yet. For others, requeue invocations to time out."""
     for plan in await tx.list_overdue_plans(now):
         if plan.fanned_out_at is None:
             await tx.save_failed_plan(plan.fail(PlanReason.DEADLINE, now))

@@ -337,7 +337,7 @@ async def get_policy_input(
     ],
     access: Viewer,
 ) -> Response:
-    """See docs/reference/policy-input.md. Returns 409 if the texts are withheld or malformed."""
+    """See docs/reference/policy-input.md. Returns 409 if the results are withheld or malformed."""
     services = get_services(request)
     plan = require_plan(services, access)
     async with services.store.begin() as tx:
@@ -372,7 +372,7 @@ async def get_result(
     result_ref: Annotated[str, Path(alias="resultId")],
     access: Viewer,
 ) -> Response:
-    """`current` and `proposed` are redacted. Returns 409 while the texts are withheld."""
+    """`current` and `proposed` are redacted. Returns 409 while the plan's results are withheld."""
     services = get_services(request)
     plan = require_plan(services, access)
     async with services.store.begin() as tx:

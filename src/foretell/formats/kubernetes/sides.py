@@ -253,12 +253,12 @@ def find_unstable_values(sides: Iterable[Sequence[Objects]]) -> UnstableValues:
 
 
 def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dict[str, Any]:
-    """Replace all random keys of a map with a single placeholder key."""
-    keys: dict[FieldPath, set[Any]] = defaultdict(set)
+    """Replace the keys at `paths`, which vary between renders, with one placeholder per map."""
+    keys_by_parent: dict[FieldPath, set[Any]] = defaultdict(set)
     for path in paths:
         if get_at(value, path) is not MISSING:
-            keys[path[:-1]].add(path[-1])
-    for parent, random_keys in keys.items():
+            keys_by_parent[path[:-1]].add(path[-1])
+    for parent, random_keys in keys_by_parent.items():
         stable = {k: item for k, item in get_at(value, parent).items() if k not in random_keys}
         value = replace_at(value, {parent: stable | {RANDOM: _RANDOM_VALUE}})
     return value

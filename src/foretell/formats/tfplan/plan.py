@@ -67,7 +67,7 @@ class Change:
 
     @property
     def is_destructive(self) -> bool:
-        """Return whether an object is destroyed. Data sources have none."""
+        """Return whether the change destroys infrastructure. Deleting a data source doesn't."""
         return self.mode != "data" and "delete" in self.actions
 
     @property

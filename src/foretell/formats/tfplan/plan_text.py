@@ -328,7 +328,7 @@ def _format_resources(plan: Plan) -> Iterator[Iterable[Line]]:
 
 
 def is_move_only(change: Change) -> bool:
-    """Return whether a change that has an effect does nothing but move the resource's address."""
+    """Return whether only the resource's address changes. Assumes `change.has_effect`."""
     return change.is_no_op and not change.is_imported
 
 
@@ -363,7 +363,7 @@ def _format_similar_updates(
 
 
 def _format_heading(change: Change, action_phrase: str) -> Iterator[Line]:
-    """Yield what happens to the address, and why."""
+    """Yield the comment above a resource's diff, such as `# x.a will be created`, with reasons."""
     yield Line(f"{format_title(change)} {action_phrase}", "#")
     if change.reason:
         yield Line(f"({escape_text(describe_reason(change.reason))})", "#")

@@ -14,7 +14,7 @@ from foretell.formats.nested import get_map
 from foretell.formats.tfplan.plan import FORGET_AND_CREATE, Change, Plan
 from foretell.formats.tfplan.redaction import list_child_objects, list_resources
 
-_COUNT_FIELD_BY_ACTIONS: Final = {
+_COUNT_FIELD_BY_ACTIONS: Final[dict[tuple[str, ...], str]] = {
     ("create",): "create",
     ("update",): "update",
     ("delete",): "delete",
