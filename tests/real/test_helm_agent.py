@@ -385,14 +385,14 @@ async def test_questions_to_the_cluster_are_noted(tools: AgentTools, charts: Cha
         '{{ $old := lookup "v1" "Secret" .Release.Namespace "web" }}\n',
     )
     source = charts.commit()
-    asks, looks = "asks which APIs the cluster has", "looks up objects in the cluster"
+    capabilities, lookup = "reads .Capabilities.APIVersions", "calls `lookup`"
     message = (await planned(tools, source=source, current=source)).message
-    assert asks in message
-    assert looks in message
+    assert capabilities in message
+    assert lookup in message
     config = {**CONFIG, "apiVersions": ["example.test/v1"]}
     message = (await planned(tools, source=source, current=source, config=config)).message
-    assert asks not in message
-    assert looks in message
+    assert capabilities not in message
+    assert lookup in message
 
 
 async def test_a_packed_chart_renders_the_same_as_its_folder(

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from importlib.metadata import EntryPoint
+from operator import attrgetter
 from typing import Self
 
 import structlog
@@ -27,9 +28,7 @@ class Registry:
         self._agents: dict[str, Agent] = {}
         self._load_errors: dict[str, str] = {}
         entry_points = find_entry_points(GROUP) if installed is None else installed
-        for entry_point in sorted(
-            entry_points, key=lambda entry_point: (entry_point.name, entry_point.value)
-        ):
+        for entry_point in sorted(entry_points, key=attrgetter("name", "value")):
             if entry_point.name in self._entry_points:
                 self._load_errors[_format_entry_point(entry_point)] = (
                     f"another agent already has the type {entry_point.name!r}: "
@@ -52,7 +51,7 @@ class Registry:
         return [type for type in sorted(self._entry_points) if self.find(type)]
 
     def list_problems(self) -> Mapping[str, str]:
-        """Return why an entry point can't be loaded, for each one that can't."""
+        """Return the error message of each entry point that failed to load."""
         self.list_types()  # loads all agents
         return dict(self._load_errors)
 

@@ -55,12 +55,8 @@ class Snapshot:
     @property
     def approval_hash(self) -> str:
         """The hash to approve if a machine pool's apply is checked for deletions, else ""."""
-        if self.exports and self.exports_mode in (
-            ExportsMode.GUARDED,
-            ExportsMode.GUARDED_NO_FALLBACK,
-        ):
-            return self.exports.approval_hash
-        return ""
+        is_guarded = self.exports_mode in (ExportsMode.GUARDED, ExportsMode.GUARDED_NO_FALLBACK)
+        return self.exports.approval_hash if self.exports and is_guarded else ""
 
     @property
     def is_state_lost(self) -> bool:
@@ -84,8 +80,8 @@ class Decision:
 
 
 def decide(snapshot: Snapshot) -> Decision:
-    """Return what to do next."""
-    if decision := _decide_before_inputs(snapshot):
+    """Return the operation to start for a target, or how long to wait."""
+    if decision := _decide_special_cases(snapshot):
         return replace(decision, inputs_compared=False)
     reason = find_apply_reason(snapshot)
     if not reason:
@@ -121,7 +117,7 @@ def compute_retry_delay(failures: int, failed_jobs_limit: int) -> timedelta:
     return min(MINUTE * 2.0 ** min(failures - 1, 4), MAX_DELAY)
 
 
-def _decide_before_inputs(snapshot: Snapshot) -> Decision | None:
+def _decide_special_cases(snapshot: Snapshot) -> Decision | None:
     """Return the decision for a busy, paused, deleted or broken target, or None."""
     deleting, destroy = snapshot.is_deleting, Decision("Deleting", Operation.DESTROY)
     run = snapshot.history.last_run
@@ -155,12 +151,11 @@ def _decide_manual_apply(snapshot: Snapshot, reason: str) -> Decision:
 def _decide_automatic_apply(snapshot: Snapshot, reason: str) -> Decision:
     """Decide whether to wait or apply when only destructive changes need an approval."""
     plan = snapshot.plan
-    required = (
-        (Reason.EXPORTS_CHANGE, snapshot.approval_hash)
-        if snapshot.exports
-        else (Reason.DESTRUCTIVE, snapshot.next_inputs_hash)
-    )
-    if plan and (plan.reason, plan.inputs_hash) == required:
+    if snapshot.exports:
+        plan_reason, inputs_hash = Reason.EXPORTS_CHANGE, snapshot.approval_hash
+    else:
+        plan_reason, inputs_hash = Reason.DESTRUCTIVE, snapshot.next_inputs_hash
+    if plan and plan.reason is plan_reason and plan.inputs_hash == inputs_hash:
         return _apply_if_approved(plan, reason, "DestructivePlanBlocked")
     run = snapshot.history.stopped
     if run and is_blocked_without_plan(snapshot):
@@ -211,9 +206,8 @@ def _schedule_checks(snapshot: Snapshot, waiting: Decision) -> Decision:
 def _back_off(snapshot: Snapshot, decision: Decision) -> Decision:
     """Return a decision to wait if the operation failed recently, else `decision` unchanged."""
     if decision.operation and (failures := snapshot.history.failures.get(decision.operation)):
-        retry_at = failures.last_at + compute_retry_delay(
-            failures.count, snapshot.failed_jobs_limit
-        )
+        delay = compute_retry_delay(failures.count, snapshot.failed_jobs_limit)
+        retry_at = failures.last_at + delay
         if retry_at > snapshot.now:
             return Decision("Backoff", requeue_after=retry_at - snapshot.now, plan=decision.plan)
     return decision

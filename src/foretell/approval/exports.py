@@ -38,7 +38,10 @@ class ExportsMode(Enum):
 def choose_exports_mode(
     exports: Exports, history: History, plan: Plan | None, state_hash: str
 ) -> ExportsMode:
-    """Return how the next apply treats the exports. `plan` is the live plan."""
+    """Decide whether a machine pool's next apply uses the cluster's new exports, and is guarded.
+
+    A guarded apply stops before it deletes anything. `plan` is the pool's pending or approved plan.
+    """
     if history.partial:
         return ExportsMode.GUARDED_NO_FALLBACK
     if history.applied is None:
@@ -47,7 +50,7 @@ def choose_exports_mode(
         return ExportsMode.UNCHANGED
     if history.vanished or not exports.held_inputs_hash:
         return ExportsMode.GUARDED_NO_FALLBACK
-    waiting = (Phase.PENDING, Reason.EXPORTS_CHANGE, exports.approval_hash)
-    if plan and (plan.phase, plan.reason, plan.inputs_hash) == waiting:
+    is_pending = plan and plan.phase is Phase.PENDING and plan.reason is Reason.EXPORTS_CHANGE
+    if plan and is_pending and plan.inputs_hash == exports.approval_hash:
         return ExportsMode.HELD
     return ExportsMode.GUARDED

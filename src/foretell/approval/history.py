@@ -150,6 +150,7 @@ def _count_failures(history: History, run: Run) -> dict[Operation, Failures]:
 
 
 def _record_apply(history: History, run: Run) -> History:
+    """Return the history after an apply. A success clears the record of earlier failed applies."""
     job = run.job
     if run.outcome in (Outcome.BLOCKED, Outcome.PLAN_CHANGED):
         return replace(history, stopped=run)

@@ -61,8 +61,8 @@ def _find_approval_reason(run: Run, plans: Sequence[Plan], is_manual: bool) -> R
         case Operation.APPLY, Outcome.BLOCKED:
             return Reason.EXPORTS_CHANGE if run.job.approval_hash else Reason.DESTRUCTIVE
         case Operation.APPLY, Outcome.PLAN_CHANGED:
-            source = next((plan for plan in plans if plan.name == run.job.plan), None)
-            needs_approval = source.reason is Reason.MANUAL if source else is_manual
+            approved_plan = next((plan for plan in plans if plan.name == run.job.plan), None)
+            needs_approval = approved_plan.reason is Reason.MANUAL if approved_plan else is_manual
             return Reason.MANUAL if needs_approval else None
         case _:
             return None

@@ -32,37 +32,39 @@ def describe_transition(plan: Plan, cause: str) -> Event | None:
     subject, approver = f"TerraformPlan {plan.name}", plan.approved_by
     if plan.phase is Phase.SUPERSEDED:
         ignored = f". The approval by {approver} is ignored" if approver else ""
-        return Event("PlanSuperseded", f"{subject} is superseded: {cause}{ignored}", bool(approver))
-    return {
-        Phase.APPROVED: Event("PlanApproved", f"{subject} was approved by {approver}"),
-        Phase.APPLIED: Event("PlanApplied", f"{subject}, approved by {approver}, was applied"),
-    }.get(plan.phase)
+        note = f"{subject} is superseded: {cause}{ignored}"
+        return Event("PlanSuperseded", note, is_warning=bool(approver))
+    if plan.phase is Phase.APPROVED:
+        return Event("PlanApproved", f"{subject} was approved by {approver}")
+    if plan.phase is Phase.APPLIED:
+        return Event("PlanApplied", f"{subject}, approved by {approver}, was applied")
+    return None
 
 
 def describe_run(target: Target, run: Run, live: Plan | None) -> Event:
-    """Return the event for a finished Job. `live` is the live plan after its result was read."""
+    """Return the event for a finished Job. `live` is the plan that is now pending or approved."""
     job = f"Job {run.job.name}"
-    request = (
-        _format_approval_request(target, live)
-        if live and _is_plan_of_run(target, run, live)
-        else ""
-    )
+    request = ""
+    if live and _is_plan_of_run(target, run, live):
+        request = _format_approval_request(target, live)
     match run.outcome:
         case Outcome.BLOCKED:
-            return Event(_BLOCKED, f"{job} was blocked. {request or _NOTHING_TO_APPROVE}", True)
+            note = f"{job} was blocked. {request or _NOTHING_TO_APPROVE}"
+            return Event(_BLOCKED, note, is_warning=True)
         case Outcome.PLAN_CHANGED:
             is_empty = run.plan_hash == EMPTY_HASH
             fallback = "The new plan changes nothing" if is_empty else "The next apply plans again"
-            return Event("PlanChanged", f"{_describe_failure(run)}. {request or fallback}", True)
+            note = f"{_describe_failure(run)}. {request or fallback}"
+            return Event("PlanChanged", note, is_warning=True)
         case Outcome.SUCCEEDED if run.job.operation is Operation.PLAN:
             request = request or "No changes, so no approval is needed"
             return Event("PlanReady", f"{job} planned inputs {run.job.inputs_hash}. {request}")
         case Outcome.SUCCEEDED:
             return Event("JobSucceeded", f"{job} succeeded")
         case Outcome.FAILED:
-            return Event("JobFailed", _describe_failure(run), True)
+            return Event("JobFailed", _describe_failure(run), is_warning=True)
         case _:
-            return Event("JobInterrupted", _describe_failure(run), True)
+            return Event("JobInterrupted", _describe_failure(run), is_warning=True)
 
 
 def describe_apply(target: Target, snapshot: Snapshot, job_names: Container[str]) -> Condition:
@@ -71,10 +73,9 @@ def describe_apply(target: Target, snapshot: Snapshot, job_names: Container[str]
     last_run, stopped = history.last_run, history.stopped
     held_apply_failed = snapshot.exports_mode is ExportsMode.HELD and last_run == history.failed
     if plan and plan.phase is Phase.PENDING:
-        has_job = (
-            stopped and stopped.job.name in job_names and _is_plan_of_run(target, stopped, plan)
-        )
-        run = stopped if has_job else None
+        run = None
+        if stopped and stopped.job.name in job_names and _is_plan_of_run(target, stopped, plan):
+            run = stopped
         if plan.reason is not Reason.MANUAL and not held_apply_failed:
             return _describe_blocked_apply(target, snapshot, plan, run)
         if snapshot.is_manual and not snapshot.is_deleting:
@@ -114,12 +115,14 @@ def _format_approval_request(target: Target, plan: Plan, detail: str = "") -> st
 
 
 def _describe_failure(run: Run) -> str:
-    approved = f"TerraformPlan {run.job.plan}" if run.job.plan else "the empty plan"
-    summary = {
-        Outcome.PLAN_CHANGED: f"its plan differs from {approved}, so nothing was applied",
-        Outcome.VANISHED: "it was deleted before it finished, and must run again",
-    }.get(run.outcome)
-    return f"Job {run.job.name}: {summary or run.error.get('summary', run.outcome)}"
+    if run.outcome is Outcome.PLAN_CHANGED:
+        approved = f"TerraformPlan {run.job.plan}" if run.job.plan else "the empty plan"
+        summary = f"its plan differs from {approved}, so nothing was applied"
+    elif run.outcome is Outcome.VANISHED:
+        summary = "it was deleted before it finished, and must run again"
+    else:
+        summary = run.error.get("summary", run.outcome)
+    return f"Job {run.job.name}: {summary}"
 
 
 def _describe_pending_approval(target: Target, plan: Plan, run: Run | None) -> Condition:

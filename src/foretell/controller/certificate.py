@@ -88,7 +88,10 @@ class Certificate:
             "metadata": {"name": NAME, "namespace": self._namespace},
             "data": encode_secret_data(data),
         }
-        await (self._client.patch(secret, body) if secret else self._client.create("Secret", body))
+        if secret:
+            await self._client.patch(secret, body)
+        else:
+            await self._client.create("Secret", body)
         _log.info("certificate.issued")
         return data
 

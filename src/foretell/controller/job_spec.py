@@ -154,10 +154,10 @@ def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock: str) -> l
         "lock-timeout": f"{get_lock_timeout_seconds(scope)}s",
         "stop-timeout": f"{_STOP_SECONDS}s",
         "force-unlock": stale_lock,
-        "inputs-hash": is_guarded and (job.approval_hash or job.inputs_hash),
+        "inputs-hash": (job.approval_hash or job.inputs_hash) if is_guarded else "",
         "expect-plan": job.expect_plan,
         "allow-deletes-hash": job.allow_deletes_hash,
-        "plan-key-file": needs_plan_key(scope, job) and f"{_MOUNTS['plan-key']}/key",
+        "plan-key-file": f"{_MOUNTS['plan-key']}/key" if needs_plan_key(scope, job) else "",
     }
     backend = {
         "secret_suffix": scope.target.state_suffix,
@@ -192,7 +192,7 @@ def _list_volumes(scope: Scope, job: Job) -> dict[str, Object]:
     secrets = {
         "config": make_run_secret_name(job.name),
         "creds": scope.get_setting("identityRef.name"),
-        "plan-key": needs_plan_key(scope, job) and scope.target.make_secret_name("plankey"),
+        "plan-key": scope.target.make_secret_name("plankey") if needs_plan_key(scope, job) else "",
     }
     volumes: dict[str, Object] = {name: {"emptyDir": {}} for name in ("runner", "work", "tmp")}
     return volumes | {

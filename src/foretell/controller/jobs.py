@@ -50,10 +50,10 @@ class Jobs:
     @property
     def unfinished(self) -> Job | None:
         """The oldest Job that is neither Complete nor Failed."""
-        return next(
-            (_parse_job(job) for job in self.documents.values() if not find_final_condition(job)),
-            None,
-        )
+        for document in self.documents.values():
+            if not find_final_condition(document):
+                return _parse_job(document)
+        return None
 
     @property
     def last_attempt(self) -> int:
@@ -157,11 +157,11 @@ def _parse_run(job: Job, condition: Object, pod: Object | None) -> Run:
     except InvalidRequest as error:
         if run.outcome is Outcome.FAILED or job.operation in (Operation.PLAN, Operation.DRIFT):
             cause = (
-                get_field(state, "terminated", "reason")
+                _describe_init_failure(pod)
+                or get_field(state, "terminated", "reason")
                 or condition.get("reason")
                 or condition["type"]
             )
-            cause = _describe_init_failure(pod) or cause
             summary = truncate(f"{error.message} ({cause})", MAX_TAIL_BYTES)
             return replace(run, outcome=Outcome.FAILED, error={"summary": summary})
     if run.outcome is Outcome.INTERRUPTED and condition.get("reason") == "DeadlineExceeded":
@@ -170,7 +170,7 @@ def _parse_run(job: Job, condition: Object, pod: Object | None) -> Run:
 
 
 def _describe_init_failure(pod: Object | None) -> str:
-    """Return why the runner wasn't copied, or ""."""
+    """Return why the init container that installs the runner failed, or ""."""
     # Ignore init containers that a webhook has added: their messages may contain secrets.
     for status in get_field(pod, "status", "initContainerStatuses") or ():
         state = get_field(status, "state", "terminated") or {}

@@ -18,7 +18,8 @@ async def acquire_leases(scope: Scope, job: Job) -> str:
     Every Job takes its target's run lease. A Job that changes a cluster also takes the cluster's
     lease, and Jobs that change its pools wait until that lease is free.
     """
-    names = [f"captf-run-{scope.target.state_suffix}"]
+    run_lease = f"captf-run-{scope.target.state_suffix}"
+    names = [run_lease]
     if job.operation in (Operation.APPLY, Operation.DESTROY):
         cluster = f"{scope.target.namespace}/{scope.cluster_name}"
         names.append(f"captf-cluster-{short_hash(cluster)}")
@@ -31,7 +32,8 @@ async def acquire_leases(scope: Scope, job: Job) -> str:
         "acquireTime": scope.now.isoformat(timespec="microseconds"),
         "leaseDurationSeconds": get_deadline_seconds(scope) + GRACE_SECONDS + 300,
     }
-    for name in names if scope.target.kind == CLUSTER else names[:1]:
+    names_to_acquire = names if scope.target.kind == CLUSTER else [run_lease]
+    for name in names_to_acquire:
         if lease := leases[name]:
             await scope.client.patch(lease, {"spec": spec})
         else:
@@ -48,6 +50,6 @@ async def _find_holder(scope: Scope, lease: Object) -> str:
     age = scope.now - datetime.fromisoformat(lease["spec"]["acquireTime"])
     job = await scope.get("Job", holder)
     # A lease is acquired before its Job is created.
-    is_running = not find_final_condition(job) if job else age <= MINUTE
+    is_running = (find_final_condition(job) is None) if job else (age <= MINUTE)
     is_expired = age.total_seconds() > lease["spec"]["leaseDurationSeconds"]
     return str(holder) if is_running and not is_expired else ""

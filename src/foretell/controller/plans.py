@@ -64,10 +64,10 @@ class Plans:
             _log.info("plan.pruned", plan=plan.name)
 
     async def _save(self, plan: Plan, cause: str) -> None:
-        stored = self._stored.get(plan.name)
-        document = await (
-            self._update_phase_label(stored, plan, cause) if stored else self._create(plan)
-        )
+        if stored := self._stored.get(plan.name):
+            document = await self._update_phase_label(stored, plan, cause)
+        else:
+            document = await self._create(plan)
         document = await self._scope.write_status(document, {"phase": plan.phase}, plan.conditions)
         # An approval that arrived meanwhile gets its event in the next reconcile.
         self._stored[plan.name] = replace(parse_plan(document), plan=plan)

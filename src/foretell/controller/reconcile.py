@@ -71,9 +71,8 @@ class _Reconciler:
         state = await storage.read_state(scope)
         snapshot = await self._add_inputs(await self._read_snapshot(state))
         decision = decide(snapshot)
-        metrics.DECISIONS.labels(
-            scope.target.kind, decision.operation or "none", decision.reason
-        ).inc()
+        operation = decision.operation or "none"
+        metrics.DECISIONS.labels(scope.target.kind, operation, decision.reason).inc()
         if decision.removes_finalizer:
             await self._finalize(snapshot)
             return decision.requeue_after
@@ -112,13 +111,13 @@ class _Reconciler:
             await self.jobs.record_completion(run)
 
     async def _save_job_result(self, run: Run) -> None:
-        scope, job, record = self.scope, run.job, self.store.record.add_run(run)
+        scope, job = self.scope, run.job
+        record = self.store.record.add_run(run)
         event = describe_run(scope.target, run, self.plans.live)
         await scope.emit(event, job.name, self.jobs.documents.get(job.name))
         if job.operation is not Operation.PLAN:
-            await storage.adopt_state(
-                scope, job.inputs_hash if record.history.applied == job else ""
-            )
+            is_applied = record.history.applied == job
+            await storage.adopt_state(scope, job.inputs_hash if is_applied else "")
         await self.store.save(record)
         metrics.JOBS.labels(scope.target.kind, job.operation, run.outcome).inc()
         if run.error:
@@ -178,7 +177,7 @@ class _Reconciler:
         await self.store.adopt(has_finalizer=not snapshot.is_state_lost)
 
     async def _try_start(self, job: Job, snapshot: Snapshot, decision: Decision) -> Snapshot:
-        """Start a Job, or set `blocker`. Return the snapshot afterward."""
+        """Start a Job and return the updated snapshot. If it can't start, `blocker` says why."""
         inputs = self.held_inputs if job.is_held else self.inputs
         if inputs is None:
             return snapshot

@@ -67,12 +67,13 @@ class Scope:
         return default
 
     async def load_terraform_cluster(self) -> None:
-        """Set `terraform_cluster` and `defaults`, if the pool's Cluster has exactly one."""
+        """Load a pool's TerraformCluster and the defaults that it sets, if exactly one matches."""
         self.subscribe("Cluster", self.cluster_name)
         selector = f"{CLUSTER_LABEL}={self.cluster_name}"
         clusters = await self.client.select(CLUSTER, self.target.namespace, labels=selector)
         if len(clusters) == 1:
-            self.terraform_cluster, spec = clusters[0], clusters[0]["spec"]
+            self.terraform_cluster = clusters[0]
+            spec = self.terraform_cluster["spec"]
             self.defaults = {"identityRef": spec.get("identityRef")} | spec.get("defaults", {})
 
     def make_metadata(self, name: str, labels: Mapping[str, str] | None = None) -> Object:
@@ -106,10 +107,10 @@ class Scope:
         owners = {owner["kind"] for owner in metadata.get("ownerReferences", ())}
         return "Cluster" in owners and not self.is_deleting
 
-    async def emit(self, event: Event, subject: str, related: Object | None = None) -> bool:
-        """Create an event on the target, once per `subject`. Return whether it's new."""
+    async def emit(self, event: Event, dedup_key: str, related: Object | None = None) -> bool:
+        """Create an event on the target, once per `dedup_key`. Return whether it's new."""
         namespace, uid = self.target.namespace, self.document["metadata"]["uid"]
-        suffix = short_hash(f"{uid} {event.reason} {event.is_warning} {subject}")
+        suffix = short_hash(f"{uid} {event.reason} {event.is_warning} {dedup_key}")
         body = {
             "metadata": {"name": f"{self.target.label}.{suffix}", "namespace": namespace},
             "eventTime": self.now.isoformat(timespec="microseconds"),
@@ -118,7 +119,7 @@ class Scope:
             "note": truncate(event.note, _MAX_NOTE_BYTES),
             "action": "Reconcile",
             "regarding": _make_reference(self.document) | {"namespace": namespace},
-            "related": related and _make_reference(related) | {"namespace": namespace},
+            "related": (_make_reference(related) | {"namespace": namespace}) if related else None,
             "reportingController": "captf.io/manager",
             "reportingInstance": "foretell",
         }

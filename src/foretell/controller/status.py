@@ -23,7 +23,7 @@ async def write_target_status(
     history, stored = snapshot.history, scope.document.get("status", {})
     fields: Object = {
         "initialization": {"provisioned": bool(snapshot.state_hash or history.applied)},
-        "pendingPlanRef": snapshot.plan and {"name": snapshot.plan.name},
+        "pendingPlanRef": {"name": snapshot.plan.name} if snapshot.plan else None,
         "activeJob": None,
         "lastRun": None,
     }
@@ -36,12 +36,11 @@ async def write_target_status(
         fields["lastRun"] = {"job": run.job.name, "operation": run.job.operation, **error}
     has_new_run = fields["lastRun"] != stored.get("lastRun")
     if scope.target.kind == CLUSTER and snapshot.state_hash:
-        is_current = "exports" in stored and not has_new_run
-        fields["exports"] = (
-            stored.get("exports")
-            if is_current
-            else await _load_exports(scope, has_new_run and not snapshot.is_deleting)
-        )
+        if "exports" in stored and not has_new_run:
+            fields["exports"] = stored["exports"]
+        else:
+            should_warn = has_new_run and not snapshot.is_deleting
+            fields["exports"] = await _load_exports(scope, should_warn)
     apply = describe_apply(scope.target, snapshot, jobs.documents)
     conditions = _make_conditions(scope, snapshot, apply, blocker, has_new_run)
     scope.document = await scope.write_status(scope.document, fields, conditions)
@@ -54,7 +53,7 @@ async def _load_exports(scope: Scope, should_warn: bool) -> Any:
         return exports
     if should_warn:
         note = "The output `exports` must be an object of at most 64 KiB. Machine pools wait for it"
-        await scope.emit(Event("ExportsUnavailable", note, True), "exports")
+        await scope.emit(Event("ExportsUnavailable", note, is_warning=True), "exports")
     return None
 
 

@@ -263,8 +263,9 @@ async def _list_state_chunks(scope: Scope) -> list[Object]:
     """Return the Secrets of the state in order. Terraform splits a large one."""
     name = _make_state_name(scope)
     chunks: list[Object] = []
-    while chunk := await scope.get("Secret", f"{name}-part-{len(chunks)}" if chunks else name):
+    while chunk := await scope.get("Secret", name):
         chunks.append(chunk)
+        name = f"{_make_state_name(scope)}-part-{len(chunks)}"
     return chunks
 
 

@@ -128,7 +128,7 @@ def _filter_environment(parent_env: Mapping[str, str], control: RunControl) -> d
 
 
 def _configure_runtime(pod: Pod) -> dict[str, str]:
-    """Return the runner's own variables. If the image has providers, no others are installed."""
+    """Return Terraform's environment variables. Restrict it to the image's providers, if any."""
     variables = {"HOME": str(pod.workdir), "TF_DATA_DIR": str(pod.workdir / ".terraform")}
     if pod.providers.is_dir():
         file = pod.workdir / "cli.tfrc"

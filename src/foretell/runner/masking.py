@@ -65,14 +65,14 @@ class Masker:
         """Remember the sensitive values of a plan and of its prior state."""
         self._plans.append(plan)
         self._secrets = collect_secrets(*self._plans, rules=self.rules)
-        self._possible_secrets |= {*_find_sensitive_values(plan)}
+        self._possible_secrets |= set(_find_sensitive_values(plan))
 
     def add_input_file(self, text: str) -> None:
         """Remember all strings of a variables file or a backend configuration.
 
-        Any of them may be secret: a plan omits ephemeral variables, and a run may fail without one.
+        Any of them may be secret: plans omit ephemeral variables, and a run may fail before `plan`.
         """
-        self._possible_secrets |= {*_find_strings(text)}
+        self._possible_secrets |= set(_find_strings(text))
 
     def mask_address(self, address: str) -> str:
         """Return the address of a resource without secrets."""

@@ -189,7 +189,8 @@ class Runner:
     def _report_plan(self, plan: Plan) -> str:
         """Add the plan to the result and the log, and return its hash."""
         summary = summarize_plan(plan, self._plan_key, self._mask)
-        self.plan, self._result = plan, replace(self._result, plan=summary)
+        self.plan = plan
+        self._result = replace(self._result, plan=summary)
         self._log(f"Plan computed: {summary.hash}\n  {describe_counts(to_builtins(summary))}")
         return summary.hash
 
@@ -201,7 +202,7 @@ class Runner:
         if completed.returncode == 0 and not self._request.verify_empty_plan:
             return _EMPTY_PLAN
         show = "show", "-json", "-no-color", str(self._plan_file)
-        # A Go program that crashes exits with 2 as well, but leaves no plan.
+        # Exit code 2 means either changes or a Go panic. A panic leaves no plan file.
         if not self._plan_file.exists():
             raise terraform.make_step_error("plan", completed)
         if completed.returncode not in (0, EXIT_CODE_CHANGES):

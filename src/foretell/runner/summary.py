@@ -46,7 +46,7 @@ def summarize_plan(plan: Plan, plan_key: bytes, mask: Mask) -> PlanSummary:
 def summarize_drift(plan: Plan, mask: Mask) -> Drift:
     """Return the counts and the first 20 addresses. Outputs, imports and moves aren't drift."""
     counts = count_changes(plan)
-    addresses = [change.address for change in plan.changes if _DRIFT_ACTIONS & {*change.actions}]
+    addresses = [change.address for change in plan.changes if _DRIFT_ACTIONS & set(change.actions)]
     return Drift(
         detected=bool(addresses),
         create=counts.create,

@@ -51,7 +51,7 @@ def _check_server_url(value: str) -> str:
     try:
         return str(parse_base_url(value))
     except InvalidRequest as error:
-        raise PydanticCustomError("address", "{problem}", {"problem": error.message}) from None
+        raise PydanticCustomError("url", "{problem}", {"problem": error.message}) from None
 
 
 ServerUrl = Annotated[str, AfterValidator(_check_server_url)]
@@ -67,15 +67,13 @@ def _check_template(value: Any) -> Any:
 class ProposedCommit(BaseModel):
     """A commit that may be merged into `branch`, or into any branch if that is "".
 
-    Sources in `repository` (OWNER/NAME, or an address) that follow the branch are rendered at
+    Sources in `repository` (OWNER/NAME, or a URL) that follow the branch are rendered at
     `commit`.
     """
 
     model_config = STRICT
 
-    repository: Annotated[
-        str, make_pattern_validator(r"[^\0\n]{1,2048}", "OWNER/NAME, or an address")
-    ]
+    repository: Annotated[str, make_pattern_validator(r"[^\0\n]{1,2048}", "OWNER/NAME, or a URL")]
     commit: Annotated[
         str, make_pattern_validator(r"[^\s\0]{0,255}", "a commit, or a branch or tag")
     ]

@@ -240,7 +240,7 @@ def make_error(request_line: str, response: Response, mask: Callable[[str], str]
     details = f"{request_line}: {response.status}: {mask(tail(message))}"
     if location := response.headers.get("location"):
         return InvalidRequest(
-            f"Argo CD redirects to {mask(location)}: set serverUrl to the address of the API "
+            f"Argo CD redirects to {mask(location)}: set serverUrl to the URL of the API "
             "itself, with https:// if it has a certificate, and without a login page in front of it"
         )
     if _is_too_large(response):

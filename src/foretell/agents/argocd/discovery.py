@@ -233,8 +233,8 @@ class _ApplicationFinder:
             if current and after:
                 with suppress(InvalidRequest):  # the commit may repair it
                     before = await generate_applications(self._client, current)
-            definitions = Definitions(key[1], before, after)
-            self._definitions[APPLICATION][APPLICATION_SET, key] = definitions
+            _, name = key
+            self._definitions[APPLICATION][APPLICATION_SET, key] = Definitions(name, before, after)
 
     @contextmanager
     def _record_errors(self, kind: str, key: NamespacedName, document: object) -> Iterator[None]:

@@ -36,7 +36,7 @@ async def generate_applications(client: ArgoCD, application_set: JsonObject) -> 
     """Return the Applications that an ApplicationSet would generate. Nothing is created."""
     metadata, spec = application_set["metadata"], copy.deepcopy(application_set.get("spec") or {})
     # A plugin generator receives the name, so its result may depend on it.
-    name = metadata["name"] if _has_plugin(spec.get("generators")) else PREVIEW_NAME
+    name = metadata["name"] if _has_plugin_generator(spec.get("generators")) else PREVIEW_NAME
     _move_project_to_annotation(spec.get("template"))
     with explain_forbidden(f"create applicationsets */{name}"):
         applications: list[Any] = await client.generate(
@@ -49,10 +49,10 @@ async def generate_applications(client: ArgoCD, application_set: JsonObject) -> 
     return index_documents(applications, metadata["namespace"])
 
 
-def _has_plugin(generators: Any) -> bool:
+def _has_plugin_generator(generators: Any) -> bool:
     if isinstance(generators, dict):
-        return "plugin" in generators or _has_plugin(list(generators.values()))
-    return isinstance(generators, list) and any(map(_has_plugin, generators))
+        return "plugin" in generators or _has_plugin_generator(list(generators.values()))
+    return isinstance(generators, list) and any(map(_has_plugin_generator, generators))
 
 
 def _move_project_to_annotation(template: Any) -> None:

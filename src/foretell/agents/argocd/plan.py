@@ -292,7 +292,7 @@ def _has_random_change(result: KindResult, revisions: Sequence[str]) -> bool:
     """Return whether a changed name or value looks random and isn't one of `revisions`."""
     commits = [sha[:_SHORT_COMMIT_LENGTH] for sha in revisions if len(sha) >= _SHORT_COMMIT_LENGTH]
     return _may_have_random_name(result) or any(
-        _looks_random(change, commits)
+        _adds_random_value(change, commits)
         for change in result.resources
         if change.action in (Action.MODIFY, Action.REPLACE)
     )
@@ -313,17 +313,17 @@ def _may_have_random_name(result: KindResult) -> bool:
     )
 
 
-def _looks_random(change: ResourceChange, commits: Sequence[str]) -> bool:
+def _adds_random_value(change: ResourceChange, commits: Sequence[str]) -> bool:
     """Return whether the diff has a certificate, or adds a random value that isn't a commit."""
     if _PEM_HEADER in change.diff:
         return True
     return any(
-        _is_random(value) and not any(commit in value for commit in commits)
+        _looks_random(value) and not any(commit in value for commit in commits)
         for value in _ADDED_VALUE.findall(change.diff)
     )
 
 
-def _is_random(value: str) -> bool:
+def _looks_random(value: str) -> bool:
     """Guess whether a value is generated: letters with digits, or too long for a word."""
     has_letters, has_digits = any(map(str.isalpha, value)), any(map(str.isdigit, value))
     return has_letters and (has_digits or len(value) > _MAX_WORD_LENGTH)

@@ -90,7 +90,7 @@ async def find_target(
         if previous.application.name != side.application.name:
             live_app = await _find_live_app(server.client, previous.application)
         if live_app is not None and not tools.settings.trusted:
-            _check_renaming(live_app, side.application)
+            _require_same_project(live_app, side.application)
     if live_app is not None and not list_sources(live_app.spec):
         raise AgentRejected(f"the Application {live_app.name} has no source")
     if live_app is None:
@@ -99,7 +99,7 @@ async def find_target(
     return Target(context, started_at, side, server, masked, has_placeholders=masked != live_app)
 
 
-def _check_renaming(live_app: Application, desired: DesiredApplication) -> None:
+def _require_same_project(live_app: Application, desired: DesiredApplication) -> None:
     """Raise AgentRejected if the previous Application is in another project.
 
     Its name comes from variables that any planner token can record, so it isn't trusted.
@@ -364,12 +364,11 @@ def _list_synced_revisions(application: Application) -> list[str] | None:
 
 def _pin_revisions(sources: Sequence[JsonMap], revisions: Sequence[str]) -> list[JsonMap]:
     """Return the sources at these revisions, except those that are already pinned."""
-    return [
-        source
-        if is_pinned(str(source.get("targetRevision")))
-        else {**source, "targetRevision": revision}
-        for source, revision in zip(sources, revisions, strict=True)
-    ]
+    pinned = []
+    for source, revision in zip(sources, revisions, strict=True):
+        already_pinned = is_pinned(str(source.get("targetRevision")))
+        pinned.append(source if already_pinned else {**source, "targetRevision": revision})
+    return pinned
 
 
 DetectType = Callable[[Target, int], Awaitable[str]]
@@ -429,8 +428,8 @@ def _remove_revisions(spec: JsonMap) -> Any:
         {key: value for key, value in source.items() if key != "targetRevision"}
         for source in list_sources(spec)
     ]
-    remaining = select_rendered_spec(spec, sources)
-    return normalize_spec({**remaining, "project": spec.get("project") or "default"})
+    fields = select_rendered_spec(spec, sources)
+    return normalize_spec({**fields, "project": spec.get("project") or "default"})
 
 
 def _has_image_updater_file(live_app: Application | None) -> bool:

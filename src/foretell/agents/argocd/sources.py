@@ -42,7 +42,7 @@ _VARIABLE = re.compile(r"\$\$|\$([A-Za-z_][A-Za-z0-9_]*)|\$\{([A-Za-z_][A-Za-z0-
 
 
 def join_target_revisions(sources: Sequence[JsonMap]) -> str:
-    """Return the revisions that the sources name."""
+    """Return the `targetRevision` of each source, separated by commas."""
     return ", ".join(str(source.get("targetRevision") or "HEAD") for source in sources)
 
 
@@ -132,12 +132,12 @@ class BuildEnvironment:
         def expand(text: str) -> str:
             return _VARIABLE.sub(lambda match: values.get(match[1] or match[2], match[0]), text)
 
-        envsubst = (source.get("kustomize") or {}).get("commonAnnotationsEnvsubst")
-        substituted: Any = source
-        for path in (*_SUBSTITUTED_PATHS, *(_ANNOTATION_PATHS if envsubst else ())):
-            substituted = _transform_at(substituted, path.split("."), expand)
-        result: JsonMap = substituted
-        return result
+        paths = list(_SUBSTITUTED_PATHS)
+        if (source.get("kustomize") or {}).get("commonAnnotationsEnvsubst"):
+            paths += _ANNOTATION_PATHS
+        for path in paths:
+            source = _transform_at(source, path.split("."), expand)
+        return source
 
 
 def keep_original_name(
@@ -147,12 +147,11 @@ def keep_original_name(
     environment: BuildEnvironment,
 ) -> list[JsonMap]:
     """Return sources that render the same in an Application of any name."""
-    return [
-        environment.substitute(
-            _set_release_name(source, release_name) if type == HELM else source, index
-        )
-        for index, (source, type) in enumerate(zip(sources, types, strict=True))
+    sources = [
+        _set_release_name(source, release_name) if type == HELM else source
+        for source, type in zip(sources, types, strict=True)
     ]
+    return [environment.substitute(source, index) for index, source in enumerate(sources)]
 
 
 def _set_release_name(source: JsonMap, release_name: str) -> JsonMap:

@@ -207,6 +207,7 @@ class _Renames:
 
 
 def _make_label_value(name: str) -> str:
+    """Truncate an Application's name as Argo CD does for its tracking label."""
     return _TRAILING_SEPARATORS.sub("", name[:MAX_LABEL_LENGTH])
 
 

@@ -290,7 +290,7 @@ class _ChartReader:
                     is_link = member.issym() or member.islnk()
                     unpacked = None if is_link else archive.extractfile(member)
                     if unpacked is not None:
-                        yield _read_member_path(member), unpacked.read()
+                        yield _normalize_archive_path(member), unpacked.read()
                 # Python stops at a header that it can't read, and Helm ignores global headers.
                 if content[archive.offset :].strip(b"\0") or {*archive.pax_headers} - {"comment"}:
                     raise AgentRejected(f"chart {name} has unusual headers: pack it again")
@@ -308,7 +308,7 @@ class _ChartReader:
             raise AgentRejected(f"chart {name} has more than {_MAX_FILES:,} files")
 
 
-def _read_member_path(member: tarfile.TarInfo) -> str:
+def _normalize_archive_path(member: tarfile.TarInfo) -> str:
     """Return the path in the chart as Helm reads it, also from an archive made on Windows."""
     separator = "\\" if "\\" in member.name else "/"
     return os.path.normpath("/".join(member.name.split(separator)[1:]))
@@ -348,9 +348,8 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
     locked = _list_dependencies(metadata, "Chart.lock")
     locked = locked or _list_dependencies(metadata, "requirements.lock")
     # Compare by position: a chart may have a dependency several times, under aliases.
-    is_lock_current = [entry.get("name") for entry in locked] == [
-        entry.get("name") for entry in entries
-    ]
+    locked_names = [entry.get("name") for entry in locked]
+    is_lock_current = locked_names == [entry.get("name") for entry in entries]
     return tuple(
         Dependency(
             name=str(entry.get("name", "")),
@@ -414,8 +413,8 @@ def add_dependencies(
     info = read_chart(chart)
     if not info.missing_dependencies:
         return chart, info
-    with make_staging_dir(cache) as draft:
-        copy = draft / "chart"
+    with make_staging_dir(cache) as staging_dir:
+        copy = staging_dir / "chart"
         _copy_with_dependencies(chart, root, copy, pulled, (), _ChartReader())
         info = read_chart(copy)
         cached = cache / info.fingerprint
@@ -442,6 +441,7 @@ def _copy_with_dependencies(
     parents: Sequence[Path],
     reader: _ChartReader,
 ) -> None:
+    """Copy `chart` to `copy`, and add its missing dependencies to `charts/`, recursively."""
     _check_cycle(chart, parents)
     # Read it first, with one limit for all copies: otherwise they could fill the disk.
     missing = read_chart(chart, reader).missing_dependencies

@@ -179,7 +179,7 @@ def _make_environment(folder: Path) -> Mapping[str, str]:
         "KUBECONFIG": str(home / "no-kubeconfig"),
         "TMPDIR": str(folder),
         "GOMEMLIMIT": str(MAX_MEMORY_BYTES * 9 // 10),
-        # Fewer garbage collections: helm is a short-lived program.
+        # Fewer garbage collections: helm is a short-lived process.
         "GOGC": "400",
     }
 
@@ -224,8 +224,8 @@ async def pull_chart(
         await limit.evict_if_full()
         cached = cache / f"{digest('c1', archive.read_bytes()).partition(':')[2]}.tgz"
         # Copy, then rename: the cache may be on another file system, and has concurrent readers.
-        with make_staging_dir(cache) as draft:
-            os.replace(shutil.copyfile(archive, draft / cached.name), cached)
+        with make_staging_dir(cache) as staging_dir:
+            os.replace(shutil.copyfile(archive, staging_dir / cached.name), cached)
     await asyncio.to_thread(prune_charts, cache)
     return cached
 
@@ -236,9 +236,8 @@ async def _pull(helm: HelmClient, reference: ChartReference) -> None:
         helm = _add_repository(helm, reference.url)
         # Without this option, Helm 3 ignores a failed update.
         options = ("--fail-on-repo-update-fail",) if helm.binary.is_version_3 else ()
-        _raise_if_pull_failed(
-            helm, reference, await helm.run("repo", "update", _REPOSITORY_ALIAS, *options)
-        )
+        completed = await helm.run("repo", "update", _REPOSITORY_ALIAS, *options)
+        _raise_if_pull_failed(helm, reference, completed)
         chart = f"{_REPOSITORY_ALIAS}/{reference.chart}"
     elif reference.url.user:
         helm = _add_registry_login(helm, reference.url)
@@ -255,9 +254,8 @@ def _raise_if_pull_failed(
         return
     # `repo update` prints the reason on standard output.
     output = replace(completed, stderr=completed.stdout + b"\n" + completed.stderr)
-    text = _PROGRESS.sub("", format_helm_error(output, [helm.folder])).replace(
-        f"{_REPOSITORY_ALIAS}/", ""
-    )
+    text = format_helm_error(output, [helm.folder])
+    text = _PROGRESS.sub("", text).replace(f"{_REPOSITORY_ALIAS}/", "")
     message = f"helm could not pull chart {reference.name}: {text or 'no reason given'}"
     if any(part in text.lower() for part in _PERMANENT_ERRORS):
         raise AgentRejected(f"{message}; check name, version and credentials")

@@ -64,20 +64,20 @@ def tag_unmanaged_changes(comparison: Comparison, current: str, proposed: str) -
         documents = _split_documents(current, "") + _split_documents(proposed, "")
         managed = _find_managed(documents, [key for key in crds if key.name in names])
         names -= {name for _, _, name in managed}
-    changes = tuple(
-        _tag_as_skipped(change)
-        if (change.kind == _CRD and change.name in names) or _is_removed_hook(change)
-        else _remove_non_helm_keep_tag(change, _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL)
-        for change in comparison.changes
+    keep_pattern = _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL
+
+    def retag(change: ResourceChange) -> ResourceChange:
+        if (change.kind == _CRD and change.name in names) or _is_removed_hook(change):
+            return _tag_as_skipped(change)
+        return _remove_non_helm_keep_tag(change, keep_pattern)
+
+    changes = tuple(map(retag, comparison.changes))
+    deletes_everything = (
+        comparison.deletes_everything
+        and any(map(deletes_from_cluster, changes))
+        and _REMOVED_COMMENT not in proposed
     )
-    deletes = any(map(deletes_from_cluster, changes))
-    return replace(
-        comparison,
-        changes=changes,
-        deletes_everything=comparison.deletes_everything
-        and deletes
-        and _REMOVED_COMMENT not in proposed,
-    )
+    return replace(comparison, changes=changes, deletes_everything=deletes_everything)
 
 
 def _is_removed_hook(change: ResourceChange) -> bool:
@@ -137,7 +137,7 @@ class OwnershipChanges:
     may_exist: frozenset[ObjectKey] = frozenset()
 
     def make_warnings(self) -> Iterator[str]:
-        """Yield a warning for each kind of move."""
+        """Yield warnings about objects that move between the release, its hooks and `crds/`."""
         if self.deleted:
             yield (
                 f"the upgrade deletes {_join_titles(self.deleted)}, although the chart "
@@ -157,7 +157,7 @@ class OwnershipChanges:
             )
 
     def apply(self, result: KindResult) -> KindResult:
-        """Return the result with the actions that Helm takes on moved objects."""
+        """Correct the diff for objects that Helm deletes or replaces when they become unmanaged."""
         if not self.deleted and not self.replaced:
             return result
         return replace(result, resources=tuple(map(self._apply_to_change, result.resources)))
@@ -277,10 +277,9 @@ def find_ownership_changes(
 
 def _conflicts_with_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
     """Return whether the object is still there when Helm creates the hook."""
-    exists = "pre-upgrade" in hook.upgrade_phases or (
-        bool(hook.upgrade_phases) and existing.has_keep_policy
-    )
-    return exists and not hook.is_deleted_before_creation
+    if not hook.upgrade_phases or hook.is_deleted_before_creation:
+        return False
+    return "pre-upgrade" in hook.upgrade_phases or existing.has_keep_policy
 
 
 def _exists_after_upgrade(hook: _HelmObject) -> bool:
@@ -309,7 +308,7 @@ def _find_changed_unmanaged(
     before: list[_Document], after: list[_Document]
 ) -> tuple[dict[ObjectKey, _HelmObject], dict[ObjectKey, _HelmObject]]:
     """Return the hooks and `crds/` objects of each side that may enter or leave the release."""
-    changed = {*before} ^ {*after}
+    changed = set(before).symmetric_difference(after)
     # An unchanged file in `crds/` matters if its copy in `templates/` is added or removed.
     has_crd_template = any(
         _CRD in document.text and not document.is_in_crds for document in changed
@@ -317,14 +316,11 @@ def _find_changed_unmanaged(
 
     def read_unmanaged(documents: list[_Document]) -> dict[ObjectKey, _HelmObject]:
         """Return the hooks and objects in `crds/`, which Helm doesn't track in the release."""
-        objects = [
-            candidate
-            for document in documents
-            if document.may_be_unmanaged
-            and (document in changed or (document.is_in_crds and has_crd_template))
-            for candidate in document.parse()
-            if not candidate.is_managed
-        ]
+        objects: list[_HelmObject] = []
+        for document in documents:
+            is_affected = document in changed or (document.is_in_crds and has_crd_template)
+            if is_affected and document.may_be_unmanaged:
+                objects += (item for item in document.parse() if not item.is_managed)
         # Of several hooks with one name, the last to run decides what remains.
         objects.sort(
             key=lambda hook: ("post-upgrade" in hook.upgrade_phases, bool(hook.upgrade_phases))
@@ -338,14 +334,13 @@ def _find_managed(
     documents: list[_Document], keys: Collection[ObjectKey]
 ) -> dict[ObjectKey, _HelmObject]:
     """Return the objects with these keys that Helm tracks in the release."""
-    return {
-        item.key: item
-        for document in documents
-        if not document.is_in_crds
-        and any(key.kind in document.text and key.name in document.text for key in keys)
-        for item in document.parse()
-        if item.is_managed and item.key in keys
-    }
+    candidates = []
+    for document in documents:
+        # Searching the text is much faster than parsing it.
+        text = document.text
+        if not document.is_in_crds and any(key.kind in text and key.name in text for key in keys):
+            candidates += document.parse()
+    return {item.key: item for item in candidates if item.is_managed and item.key in keys}
 
 
 def _find_managed_only_in(

@@ -276,7 +276,7 @@ async def _query_release(
 
 
 def check_kubeconfig(text: str) -> None:
-    """Raise AgentRejected for a kubeconfig that runs programs or reads files of this machine."""
+    """Raise AgentRejected for a kubeconfig that runs commands or reads local files."""
     value = _parse_single_map(text, "the kubeconfig")
     if not value:
         raise AgentRejected("the kubeconfig is invalid: expected one map")
@@ -284,7 +284,7 @@ def check_kubeconfig(text: str) -> None:
     for key in sorted(keys):
         if key in _EXEC_KEYS:
             raise AgentRejected(
-                f"the kubeconfig must not run a program ({key}): use a token or a certificate"
+                f"the kubeconfig must not run a command ({key}): use a token or a certificate"
             )
         if key in _FILE_KEYS:
             raise AgentRejected(

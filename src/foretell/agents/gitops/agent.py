@@ -217,11 +217,8 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             before = _select_comparable(current, proposed, scope, cluster)
             after = _select_comparable(proposed, current, scope, cluster)
             diff = await super().compare_sides(before, after, context, placeholders)
-            results.append(
-                _tag_cluster(
-                    _attach_source_files(diff.results[0], proposed, cluster), mask(cluster)
-                )
-            )
+            result = _attach_source_files(diff.results[0], proposed, cluster)
+            results.append(_tag_cluster(result, mask(cluster)))
             # "Renders no objects" would be wrong for a part of the objects.
             is_partial = cluster or gaps or context.parts
             warnings += (
@@ -276,12 +273,13 @@ def _hash_source_ignore(root: Path, names: Iterable[str]) -> str:
 
 
 async def _align_variables(side: TreeRender, other: TreeRender) -> TreeRender:
-    """Leave a variable unresolved if the other side can't resolve it: its value may be the same."""
+    """Render `side` again, without substituting the Flux variables that `other` can't resolve.
+
+    Otherwise, a variable would show as a change although its value may be the same.
+    """
     unresolved_variables = other.tree.unresolved_variables
-    if side.render_with_unresolved is None or unresolved_variables in (
-        {},
-        side.tree.unresolved_variables,
-    ):
+    is_aligned = not unresolved_variables or unresolved_variables == side.tree.unresolved_variables
+    if is_aligned or side.render_with_unresolved is None:
         return side
     aligned = await side.render_with_unresolved(unresolved_variables)
     values = [*side.tree.values, *aligned.tree.values]  # their secrets stay masked
@@ -337,7 +335,10 @@ def _report_gaps(
     proposed: TreeRender | None,
     mask: Callable[[str], str],
 ) -> TargetDiff:
-    """Add notes and errors. "No changes" becomes "unknown", unless all gaps are unchanged."""
+    """Add notes and errors about the sources that couldn't be rendered.
+
+    "No changes" becomes "unknown", unless those sources are known to be unchanged.
+    """
     unchanged_digests = (
         find_unchanged_digests(current.tree, proposed.tree) if current and proposed else set()
     )
@@ -388,7 +389,7 @@ def _merge_clusters(results: Sequence[KindResult]) -> KindResult:
     """Return one result for all clusters, so that rules see every change in the same place."""
     if len(results) == 1:
         return results[0]
-    states = {result.has_changes for result in results}
+    states = {result.has_changes for result in results}  # changed > unknown > unchanged
     hashes = [result.content_hash for result in results]
     return replace(
         results[0],

@@ -125,7 +125,8 @@ def _read_parameter_file(reader: RepositoryReader, path: Path) -> list[Fields]:
     name = reader.relative_path(path)
     documents = load_documents(reader.read(path), source=name)
     content = documents[0].value if documents else {}
-    return Fields({name: content if isinstance(content, list) else [content]}).get_maps(name)
+    entries = content if isinstance(content, list) else [content]
+    return Fields({name: entries}).get_maps(name)
 
 
 def _to_dns_name(name: str) -> str:
@@ -133,6 +134,7 @@ def _to_dns_name(name: str) -> str:
 
 
 def _flatten(value: Any, prefix: str = "") -> Iterator[tuple[str, str]]:
+    """Yield the dotted path and string value of each scalar, such as `("a.b.0", "x")`."""
     if isinstance(value, dict | list):
         for key, item in value.items() if isinstance(value, dict) else enumerate(value):
             yield from _flatten(item, f"{prefix}{key}.")
@@ -141,14 +143,14 @@ def _flatten(value: Any, prefix: str = "") -> Iterator[tuple[str, str]]:
 
 
 def make_template_values(spec: Fields, parameters: Sequence[Parameters]) -> dict[str, str]:
-    """Return the values for `GO_TEMPLATE_CHART`."""
+    """Return the values for the built-in chart that renders an ApplicationSet's Go templates."""
     templates: list[str] = []
     _map_templates(spec.pick("template", "templatePatch"), templates.append)
     return {"input": json.dumps({"templates": templates, "parameters": parameters})}
 
 
 def parse_go_template_output(spec: Fields, output: str) -> list[YamlDocument]:
-    """Return the Applications for the output of `GO_TEMPLATE_CHART`."""
+    """Build an ApplicationSet's Applications from its Go templates, as rendered by Helm."""
     applications = Fields.parse(output, "the rendered template").get_maps("applications")
     return [_make_application(spec, rendered.get_str) for rendered in applications]
 

@@ -28,11 +28,9 @@ _MAX_GENERATORS = 200
 def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what an ApplicationSet deploys: Applications in its own namespace."""
     spec = owner.parse().get_map("spec")
-    count = sum(
-        1 + len(item.get_map("matrix").get_maps("generators"))
-        for item in spec.get_maps("generators")
-    )
-    if count > _MAX_GENERATORS:
+    generators = spec.get_maps("generators")
+    nested_count = sum(len(item.get_map("matrix").get_maps("generators")) for item in generators)
+    if len(generators) + nested_count > _MAX_GENERATORS:
         raise NotRenderable(f"it has more than {_MAX_GENERATORS} generators. Split it")
     return DeploySpec((ApplicationSet(spec.value),), owner.namespace)
 

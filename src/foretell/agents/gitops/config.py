@@ -45,7 +45,7 @@ class FolderConfig(BaseModel):
 
 
 def make_config_reader(agent: str) -> ConfigReader[FolderConfig]:
-    """Return the reader for one of the two agents."""
+    """Return the config reader of the `kustomize` or `manifests` agent."""
     return ConfigReader(
         agent,
         FolderConfig,

@@ -55,8 +55,8 @@ class Fields:
 
     def reject_unsupported(self, *keys: str) -> None:
         """Raise NotRenderable if one of the fields is set."""
-        for key in self.pick(*keys):
-            raise NotRenderable(f"{self.prefix}{key} isn't supported")
+        if unsupported := list(self.pick(*keys)):
+            raise NotRenderable(f"{self.prefix}{unsupported[0]} isn't supported")
 
     def _get_list_items(self, key: str) -> "Fields":
         """Return a list's items under keys such as `images[0]`, which errors then show."""

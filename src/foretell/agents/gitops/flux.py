@@ -25,7 +25,7 @@ _MAX_RELEASE_NAME = 53
 
 
 def can_be_referenced(candidate: RenderedObject) -> bool:
-    """Return whether it's a source or a ConfigMap. Secrets aren't read: charts could leak them."""
+    """Return True for Flux sources and ConfigMaps. Secrets are excluded: charts could leak them."""
     return candidate.kind == "ConfigMap" or candidate.group.startswith("source.")
 
 
@@ -57,7 +57,7 @@ class _ReferenceResolver:
         spec.reject_unsupported("include")
         ref = spec.get_map("ref")
         ref.reject_unsupported("semver")
-        tag = ref.get_str("tag") and f"refs/tags/{ref.get_str('tag')}"
+        tag = f"refs/tags/{ref.get_str('tag')}" if ref.get_str("tag") else ""
         revision = ref.get_str("commit") or ref.get_str("name") or tag or ref.get_str("branch")
         return GitPath(path, spec.get_str("url"), revision)
 
@@ -114,6 +114,7 @@ def read_kustomization(owner: RenderedObject, objects: Sequence[RenderedObject])
 def _read_variables(
     post_build: Fields, resolver: _ReferenceResolver
 ) -> tuple[Variables | None, tuple[str, ...]]:
+    """Return the variables of a Flux `postBuild`, and an error for each unreadable source."""
     layers, variable_errors = [], []
     for reference in post_build.get_maps("substituteFrom"):
         try:
@@ -131,25 +132,26 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
     spec = owner.parse().get_map("spec")
     resolver = _ReferenceResolver(objects, owner.namespace)
     chart, files = _read_chart(spec, resolver)
-    values = [_read_values(reference, resolver) for reference in spec.get_maps("valuesFrom")]
+    references = spec.get_maps("valuesFrom")
+    values = [_read_values(reference, resolver) for reference in references]
+    values.append(spec.get_map("values").value)
     # Flux sets values with a targetPath last, over the inline values.
-    paths = [reference for reference in spec.get_maps("valuesFrom") if "targetPath" in reference]
-    values += [spec.get_map("values").value, *(_read_values(path, resolver) for path in paths)]
+    values += [_read_values(entry, resolver) for entry in references if "targetPath" in entry]
     post_renderers = [entry.get_map("kustomize") for entry in spec.get_maps("postRenderers")]
     for post_renderer in post_renderers:
         post_renderer.reject_unsupported("patchesStrategicMerge", "patchesJson6902")
-    target = spec.get_str("targetNamespace")
-    name = spec.get_str("releaseName") or (f"{target}-{owner.name}" if target else owner.name)
+    target_namespace = spec.get_str("targetNamespace")
+    default_name = f"{target_namespace}-{owner.name}" if target_namespace else owner.name
+    name = spec.get_str("releaseName") or default_name
     if len(name) > _MAX_RELEASE_NAME:
         name = f"{name[:40]}-{sha256(name.encode()).hexdigest()[:12]}"
+    chart_spec = spec.get_map("chart").get_map("spec")
     release = Release(
         chart=chart,
         name=name,
-        namespace=target or owner.namespace,
+        namespace=target_namespace or owner.namespace,
         values=(*files, *values),
-        ignores_missing_files=spec.get_map("chart")
-        .get_map("spec")
-        .get_bool("ignoreMissingValuesFiles"),
+        ignores_missing_files=chart_spec.get_bool("ignoreMissingValuesFiles"),
         includes_crds=spec.get_map("install").get_str("crds") != "Skip",
         post_renderers=tuple(post_renderer.value for post_renderer in post_renderers),
     )
@@ -183,10 +185,8 @@ def _read_chart(
         return RemoteChart(url, chart.get_str("chart"), chart.get_str("version")), []
     location = resolver.resolve_path(source, chart.get_str("chart"))
     files = [resolver.resolve_path(source, file) for file in chart.get_strs("valuesFiles")]
-    if (
-        files
-        and resolver.resolve_path(source, f"{chart.get_str('chart')}/values.yaml") not in files
-    ):
+    default_file = f"{chart.get_str('chart')}/values.yaml"
+    if files and resolver.resolve_path(source, default_file) not in files:
         raise NotRenderable("valuesFiles without the chart's own values.yaml aren't supported")
     return location, files
 

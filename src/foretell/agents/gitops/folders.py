@@ -70,13 +70,12 @@ class RepositoryReader:
         for path in paths:
             name = subfolder / path.name
             # Argo CD's patterns match only files, so they must cover everything in a folder.
-            subject = name / "*" if folder.is_directory and path.is_dir() else name
-            if path.name.startswith(".git") or _matches_any(subject, folder.exclude):
+            match_path = name / "*" if folder.is_directory and path.is_dir() else name
+            if path.name.startswith(".git") or _matches_any(match_path, folder.exclude):
                 continue
             if not self.resolve(path.parent, path.name).is_dir():
-                if _matches_any(name, folder.include or ("*",)) and self._has_manifests(
-                    path, folder
-                ):
+                is_included = _matches_any(name, folder.include or ("*",))
+                if is_included and self._has_manifests(path, folder):
                     yield path
             elif folder.recurse:
                 yield from self._list_subfolder(base, folder, name)
@@ -125,5 +124,5 @@ def is_chart(folder: Path) -> bool:
 
 def reject_parameter_overrides(folder: Path) -> None:
     """Raise NotRenderable if a file in the folder changes the source of an Application."""
-    for file in folder.glob(".argocd-source*.yaml"):
+    if file := next(folder.glob(".argocd-source*.yaml"), None):
         raise NotRenderable(f"the overrides in {file.name} aren't supported")

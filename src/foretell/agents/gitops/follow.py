@@ -100,11 +100,9 @@ async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> Obje
         ]
         visited.update((owner.cluster, owner.text) for owner, _ in ready)
         for start in range(0, len(ready), _BATCH_SIZE):
-            batch = (
-                _render_deployed_objects(renderer, *pair)
-                for pair in ready[start : start + _BATCH_SIZE]
-            )
-            for subtree in await asyncio.gather(*batch):
+            batch = ready[start : start + _BATCH_SIZE]
+            renders = (_render_deployed_objects(renderer, owner, spec) for owner, spec in batch)
+            for subtree in await asyncio.gather(*renders):
                 tree.extend(subtree)
     return tree
 
@@ -186,11 +184,8 @@ async def _render_spec(
             for item in await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
         ]
 
-    tree = ObjectTree(
-        gaps=[
-            RenderGap(title, reason, lacks_objects=False) for reason in deploy_spec.variable_errors
-        ]
-    )
+    gaps = [RenderGap(title, reason, lacks_objects=False) for reason in deploy_spec.variable_errors]
+    tree = ObjectTree(gaps=gaps)
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
     for position, source in enumerate(deploy_spec.sources):
@@ -198,12 +193,9 @@ async def _render_spec(
             output = await renderer.render(source)
         except NotRenderable as error:
             output = RenderResult(omissions=(Omission(error.message),))
-        objects = await read(output.documents, output.name_affixes)
-        second_render = (
-            objects
-            if output.second_render is None
-            else await read(output.second_render, output.name_affixes)
-        )
+        objects = second_render = await read(output.documents, output.name_affixes)
+        if output.second_render is not None:
+            second_render = await read(output.second_render, output.name_affixes)
         omissions = extend_input_digests(
             output.omissions,
             title,

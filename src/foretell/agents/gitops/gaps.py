@@ -81,7 +81,10 @@ def align_references(
 def _revert_names(
     before: Any, after: Any, objects: Sequence[RenderedObject], field: str = ""
 ) -> Any:
-    """Return `after`, with the old name wherever both names refer to the same one of `objects`."""
+    """Return `after` with references to `objects` spelled as they are in `before`.
+
+    A name field is reverted only if it differs by the prefix, suffix or hash that kustomize adds.
+    """
     match before, after:
         case dict(), dict():
             return {
@@ -126,9 +129,8 @@ def list_duplicate_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
     definitions = list(map(_group_definitions, trees))
     for side in definitions:
         for (key, title), manifests in side.items():
-            if len(manifests) > 1 and any(
-                other.get((key, title)) != manifests for other in definitions
-            ):
+            has_changed = any(other.get((key, title)) != manifests for other in definitions)
+            if len(manifests) > 1 and has_changed:
                 yield RenderGap(
                     title, "it has several definitions. Plan each cluster as its own target"
                 )
@@ -150,7 +152,7 @@ def find_unchanged_digests(current: ObjectTree, proposed: ObjectTree) -> set[str
 
 
 def describe_gaps(gaps: Iterable[RenderGap], prefix: str) -> Iterator[str]:
-    """Yield one message for each reason."""
+    """Yield one message per distinct reason, such as "PREFIX Application/web and 2 more: REASON"."""
     titles = defaultdict(set)
     for gap in gaps:
         titles[gap.reason].add(gap.owner or "some objects")

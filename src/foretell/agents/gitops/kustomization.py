@@ -48,7 +48,7 @@ _SUPPORTED_FIELDS = re.compile(
     re.IGNORECASE,
 )
 """A newer kustomize may have other fields that name files."""
-_BUILT_IN_PLUGINS = re.compile(
+_BUILTIN_KIND = re.compile(
     "(ConfigMap|Secret)Generator|(Annotations|Hash|ImageTag|Label|Namespace|Patch|PatchJson6902"
     "|PatchStrategicMerge|Prefix|Suffix|PrefixSuffix|Replacement|ReplicaCount)Transformer"
 )
@@ -107,9 +107,8 @@ def prepare_folder(
         path = path if path.is_dir() else path.parent
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
     build = KustomizeBuild(omissions=reader.omissions)
-    kustomization = _track_origins(
-        _apply_overrides(kustomization, Fields(folder.overrides)), reader
-    )
+    kustomization = _apply_overrides(kustomization, Fields(folder.overrides))
+    kustomization = _track_origins(kustomization, reader)
     try:
         _KustomizationCopier(build, reader, folder.location, (path,), fetched).copy(kustomization)
     except _NeedsFetch as error:
@@ -231,14 +230,13 @@ class _KustomizationCopier:
         content.pop("helmGlobals", None)
         if content.pop("helmCharts", None):
             content.setdefault("resources", []).extend(self._add_charts(kustomization))
-        kustomization.reject_unsupported(
-            *(key for key in content if not _SUPPORTED_FIELDS.fullmatch(key))
-        )
+        unknown_fields = [key for key in content if not _SUPPORTED_FIELDS.fullmatch(key)]
+        kustomization.reject_unsupported(*unknown_fields)
         self._add_file("kustomization.yaml", dump(content).encode())
         return f"../{self._destination}"
 
     def _rewrite(self, fields: Fields) -> dict[str, Any]:
-        """Return a kustomization, one of its entries or a plug-in, with references to copies."""
+        """Copy the files that `fields` refer to. Return the non-null fields with the new paths."""
         return {key: self._rewrite_field(fields, key) for key in fields.value if key in fields}
 
     def _rewrite_field(self, fields: Fields, key: str) -> Any:
@@ -259,6 +257,7 @@ class _KustomizationCopier:
         return self._rewrite(fields.get_map(key)) if name == "openapi" else fields.value[key]
 
     def copy_file(self, reference: str) -> str:
+        """Add a local or downloaded file to the build, and return its new path."""
         if isinstance(remote := parse_remote(reference), RemoteFile):
             content = self._require_fetched(remote)
             assert isinstance(content, bytes)
@@ -280,6 +279,7 @@ class _KustomizationCopier:
         return self._add_inline_file(entry) if _is_inline(entry) else self.copy_file(entry)
 
     def copy_folder(self, reference: str) -> str:
+        """Add a local or remote base to the build, and return its new path."""
         if isinstance(location := parse_remote(reference), GitPath):
             root = self._require_fetched(location)
             assert isinstance(root, Path)
@@ -324,14 +324,12 @@ class _KustomizationCopier:
         try:
             return self.copy_plugin(entry)
         except NotRenderable as error:
-            is_file = (
-                not (_is_inline(entry) or parse_remote(entry))
-                and self._resolve_local(entry).is_file()
-            )
-            plugin = digest(
-                "plugin", self._reader.read(self._resolve_local(entry)) if is_file else entry
-            )
-            self._build.omissions.append(Omission(error.message, plugin_digest=plugin))
+            config: str | bytes = entry
+            is_local_path = not (_is_inline(entry) or parse_remote(entry))
+            if is_local_path and (path := self._resolve_local(entry)).is_file():
+                config = self._reader.read(path)
+            omission = Omission(error.message, plugin_digest=digest("plugin", config))
+            self._build.omissions.append(omission)
             return ""
 
     def copy_plugin(self, entry: str) -> str:
@@ -342,9 +340,7 @@ class _KustomizationCopier:
         plugins = []
         for document in load_documents(text, source=f"a plug-in of {self._path}"):
             match document.value:
-                case {"apiVersion": "builtin", "kind": str(kind)} if _BUILT_IN_PLUGINS.fullmatch(
-                    kind
-                ):
+                case {"apiVersion": "builtin", "kind": str(kind)} if _BUILTIN_KIND.fullmatch(kind):
                     plugins.append(dump(self._rewrite(Fields(document.value, f"{kind}: "))))
                 case _:
                     raise NotRenderable(f"{self._path} needs a plug-in, and plug-ins don't run")
@@ -355,9 +351,8 @@ class _KustomizationCopier:
         chart_home = kustomization.get_map("helmGlobals").get_str("chartHome") or "charts"
         for number, entry in enumerate(kustomization.get_maps("helmCharts")):
             file = f"chart-{number}.yaml"
-            self._build.charts[f"{self._destination}/{file}"] = self._read_release(
-                entry, chart_home
-            )
+            release = self._read_release(entry, chart_home)
+            self._build.charts[f"{self._destination}/{file}"] = release
             yield file
 
     def _read_release(self, entry: Fields, chart_home: str) -> Release:

@@ -139,9 +139,7 @@ def _substitute(value: dict[str, Any], variables: Variables) -> str:
         return variables.values.get(name, "").replace("\n", "") or match["argument"]
 
     metadata = Fields(value).get_map("metadata")
-    if any(
-        metadata.get_map(key).get_str(_SUBSTITUTE_ANNOTATION) == "disabled"
-        for key in ("labels", "annotations")
-    ):
-        return dump(value)
+    for key in ("labels", "annotations"):
+        if metadata.get_map(key).get_str(_SUBSTITUTE_ANNOTATION) == "disabled":
+            return dump(value)
     return _VARIABLE.sub(expand, dump(value))

@@ -50,8 +50,11 @@ def read_inputs(
 
 def read_values_bytes(checkouts: Mapping[GitPath, Path]) -> list[bytes | None]:
     """Return the content of each values file in its checkout, or None if it doesn't exist."""
-    paths = ((root.resolve(), safe_join(root, file.path)) for file, root in checkouts.items())
-    return [RepositoryReader(root).read(path) if path.exists() else None for root, path in paths]
+    contents = []
+    for file, root in checkouts.items():
+        path = safe_join(root, file.path)
+        contents.append(RepositoryReader(root.resolve()).read(path) if path.exists() else None)
+    return contents
 
 
 def read_release_output(text: str, release: Release, chart: Chart) -> tuple[YamlDocument, ...]:

@@ -93,10 +93,10 @@ def authorize_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> 
 
 
 def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool) -> str | None:
-    """Return the URL to check out, or None for the planned files.
+    """Return the URL to check out, or None if `location` is in the revision being planned.
 
-    Raises NotRenderable if the config doesn't have the repository. If `trusted`, a pinned revision
-    needs no entry. A branch does, because it may be the planned branch under another URL.
+    Raises NotRenderable unless the config allows the repository. If `trusted`, any pinned revision
+    is allowed. A branch isn't, because it may be the planned branch under another URL.
     """
     if not location.url:
         return None

@@ -109,7 +109,7 @@ class SourceRenderer:
             return await self._render_application_set(Fields(source.spec, "spec."))
         origin = source.location if isinstance(source, Folder) else source.chart
         if isinstance(omission := await self._fetch_source(origin), Omission):
-            return await self._describe_unfetched(source, origin, omission)
+            return await self._make_unavailable_result(source, origin, omission)
         if isinstance(source, Folder):
             output = await self._render_folder(source)
         else:
@@ -142,18 +142,18 @@ class SourceRenderer:
             input_digest = digest("source", astuple(source)) if is_immutable(source) else ""
             return Omission(error.message, input_digest)
 
-    async def _describe_unfetched(
+    async def _make_unavailable_result(
         self, source: Folder | Release, origin: GitPath | RemoteChart, omission: Omission
     ) -> RenderResult:
         """Return an empty result for an unavailable source, with a digest of its inputs."""
         release = source.release if isinstance(source, Folder) else source
         # Hash the values files too, except those inside the unavailable repository.
-        checkouts = {
-            file: await self._check_out(file)
-            for file in (release.values if release and omission.input_digest else ())
-            if isinstance(file, GitPath)
-            and not (isinstance(origin, GitPath) and file == replace(origin, path=file.path))
-        }
+        checkouts = {}
+        if release and omission.input_digest:
+            files = [layer for layer in release.values if isinstance(layer, GitPath)]
+            if isinstance(origin, GitPath):
+                files = [file for file in files if replace(file, path=origin.path) != origin]
+            checkouts = {file: await self._check_out(file) for file in files}
         values = await self.tools.isolation.run(read_values_bytes, checkouts)
         return RenderResult(omissions=extend_input_digests([omission], astuple(source), values))
 
@@ -175,22 +175,18 @@ class SourceRenderer:
     async def build(self, build: KustomizeBuild) -> RenderResult:
         """Render the charts of a build, then run kustomize."""
         charts: dict[str, RenderResult] = {}
+        manifests: list[str] = []
         for file, release in build.charts.items():
             try:
                 charts[file] = await self.render(release)
             except NotRenderable as error:
                 charts[file] = RenderResult(omissions=(Omission(error.message),))
-            check_size(
-                sum(len(document.text) for chart in charts.values() for document in chart.documents)
-            )
+            manifests += (document.text for document in charts[file].documents)
+            check_size(sum(map(len, manifests)))
         omissions = tuple(build.omissions)
         for file, chart in charts.items():
             omissions += extend_input_digests(chart.omissions, file)
-        omissions = extend_input_digests(
-            omissions,
-            build.files,
-            [document.text for chart in charts.values() for document in chart.documents],
-        )
+        omissions = extend_input_digests(omissions, build.files, manifests)
         first = {file: chart.documents for file, chart in charts.items()}
         second = {file: chart.second_render or chart.documents for file, chart in charts.items()}
         try:
@@ -241,9 +237,9 @@ class SourceRenderer:
         inputs = await run_isolated(read_inputs, release, config, chart, checkouts)
         rendered = await self._run_helm(inputs)
         if chart.info.uses_lookup:
-            self.notes.add("a chart looks up objects in the cluster, and finds none here")
+            self.notes.add("a chart calls `lookup`, which returns nothing in a plan")
         if chart.info.uses_capabilities and not inputs.api_versions:
-            self.notes.add("a chart asks which APIs the cluster has: list them in apiVersions")
+            self.notes.add("a chart reads .Capabilities.APIVersions: list your APIs in apiVersions")
         documents = await run_isolated(read_release_output, rendered.text, release, chart)
         second_render = None
         if rendered.second_render not in (None, rendered.text):
@@ -305,8 +301,11 @@ class SourceRenderer:
             return await run_isolated(application_set.render_plain_templates, spec, parameters)
         chart = await self._open_chart("goTemplate", application_set.GO_TEMPLATE_CHART)
         values = await run_isolated(application_set.make_template_values, spec, parameters)
+        inputs = HelmInputs(
+            chart, "set", "default", kube_version=None, api_versions=(), values=values
+        )
         try:
-            rendered = await self._run_helm(HelmInputs(chart, "set", "default", None, (), values))
+            rendered = await self._run_helm(inputs)
         except RendererError:
             # Helm's message quotes the template, which may contain secrets.
             raise NotRenderable(

@@ -230,10 +230,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         """Find the objects that move between the release's manifest and hooks or `crds/`."""
         if current is None or proposed is None:
             return OwnershipChanges()
+        cache_keys = [(side.digest(), side.namespace) for side in (current, proposed)]
         return await self.tools.cache.get_or_create(
-            digest(
-                "helm-moves", *((side.digest(), side.namespace) for side in (current, proposed))
-            ),
+            digest("helm-moves", *cache_keys),
             lambda: self.tools.isolation.run(
                 find_ownership_changes,
                 current.text,
@@ -251,9 +250,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             return side
         remove = partial(self.tools.isolation.run, remove_unmanaged)
         text = await remove(side.text, keys, side.namespace)
-        second_render = side.second_render and await remove(
-            side.second_render, keys, side.namespace
-        )
+        second_render = side.second_render
+        if second_render:
+            second_render = await remove(second_render, keys, side.namespace)
         key = digest("managed-only", side.digest(), sorted(keys))
         return replace(side, text=text, second_render=second_render, cache_key=key)
 
@@ -356,8 +355,8 @@ def _list_chart_warnings(
             )
     if chart.info.uses_capabilities and not proposed.inputs.api_versions:
         yield (
-            "the chart asks which APIs the cluster has, and only those of Kubernetes itself are "
-            "known here: list the others in apiVersions, or objects may be missing on both sides"
+            "the chart reads .Capabilities.APIVersions, which has only the built-in APIs in a "
+            "plan: list the others in apiVersions, or objects may be missing on both sides"
         )
     if _GITOPS_KIND.search(proposed.text):
         yield (
@@ -370,7 +369,7 @@ def _list_chart_warnings(
             " values are not validated"
         )
     if chart.info.uses_lookup:
-        yield "the chart looks up objects in the cluster, and finds none here"
+        yield "the chart calls `lookup`, which returns nothing in a plan"
 
 
 def compare_values(

@@ -182,11 +182,11 @@ class TerraformAgent(Agent):
         executable = binary or configured
         if not self._trusted and executable not in ("", configured, *EXECUTABLE_NAMES):
             raise AgentRejected(
-                f"binary {executable} is not allowed: a server runs only the program in "
+                f"binary {executable} is not allowed: a server runs only the executable in "
                 f"FORETELL_TERRAFORM, or {' or '.join(EXECUTABLE_NAMES)} on its PATH"
             )
         return await self._tools.cache.get_or_create(
-            f"terraform-program:{executable}", lambda: find_terraform(executable)
+            f"terraform-cli:{executable}", lambda: find_terraform(executable)
         )
 
     async def _plan_in_folder(

@@ -140,12 +140,10 @@ class Commands:
             return error
         document = await self._run("show", "-no-color", "-json", str(self.folder.plan_file))
         try:
-            mask = collect_secrets(
-                parse(document.stdout), rules=MaskingRules(self.secret_names)
-            ).mask_text
+            secrets = collect_secrets(parse(document.stdout), rules=MaskingRules(self.secret_names))
         except InvalidRequest:
             return error
-        with_plan_secrets = replace(self, mask=lambda text: mask(self.mask(text)))
+        with_plan_secrets = replace(self, mask=lambda text: secrets.mask_text(self.mask(text)))
         return with_plan_secrets._make_exit_error("plan", completed)
 
     def has_no_state(self) -> bool:
@@ -184,11 +182,8 @@ class Commands:
         output = (completed.stderr or completed.stdout).decode("utf-8", "replace")
         if completed.returncode < 0:
             output = f"killed by {signal.Signals(-completed.returncode).name}\n{output}"
-        path_prefixes = {
-            self.folder.module: "",
-            self.folder.root / "tree": "",
-            self.folder.root: "",
-        }
+        folder = self.folder
+        path_prefixes = {folder.module: "", folder.root / "tree": "", folder.root: ""}
         return make_error(
             f"{self.cli.name} {subcommand}", output, path_prefixes, self.mask, self.secret_names
         )

@@ -75,10 +75,8 @@ class PlanSlots:
 
 def measure_available_memory() -> int | None:
     """Return the free bytes of the machine or container, whichever is less; None if unknown."""
-    limits = [
-        limit for limit in (_read_machine_memory(), _read_container_memory()) if limit is not None
-    ]
-    return min(limits) if limits else None
+    sizes = (_read_machine_memory(), _read_container_memory())
+    return min((size for size in sizes if size is not None), default=None)
 
 
 def _read_machine_memory() -> int | None:
@@ -110,7 +108,7 @@ class WorkingDirectory:
 
     @property
     def data(self) -> Path:
-        """Providers, modules and the backend's configuration, with its secrets."""
+        """`TF_DATA_DIR`: providers, modules and the backend's configuration, with its secrets."""
         return self.root / _DATA_DIR
 
     @property
@@ -125,7 +123,7 @@ class WorkingDirectory:
 
     @property
     def plan_file(self) -> Path:
-        """The plan file. A new folder can't contain an older plan that `show` would read."""
+        """The path for `terraform plan -out`."""
         return self.root / "plan"
 
     def read_configuration(self) -> Iterator[str]:

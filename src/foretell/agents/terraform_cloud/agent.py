@@ -58,11 +58,10 @@ async def sweep_organization(
     live: frozenset[InvocationId],
 ) -> Leftovers:
     """Cancel the active runs of this installation whose invocation isn't `live`."""
+    path = f"organizations/{org_config.organization}"
     orphans = [
         run
-        async for run in client.list_runs(
-            f"organizations/{org_config.organization}", MESSAGE_MARKER, only_active=True
-        )
+        async for run in client.list_runs(path, MESSAGE_MARKER, only_active=True)
         if _is_orphaned(run, installation_id, live) and _was_created_before(run, created_before)
     ]
     stuck = [
@@ -113,9 +112,8 @@ class TerraformCloudAgent(Agent):
         self._signed_urls = SignedUrlClient(self._network, transport)
         self._created_runs = CreatedRuns()
         self._run_queue = RunQueue(tools.clock)
-        self._installation_id = _shorten_digest(digest_with_key("installation", tools.secret_key))[
-            :8
-        ]
+        installation_digest = digest_with_key("installation", tools.secret_key)
+        self._installation_id = _shorten_digest(installation_digest)[:8]
         self._swept_at: dict[str, datetime] = {}
         # Cached, because a client keeps its connections and its rate limit.
         self._get_client = lru_cache(_MAX_CLIENTS)(self._make_client)
@@ -213,13 +211,13 @@ class TerraformCloudAgent(Agent):
             isolation=self._tools.isolation,
         )
 
-    def _make_client(self, address: str, token: str) -> Client:
-        host = parse_url(address).server
+    def _make_client(self, url: str, token: str) -> Client:
+        host = parse_url(url).server
         self._check_host(host)
         token_id = _shorten_digest(digest_with_key("token", self._tools.secret_key, token))
         rate_limit = RateLimit(self._tools.rate_limiter, host, token_id)
-        http = make_http_client(address, token, rate_limit, self._network, self._transport)
-        return Client(http, rate_limit, self._signed_urls, address)
+        http = make_http_client(url, token, rate_limit, self._network, self._transport)
+        return Client(http, rate_limit, self._signed_urls, url)
 
     def _check_host(self, host: str) -> None:
         if not self._tools.settings.trusted and host not in self._allowed_hosts:

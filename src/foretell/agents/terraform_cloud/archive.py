@@ -58,9 +58,10 @@ class _Rule:
         last = len(self.segments)
         positions = self._skip_wildcards({0})
         for depth, part in enumerate(parts, 1):
-            positions = self._skip_wildcards(
-                {next_ for position in positions for next_ in self._advance(position, part)}
-            )
+            advanced: set[int] = set()
+            for position in positions:
+                advanced.update(self._advance(position, part))
+            positions = self._skip_wildcards(advanced)
             if last in positions and (depth < len(parts) or not self.directory_only):
                 return True
         return False
@@ -124,7 +125,7 @@ def _parse_rule(line: str) -> _Rule:
 
 
 def _compile_glob(name: str) -> re.Pattern[str] | None:
-    """Compile `*`, `?` and `[…]` for one part of a path."""
+    """Compile the glob of one path segment. Return None for `**`."""
     if name == _GLOBSTAR:
         return None
     glob = _ESCAPED.sub(lambda match: f"[{match[1]}]", name).replace("[^", "[!")
@@ -149,7 +150,7 @@ class Archive:
         name = os.path.normpath(folder.strip("/"))
         if ("" if name == os.curdir else name) not in self.modules:
             raise AgentRejected(
-                f"no Terraform files in {folder or 'the archive'!s}: check repository.path, the "
+                f"no Terraform files in {folder or 'the archive'}: check repository.path, the "
                 "workspace's working directory and .terraformignore"
             )
 

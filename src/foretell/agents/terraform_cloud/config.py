@@ -29,12 +29,12 @@ Name = Annotated[
 ]
 
 
-def _check_address(value: str) -> str:
+def _check_server_url(value: str) -> str:
     with suppress(InvalidRequest):
         url = parse_base_url(value)
         if not url.path and (url.scheme == "https" or url.host in _LOOPBACK):
             return str(url)
-    raise PydanticCustomError("address", "expected https://HOST, without a path")
+    raise PydanticCustomError("url", "expected https://HOST, without a path")
 
 
 class Template(BaseModel):
@@ -68,7 +68,7 @@ class OrganizationConfig(BaseModel):
 
     organization: Name
     token: Token = Field(repr=False)
-    address: Annotated[str, AfterValidator(_check_address)] = "https://app.terraform.io"
+    address: Annotated[str, AfterValidator(_check_server_url)] = "https://app.terraform.io"
     force_cancel: bool = False
 
 

@@ -85,7 +85,7 @@ async def is_uploaded(invocation: Invocation, configuration_version: str) -> boo
     version = await invocation.client.get_configuration_version(configuration_version)
     if version.status == "errored":
         raise AgentRejected(
-            f"the uploaded configuration was refused: {version.error or 'without a reason'}"
+            f"the uploaded configuration was refused: {version.error or 'no reason given'}"
         )
     return version.status == "uploaded"
 
@@ -185,9 +185,8 @@ async def _find_run(
     """
     prefix = make_message_prefix(invocation.installation_id, invocation.id)
     search = "" if configuration_version else prefix.removesuffix(":")
-    async for run in invocation.client.list_runs(
-        f"workspaces/{workspace_id}", search, only_active=False
-    ):
+    path = f"workspaces/{workspace_id}"
+    async for run in invocation.client.list_runs(path, search, only_active=False):
         if configuration_version:
             is_ours = run.configuration_version == configuration_version
         else:

@@ -81,7 +81,7 @@ class RunQueue:
         return 0
 
     def mark_created(self, invocation_id: InvocationId) -> None:
-        """Record that the run exists, so the server counts it."""
+        """Record that the slot's run was created, so the server's pending count includes it."""
         if slot := self._slots.get(invocation_id):
             slot.has_run = True
 
@@ -91,8 +91,9 @@ class RunQueue:
 
     async def _read_capacity(self, client: Client, organization: str, queue: str) -> _Capacity:
         last = self._last_capacity.get(queue, _Capacity())
-        period = (_FULL_QUEUE_CAPACITY_TTL if last.is_full() else CAPACITY_TTL).total_seconds()
-        key = f"{queue}:{period}:{self._clock.now().timestamp() // period}"
+        ttl = (_FULL_QUEUE_CAPACITY_TTL if last.is_full() else CAPACITY_TTL).total_seconds()
+        time_bucket = self._clock.now().timestamp() // ttl
+        key = f"{queue}:{ttl}:{time_bucket}"
         self._last_capacity[queue] = await self._capacity_reads.get_or_create(
             key, lambda: _read_capacity(client, organization)
         )
@@ -106,7 +107,7 @@ class RunQueue:
 
 
 async def _read_capacity(client: Client, organization: str) -> _Capacity:
-    """Return the capacity. If the server or token can't tell, only the server limits the queue."""
+    """Return the counts of pending and running runs. If unavailable, the queue is never full."""
     try:
         capacity = await client.read_capacity(organization)
     except AgentError:
@@ -136,7 +137,7 @@ class CreatedRuns:
         self._runs: OrderedDict[InvocationId, str] = OrderedDict()
 
     def record_attempt(self, invocation_id: InvocationId) -> None:
-        """Record the invocation before the call, because the response may never come."""
+        """Record that a run is about to be created, in case the API's response is lost."""
         self.add(invocation_id, "")
 
     def add(self, invocation_id: InvocationId, run_id: str) -> None:

@@ -76,20 +76,19 @@ class Resource:
 
     def __init__(self, value: Any = None) -> None:
         fields = Fields(value)
-        self.identifier: Identifier = (fields.get_string("type"), fields.get_string("id"))
+        self.type = fields.get_string("type")
+        self.id = fields.get_string("id")
         self.attributes = fields.get_object("attributes")
         self._relationships = fields.get_object("relationships")
 
     @property
-    def id(self) -> str:
-        return self.identifier[1]
+    def identifier(self) -> Identifier:
+        return self.type, self.id
 
     def list_related(self, name: str) -> tuple[Identifier, ...]:
         """Return the identifiers that a relationship names."""
-        return tuple(
-            resource.identifier
-            for resource in _read_resources(self._relationships.get_object(name).get("data"))
-        )
+        resources = _read_resources(self._relationships.get_object(name).get("data"))
+        return tuple(resource.identifier for resource in resources)
 
     def get_related_id(self, name: str) -> str:
         """Return the id that a to-one relationship names, or ""."""
@@ -135,9 +134,7 @@ def read_error(response: Response) -> str:
     except orjson.JSONDecodeError:
         return _describe_html_response(response)
     errors = document.get("errors") if isinstance(document, dict) else None
-    reasons = (
-        "; ".join(_format_error(error) for error in errors) if isinstance(errors, list) else ""
-    )
+    reasons = "; ".join(map(_format_error, errors)) if isinstance(errors, list) else ""
     return mask_credentials(reasons)[:_MAX_CHARS] or f"status {response.status}"
 
 

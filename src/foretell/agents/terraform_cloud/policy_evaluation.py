@@ -34,7 +34,8 @@ class Evaluation:
         return self.status not in _PASSED_STATUSES and self.status not in _UNFINISHED_STATUSES
 
     def __str__(self) -> str:
-        return f"{self.name} {self.status}{f' ({self.detail})' if self.detail else ''}"
+        detail = f" ({self.detail})" if self.detail else ""
+        return f"{self.name} {self.status}{detail}"
 
 
 _Parser = Callable[[Resource, Document], Iterator[Evaluation]]
@@ -73,12 +74,11 @@ async def _add_policy_names(client: Client, evaluation: Evaluation) -> Evaluatio
     if not evaluation.failed or not evaluation.id:
         return evaluation
     path = f"policy-evaluations/{evaluation.id}/policy-set-outcomes"
-    names = [
-        outcome.name
-        for outcome in await _fetch_evaluations(client, path, _read_outcomes, "")
-        if outcome.name
-    ]
-    return replace(evaluation, detail=_join_parts(evaluation.detail, ", ".join(names[:_MAX_NAMES])))
+    outcomes = await _fetch_evaluations(client, path, _read_outcomes, name="")
+    names = [outcome.name for outcome in outcomes if outcome.name]
+    return replace(
+        evaluation, detail=_join_details(evaluation.detail, ", ".join(names[:_MAX_NAMES]))
+    )
 
 
 async def _fetch_evaluations(
@@ -108,7 +108,9 @@ def _read_policy_checks(check: Resource, _: Document) -> Iterator[Evaluation]:
     counts = _format_counts(result, ("hard-failed", "soft-failed", "advisory-failed"))
     names = ", ".join(list(_find_failed_policies(result.get("sentinel")))[:_MAX_NAMES])
     scope = check.attributes.get_string("scope") or "policy"
-    yield Evaluation(f"{scope} policies", _get_status(check.attributes), _join_parts(counts, names))
+    yield Evaluation(
+        f"{scope} policies", _get_status(check.attributes), _join_details(counts, names)
+    )
 
 
 def _find_failed_policies(sentinel: Any) -> Iterator[str]:
@@ -140,7 +142,7 @@ def _read_task_stage(stage: Resource, document: Document) -> Iterator[Evaluation
     identifiers = (*stage.list_related("task-results"), *stage.list_related("policy-evaluations"))
     results = [document.included[result] for result in identifiers if result in document.included]
     for result in results:
-        if result.identifier[0] == "policy-evaluations":
+        if result.type == "policy-evaluations":
             yield from _read_policy_evaluation(result, document)
         else:
             yield _read_task(result.attributes, name)
@@ -152,7 +154,7 @@ def _read_task(result: Fields, stage: str) -> Evaluation:
     enforcement_level = result.get_string("workspace-task-enforcement-level")
     message = result.get_string("message")[:_MAX_MESSAGE_LENGTH]
     name = f"{stage} task {result.get_string('task-name')}".strip()
-    return Evaluation(name, _get_status(result), _join_parts(enforcement_level, message))
+    return Evaluation(name, _get_status(result), _join_details(enforcement_level, message))
 
 
 def _read_policy_evaluation(evaluation: Resource, _: Document) -> Iterator[Evaluation]:
@@ -160,7 +162,7 @@ def _read_policy_evaluation(evaluation: Resource, _: Document) -> Iterator[Evalu
     counts = attributes.get_object("result-count")
     failures = _format_counts(counts, ("mandatory-failed", "advisory-failed", "errored"))
     kind = attributes.get_string("policy-kind") or attributes.get_string("stage-type")
-    evaluation_id = evaluation.id if evaluation.identifier[0] == "policy-evaluations" else ""
+    evaluation_id = evaluation.id if evaluation.type == "policy-evaluations" else ""
     yield Evaluation(f"{kind} policies".strip(), _get_status(attributes), failures, evaluation_id)
 
 
@@ -174,5 +176,5 @@ def _format_counts(counts: Fields, names: tuple[str, ...]) -> str:
     )
 
 
-def _join_parts(*parts: str) -> str:
+def _join_details(*parts: str) -> str:
     return ": ".join(part for part in parts if part)

@@ -302,11 +302,9 @@ async def _download_plan_json(
     if response.status == 401:
         raise make_api_error(response, operation)
     if response.status != 200:
-        is_unavailable = response.status < 300 or response.status >= 500
-        return _FAILURE_BY_STATUS.get(
-            response.status,
-            DownloadFailure.NOT_READY if is_unavailable else DownloadFailure.REFUSED,
-        )
+        is_transient = response.status < 300 or response.status >= 500
+        default = DownloadFailure.NOT_READY if is_transient else DownloadFailure.REFUSED
+        return _FAILURE_BY_STATUS.get(response.status, default)
     if response.body.lstrip()[:1] == b"<":  # a proxy's page in place of the plan
         return DownloadFailure.NOT_READY
     if response.body.strip() in (b"", b"{}", b"null"):
