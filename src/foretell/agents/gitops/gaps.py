@@ -152,7 +152,7 @@ def find_unchanged_digests(current: ObjectTree, proposed: ObjectTree) -> set[str
 
 
 def describe_gaps(gaps: Iterable[RenderGap], prefix: str) -> Iterator[str]:
-    """Yield one message per distinct reason, such as "PREFIX Application/web and 2 more: REASON"."""
+    """Yield one message per reason, such as `<prefix> Application/web and 2 more: <reason>`."""
     titles = defaultdict(set)
     for gap in gaps:
         titles[gap.reason].add(gap.owner or "some objects")

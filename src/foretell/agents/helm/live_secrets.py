@@ -36,30 +36,22 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
     )
     replacements = {text: f"live-secret-{number}" for number, text in enumerate(changed, 1)}
     live_secrets = {name: MaskedSecret(text, "") for text, name in replacements.items()}
-    return "\n---\n".join(
-        dump(
-            {
-                **value,
-                "stringData": {
-                    key: replacements.get(text, text) for key, text in string_data.items()
-                },
-            }
-        )
-        if (string_data := _get_string_data(value))
-        else dump(
-            mask_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), live_secrets)
-        )
-        for value in objects
-    )
+
+    def mask(value: dict[str, Any]) -> Any:
+        if string_data := _get_string_data(value):
+            masked = {key: replacements.get(text, text) for key, text in string_data.items()}
+            return {**value, "stringData": masked}
+        return mask_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), live_secrets)
+
+    return "\n---\n".join(dump(mask(value)) for value in objects)
 
 
 def has_same_secrets(live: Any, values: Any, placeholders: Mapping[str, MaskedSecret]) -> bool:
     """Return whether `values` has placeholders, and `live` has the secret for each of them."""
     proposed = _find_placeholders(values, (), placeholders)
-    deployed = _find_placeholders(
-        mask_deployed_secrets(live, values, placeholders), (), placeholders
-    )
-    return proposed != {} and proposed == {path: deployed.get(path) for path in proposed}
+    masked_live = mask_deployed_secrets(live, values, placeholders)
+    deployed = _find_placeholders(masked_live, (), placeholders)
+    return bool(proposed) and all(deployed.get(path) == text for path, text in proposed.items())
 
 
 def _find_placeholders(
@@ -68,12 +60,13 @@ def _find_placeholders(
     """Return the strings that contain a placeholder, by their path."""
     if isinstance(value, str):
         return {path: value} if any(name in value for name in placeholders) else {}
-    items = dict(enumerate(value)) if isinstance(value, list | tuple) else value
-    return {
-        item_path: text
-        for key, item in (items.items() if isinstance(items, Mapping) else ())
-        for item_path, text in _find_placeholders(item, (*path, key), placeholders).items()
-    }
+    if isinstance(value, list | tuple):
+        value = dict(enumerate(value))
+    matches: dict[Any, str] = {}
+    if isinstance(value, Mapping):
+        for key, item in value.items():
+            matches |= _find_placeholders(item, (*path, key), placeholders)
+    return matches
 
 
 def swap_placeholders(
@@ -118,9 +111,8 @@ def _get_string_data(value: Mapping[str, Any]) -> dict[str, str]:
 def _decode_secret(value: dict[str, Any]) -> dict[str, Any]:
     """Move a Secret's text values from `data` to `stringData`. Other objects are unchanged."""
     data, string_data = value.get("data"), value.get("stringData") or {}
-    if value.get("kind") != "Secret" or not (
-        isinstance(data, dict) and isinstance(string_data, dict)
-    ):
+    is_secret = value.get("kind") == "Secret"
+    if not (is_secret and isinstance(data, dict) and isinstance(string_data, dict)):
         return value
     plain = {key: _decode_base64_text(item) for key, item in data.items()}
     decoded = {key: item for key, item in plain.items() if item is not None}
