@@ -272,7 +272,7 @@ class ManifestAgent(Agent, Generic[C]):
         """
 
     async def read_deployed(self, side: ConfiguredSide[C]) -> Manifests | None:
-        """Return what the target of the proposed `side` has now, or None if that is unknown.
+        """Return the target's live manifests, or None if unknown. `side` is the proposed side.
 
         Called only if no current version is recorded and no base revision is given.
         """

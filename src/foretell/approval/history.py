@@ -132,8 +132,9 @@ def record_run(history: History, run: Run) -> History:
         history = replace(history, drift_checked_at=run.finished_at, remediation_failures=0)
         return replace(history, has_drift=run.has_drift)
     if operation in (Operation.PLAN, Operation.APPLY):
-        planned = Outcome.SUCCEEDED if operation is Operation.PLAN else Outcome.PLAN_CHANGED
-        is_empty = run.outcome is planned and run.plan_hash == EMPTY_HASH
+        # An apply reports its plan if that differs from the approved one.
+        expected = Outcome.SUCCEEDED if operation is Operation.PLAN else Outcome.PLAN_CHANGED
+        is_empty = run.outcome is expected and run.plan_hash == EMPTY_HASH
         history = replace(history, empty_plan=run.job.inputs_hash if is_empty else "")
     return _record_apply(history, run) if operation is Operation.APPLY else history
 

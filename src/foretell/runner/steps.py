@@ -49,7 +49,7 @@ class RunControl:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Terraform:
-    """The runtime in the folder of a root module. Its output has values, so it isn't passed on."""
+    """Runs `terraform` or `tofu` in a root module. Raw output may have secrets, so isn't logged."""
 
     command: tuple[str, ...]
     folder: Path

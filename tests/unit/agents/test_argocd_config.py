@@ -6,7 +6,7 @@ import pytest
 
 from foretell.agents.argocd.client import Application
 from foretell.agents.argocd.config import CONFIG
-from foretell.agents.argocd.sources import BuildEnvironment, find_known_type, keep_original_name
+from foretell.agents.argocd.sources import BuildEnvironment, find_known_type, make_name_independent
 from foretell.domain.errors import AgentRejected
 
 WHOLE: dict[str, Any] = {
@@ -128,7 +128,7 @@ def test_variables_are_replaced_only_in_the_fields_where_argo_cd_does_it() -> No
             "releaseName": "r",
         },
     }
-    (renamed,) = keep_original_name([source], ["Helm"], "web", WEB)
+    (renamed,) = make_name_independent([source], ["Helm"], "web", WEB)
     assert renamed["helm"] == {
         "parameters": [{"name": text, "value": "web"}],
         "fileParameters": [{"name": text, "path": "web"}],
@@ -150,6 +150,6 @@ def test_kustomize_annotations_are_substituted_only_on_request(
         "commonAnnotationsEnvsubst": envsubst,
     }
     source = {**SOURCE, "kustomize": kustomize}
-    (renamed,) = keep_original_name([source], ["Kustomize"], "web", WEB)
+    (renamed,) = make_name_independent([source], ["Kustomize"], "web", WEB)
     assert renamed["kustomize"]["commonAnnotations"]["a"] == ("web" if envsubst else text)
     assert renamed["kustomize"]["commonLabels"]["b"] == "web"

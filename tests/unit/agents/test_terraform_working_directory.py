@@ -11,7 +11,7 @@ from foretell.agents.terraform.running_plans import (
     LOCK_FILE,
     WorkingDirectory,
     create_working_directory,
-    find_leftovers,
+    list_plan_folders,
 )
 from foretell.domain.errors import AgentRejected
 from foretell.kit.terraform.cli import TerraformCli
@@ -72,8 +72,8 @@ def test_each_plan_has_its_own_folder(tmp_path: Path, tree: Path) -> None:
         create_working_directory(work, "i-1", tree, ".") as second,
     ):
         assert first.root != second.root
-        assert {name for name, _ in find_leftovers(work, 0, 2**40)} == {"i-1"}
-        assert list(find_leftovers(work, 2**50, 2**40)) == []
+        assert {name for name, _ in list_plan_folders(work, 0, 2**40)} == {"i-1"}
+        assert list(list_plan_folders(work, 2**50, 2**40)) == []
 
 
 async def _init(

@@ -312,7 +312,7 @@ def connect(  # noqa: PLR0913 - the options are keyword-only
 ) -> ArgoCD:
     """Return a client. Raises InvalidRequest for an invalid URL or CA file."""
     options = HttpOptions(
-        # Argo CD refuses a DELETE without this header, to prevent cross-site request forgery.
+        # Argo CD refuses a DELETE without Content-Type, to prevent cross-site request forgery.
         headers={"Authorization": f"Bearer {token}", "Content-Type": "application/json"},
         secrets=frozenset({token}),
         ca_file=ca_file,
@@ -320,11 +320,8 @@ def connect(  # noqa: PLR0913 - the options are keyword-only
         network=network,
         transport=transport,
     )
-    return ArgoCD(
-        Connection(
-            HttpClient(url, options), limit or ConcurrencyLimit(40), rate_limiter=rate_limiter
-        )
-    )
+    limit = limit or ConcurrencyLimit(40)
+    return ArgoCD(Connection(HttpClient(url, options), limit, rate_limiter=rate_limiter))
 
 
 def _make_application_path(application: str) -> str:

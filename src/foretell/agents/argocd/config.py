@@ -233,9 +233,9 @@ async def _parse_untrusted_template(
     if sanitized_side == side:
         return document
     sanitized_text = (await CONFIG.resolve(sanitized_side, tools, workspace_id)).value["template"]
-    if sanitized_text != text and not has_same_structure(
-        document, await tools.isolation.run(_read_document, sanitized_text)
-    ):
+    if sanitized_text == text:
+        return document
+    if not has_same_structure(document, await tools.isolation.run(_read_document, sanitized_text)):
         raise _make_template_error(
             "",
             "a value of the version changes the YAML around it. Insert it with `| tojson`, or "

@@ -111,17 +111,16 @@ class _ApplicationFinder:
                 break
         for parent in self._select_parents(change):
             self._errors[APPLICATION, parent.key] = f"it is more than {MAX_DEPTH} levels deep"
-        unknown = {
+        render_errors = {
             name: f"it's unknown which Applications {name} would define: {error}"
-            for (_, (_, name)), error in sorted(self._errors.items())
+            for (_kind, (_namespace, name)), error in sorted(self._errors.items())
         }
-        applications = [
-            replace(item, definition_change=f"it's unknown how {item.creator} would define it")
-            if item.creator in unknown and not item.definition_change
-            else item
-            for item in merge_renamed(self._list_applications(), self._existing)
-        ]
-        return Discovery(find_affected_applications(applications, change), unknown)
+        applications = list(merge_renamed(self._list_applications(), self._existing))
+        for index, application in enumerate(applications):
+            if application.creator in render_errors and not application.definition_change:
+                note = f"it's unknown how {application.creator} would define it"
+                applications[index] = replace(application, definition_change=note)
+        return Discovery(find_affected_applications(applications, change), render_errors)
 
     def _list_applications(self) -> list[Application]:
         """Return all Applications as the parents that were rendered so far define them."""

@@ -19,7 +19,7 @@ from foretell.agents.argocd.sources import (
     BuildEnvironment,
     find_known_type,
     join_target_revisions,
-    keep_original_name,
+    make_name_independent,
 )
 from foretell.agents.argocd.temporary_application import (
     CURRENT,
@@ -290,7 +290,7 @@ def use_original_name(
     is_qualified = namespace not in ("", get_server_namespace(live_app))
     app_name = f"{namespace}_{name}" if is_qualified else name
     environment = BuildEnvironment(app_name, application.project, list_sources(application.spec))
-    return keep_original_name(sources, types, name, environment)
+    return make_name_independent(sources, types, name, environment)
 
 
 def _make_temporary_application(

@@ -140,7 +140,7 @@ class BuildEnvironment:
         return source
 
 
-def keep_original_name(
+def make_name_independent(
     sources: Sequence[JsonMap],
     types: Sequence[str],
     release_name: str,
@@ -148,13 +148,13 @@ def keep_original_name(
 ) -> list[JsonMap]:
     """Return sources that render the same in an Application of any name."""
     sources = [
-        _set_release_name(source, release_name) if type == HELM else source
+        _set_default_release_name(source, release_name) if type == HELM else source
         for source, type in zip(sources, types, strict=True)
     ]
     return [environment.substitute(source, index) for index, source in enumerate(sources)]
 
 
-def _set_release_name(source: JsonMap, release_name: str) -> JsonMap:
+def _set_default_release_name(source: JsonMap, release_name: str) -> JsonMap:
     helm = source.get("helm") or {}
     if helm.get("releaseName"):
         return source

@@ -109,7 +109,7 @@ async def _check_version(path: Path) -> HelmBinary:
 
 @dataclass(frozen=True, slots=True)
 class HelmClient:
-    """Runs helm commands. `folder` is its home, and removed from its messages.
+    """Runs helm commands. `folder` is a scratch directory, whose path errors omit.
 
     `network` has the servers that it may connect to, None for no server.
     """

@@ -12,7 +12,10 @@ from foretell.agents.gitops.objects import RenderedObject
 
 @dataclass(frozen=True, slots=True)
 class TargetScope:
-    """The objects of one target. `titles` has theirs, and those of the objects that deploy them."""
+    """The part of a render that one target shows.
+
+    `keys` identifies its objects. `titles` names them and their Flux or Argo CD owners.
+    """
 
     keys: Collection[tuple[str, ...]]
     titles: Collection[str]
@@ -33,19 +36,19 @@ def select_scope(
     """Return the objects of the application `name`.
 
     If `name` is empty, return the objects that belong to none of the `applications`. An object
-    that moves between applications belongs to that of the last tree, so it isn't a deletion.
+    that moves is assigned to its application in the last tree, so it doesn't show as deleted.
     """
     objects = [item for tree in trees for item in (*tree.second_render, *tree.objects)]
-    innermost = {
-        item.key: next((owner for owner in _list_applications(item) if owner in applications), "")
-        for item in objects
-    }
-    keys = {key for key, application in innermost.items() if application == name}
+    application_by_key = {}
+    for item in objects:
+        owners = [owner for owner in _list_applications(item) if owner in applications]
+        application_by_key[item.key] = owners[0] if owners else ""
+    keys = {key for key, application in application_by_key.items() if application == name}
     titles = {title for item in objects if item.key in keys for title in (*item.owners, item.title)}
     if name and not keys:
         # Any of the missing sources may define the application.
         titles = {gap.owner for tree in trees for gap in tree.gaps}
-    return TargetScope(keys, {"", *titles}, bool(name))
+    return TargetScope(keys, {"", *titles}, is_application=bool(name))
 
 
 def list_leaf_applications(tree: ObjectTree) -> list[str]:

@@ -141,7 +141,7 @@ def _make_gap(owner: RenderedObject, error: ForetellError) -> RenderGap:
     """Record why the sources of a Flux or Argo CD object couldn't be rendered."""
     # With a variable that only the cluster knows, the object may be valid there.
     is_error = not isinstance(error, NotRenderable) and "${" not in owner.text
-    return RenderGap(owner.title, str(error), is_error)
+    return RenderGap(owner.title, str(error), is_error=is_error)
 
 
 async def _render_deployed_objects(

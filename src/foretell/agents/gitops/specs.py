@@ -26,7 +26,10 @@ class Omission:
 
 
 def extend_input_digests(omissions: Sequence[Omission], *data: object) -> tuple[Omission, ...]:
-    """Return the omissions with `data` hashed into their input digests, if they have one."""
+    """Hash `data` into the input digest of each source that couldn't be rendered.
+
+    Equal digests on both sides show that such a source is unchanged. Empty digests stay empty.
+    """
     if not any(omission.input_digest for omission in omissions):
         return tuple(omissions)
     text = repr(data)

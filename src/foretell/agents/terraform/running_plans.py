@@ -210,7 +210,9 @@ def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:
     return not root.exists()
 
 
-def find_leftovers(base_dir: Path, older_than_s: float, now_s: float) -> Iterator[tuple[str, Path]]:
+def list_plan_folders(
+    base_dir: Path, older_than_s: float, now_s: float
+) -> Iterator[tuple[str, Path]]:
     """Yield (name, path) of the folders that are older than `older_than_s` seconds."""
     for root in base_dir.glob("*-*") if base_dir.is_dir() else ():
         try:
@@ -264,9 +266,9 @@ class RunningPlans:
         """Stop plans that aren't `live`. Remove and count the folders of dead processes."""
         live_names = {_quote_id(invocation_id) for invocation_id in live}
         min_age, now = older_than.total_seconds(), time.time()
-        expired_names = {name for name, _ in find_leftovers(self._base_dir, min_age, now)}
+        expired_names = {name for name, _ in list_plan_folders(self._base_dir, min_age, now)}
         removed = 0
-        for name, path in find_leftovers(self._base_dir, 0, now):
+        for name, path in list_plan_folders(self._base_dir, 0, now):
             stop = name in expired_names and name not in live_names
             # A folder without this file is just being created.
             if stop or (path / OWNER_LOCK_FILE).exists():

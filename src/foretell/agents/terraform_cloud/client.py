@@ -166,7 +166,7 @@ class SignedUrlClient:
                 method, _append_params(path, params), body=content, headers=headers
             )
         except Unavailable as error:
-            # The error names the URL, without its query; the path may be the secret.
+            # Don't reuse the error's message: it has the URL's path, which may be secret.
             raise AgentUnavailable(f"{operation}: {origin} did not respond") from error
 
 

@@ -93,16 +93,17 @@ class PlannedChange:
 
 @dataclass(frozen=True, slots=True)
 class PlanLog:
-    """A parsed log. For a plain-text log, only `end`, its last part, is set."""
+    """A parsed log. For a plain-text log, only `excerpt` is set."""
 
     changes: tuple[PlannedChange, ...] = ()
     outputs: int = 0
     errors: tuple[str, ...] = ()
-    end: str = ""
+    excerpt: str = ""
 
     def describe_failure(self, names: Names) -> str:
         """Return why the plan failed, or ""."""
-        return read_diagnostics("; ".join(self.errors[:_MAX_DIAGNOSTICS]) or self.end, names=names)
+        errors = "; ".join(self.errors[:_MAX_DIAGNOSTICS])
+        return read_diagnostics(errors or self.excerpt, names=names)
 
 
 async def read_plan_log(client: SignedUrlClient, url: str, *, require_https: bool) -> PlanLog:
@@ -129,7 +130,7 @@ def parse_plan_log(content: bytes) -> PlanLog:
     text = content.replace(_STX, b"").replace(_ETX, b"")
     events = list(_read_events(text))
     if not events:
-        return PlanLog(end=_extract_error(text.decode("utf-8", "replace")))
+        return PlanLog(excerpt=_extract_error(text.decode("utf-8", "replace")))
     return PlanLog(
         changes=tuple(_read_changes(events)),
         outputs=sum(map(_count_changed_outputs, events)),
@@ -381,7 +382,8 @@ async def read_plan(
 async def _read_failure_reason(invocation: Invocation, plan: RunPlan | None) -> str:
     """Return why the plan failed. Mask sensitive values, which Terraform may quote."""
     names = get_name_patterns(invocation.context.compare)
-    reason = invocation.secrets.mask((await _read_log(invocation, plan)).describe_failure(names))
+    log = await _read_log(invocation, plan)
+    reason = invocation.secrets.mask(log.describe_failure(names))
     if plan is None or not reason:
         return reason
     output = await read_plan_output(invocation, plan.id, wait=False)
