@@ -98,7 +98,7 @@ class Record:
         return {f"captf.io/{name}": value or None for name, value in values.items()}
 
     def _format_pending_exports(self) -> str:
-        """Return JSON about a change of the cluster's exports whose apply was stopped, or ""."""
+        """Return a JSON annotation for new cluster exports that the pool couldn't apply, or ""."""
         run, applied = self.history.stopped, self.history.applied
         if run is None or run.job.exports_hash == (applied.exports_hash if applied else ""):
             return ""

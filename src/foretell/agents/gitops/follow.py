@@ -81,7 +81,7 @@ class ObjectTree:
 async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
     """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
 
-    Raises ForetellError if the spec itself fails. Later failures are gaps.
+    Raises ForetellError if the spec itself fails. Nested failures are recorded in `gaps`.
     """
     try:
         tree = await _render_spec(renderer, deploy_spec, None)

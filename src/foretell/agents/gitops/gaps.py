@@ -57,7 +57,7 @@ def align_references(
     """Return `proposed` without the name changes that kustomize made on one side only.
 
     Kustomize adds a prefix, a suffix or a hash to a reference only if it has built the referenced
-    object. The author could have made the same edit, so each affected object gets a gap.
+    object. The author could have made the same edit, so affected objects are reported as unknown.
     """
     current_objects = {item.key: item for item in current.objects}
     gaps = list(proposed.gaps)

@@ -369,6 +369,7 @@ class _KustomizationCopier:
             values.append(self._to_git_path(entry.get_str("valuesFile")))
         elif inline and mode == "merge":
             raise NotRenderable(f"{entry.prefix}valuesMerge: merge needs a valuesFile here")
+        # Later values win. With "merge", the file overrides the inline values.
         values.insert(0 if mode == "merge" else len(values), inline)
         return Release(
             chart=local if is_local else RemoteChart(repository, name, version),

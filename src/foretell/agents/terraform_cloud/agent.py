@@ -143,7 +143,7 @@ class TerraformCloudAgent(Agent):
         return (await self._resolve_config(context, context.side)).secrets
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
-        """Cancel the run, even if its creation wasn't stored."""
+        """Cancel the run. If its id wasn't saved, look it up first."""
         progress = read_progress(state)
         side = context.proposed
         if side is None or not (state or self._created_runs.was_attempted(context.invocation_id)):
@@ -151,9 +151,8 @@ class TerraformCloudAgent(Agent):
         resolved = await self._resolve_config(context, side)
         with mask_errors(resolved.secrets):
             invocation = self._make_invocation(context, side, resolved)
-            run = progress.run or await find_lost_run(invocation, progress)
-            if run:
-                await cancel_run(invocation.client, run)
+            if run_id := progress.run or await find_lost_run(invocation, progress):
+                await cancel_run(invocation.client, run_id)
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]

@@ -145,7 +145,7 @@ def _extract_error(text: str) -> str:
 
 
 def _read_events(text: bytes) -> Iterator[Mapping[str, Any]]:
-    """Yield the JSON events. Plain lines may be in between."""
+    """Yield the JSON events of a plan's log, skipping plain-text lines."""
     for line in text.split(b"\n"):
         if line.lstrip()[:1] == b"{":
             try:
