@@ -321,12 +321,12 @@ def select_usable_keys(jwks: list[Any]) -> Mapping[str, RSAPublicKey]:
 
 
 def _parse_jwk(jwk: Mapping[str, Any]) -> RSAPublicKey | None:
-    can_sign = (
+    is_signing_key = (
         jwk.get("kty") == "RSA"
         and jwk.get("use", "sig") == "sig"
         and jwk.get("alg", ALGORITHM) == ALGORITHM
     )
-    if not can_sign:
+    if not is_signing_key:
         return None
     try:
         key = jwt.PyJWK(dict(jwk), algorithm=ALGORITHM).key

@@ -29,7 +29,7 @@ from foretell.cli.tfplan import (
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.runner_result import Changes, ErrorKind, RunResult
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.tfplan.fingerprint import Fingerprint, compare_fingerprints, make_fingerprint
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import MaskingRules, redact
@@ -111,7 +111,8 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         if name != key_env and not name.startswith((PREFIX, "TF_LOG"))
     }
     rules = replace(
-        make_masking_rules(mask_env, mask, hide, schemas), names=Names(tuple(mask_names or ()))
+        make_masking_rules(mask_env, mask, hide, schemas),
+        names=SecretNames(tuple(mask_names or ())),
     )
     masker = Masker(env | request.backend_values, rules)
     for text in _read_input_files(folder, [*(var_file or ()), *request.backend_config]):

@@ -188,7 +188,7 @@ class _PlanRun:
         fingerprints = Fingerprints(self._fingerprints.values(), self._hash_key)
         masker = PlanMasker(fingerprints)
         for id, outcome in self._final_statuses.items():
-            if fingerprints.has_more_than(self._fingerprints.get(id, b"")):
+            if fingerprints.has_secrets_not_in(self._fingerprints.get(id, b"")):
                 done = self._responses.get(id)
                 results, message = masker.mask_results(
                     done.results if done else (), outcome.message

@@ -36,7 +36,7 @@ async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -
     fingerprints = await asyncio.to_thread(Fingerprints, by_invocation.values(), hash_key)
     masker = PlanMasker(fingerprints)
     for id, message in (await tx.list_messages(plan_id)).items():
-        if not fingerprints.has_more_than(by_invocation.get(id, b"")):
+        if not fingerprints.has_secrets_not_in(by_invocation.get(id, b"")):
             continue  # its agent has already masked all secrets
         results = await tx.list_results(id)
         masked, masked_message = await asyncio.to_thread(masker.mask_results, results, message)

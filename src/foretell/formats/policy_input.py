@@ -10,7 +10,7 @@ from foretell.domain.plan import JsonObject
 from foretell.domain.result import KindResult, ResourceChange
 from foretell.domain.verdict import KindDocument, build_rule_input
 from foretell.formats.secrets.masking import Secrets
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.yaml import load_documents
 
 MANIFEST_KINDS: Final = frozenset({"manifest", "cr", "values"})
@@ -26,7 +26,7 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
     document = build_rule_input(context, {result.kind: _parse_result(result) for result in results})
     resource = document["resource"]
     if "config" in resource:  # it may have a password in place of a reference
-        names = Names(context.compare.mask_names, context.compare.show_names)
+        names = SecretNames(context.compare.mask_names, context.compare.show_names)
         resource["config"] = Secrets(names).mask_value(resource["config"])
     return document
 

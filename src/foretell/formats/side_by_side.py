@@ -44,7 +44,7 @@ class Row:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """How to lay out both sides in `width` columns, with `context` equal lines around a change.
+    """How to lay out both sides in `width` columns, with `context` unchanged lines around a change.
 
     `escape` spells out control characters.
     """
@@ -122,7 +122,7 @@ class _RowBuilder:
 
     def make_gap_row(self, count: int) -> Row:
         """Return the row that counts the omitted unchanged lines."""
-        text = f"⋯ {pluralize(count, 'equal line')}"
+        text = f"⋯ {pluralize(count, 'unchanged line')}"
         cell = Cell(self._pad("", next(_wrap_text(text, self._width))))
         return Row(cell, " ", cell)
 

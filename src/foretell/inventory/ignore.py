@@ -17,7 +17,7 @@ from foretell.domain.inventory import CompareSettings, IgnoreEntry
 from foretell.domain.result import format_object_title
 from foretell.formats.kubernetes import CompareOptions, IgnoreRule
 from foretell.formats.nested import MISSING, replace_at
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.inventory.load.build import SourceFile, read_source
 from foretell.inventory.load.schema import IgnoreModel
 from foretell.inventory.validation import describe_field_errors
@@ -194,9 +194,9 @@ async def open_compare_options(
         yield CompareOptions(ignore=ignore, names=get_name_patterns(settings)), rules
 
 
-def get_name_patterns(settings: CompareSettings) -> Names:
+def get_name_patterns(settings: CompareSettings) -> SecretNames:
     """Return the patterns that decide which names are secret."""
-    return Names(settings.mask_names, settings.show_names)
+    return SecretNames(settings.mask_names, settings.show_names)
 
 
 def _make_object_title(value: dict[str, Any]) -> str:

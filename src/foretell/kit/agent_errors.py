@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable, ForetellError
 from foretell.formats.secrets.masking import Secrets
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 
 _TEMPORARY_ERRORS = frozenset(
     {
@@ -51,7 +51,7 @@ def reject_unreachable_hosts(enabled: bool) -> Iterator[None]:
         raise
 
 
-def mask_values(message: str, values: object, names: Names) -> str:
+def mask_values(message: str, values: object, names: SecretNames) -> str:
     """Mask the secrets among a renderer's values. A template may quote one when it fails."""
     secrets = Secrets(names)
     secrets.collect(values)

@@ -107,7 +107,7 @@ class PullRequestTx(Protocol):
         """Lock a pull request or commit for this transaction. False if it's already locked."""
 
     async def list_pending_deliveries(self, subject: str) -> Sequence[Delivery]:
-        """Return the unfinished events, oldest first."""
+        """Return the unhandled webhook events of a pull request or commit, oldest first."""
 
     async def finish_deliveries(self, deliveries: Sequence[Delivery]) -> None:
         """Mark the events as finished. Their ids and digests are kept."""

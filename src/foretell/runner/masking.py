@@ -12,7 +12,7 @@ from typing import Any, Final
 from foretell.formats.nested import get_map
 from foretell.formats.secrets.marks import Mark, get_child_mark, normalize_mark
 from foretell.formats.secrets.masking import MASK
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.secrets.readable import is_harmless
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import (
@@ -121,7 +121,7 @@ def _find_sensitive_values(plan: Plan) -> Iterator[str]:
         yield from find_marked_strings(resource.get("values"), mark)
 
 
-def _is_secret(name: str, value: str, names: Names) -> bool:
+def _is_secret(name: str, value: str, names: SecretNames) -> bool:
     may_be_secret_input = name.startswith("TF_VAR_") and not is_harmless(value)
     return may_be_secret_input or names.is_secret(name, is_variable=True)
 

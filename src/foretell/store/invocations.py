@@ -78,7 +78,7 @@ class Invocations(Session):
         }
         if others:
             return await self.returns_row(
-                "save_done_kinds", {**params, **_make_other_results_params(others)}
+                "save_done_kinds", {**params, **_make_additional_results_params(others)}
             )
         return await self.returns_row("save_done", params)
 
@@ -242,7 +242,7 @@ def _make_result_params(result: KindResult) -> dict[str, Any]:
     }
 
 
-def _make_other_results_params(results: Sequence[KindResult]) -> dict[str, list[Any]]:
+def _make_additional_results_params(results: Sequence[KindResult]) -> dict[str, list[Any]]:
     """Return the parameters for an invocation's second and later results: one array per column."""
     rows = [_make_result_params(result) for result in results]
     return {f"other_{name}": [row[name] for row in rows] for name in rows[0]}

@@ -11,7 +11,7 @@ from foretell.domain.digest import Key
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.formats.kubernetes import collect_secrets
 from foretell.formats.secrets.masking import MASK, Secrets
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.kit.agent_errors import mask_errors, reject_unreachable_hosts
 
 CANARY = "canary'\"\\4c1e?&"
@@ -20,8 +20,8 @@ OLD, NEW = "(sensitive value)", "(sensitive value, changed)"
 HASH_KEY = Key(b"k" * 32, "key-1")
 
 
-def secrets_of(*manifests: str, names: Names | None = None) -> Secrets:
-    secrets = Secrets(names or Names())
+def secrets_of(*manifests: str, names: SecretNames | None = None) -> Secrets:
+    secrets = Secrets(names or SecretNames())
     for manifest in manifests:
         collect_secrets(manifest, secrets)
     return secrets
@@ -105,7 +105,7 @@ def test_only_a_changed_secret_is_a_change() -> None:
 
 
 def test_values_are_masked_by_name_at_any_depth() -> None:
-    hides = secrets_of(names=Names(mask=("*TOKEN*",)))
+    hides = secrets_of(names=SecretNames(mask=("*TOKEN*",)))
     old = {"apiToken": "one", "nested": [{"tokens": {"a": "x", "on": True}}], "plain": "shown"}
     new = {**old, "apiToken": "two"}
     result = compare_values(old, new, hides, HASH_KEY)

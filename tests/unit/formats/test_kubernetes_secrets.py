@@ -14,7 +14,7 @@ from foretell.formats.kubernetes import (
     compare,
 )
 from foretell.formats.secrets.masking import Secrets
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.yaml import load_documents
 from tests.unit.formats.manifests import (
     changed,
@@ -243,11 +243,13 @@ def test_values_are_masked_by_name_unless_the_name_is_shown() -> None:
             deployment(template={"spec": {"containers": containers}}),
         )
 
-    hidden = compare(both("s3cr3t"), both("hunter"), secrets=Secrets(Names(mask=("PIN",))))
+    hidden = compare(both("s3cr3t"), both("hunter"), secrets=Secrets(SecretNames(mask=("PIN",))))
     assert len(hidden.changes) == 2
     assert not [canary for canary in CANARIES if canary in repr(hidden)]
     assert "host: h" in hidden.proposed
-    readable = compare(both("s3cr3t"), both("hunter"), secrets=Secrets(Names(show=("*PassWord",))))
+    readable = compare(
+        both("s3cr3t"), both("hunter"), secrets=Secrets(SecretNames(show=("*PassWord",)))
+    )
     assert "db_password: hunter" in readable.proposed
     assert not compare(both("s3cr3t"), both("s3cr3t")).changes
 

@@ -13,7 +13,7 @@ from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.marks import parse_path_rule, read_schema_marks, share_marks
 from foretell.formats.secrets.masking import Secrets, mask_credentials
 from foretell.formats.secrets.names import DEFAULT_NAMES
-from foretell.formats.secrets.readable import is_common
+from foretell.formats.secrets.readable import is_common_value
 from foretell.formats.tfplan.redaction import MaskingRules
 
 SECRET = "Canary-77-of-the-mine"
@@ -95,7 +95,7 @@ def test_overlapping_secrets_have_one_mask() -> None:
     st.lists(st.text(max_size=8), min_size=1, max_size=4),
 )
 def test_known_secrets_are_masked_in_any_text(texts, around) -> None:
-    searched = [text for text in texts if not is_common(text.strip())]
+    searched = [text for text in texts if not is_common_value(text.strip())]
     masked = Secrets(values=texts).mask_text("|".join(f"{a}{s}" for s in searched for a in around))
     assert not any(text.strip() in masked for text in searched if "*" not in text)
 

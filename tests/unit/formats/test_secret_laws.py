@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from foretell.formats.kubernetes import compare
 from foretell.formats.secrets.names import NAMING_ATTRIBUTE
 from foretell.formats.secrets.randomness import resembles_name
-from foretell.formats.secrets.readable import is_common, may_name_object
+from foretell.formats.secrets.readable import is_common_value, may_name_object
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from tests.unit.formats.manifests import config_map, deployment, fuzz, secret, stream
@@ -77,7 +77,7 @@ def random_secrets(draw: st.DrawFn) -> str:
     alphabet = draw(st.sampled_from(ALPHABETS))
     length = draw(st.sampled_from([8, 12, 20]))
     token = f"e{''.join(choices.choices(alphabet, k=length - 2))}d"
-    assume(length == 20 or not is_common(token))  # the next test limits how often
+    assume(length == 20 or not is_common_value(token))  # the next test limits how often
     return token
 
 
@@ -88,7 +88,7 @@ def test_few_secrets_pass_for_a_word_or_number(
 ) -> None:
     choices = random.Random(0)
     tokens = ["".join(choices.choices(alphabet, k=length)) for _ in range(2000)]
-    assert sum(map(is_common, tokens)) <= max_share * len(tokens)
+    assert sum(map(is_common_value, tokens)) <= max_share * len(tokens)
 
 
 @pytest.mark.parametrize("alphabet", ALPHABETS)

@@ -12,7 +12,7 @@ from foretell.domain.result import Action
 from foretell.formats.kubernetes import compare
 from foretell.formats.policy_input import make_policy_input
 from foretell.formats.secrets.masking import Secrets
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from foretell.testing.agents import make_context, make_side
@@ -191,7 +191,7 @@ def test_a_marked_tag_hides_no_name(attribute: str, tags: dict[str, str]) -> Non
 
 
 def test_configured_names_count_whatever_the_value_looks_like() -> None:
-    secrets = Secrets(Names(mask=("tlsSecret",), show=("site",)))
+    secrets = Secrets(SecretNames(mask=("tlsSecret",), show=("site",)))
     masked = secrets.mask_value({"tlsSecret": "web-tls", "tokens": {"site": TOKEN}})
     assert masked == {"tlsSecret": HIDDEN, "tokens": {"site": TOKEN}}
 

@@ -49,7 +49,7 @@ def test_only_the_difference_between_paired_lines_is_emphasized() -> None:
 def test_lines_far_from_a_change_are_left_out_and_counted() -> None:
     same = "".join(f"k{at}: x\n" for at in range(9))
     lines = texts(f"{same}z: 1\n", f"{same}z: 2\n", Layout(width=60, context=2))
-    assert lines[0].startswith("⋯ 7 equal lines")
+    assert lines[0].startswith("⋯ 7 unchanged lines")
     assert [line.split()[0] for line in lines[1:]] == ["k7:", "k8:", "z:"]
 
 

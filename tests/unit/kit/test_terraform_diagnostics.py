@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from foretell.domain.errors import AgentRejected, AgentUnavailable
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.kit.terraform.diagnostics import MAX_CHARS, make_error, read_diagnostics
 
 BOXED = """\
@@ -119,5 +119,7 @@ def test_an_error_without_output_says_so() -> None:
 
 def test_configured_names_decide_what_is_masked() -> None:
     output = 'Error: no\n  3: pin = "4711"\n  4: token = "word"\n'
-    error = make_error("terraform plan", output, {}, names=Names(mask=("pin",), show=("token",)))
+    error = make_error(
+        "terraform plan", output, {}, names=SecretNames(mask=("pin",), show=("token",))
+    )
     assert error.message.endswith('pin = ***\n  4: token = "word"')

@@ -45,7 +45,7 @@ from foretell.domain.result import Kind, KindResult
 from foretell.formats.kubernetes import collect_secrets
 from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.masking import MASK, Secrets
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.yaml import dump
 from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.agent_errors import RendererError
@@ -314,7 +314,7 @@ def _make_release_manifest(side: ChartRender) -> ChartRender:
 def _compare_masked_values(
     values: tuple[Values | None, Values | None],
     manifests: Sequence[str],
-    secret_names: Names,
+    secret_names: SecretNames,
     placeholders: frozenset[str],
     hmac_key: Key,
 ) -> KindResult:

@@ -18,7 +18,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidReque
 from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Done, Leftovers, Outcome, join_notes
 from foretell.formats.secrets.masking import Secrets as KnownSecrets
-from foretell.formats.secrets.names import DEFAULT_NAMES, Names
+from foretell.formats.secrets.names import DEFAULT_NAMES, SecretNames
 from foretell.formats.secrets.readable import is_harmless
 from foretell.formats.tfplan.fingerprint import make_fingerprint
 from foretell.formats.tfplan.hash import choose_plan_key
@@ -57,7 +57,7 @@ def select_env_variables(
     names: Sequence[str],
     secrets: Secrets,
     allowed: Sequence[str] | None,
-    secret_names: Names = DEFAULT_NAMES,
+    secret_names: SecretNames = DEFAULT_NAMES,
 ) -> SelectedVariables:
     """Return the environment variables for Terraform. If `allowed` is None, all are allowed.
 
@@ -76,7 +76,7 @@ def select_env_variables(
     return SelectedVariables(variables, secret_values)
 
 
-def _is_secret(name: str, value: str, secret_names: Names) -> bool:
+def _is_secret(name: str, value: str, secret_names: SecretNames) -> bool:
     """Return whether a variable is secret: `AWS_REGION=eu-west-1` isn't."""
     return secret_names.is_secret(name, is_variable=True) or not is_harmless(value)
 

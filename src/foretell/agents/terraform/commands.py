@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from foretell.agents.terraform.running_plans import DATA_DIR_VARIABLE, WorkingDirectory
 from foretell.domain.errors import AgentError, AgentRejected, InvalidRequest
-from foretell.formats.secrets.names import DEFAULT_NAMES, Names
+from foretell.formats.secrets.names import DEFAULT_NAMES, SecretNames
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets
 from foretell.kit.process import (
@@ -80,7 +80,7 @@ class Commands:
     timeout: timedelta
     environment: Mapping[str, str] = field(repr=False)
     mask: Callable[[str], str] = str
-    secret_names: Names = DEFAULT_NAMES
+    secret_names: SecretNames = DEFAULT_NAMES
     started: float = field(default_factory=lambda: asyncio.get_running_loop().time())
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:

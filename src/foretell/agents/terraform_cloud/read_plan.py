@@ -29,7 +29,7 @@ from foretell.agents.terraform_cloud.run import Run, RunPlan, Stage
 from foretell.domain.digest import Key
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.domain.result import Action, Done, KindResult, Outcome, Phase, ResourceChange
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets
 from foretell.formats.tfplan.result import PLAN_KIND, PlanResult, make_plan_result
@@ -100,7 +100,7 @@ class PlanLog:
     errors: tuple[str, ...] = ()
     excerpt: str = ""
 
-    def describe_failure(self, names: Names) -> str:
+    def describe_failure(self, names: SecretNames) -> str:
         """Return why the plan failed, or ""."""
         errors = "; ".join(self.errors[:_MAX_DIAGNOSTICS])
         return read_diagnostics(errors or self.excerpt, names=names)
@@ -392,7 +392,7 @@ async def _read_failure_reason(invocation: Invocation, plan: RunPlan | None) -> 
     return await invocation.isolation.run(_mask_secrets, reason, output.document, names)
 
 
-def _mask_secrets(text: str, document: bytes, names: Names) -> str:
+def _mask_secrets(text: str, document: bytes, names: SecretNames) -> str:
     return collect_secrets(parse(document), rules=MaskingRules(names)).mask_text(text)
 
 

@@ -42,7 +42,7 @@ from foretell.formats.report import (
     format_change_title,
     rank_changes,
 )
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.side_by_side import Cell, Layout, Row, format_side_by_side
 from foretell.inventory.ignore import IgnoreRules
 from foretell.kit.git import Checkouts
@@ -220,7 +220,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     _check_arguments(request)
     options = CompareOptions(
         default_namespace=namespace,
-        names=Names(tuple(mask_names or ()), tuple(show_names or ())),
+        names=SecretNames(tuple(mask_names or ()), tuple(show_names or ())),
         live=live,
         context=context,
     )

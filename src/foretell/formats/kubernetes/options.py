@@ -6,7 +6,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from foretell.formats.kubernetes.identity import Identity
-from foretell.formats.secrets.names import DEFAULT_NAMES, Names
+from foretell.formats.secrets.names import DEFAULT_NAMES, SecretNames
 
 ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
 """Manifests: one YAML stream, or several with the name of each, such as the files of a folder."""
@@ -58,7 +58,7 @@ class CompareOptions:
     default_namespace: str = ""
     current_namespace: str = ""
     ignore: tuple[IgnoreRule, ...] = ()
-    names: Names = DEFAULT_NAMES
+    names: SecretNames = DEFAULT_NAMES
     current_second_render: ManifestInput | None = None
     proposed_second_render: ManifestInput | None = None
     live: bool = False

@@ -17,10 +17,10 @@ from foretell.formats.secrets.fingerprints import Fingerprints
 from foretell.formats.secrets.names import NAMING_ATTRIBUTE
 from foretell.formats.secrets.readable import (
     MIN_SECRET_LENGTH,
-    is_common,
+    is_common_value,
     is_field_name,
     is_name_fragment,
-    is_type,
+    is_object_type_field,
 )
 from foretell.formats.secrets.search import Span, merge_spans
 
@@ -85,20 +85,20 @@ class PlanMasker:
 
 
 def _trim_to_values(line: str, spans: Iterable[Span]) -> Iterator[Span]:
-    """Yield the spans without field names, types and outer quotes.
+    """Yield the spans without field names, outer quotes and object types such as `kind`.
 
     Otherwise, a secret `privileged: true` on one target would hide that field from all rules.
     """
     key = _KEY.match(line)
     value_start = key.end() if key else len(line) - len(line.lstrip(" +~!-"))
-    if key and is_type(key[1], line[value_start:].strip(_QUOTES)):
+    if key and is_object_type_field(key[1], line[value_start:].strip(_QUOTES)):
         return
     for start, end in spans:
         if key and start < key.end(1) and end > key.start(1) and not is_field_name(key[1]):
             yield max(start, key.start(1)), min(end, key.end(1))
         value = line[max(start, value_start) : end].lstrip(_QUOTES)
         secret = value.rstrip(_QUOTES)
-        if secret == line[start:end] or not is_common(secret, has_secret_name=True):
+        if secret == line[start:end] or not is_common_value(secret, has_secret_name=True):
             yield end - len(value), end - len(value) + len(secret)
 
 
@@ -208,7 +208,7 @@ def _mask_json(value: Any, mask: Mask) -> Any:
         case dict():
             return {
                 key if is_field_name(key) else mask(key): (
-                    item if is_type(key, item) else _mask_json(item, mask)
+                    item if is_object_type_field(key, item) else _mask_json(item, mask)
                 )
                 for key, item in value.items()
             }

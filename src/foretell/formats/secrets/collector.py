@@ -11,7 +11,7 @@ from foretell.formats.exact_json import parse_embedded
 from foretell.formats.secrets import readable
 from foretell.formats.secrets.documents import parse_fields
 from foretell.formats.secrets.marks import SECRET_FIELDS
-from foretell.formats.secrets.names import Names, is_descriptive
+from foretell.formats.secrets.names import SecretNames, is_descriptive
 from foretell.formats.secrets.randomness import find_random_words, find_tokens
 from foretell.formats.secrets.scanner import scan_string
 from foretell.formats.secrets.walker import Walker, list_descendants
@@ -33,13 +33,13 @@ _SUBDOMAIN: Final = re.compile(r"https?://([\w-]++)\.")
 class Collector(Walker):
     """Adds the secrets of each document to `secrets`, except for those that stay readable."""
 
-    def __init__(self, names: Names, configured_secrets: Iterable[str]) -> None:
+    def __init__(self, names: SecretNames, configured_secrets: Iterable[str]) -> None:
         super().__init__(names)
         self.secrets = {
             value
             for value in map(str.strip, configured_secrets)
             if readable.is_ambiguous_reference(value)
-            or not readable.is_common(value, has_secret_name=True)
+            or not readable.is_common_value(value, has_secret_name=True)
         }
         self.scan = cache(partial(scan_string, names))
         self.object_names: set[str] = set()
@@ -106,7 +106,7 @@ class Collector(Walker):
         text = str(value) if type(value) in (str, int) else ""
         if (encoded := decode_text(text)) is None or self._is_object_name(text):
             return text.strip()
-        if readable.is_common(encoded.text.strip()):
+        if readable.is_common_value(encoded.text.strip()):
             self._add(text)
         return encoded.text.strip()
 
@@ -132,7 +132,7 @@ class Collector(Walker):
         self._seen_values.add((text, key, has_secret_name))
         # A long word or number that only inherits the name of its parent is probably a setting.
         has_own_name = has_secret_name and (key == "value" or self.names.is_secret(key))
-        if readable.is_common(text, has_secret_name=has_own_name):
+        if readable.is_common_value(text, has_secret_name=has_own_name):
             return
         if self._depth < _MAX_NESTED_DOCUMENTS and (fields := parse_fields(text)) is not None:
             self._depth += 1
@@ -169,12 +169,12 @@ class Collector(Walker):
 
     def _add(self, secret: str, *, has_secret_name: bool = False) -> None:
         """Add a secret, unless it's a common value or the name of an object."""
-        if self._is_object_name(secret) or readable.is_common(
+        if self._is_object_name(secret) or readable.is_common_value(
             secret, has_secret_name=has_secret_name
         ):
             return
         self.secrets.add(secret)
-        if not readable.is_common(unescaped := unquote(secret), has_secret_name=True):
+        if not readable.is_common_value(unescaped := unquote(secret), has_secret_name=True):
             self.secrets.add(unescaped)
 
     def _is_object_name(self, text: str) -> bool:

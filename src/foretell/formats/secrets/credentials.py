@@ -8,7 +8,7 @@ from typing import Final
 import re2
 
 from foretell.formats.secrets.gitleaks_rules import PATTERNS
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.secrets.readable import is_reference
 from foretell.formats.secrets.search import PatternSet, Span
 
@@ -45,7 +45,7 @@ _SIGNATURES: Final = frozenset({"sig", "key", "signature", "x-amz-signature", "x
 """Parameters of URLs that grant access."""
 
 
-def find_credentials(text: str, names: Names) -> Iterator[Span]:
+def find_credentials(text: str, names: SecretNames) -> Iterator[Span]:
     """Yield credentials with a known format: in URLs and headers, tokens and private keys."""
     if "://" in text and "@" in text:
         yield from _find_url_passwords(text)

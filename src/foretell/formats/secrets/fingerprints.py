@@ -44,7 +44,7 @@ class Fingerprints:
                 if length not in (lengths := self._lengths_by_prefix.get(prefix_hash, ())):
                     self._lengths_by_prefix[prefix_hash] = tuple(sorted((*lengths, length)))
 
-    def has_more_than(self, packed: bytes) -> bool:
+    def has_secrets_not_in(self, packed: bytes) -> bool:
         """Return whether the union has more secrets than `packed`, which is one of its subsets."""
         return len(self._hashes) > len(packed) // _FINGERPRINT.size
 

@@ -19,7 +19,7 @@ ADDRESS: Final = "address"
 """The address of a Terraform resource. Its type and names stay readable."""
 PUBLIC: Final = "public"
 """Marks a value that is never secret, such as the type of a resource."""
-REPEATED: Final = "repeated"
+CACHEABLE: Final = "cacheable"
 """Marks a tree that many resources share, such as `after_unknown`, so that it's masked once."""
 
 _READABLE_SECRET_FIELDS: Final = frozenset({"apiVersion", "kind", "type", "immutable"})

@@ -11,12 +11,12 @@ from foretell.formats.exact_json import dumps, format_number, parse_embedded
 from foretell.formats.secrets.collector import Collector
 from foretell.formats.secrets.credentials import find_credentials
 from foretell.formats.secrets.marks import Mark
-from foretell.formats.secrets.names import DEFAULT_NAMES, Names
+from foretell.formats.secrets.names import DEFAULT_NAMES, SecretNames
 from foretell.formats.secrets.readable import (
     MIN_SECRET_LENGTH,
     is_field_name,
     is_name_fragment,
-    is_type,
+    is_object_type_field,
     may_name_object,
 )
 from foretell.formats.secrets.search import SecretIndex, Span, merge_spans
@@ -39,7 +39,10 @@ class Secrets:
     """
 
     def __init__(
-        self, names: Names = DEFAULT_NAMES, values: Iterable[str] = (), patterns: Iterable[str] = ()
+        self,
+        names: SecretNames = DEFAULT_NAMES,
+        values: Iterable[str] = (),
+        patterns: Iterable[str] = (),
     ) -> None:
         self._names = names
         self._patterns = [_compile_pattern(pattern) for pattern in patterns]
@@ -106,7 +109,11 @@ class _Masker(Walker):
         if key in LAST_APPLIED_ANNOTATIONS and not _is_json_manifest(text):
             return MASKED_VALUE  # it may be the copy of a Secret
         masked = self._mask_string(text)
-        if masked is not text and is_type(key, text) and not self._has_own_secret(text):
+        if (
+            masked is not text
+            and is_object_type_field(key, text)
+            and not self._has_own_secret(text)
+        ):
             return text
         return masked
 

@@ -111,7 +111,7 @@ _ANY_SPELLING: Final = PatternSet(
 
 
 @dataclass(frozen=True)
-class Names:
+class SecretNames:
     """The secret names. `mask` and `show` are case-insensitive globs that override the list."""
 
     mask: tuple[str, ...] = ()
@@ -138,7 +138,7 @@ class Names:
         return bool(self.mask or _ANY_SPELLING.find_matching(text))
 
 
-DEFAULT_NAMES: Final = Names()
+DEFAULT_NAMES: Final = SecretNames()
 
 
 @lru_cache(maxsize=16_384)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.secrets.readable import is_reference
 from foretell.formats.secrets.search import PatternSet, Span
 
@@ -70,12 +70,12 @@ _SECRET_LOOKUP = re.compile(
 _COMMAND_HINTS: Final = PatternSet(f"(?i){re.escape(hint)}" for hint, _ in _COMMANDS)
 
 
-def may_have_secret_name(text: str, names: Names) -> bool:
+def may_have_secret_name(text: str, names: SecretNames) -> bool:
     """Return False if the text certainly has no secret name and no command with a password."""
     return names.may_occur_in(text) or bool(_COMMAND_HINTS.find_matching(text))
 
 
-def find_in_notations(text: str, names: Names) -> Iterator[Span]:
+def find_in_notations(text: str, names: SecretNames) -> Iterator[Span]:
     """Yield the values with a secret name, except for references. The spans may overlap."""
     lookups = {match.start(1) for match in _SECRET_LOOKUP.finditer(text)} if "--sec" in text else ()
     for start, end in _match_patterns(text, names):
@@ -83,7 +83,7 @@ def find_in_notations(text: str, names: Names) -> Iterator[Span]:
             yield start, end
 
 
-def _match_patterns(text: str, names: Names) -> Iterator[Span]:
+def _match_patterns(text: str, names: SecretNames) -> Iterator[Span]:
     yield from _find_assignments(text, names)
     for pattern in _NAME_AND_VALUE:
         yield from (match.span(2) for match in pattern.finditer(text) if names.is_secret(match[1]))
@@ -93,7 +93,7 @@ def _match_patterns(text: str, names: Names) -> Iterator[Span]:
             yield from (match.span(1) for match in pattern.finditer(text))
 
 
-def _find_assignments(text: str, names: Names) -> Iterator[Span]:
+def _find_assignments(text: str, names: SecretNames) -> Iterator[Span]:
     """Yield the secret values of `name=value`, even if nested as in `--set=password=…`."""
     value_end = 0
     for name in _ASSIGNED.finditer(text):

@@ -89,7 +89,7 @@ _API_VERSION: Final = re.compile(r"/v\d(?:(?:alpha|beta)\d)?\Z")
 _FIELD_NAME: Final = re.compile(r"[a-z]++(?:_[a-z]++|[A-Z][a-z]++)*+[A-Z]{0,4}")
 
 
-def is_type(key: str, value: object) -> bool:
+def is_object_type_field(key: str, value: object) -> bool:
     """Return whether a field contains an object's type, which policies select objects by."""
     if key not in ("apiVersion", "kind", "type") or not isinstance(value, str):
         return False
@@ -117,7 +117,7 @@ _WORD_ENDING: Final = re.compile(
 )
 
 
-def is_common(text: str, *, has_secret_name: bool = False) -> bool:
+def is_common_value(text: str, *, has_secret_name: bool = False) -> bool:
     """Return whether the text is too common to search for: short, a number or a plain word."""
     if len(text) < MIN_SECRET_LENGTH or is_reference(text):
         return True
@@ -229,4 +229,6 @@ def is_ambiguous_reference(text: str) -> bool:
 
 def is_harmless(text: str) -> bool:
     """Return whether any exception applies to the value of an environment variable."""
-    return is_common(text) or is_name(text) or is_identifier(text) or bool(_HOST.fullmatch(text))
+    return (
+        is_common_value(text) or is_name(text) or is_identifier(text) or bool(_HOST.fullmatch(text))
+    )

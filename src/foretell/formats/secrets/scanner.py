@@ -6,9 +6,9 @@ from typing import Any
 
 from foretell.formats.secrets.credentials import find_credentials
 from foretell.formats.secrets.documents import YAML_LIMITS
-from foretell.formats.secrets.names import Names
+from foretell.formats.secrets.names import SecretNames
 from foretell.formats.secrets.notations import find_in_notations, may_have_secret_name
-from foretell.formats.secrets.readable import MIN_SECRET_LENGTH, is_common, is_reference
+from foretell.formats.secrets.readable import MIN_SECRET_LENGTH, is_common_value, is_reference
 from foretell.formats.secrets.search import Span
 from foretell.formats.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker, list_descendants
 from foretell.formats.yaml import ParseError, parse_yaml
@@ -21,17 +21,17 @@ _DATA_KEY = re.compile(r"""(?:^|[{,])[ \t-]*["']?(?:data|stringData)["']?\s*:"""
 _IN_COMMENT = re.compile(r"#[ \t]*+([\w.-]++)[:=][ \t]*+([^\s#]++)$", re.MULTILINE)
 
 
-def scan_string(names: Names, text: str) -> tuple[Span, ...]:
+def scan_string(names: SecretNames, text: str) -> tuple[Span, ...]:
     """Return the parts that are secret by their name or format. The spans may overlap."""
     return (*_find_named_values(text, names), *find_credentials(text, names))
 
 
-def _find_named_values(text: str, names: Names) -> Iterator[Span]:
+def _find_named_values(text: str, names: SecretNames) -> Iterator[Span]:
     has_separator = "=" in text or ":" in text or " " in text or "</" in text
     if len(text) < MIN_SECRET_LENGTH or not has_separator or not may_have_secret_name(text, names):
         return
     for match in _IN_COMMENT.finditer(text):
-        if names.is_secret(match[1]) and not is_common(match[2].strip("\"'")):
+        if names.is_secret(match[1]) and not is_common_value(match[2].strip("\"'")):
             yield match.span(2)
     if ":" in text and (documents := _parse_with_offsets(text)):
         scanner = _YamlScanner(text, names)
@@ -58,7 +58,7 @@ def _parse_with_offsets(text: str) -> list[Any]:
 class _YamlScanner(Walker):
     """Records where secrets are in YAML source. Scalars are strings with `start` and `end`."""
 
-    def __init__(self, source: str, names: Names) -> None:
+    def __init__(self, source: str, names: SecretNames) -> None:
         super().__init__(names)
         self._source = source
         self.spans: list[Span] = []

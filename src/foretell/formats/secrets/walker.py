@@ -9,8 +9,8 @@ from typing import Any, Final
 from foretell.formats.exact_json import format_number
 from foretell.formats.secrets.marks import (
     ADDRESS,
+    CACHEABLE,
     PUBLIC,
-    REPEATED,
     SECRET_FIELDS,
     Mark,
     get_child_mark,
@@ -18,7 +18,12 @@ from foretell.formats.secrets.marks import (
     mark_manifest,
     merge_marks,
 )
-from foretell.formats.secrets.names import Names, has_secret_word, is_descriptive, normalize_name
+from foretell.formats.secrets.names import (
+    SecretNames,
+    has_secret_word,
+    is_descriptive,
+    normalize_name,
+)
 from foretell.formats.secrets.randomness import resembles_name
 from foretell.formats.secrets.readable import is_name, is_reference
 
@@ -58,7 +63,7 @@ _MAX_SETTING_DIGITS: Final = 3
 class Walker(ABC):
     """Calls a `visit_*` method for each value of a document, which returns its replacement."""
 
-    def __init__(self, names: Names) -> None:
+    def __init__(self, names: SecretNames) -> None:
         self.names = names
         self._candidates_cache: dict[tuple[str, ...], list[str]] = {}
         self._repeated_cache: dict[str, Any] = {}
@@ -100,7 +105,7 @@ class Walker(ABC):
         if value is None or mark is PUBLIC:
             return value
         if type(value) is dict:
-            if mark is REPEATED:
+            if mark is CACHEABLE:
                 return self._walk_repeated(value)
             return self._walk_object(value, mark, key, has_secret_name)
         if type(value) is list:

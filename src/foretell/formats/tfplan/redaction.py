@@ -10,8 +10,8 @@ from foretell.formats.nested import get_map, get_maps
 from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.marks import (
     ADDRESS,
+    CACHEABLE,
     PUBLIC,
-    REPEATED,
     Mark,
     get_child_mark,
     merge_marks,
@@ -23,7 +23,7 @@ from foretell.formats.secrets.marks import (
     truncate_path_at_mark,
 )
 from foretell.formats.secrets.masking import Secrets
-from foretell.formats.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, Names
+from foretell.formats.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
 from foretell.formats.tfplan.parse import parse_document
 from foretell.formats.tfplan.plan import Plan
 
@@ -44,7 +44,7 @@ _PUBLIC_FIELDS: Final = {
 }
 """Fields that identify a change. Only an address can contain a secret."""
 _FLAG_TREES: Final = dict.fromkeys(
-    ("after_unknown", "before_sensitive", "after_sensitive"), REPEATED
+    ("after_unknown", "before_sensitive", "after_sensitive"), CACHEABLE
 )
 _SCHEMAS: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
 _NAMING_ATTRIBUTE: Final = re.compile(NAMING_ATTRIBUTE)
@@ -72,7 +72,7 @@ class MaskingRules:
     `terraform providers schema -json`.
     """
 
-    names: Names = DEFAULT_NAMES
+    names: SecretNames = DEFAULT_NAMES
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
     patterns: tuple[str, ...] = ()
     paths: tuple[str, ...] = ()
@@ -208,7 +208,7 @@ def _annotate_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> 
         **masked,
         "after": annotate_changes(secrets, *sides),
         "after_unknown": secrets.mask_value(
-            remove_marked_keys(value.get("after_unknown"), sensitive), REPEATED
+            remove_marked_keys(value.get("after_unknown"), sensitive), CACHEABLE
         ),
         "replace_paths": [
             secrets.mask_value(truncate_path_at_mark(path, sensitive)) for path in paths
@@ -318,7 +318,7 @@ class _DocumentMarks:
         sensitive = merge_marks(
             normalize_mark(resource.get("sensitive_values")), self._mark_by_type(resource)
         )
-        return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": REPEATED}
+        return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": CACHEABLE}
 
 
 def _mark_configured_module(module: Mapping[str, Any]) -> Mark:

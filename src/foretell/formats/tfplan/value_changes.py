@@ -313,7 +313,7 @@ def _diff_element(
 
 
 def _diff_multiline_strings(before: str, after: str) -> Iterator[Line]:
-    """Yield the diff of two multiline strings, with counts in place of distant equal lines."""
+    """Yield the diff of two multiline strings, with counts in place of distant unchanged lines."""
     old, new = (side.removesuffix("\n").split("\n") for side in (before, after))
     shown_until = 0
     for group in group_blocks(compare_lines(old, new), _CONTEXT_LINES):

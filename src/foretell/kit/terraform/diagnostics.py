@@ -12,7 +12,7 @@ from typing import Final
 
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.formats.secrets.masking import MASK, mask_credentials
-from foretell.formats.secrets.names import DEFAULT_NAMES, Names
+from foretell.formats.secrets.names import DEFAULT_NAMES, SecretNames
 
 MAX_CHARS: Final = 1500
 NO_ALIASES: Final[Mapping[Path, str]] = {}
@@ -59,7 +59,7 @@ def make_error(
     output: str,
     aliases: Mapping[Path, str],
     mask: Callable[[str], str] = str,
-    names: Names = DEFAULT_NAMES,
+    names: SecretNames = DEFAULT_NAMES,
 ) -> AgentError:
     """Return the error for a failed command: AgentUnavailable if a retry may help.
 
@@ -81,7 +81,7 @@ def read_diagnostics(
     output: str,
     aliases: Mapping[Path, str] = NO_ALIASES,
     mask: Callable[[str], str] = str,
-    names: Names = DEFAULT_NAMES,
+    names: SecretNames = DEFAULT_NAMES,
 ) -> str:
     """Return the errors in `output`, without boxes, warnings, paths and secrets."""
     text = _PREAMBLE.sub("", _RULER.sub("", _BOX.sub("", output)))
@@ -94,7 +94,7 @@ def read_diagnostics(
     return text if len(text) <= MAX_CHARS else text[:MAX_CHARS].rsplit("\n", 1)[0] + "\n…"
 
 
-def _mask_secret(names: Names, match: re.Match[str]) -> str:
+def _mask_secret(names: SecretNames, match: re.Match[str]) -> str:
     """Mask `password = "…"` in a quoted line, or `var.password is "…"` below it.
 
     An unquoted value is only masked if it has a digit, so "the token is expired" stays readable.
