@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from foretell.agents.manifests import DiffConfig, Manifests, compare_renders
@@ -70,6 +70,8 @@ def test_masks_a_copy(copy: str, expected: str) -> None:
 _EDGES = st.text(string.punctuation + " ä", max_size=3)
 
 
+@example(":", "\"'", str)
+@example(":", "'\"", str)
 @given(_EDGES, _EDGES, st.sampled_from([str, quote, json.dumps, "a\n{}\n".format, "a: {}".format]))
 def test_rules_can_parse_the_result_for_any_secret(start: str, end: str, write: Any) -> None:
     secret = f"{start}{TOKEN}{end}".strip()

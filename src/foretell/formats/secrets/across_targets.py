@@ -99,7 +99,17 @@ def _trim_to_values(line: str, spans: Iterable[Span]) -> Iterator[Span]:
         value = line[max(start, value_start) : end].lstrip(_QUOTES)
         secret = value.rstrip(_QUOTES)
         if secret == line[start:end] or not is_common_value(secret, has_secret_name=True):
-            yield end - len(value), end - len(value) + len(secret)
+            secret_start = end - len(value)
+            secret_end = secret_start + len(secret)
+            yield _move_before_escape(line, secret_start), _move_before_escape(line, secret_end)
+
+
+def _move_before_escape(line: str, index: int) -> int:
+    """Return `index`, or that of the backslash before it if it would split an escape sequence."""
+    first_backslash = index
+    while first_backslash > 0 and line[first_backslash - 1] == "\\":
+        first_backslash -= 1
+    return index - (index - first_backslash) % 2
 
 
 def _join_object_names(results: Sequence[KindResult]) -> str:
