@@ -1,7 +1,7 @@
 # Require a memory limit for every container, and limit it to the memory of a node.
 package foretell.limits_set
 
-most := units.parse_bytes("8Gi")
+max_memory := "8Gi"
 
 # Pods, and the pod templates of workloads.
 pods contains [object, object.spec.template.spec] if some object in input.manifest.proposed
@@ -34,12 +34,13 @@ deny contains msg if {
 deny contains msg if {
 	some [object, container] in containers
 	limit := container.resources.limits.memory
-	units.parse_bytes(sprintf("%v", [limit])) > most
-	msg := sprintf("%s/%s: container %s may use %v of memory, at most 8Gi", [
+	units.parse_bytes(sprintf("%v", [limit])) > units.parse_bytes(max_memory)
+	msg := sprintf("%s/%s: container %s may use %v of memory, at most %s", [
 		object.kind,
 		object.metadata.name,
 		container.name,
 		limit,
+		max_memory,
 	])
 }
 

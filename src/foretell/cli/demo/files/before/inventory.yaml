@@ -1,4 +1,4 @@
-# What may be planned: one chart, three environments, nine clusters. See docs/reference/inventory.md.
+# The demo's inventory: one chart, three environments, nine clusters. See docs/reference/inventory.md.
 workspace: demo
 
 jobAgents:
