@@ -387,6 +387,14 @@ def test_shows_destroyed_names_that_contain_acronyms(name: str) -> None:
     assert name in terraform_text(parameter, deleted("x.a", {"name": name}))
 
 
+@pytest.mark.parametrize(
+    "copy", [{"tags": {"Name": "blue-horse-9"}}, {"metadata": [{"name": "blue-horse-9"}]}]
+)
+def test_masks_a_password_in_tags_and_metadata(copy: Any) -> None:
+    resource = created("x.a", {"password": "blue-horse-9", **copy}, "password")
+    assert "blue-horse-9" not in terraform_text(resource)
+
+
 def test_masks_a_password_that_only_resembles_a_name() -> None:
     values = {"password": "kvshopprdneu", "name": "kvshopprdneu"}
     assert "kvshopprdneu" not in terraform_text(created("x.a", values))

@@ -174,14 +174,18 @@ def _find_object_names(document: Mapping[str, Any], sensitivity: Mark) -> Iterat
 
 
 def _list_nonsensitive_names(attributes: Mapping[str, Any], sensitivity: Mark) -> Iterator[Any]:
-    """Yield a resource's naming attributes, its `Name` tag and its Kubernetes name."""
+    """Yield a resource's naming attributes, its `Name` tag and its Kubernetes name.
+
+    The last two get a prefix, so that a password with the same value stays masked.
+    """
     keys = filter(_NAMING_ATTRIBUTE.fullmatch, attributes)
     yield from (attributes[key] for key in keys if not get_child_mark(sensitivity, key))
-    if not get_child_mark(sensitivity, "tags"):
-        yield get_map(attributes, "tags").get("Name")
+    name_tag = get_map(attributes, "tags").get("Name")
+    if name_tag and not get_child_mark(sensitivity, "tags"):
+        yield f"tags.{name_tag}"
     for metadata in _list_items(attributes, "metadata"):
         if isinstance(metadata, dict) and not get_child_mark(sensitivity, "metadata"):
-            yield from (metadata.get("name"), metadata.get("namespace"))
+            yield from (f"metadata.{metadata.get(key)}" for key in ("name", "namespace"))
 
 
 def _annotate_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
