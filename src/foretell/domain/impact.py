@@ -133,9 +133,9 @@ def describe_change(change: ResourceChange) -> str:
 
 
 def is_destructive(change: ResourceChange) -> bool:
-    """Return whether an object is deleted from the cluster or replaced.
+    """Return whether an object is deleted or replaced.
 
-    A ConfigMap or Secret that kustomize regenerates under a new name doesn't count.
+    An object that is kept, or that kustomize regenerates under a new name, doesn't count.
     """
     is_removed = change.action in (Action.DELETE, Action.REPLACE)
     return is_removed and KEPT_TAG not in change.tags and not change.is_regenerated

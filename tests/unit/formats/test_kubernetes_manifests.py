@@ -69,7 +69,7 @@ def test_input_for_kustomize_is_left_out_with_a_warning() -> None:
         ("apiVersion: v1\nkind: X\n", "of kind X, has no metadata"),
         (
             "apiVersion: v1\nkind: X\nmetadata: []\n",
-            "of kind X: metadata is a list, expected a mapping",
+            "of kind X: metadata is a list, expected an object",
         ),
         ("apiVersion: v1\nmetadata: {}\n", " has no kind; its fields are apiVersion, metadata"),
         ("apiVersion: v1\nkind: List\nitems: [null]", "is null, not an object"),

@@ -137,7 +137,7 @@ def _read_identity(
         raise InvalidRequest(f"{subject}, has no metadata")
     if not isinstance(metadata, dict):
         raise InvalidRequest(
-            f"{subject}: metadata is {describe_type(metadata)}, expected a mapping"
+            f"{subject}: metadata is {describe_type(metadata)}, expected an object"
         )
     name, namespace, prefix = (
         _get_string(metadata, field, f"metadata.{field}", subject)
