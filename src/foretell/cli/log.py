@@ -1,7 +1,6 @@
 """Set up logging on standard error, as text or as JSON lines."""
 
 import logging
-import re
 import sys
 from functools import lru_cache
 
@@ -11,10 +10,6 @@ from structlog.typing import EventDict, Processor
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.secrets.masking import Secrets
 from foretell.settings import Settings
-
-_REQUEST_ID = "request"
-"""The server generates this field, so it needs no masking."""
-_PLAIN_VALUE = re.compile(r"[^\s='\"]+")
 
 
 def configure_logging(settings: Settings) -> None:
@@ -35,7 +30,7 @@ def configure_logging(settings: Settings) -> None:
 
     def sanitize_event(_logger: object, _level: str, event: EventDict) -> EventDict:
         return {
-            key: sanitize(value) if isinstance(value, str) and key != _REQUEST_ID else value
+            key: sanitize(value) if isinstance(value, str) else value
             for key, value in event.items()
         }
 
@@ -57,16 +52,6 @@ def configure_logging(settings: Settings) -> None:
 def _choose_renderer(settings: Settings) -> Processor:
     if settings.log_format == "json":
         return structlog.processors.JSONRenderer()
-    if sys.stderr.isatty():
-        return structlog.dev.ConsoleRenderer(exception_formatter=structlog.dev.plain_traceback)
-    return _render_plain_line
-
-
-def _render_plain_line(_logger: object, _level: str, event: EventDict) -> str:
-    """Render an event like ConsoleRenderer without colors, but several times faster."""
-    traceback = event.pop("exception", None)
-    line = f"{event.pop('timestamp')} [{event.pop('level'):9}] {event.pop('event'):30}"
-    for key, value in sorted(event.items()):
-        is_plain = isinstance(value, str) and _PLAIN_VALUE.fullmatch(value)
-        line += f" {key}={value if is_plain else repr(value)}"
-    return f"{line}\n{traceback}" if traceback else line
+    return structlog.dev.ConsoleRenderer(
+        colors=sys.stderr.isatty(), exception_formatter=structlog.dev.plain_traceback
+    )

@@ -50,6 +50,7 @@ def test_logs_have_no_secret_settings_or_credentials(
     configure_logging(Settings.model_validate({"log_format": form, "github_token": "canary-71"}))
     error = ValueError("canary-71 is refused")
     structlog.get_logger().warning("job.failed", url="https://u:canary-72@host/", exc_info=error)
+    structlog.get_logger().warning("job.failed", request="canary-71")
     output = capsys.readouterr().err
     assert "*** is refused" in output
     assert "canary" not in output
