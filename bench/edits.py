@@ -10,7 +10,7 @@ from foretell.domain.edits import group_edits
 from foretell.domain.impact import assess_change
 from foretell.domain.result import Action, ResourceChange
 from foretell.domain.rollup import TargetRollup, aggregate_targets
-from tests.unit.formats.golden_plans import answered, change, kind, target
+from tests.unit.formats.golden_plans import make_change, make_invocation, make_result, make_target
 
 TARGETS = 1_000
 OBJECTS = 20
@@ -50,7 +50,11 @@ def _make_targets() -> tuple[TargetRollup, ...]:
             replace(resource, diff=resource.diff.encode().decode())
             for resource in (variants[number % EDITS], *common)
         )
-        targets.append(target("production", f"c{number}", answered(kind("manifest", *changes))))
+        targets.append(
+            make_target(
+                "production", f"c{number}", make_invocation(make_result("manifest", *changes))
+            )
+        )
     return aggregate_targets(targets)
 
 
@@ -59,4 +63,4 @@ def _make_change(name: str, value: str) -> ResourceChange:
         "".join(f"{name}-key-{line:02}: {text:x<34}\n" for line in range(LINES))
         for text in ("old", value)
     )
-    return assess_change(change(Action.MODIFY, f"ConfigMap/shop/{name}", *sides))
+    return assess_change(make_change(Action.MODIFY, f"ConfigMap/shop/{name}", *sides))

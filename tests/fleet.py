@@ -136,7 +136,7 @@ def _make_id(name: str) -> Any:
     return make_workspace_id(name)
 
 
-def locate(plan: Plan) -> str:
+def get_page_path(plan: Plan) -> str:
     """Return the path of the plan's page."""
     return make_page_path("shop", "storefront", plan.id)
 
@@ -193,7 +193,7 @@ class Fleet:
         """Complete a plan, and return the path of its page."""
         plan = await self.submit(**request)
         await self.advance(plan)
-        return locate(plan)
+        return get_page_path(plan)
 
     async def sign_in(self, token_name: str = "admin") -> httpx.AsyncClient:
         client = self.site.client("")

@@ -29,7 +29,7 @@ from foretell.domain.rollup import InvocationState, ResultState, TargetState, ag
 from foretell.domain.summary import PlanReport, PushChanges, summarize
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 
-HOSTILE = (
+HOSTILE_TEXTS = (
     "`",
     "```\n</details>",
     "@everyone",
@@ -82,7 +82,7 @@ class RandomValues:
         return self.choose(WORDS)
 
     def text(self) -> str:
-        return " ".join(self.repeat(lambda: self.choose((*WORDS, *HOSTILE)), 3))
+        return " ".join(self.repeat(lambda: self.choose((*WORDS, *HOSTILE_TEXTS)), 3))
 
     def name(self) -> str:
         return self.choose(self._names) if self._names else self.text() or "nameless"

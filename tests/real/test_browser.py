@@ -20,7 +20,7 @@ from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.verdict import classify_plan
 from foretell.web.files import render_comparison_file, render_plan_file, render_terraform_file
 from tests import admission_cases
-from tests.fleet import CLUSTERS, PULL_REQUEST, Fleet, locate, make_results, open_fleet
+from tests.fleet import CLUSTERS, PULL_REQUEST, Fleet, get_page_path, make_results, open_fleet
 from tests.integration.api.installation import served
 from tests.unit.formats import plan_samples
 
@@ -90,7 +90,7 @@ class FixedApprovals(Approvals):
 
 def write_html_files(folder: Path, report: PlanReport) -> list[str]:
     """Write the HTML output of `plan`, `diff` and `tfplan show`, and return the files' URLs."""
-    manifests, terraform = make_results("no volume")[0], plan_samples.real("replace")
+    manifests, terraform = make_results("no volume")[0], plan_samples.load_real_plan("replace")
     comparison = make_target_report(compare(manifests.current, manifests.proposed))
     files = {
         folder / "plan.html": render_plan_file([report]),
@@ -177,7 +177,7 @@ async def test_a_review_by_keyboard(fleet: Fleet, page: Page) -> None:
 async def test_rows_fill_in_place_and_a_lost_connection_is_shown(fleet: Fleet, page: Page) -> None:
     plan = await fleet.submit()
     await page.route("**/events*", lambda route: route.abort())
-    await page.goto(locate(plan))
+    await page.goto(get_page_path(plan))
     await expect(
         page.get_by_text(re.compile(r"Last update \d\d:\d\d, reconnecting"))
     ).to_be_visible()
@@ -220,7 +220,7 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
 
     computing = await fleet.submit()
     await fleet.advance(computing, 0)
-    await page.goto(f"{locate(computing)}?view=edits")
+    await page.goto(f"{get_page_path(computing)}?view=edits")
     await fleet.advance(computing, 1)
     await expect(page.locator("h1")).to_have_text("1 of 9 planned")
     fleet.site.clock.ahead += SESSION_TTL
@@ -274,11 +274,15 @@ async def test_hostile_text_stays_text(fleet: Fleet, page: Page) -> None:
         assert "\u202e" not in await page.content()
         assert await fits_screen(page)
 
-    await page.goto(locate(plan))
+    await page.goto(get_page_path(plan))
     await fleet.advance(plan)
     await expect(page.locator("td.lead")).to_contain_text(markup)
     await check_text()
-    for path in ("/w/shop", f"{locate(plan)}?view=edits", f"{locate(plan)}?view=objects"):
+    for path in (
+        "/w/shop",
+        f"{get_page_path(plan)}?view=edits",
+        f"{get_page_path(plan)}?view=objects",
+    ):
         await page.goto(path)
         await check_text()
     await page.keyboard.type("j\n")
@@ -301,7 +305,11 @@ async def test_all_pages_are_accessible_in_light_and_dark_and_fit_a_phone(
     queries = ["view=edits", "view=targets", "view=objects", f"edit={ids['eu-central-02']}"]
     queries += [f"edit={ids['ap-south-01']}&layout=split"]
     paths = ["/", "/w/shop", "/w/shop/web", "/w/shop/storefront", "/w/shop/pulls/acme/shop/482"]
-    paths += ["/w/none", locate(computing), *(f"{locate(plan)}?{query}" for query in queries)]
+    paths += [
+        "/w/none",
+        get_page_path(computing),
+        *(f"{get_page_path(plan)}?{query}" for query in queries),
+    ]
     problems, backgrounds = [], set()
     for path in (*paths, "/approvals/shop", *files, "/login?code=used"):
         if path.startswith("/login"):

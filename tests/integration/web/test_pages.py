@@ -14,7 +14,7 @@ from foretell.domain.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.engine.submit import cancel
 from foretell.formats.markdown.comment import format_comment
 from foretell.web.routes import lists
-from tests.fleet import PULL_REQUEST, Fleet, locate
+from tests.fleet import PULL_REQUEST, Fleet, get_page_path
 from tests.integration.api.installation import CANARY
 
 NEXT_PUSH = replace(PULL_REQUEST, sha="b" * 40)
@@ -134,9 +134,9 @@ async def test_plans_without_a_result_say_why(fleet: Fleet) -> None:
     await fleet.advance(superseded, 1)
     canceled = await fleet.submit(github=NEXT_PUSH)
     await cancel(fleet.site.store, fleet.site.clock, canceled.id)
-    assert "superseded this one" in await read(client, locate(superseded))
-    assert canceled.id in (await client.get(locate(superseded))).text
-    assert "was canceled" in await read(client, locate(canceled))
+    assert "superseded this one" in await read(client, get_page_path(superseded))
+    assert canceled.id in (await client.get(get_page_path(superseded))).text
+    assert "was canceled" in await read(client, get_page_path(canceled))
 
 
 async def test_a_plan_without_targets_names_the_selector_that_matches_none(fleet: Fleet) -> None:
@@ -167,7 +167,7 @@ async def test_a_pull_request_can_be_planned_with_a_long_selector(fleet: Fleet) 
     async with fleet.site.store.begin() as tx:
         report = await tx.get_report(plan.id)
     assert report
-    for text in (format_comment(report), await read(await fleet.sign_in(), locate(plan))):
+    for text in (format_comment(report), await read(await fleet.sign_in(), get_page_path(plan))):
         assert "1 of 1 target" in text
         assert names[10] not in text
 

@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 from foretell.auth.sessions import LOGIN_CODE_TTL, SESSION_TTL, create_login_code
 from foretell.auth.tokens import Grant, create_token
 from foretell.ports import Role
-from tests.fleet import SAME_ORIGIN, Fleet, locate
+from tests.fleet import SAME_ORIGIN, Fleet, get_page_path
 
 
 async def add_token(fleet: Fleet, name: str, valid_for: timedelta = timedelta(days=9)) -> str:
@@ -100,7 +100,7 @@ async def test_signing_in_never_redirects_to_another_site(fleet: Fleet) -> None:
 
 
 async def test_cross_site_forms_are_rejected(fleet: Fleet) -> None:
-    client, path = await fleet.sign_in(), locate(await fleet.submit())
+    client, path = await fleet.sign_in(), get_page_path(await fleet.submit())
     del client.headers["Sec-Fetch-Site"]
     own = {"Origin": "http://foretell.test"}
     foreign = [{"Origin": origin} for origin in ("http://evil.test", "null", "")]

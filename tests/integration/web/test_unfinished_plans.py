@@ -8,7 +8,7 @@ from foretell.domain.edits import group_edits
 from foretell.domain.result import Done
 from foretell.engine.plan_secrets import WITHHELD, withhold_details
 from foretell.formats.document import DiffMode
-from tests.fleet import Fleet, locate
+from tests.fleet import Fleet, get_page_path
 from tests.integration.web.test_pages import read
 from tests.unit.formats.manifests import config_map
 from tests.unit.formats.test_secrets_across_targets import TOKEN, make_manifest_result
@@ -20,7 +20,7 @@ async def test_the_api_and_the_pages_show_results_without_their_texts(fleet: Fle
     fleet.errors = dict.fromkeys(fleet.errors, f"cannot use {TOKEN}")
     plan = await fleet.submit()
     await fleet.advance(plan, 4)
-    url, page = f"/v1/workspaces/shop/deployments/storefront/plan/{plan.id}", locate(plan)
+    url, page = f"/v1/workspaces/shop/deployments/storefront/plan/{plan.id}", get_page_path(plan)
     api, browser = fleet.site.client("admin"), await fleet.sign_in()
 
     document = await api.get(url)
@@ -56,10 +56,10 @@ async def test_targets_that_wait_for_the_rules_count_as_progress(fleet: Fleet) -
     plan = await fleet.submit()
     fleet.errors.clear()
     await fleet.advance(plan, 4)
-    text = await read(await fleet.sign_in(), locate(plan))
+    text = await read(await fleet.sign_in(), get_page_path(plan))
     assert "4 of 9 planned" in text
     assert (text.count("rules pending"), text.count("passed")) == (4, 0)
-    page = await (await fleet.sign_in()).get(locate(plan))
+    page = await (await fleet.sign_in()).get(get_page_path(plan))
     icons = Counter(re.findall(r'col-status"><span class="symbol (\w+)', page.text))
     assert icons == {"planned": 3, "deletes": 1, "computing": 5}
 

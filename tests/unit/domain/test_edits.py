@@ -12,18 +12,18 @@ from foretell.domain.result import Action, ResourceChange
 from foretell.domain.rollup import TargetState, aggregate_targets
 from foretell.formats.markdown.table import format_table_row
 from foretell.formats.report import EDIT_COLUMNS
-from tests.unit.formats.golden_plans import answered, change, kind, target
+from tests.unit.formats.golden_plans import make_change, make_invocation, make_result, make_target
 
 IMAGE = ("spec:\n  image: web:1\n", "spec:\n  image: web:2\n")
 MEMORY = ("limits:\n  memory: 768Mi\n", "limits: {}\n")
 
 
 def update(name: str, sides: tuple[str, str]) -> ResourceChange:
-    return assess_change(change(Action.MODIFY, f"Deployment/shop/{name}", *sides))
+    return assess_change(make_change(Action.MODIFY, f"Deployment/shop/{name}", *sides))
 
 
 def get(name: str, *changes: ResourceChange) -> TargetState:
-    return target("production", name, answered(kind("manifest", *changes)))
+    return make_target("production", name, make_invocation(make_result("manifest", *changes)))
 
 
 def group(*targets: TargetState) -> tuple[Edit, ...]:
@@ -78,7 +78,7 @@ def test_a_variant_of_a_common_change_is_described_by_its_other_fields() -> None
 
 def test_edits_share_common_changes_and_the_most_dangerous_follows_the_common_edit() -> None:
     release, limits = update("web", IMAGE), update("payments", MEMORY)
-    volume = change(Action.DELETE, "PersistentVolumeClaim/shop/data", "a: 1\n", "")
+    volume = make_change(Action.DELETE, "PersistentVolumeClaim/shop/data", "a: 1\n", "")
     common, deleting, limiting = group(
         *(get(name, release) for name in "abc"),
         *(get(name, release, limits) for name in "de"),
@@ -113,7 +113,7 @@ def test_equal_lines_in_different_places_are_different_edits(
 
 
 def test_a_kept_object_and_a_deleted_one_are_different_edits() -> None:
-    deleted = change(Action.DELETE, "Secret/shop/a", "a: 1\n", "")
+    deleted = make_change(Action.DELETE, "Secret/shop/a", "a: 1\n", "")
     assert len(group(get("a", deleted), get("b", replace(deleted, tags=("kept",))))) == 2
 
 
@@ -122,9 +122,9 @@ def test_digests_differ_if_only_a_masked_value_differs(has_hash: bool) -> None:
     secret = update("login", ("key: (sensitive value)\n", "key: (sensitive value, changed)\n"))
 
     def list_digests(result_id: str, content: str) -> list[str]:
-        result = kind("manifest", update("web", IMAGE), secret)
+        result = make_result("manifest", update("web", IMAGE), secret)
         result = replace(result, id=ResultId(result_id), content_hash=content if has_hash else "")
-        (edit,) = group(target("production", "eu", answered(result)))
+        (edit,) = group(make_target("production", "eu", make_invocation(result)))
         return [edit.digest, *(shared.digest for shared in edit.specific)]
 
     first = list_digests("1", "k1:a")
@@ -143,7 +143,7 @@ def test_the_digest_of_an_edit_differs_if_it_reaches_another_target() -> None:
     ("reviewed", "stays"),
     [
         (update("web", IMAGE), True),
-        (change(Action.DELETE, "ConfigMap/shop/a", "a: 1\n", ""), False),
+        (make_change(Action.DELETE, "ConfigMap/shop/a", "a: 1\n", ""), False),
     ],
 )
 def test_a_review_stays_if_a_target_joins_unless_it_deletes(
@@ -162,9 +162,9 @@ def test_a_review_stays_if_a_target_joins_unless_it_deletes(
 )
 def test_a_review_covers_hidden_content(value: str, suppressed: int, stays: bool) -> None:
     def digest_review(content: str) -> str:
-        result = kind("manifest", update("web", ("key: a\n", f"key: {value}\n")))
+        result = make_result("manifest", update("web", ("key: a\n", f"key: {value}\n")))
         result = replace(result, content_hash=content, suppressed=suppressed)
-        return group(target("production", "eu", answered(result)))[0].review_digest
+        return group(make_target("production", "eu", make_invocation(result)))[0].review_digest
 
     assert (digest_review("k1:a") == digest_review("k1:b")) is stays
 
@@ -194,12 +194,14 @@ def test_a_huge_variant_keeps_the_summary_of_its_whole_change() -> None:
 
 
 def test_unchanged_targets_share_a_row_whatever_their_kinds() -> None:
-    other = target("production", "us-1", answered(kind("manifest"), kind("unrendered")))
+    other = make_target(
+        "production", "us-1", make_invocation(make_result("manifest"), make_result("unrendered"))
+    )
     (edit,) = group(get("eu-1"), other)
     assert edit.title == "No changes"
 
 
 def test_an_unknown_edit_does_not_repeat_its_status_in_the_details() -> None:
-    result = replace(kind("manifest"), has_changes=None)
-    (edit,) = group(target("production", "us-1", answered(result)))
+    result = replace(make_result("manifest"), has_changes=None)
+    (edit,) = group(make_target("production", "us-1", make_invocation(result)))
     assert format_table_row(EDIT_COLUMNS, edit).endswith("| Unknown | — |")

@@ -49,7 +49,7 @@ from foretell.domain.summary import (
 )
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.inventory.selectors import compile_selector
-from tests.random_reports import HOSTILE, RandomValues
+from tests.random_reports import HOSTILE_TEXTS, RandomValues
 
 GROUPS = ("changed", "unchanged", "unknown", "errored", "unsupported", "computing")
 seeds = st.integers(0, 2**32)
@@ -344,7 +344,7 @@ def test_context_does_not_make_edits_different() -> None:
     assert count_distinct_changes(rows(" host: eu\n-a\n+b\n", " host: eu\n-a\n+c\n")).modify == 2
 
 
-ODD_NAMES = ("prod", "stage", "dev", 'q"u\\o', "é😀", "a\nb", "\x7f", *HOSTILE)
+ODD_NAMES = ("prod", "stage", "dev", 'q"u\\o', "é😀", "a\nb", "\x7f", *HOSTILE_TEXTS)
 HALF = "\ud800"  # half a character: no selector can name it
 
 

@@ -28,7 +28,7 @@ from foretell.domain.summary import (
     summarize,
 )
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
-from tests.random_reports import HOSTILE
+from tests.random_reports import HOSTILE_TEXTS
 
 ARGO = AgentRef(AgentId("argo"), "argo-production", "argo-cd")
 CLOUD = AgentRef(AgentId("cloud"), "cloud", "terraform-cloud")
@@ -74,7 +74,7 @@ class Scenario:
         )
 
 
-def target(environment: str, name: str, *invocations: InvocationState) -> TargetState:
+def make_target(environment: str, name: str, *invocations: InvocationState) -> TargetState:
     return TargetState(
         id=TargetId(f"{environment}-{name}"),
         environment_id=EnvironmentId(environment),
@@ -86,7 +86,7 @@ def target(environment: str, name: str, *invocations: InvocationState) -> Target
     )
 
 
-def answered(
+def make_invocation(
     *results: ResultState,
     agent: AgentRef = ARGO,
     status: Status = Status.COMPLETED,
@@ -103,7 +103,7 @@ def answered(
     )
 
 
-def kind(name: str, *changes: ResourceChange, suppressed: int = 0) -> ResultState:
+def make_result(name: str, *changes: ResourceChange, suppressed: int = 0) -> ResultState:
     diff = "".join(change.diff for change in changes)
     return ResultState(
         id=ResultId("r"),
@@ -118,7 +118,7 @@ def kind(name: str, *changes: ResourceChange, suppressed: int = 0) -> ResultStat
     )
 
 
-def change(
+def make_change(
     action: Action,
     title: str,
     before: str,
@@ -143,35 +143,35 @@ def change(
 def image(name: str, tag: str) -> ResourceChange:
     before = WEB.format(name, name)
     title = f"Deployment/payments/{name}"
-    return change(Action.MODIFY, title, before, before.replace("v1.2.3", tag))
+    return make_change(Action.MODIFY, title, before, before.replace("v1.2.3", tag))
 
 
 def removed(title: str, *tags: str) -> ResourceChange:
-    return change(Action.DELETE, title, WEB.format("x", "x"), "", *tags)
+    return make_change(Action.DELETE, title, WEB.format("x", "x"), "", *tags)
 
 
-UNCHANGED = answered(kind("manifest"))
-CHANGED = answered(kind("manifest", image("payment-api", "v1.2.4")))
+UNCHANGED = make_invocation(make_result("manifest"))
+CHANGED = make_invocation(make_result("manifest", image("payment-api", "v1.2.4")))
 
 
 def rfc() -> Scenario:
     """The example of Ctrlplane's RFC 0004."""
     return Scenario(
         [
-            target("production", "us-east-1-cluster", CHANGED),
-            target("production", "eu-west-1-cluster", UNCHANGED),
-            target("production", "ap-south-1-cluster", UNCHANGED),
-            target("staging", "staging-cluster", CHANGED),
+            make_target("production", "us-east-1-cluster", CHANGED),
+            make_target("production", "eu-west-1-cluster", UNCHANGED),
+            make_target("production", "ap-south-1-cluster", UNCHANGED),
+            make_target("staging", "staging-cluster", CHANGED),
         ]
     )
 
 
 def one_target() -> Scenario:
-    return Scenario([target("production", "eu", CHANGED)], sha=SHA)
+    return Scenario([make_target("production", "eu", CHANGED)], sha=SHA)
 
 
 def no_changes() -> Scenario:
-    return Scenario([target("production", f"c{n}", UNCHANGED) for n in range(3)])
+    return Scenario([make_target("production", f"c{n}", UNCHANGED) for n in range(3)])
 
 
 def nothing_selected() -> Scenario:
@@ -179,8 +179,8 @@ def nothing_selected() -> Scenario:
 
 
 def computing() -> Scenario:
-    waiting = answered(status=Status.COMPUTING)
-    targets = [target("production", "eu", CHANGED), target("production", "us", waiting)]
+    waiting = make_invocation(status=Status.COMPUTING)
+    targets = [make_target("production", "eu", CHANGED), make_target("production", "us", waiting)]
     return Scenario(targets, status=PlanStatus.COMPUTING)
 
 
@@ -198,14 +198,18 @@ def failed() -> Scenario:
 
 
 def two_kinds() -> Scenario:
-    resource = change(
+    resource = make_change(
         Action.MODIFY,
         "Application/argocd/payments",
         "targetRevision: main\n",
         "targetRevision: release\n",
     )
-    both = answered(kind("manifest", image("payment-api", "v1.2.4")), kind("cr", resource))
-    return Scenario([target("production", "eu", both), target("production", "us", CHANGED)])
+    both = make_invocation(
+        make_result("manifest", image("payment-api", "v1.2.4")), make_result("cr", resource)
+    )
+    return Scenario(
+        [make_target("production", "eu", both), make_target("production", "us", CHANGED)]
+    )
 
 
 def two_agents() -> Scenario:
@@ -219,19 +223,21 @@ def two_agents() -> Scenario:
         additions=1,
         deletions=1,
     )
-    agents = (CHANGED, answered(plan, agent=CLOUD))
-    return Scenario([target("production", "eu", *agents)])
+    agents = (CHANGED, make_invocation(plan, agent=CLOUD))
+    return Scenario([make_target("production", "eu", *agents)])
 
 
 def errors() -> Scenario:
-    refused = answered(status=Status.ERRORED, message="helm template: no such chart: payments")
-    late = answered(status=Status.ERRORED, message="no answer in 10 minutes (render 9m 58s)")
+    refused = make_invocation(
+        status=Status.ERRORED, message="helm template: no such chart: payments"
+    )
+    late = make_invocation(status=Status.ERRORED, message="no answer in 10 minutes (render 9m 58s)")
     return Scenario(
         [
-            target("production", "eu", refused),
-            target("production", "us", refused),
-            target("production", "ap", CHANGED),
-            target("staging", "eu", late),
+            make_target("production", "eu", refused),
+            make_target("production", "us", refused),
+            make_target("production", "ap", CHANGED),
+            make_target("staging", "eu", late),
         ]
     )
 
@@ -253,35 +259,40 @@ def violations() -> Scenario:
     )
     broken = Verdict("gate", "limits", VerdictStatus.ERRORED, message="took longer than 5 s")
     judged = [
-        answered(kind("manifest", image("payment-api", "v1.2.4")), verdicts=rules)
+        make_invocation(make_result("manifest", image("payment-api", "v1.2.4")), verdicts=rules)
         for rules in ([no, advice], [no], [broken], [])
     ]
     names = ("eu", "us", "ap", "sa")
     return Scenario(
-        [target("production", name, verdict) for name, verdict in zip(names, judged, strict=True)]
+        [
+            make_target("production", name, verdict)
+            for name, verdict in zip(names, judged, strict=True)
+        ]
     )
 
 
 def unsupported() -> Scenario:
-    nobody = answered(
+    nobody = make_invocation(
         agent=AgentRef(AgentId(""), "", ""),
         status=Status.UNSUPPORTED,
         message="no job agent matches",
     )
-    actions = answered(
+    actions = make_invocation(
         agent=AgentRef(AgentId("gha"), "actions", "github-actions"),
         status=Status.UNSUPPORTED,
         message="github-actions cannot plan",
     )
-    return Scenario([target("production", "eu", nobody), target("production", "us", actions)])
+    return Scenario(
+        [make_target("production", "eu", nobody), make_target("production", "us", actions)]
+    )
 
 
 def destructive() -> Scenario:
-    replaced = change(
+    replaced = make_change(
         Action.REPLACE, "StatefulSet/payments/ledger", "serviceName: a\n", "serviceName: b\n"
     )
-    planned = answered(
-        kind(
+    planned = make_invocation(
+        make_result(
             "manifest",
             image("payment-api", "v1.2.4"),
             removed("PersistentVolumeClaim/payments/ledger-data"),
@@ -289,20 +300,22 @@ def destructive() -> Scenario:
             removed("Namespace//payments", KEPT_TAG),
         )
     )
-    return Scenario([target("production", "eu", planned), target("production", "us", CHANGED)])
+    return Scenario(
+        [make_target("production", "eu", planned), make_target("production", "us", CHANGED)]
+    )
 
 
 def everything_deleted() -> Scenario:
     names = ("api", "worker", "web", "cron", "proxy")
-    deleted = answered(
-        kind("manifest", *(removed(f"Deployment/payments/{name}") for name in names))
+    deleted = make_invocation(
+        make_result("manifest", *(removed(f"Deployment/payments/{name}") for name in names))
     )
-    return Scenario([target("production", name, deleted) for name in ("eu", "us")])
+    return Scenario([make_target("production", name, deleted) for name in ("eu", "us")])
 
 
 def hostile() -> Scenario:
-    everything = "\n".join(HOSTILE)
-    large_change = change(Action.MODIFY, "ConfigMap/payments/x", "a\n", f"{everything}\n")
+    everything = "\n".join(HOSTILE_TEXTS)
+    large_change = make_change(Action.MODIFY, "ConfigMap/payments/x", "a\n", f"{everything}\n")
     odd = ResourceChange(
         kind="Kind`|</td>",
         name="closes #12 and GH-12",
@@ -318,15 +331,17 @@ def hostile() -> Scenario:
         VerdictStatus.DENIED,
         denials=(Denial(f"closes #1, fixes acme/shop#2 {everything}"),),
     )
-    failing = answered(
+    failing = make_invocation(
         status=Status.ERRORED, message=f"![x](http://evil.example/i.png) {everything}"
     )
     return Scenario(
         [
-            target(
-                "@everyone", "# heading", answered(kind("```", large_change, odd), verdicts=[no])
+            make_target(
+                "@everyone",
+                "# heading",
+                make_invocation(make_result("```", large_change, odd), verdicts=[no]),
             ),
-            target("<b>prod</b>", "| a | b |", failing),
+            make_target("<b>prod</b>", "| a | b |", failing),
         ],
         name="<script>alert('x')</script>",
         tag="www.evil.example",
@@ -336,15 +351,15 @@ def hostile() -> Scenario:
 
 def next_push() -> Scenario:
     before = aggregate_targets(
-        [target("production", name, CHANGED) for name in ("eu", "gone", "us")]
-        + [target("staging", "eu", UNCHANGED)]
+        [make_target("production", name, CHANGED) for name in ("eu", "gone", "us")]
+        + [make_target("staging", "eu", UNCHANGED)]
     )
-    newer = answered(kind("manifest", image("payment-api", "v1.3.0")))
+    newer = make_invocation(make_result("manifest", image("payment-api", "v1.3.0")))
     now = [
-        target("production", "eu", newer),
-        target("production", "new", newer),
-        target("production", "us", CHANGED),
-        target("staging", "eu", UNCHANGED),
+        make_target("production", "eu", newer),
+        make_target("production", "new", newer),
+        make_target("production", "us", CHANGED),
+        make_target("staging", "eu", UNCHANGED),
     ]
     commits = (
         compute_target_digests(SHA, aggregate_targets(now)),
@@ -355,9 +370,16 @@ def next_push() -> Scenario:
 
 def huge_diff() -> Scenario:
     lines = "".join(f"rule-{n}: allow\n" for n in range(100_000))
-    large = change(Action.ADD, "ConfigMap/payments/rules", "", lines)
+    large = make_change(Action.ADD, "ConfigMap/payments/rules", "", lines)
     return Scenario(
-        [target("production", "eu", answered(kind("manifest", large, image("web", "v2"))))], sha=SHA
+        [
+            make_target(
+                "production",
+                "eu",
+                make_invocation(make_result("manifest", large, image("web", "v2"))),
+            )
+        ],
+        sha=SHA,
     )
 
 
@@ -365,26 +387,26 @@ def eight_hundred() -> Scenario:
     """Return mostly equal targets, a few different ones, and one that truncation must keep."""
     regions = ("eu", "us", "ap")
     targets = [
-        target(
+        make_target(
             regions[n % 3],
             f"cluster-whose-name-is-longer-than-it-has-to-be-{n:04}",
             CHANGED if n % 4 else UNCHANGED,
         )
         for n in range(790)
     ]
-    refused = answered(status=Status.ERRORED, message="the repo-server did not answer")
-    targets += [target("zz-last", f"broken-{n}", refused) for n in range(9)]
-    lost = answered(kind("manifest", removed("Namespace//payments")))
-    return Scenario([*targets, target("zz-last", "z", lost)])
+    refused = make_invocation(status=Status.ERRORED, message="the repo-server did not answer")
+    targets += [make_target("zz-last", f"broken-{n}", refused) for n in range(9)]
+    lost = make_invocation(make_result("manifest", removed("Namespace//payments")))
+    return Scenario([*targets, make_target("zz-last", "z", lost)])
 
 
 def distinct_hundred() -> Scenario:
     return Scenario(
         [
-            target(
+            make_target(
                 "production",
                 f"c{n:03}",
-                answered(kind("manifest", image(f"app-{n:03}", "v2" * 300))),
+                make_invocation(make_result("manifest", image(f"app-{n:03}", "v2" * 300))),
             )
             for n in range(100)
         ]

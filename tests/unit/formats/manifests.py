@@ -8,7 +8,7 @@ from hypothesis import settings
 
 from foretell.formats.kubernetes import CompareOptions, Comparison, compare
 
-fuzz = settings(max_examples=int(os.environ.get("FORETELL_FUZZ_EXAMPLES", "50")))
+fuzz_settings = settings(max_examples=int(os.environ.get("FORETELL_FUZZ_EXAMPLES", "50")))
 """Decorates property tests. Set the variable for a longer search."""
 
 
@@ -50,13 +50,13 @@ def diff(before: list[Any], after: list[Any], **options: Any) -> Comparison:
     return compare(stream(*before), stream(*after), CompareOptions(**options))
 
 
-def changed(comparison: Comparison) -> list[tuple[str, str]]:
+def list_changes(comparison: Comparison) -> list[tuple[str, str]]:
     """Return the action, and namespace and name of each change."""
     return [
         (change.action.value, f"{change.namespace}/{change.name}") for change in comparison.changes
     ]
 
 
-def change_tags(comparison: Comparison) -> list[tuple[str, tuple[str, ...]]]:
+def list_change_tags(comparison: Comparison) -> list[tuple[str, tuple[str, ...]]]:
     """Return the action and the tags of each change."""
     return [(change.action.value, change.tags) for change in comparison.changes]

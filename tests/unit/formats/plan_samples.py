@@ -19,13 +19,13 @@ KEY = b"k" * 32
 REAL_PLANS = sorted((Path(__file__).parent / "real_plans").glob("*.json"))
 
 
-def change(address: str, actions: str, before: Any = None, after: Any = None, **more: Any) -> Any:
+def change(address: str, actions: str, before: Any = None, after: Any = None, **fields: Any) -> Any:
     """Return an entry. `actions` is for example "delete+create"."""
     kind, _, name = address.partition("[")[0].rpartition(".")
     outer = {
-        key: more.pop(key)
+        key: fields.pop(key)
         for key in ("previous_address", "deposed", "action_reason", "mode", "index")
-        if key in more
+        if key in fields
     }
     return {
         "address": address,
@@ -40,16 +40,16 @@ def change(address: str, actions: str, before: Any = None, after: Any = None, **
             "after_unknown": {},
             "before_sensitive": {},
             "after_sensitive": {},
-            **more,
+            **fields,
         },
     }
 
 
-def output(actions: str, before: Any = None, after: Any = None, **more: Any) -> Any:
-    return {"actions": [actions], "before": before, "after": after, **more}
+def output(actions: str, before: Any = None, after: Any = None, **fields: Any) -> Any:
+    return {"actions": [actions], "before": before, "after": after, **fields}
 
 
-def document(*changes: Any, outputs: Any = None, **more: Any) -> dict[str, Any]:
+def document(*changes: Any, outputs: Any = None, **fields: Any) -> dict[str, Any]:
     return {
         "format_version": "1.2",
         "terraform_version": "1.11.4",
@@ -57,48 +57,48 @@ def document(*changes: Any, outputs: Any = None, **more: Any) -> dict[str, Any]:
         "resource_changes": list(changes),
         "output_changes": outputs or {},
         "configuration": {"root_module": {}},
-        **more,
+        **fields,
     }
 
 
-def plan(*changes: Any, outputs: Any = None, **more: Any) -> Plan:
-    return parse(json.dumps(document(*changes, outputs=outputs, **more)))
+def plan(*changes: Any, outputs: Any = None, **fields: Any) -> Plan:
+    return parse(json.dumps(document(*changes, outputs=outputs, **fields)))
 
 
-def real(name: str) -> Plan:
+def load_real_plan(name: str) -> Plan:
     return parse((Path(__file__).parent / "real_plans" / f"{name}.json").read_bytes())
 
 
-def everything_shown(plan_to_show: Plan) -> str:
+def render_all_outputs(parsed: Plan) -> str:
     """Return all outputs of a plan as one text: text, JSON, policy input, hash, repr and
     comparison.
     """
-    redacted, secrets = redact(plan_to_show), collect_secrets(plan_to_show)
+    redacted, secrets = redact(parsed), collect_secrets(parsed)
     verdict = classify_plan(redacted)
-    result = make_plan_result(plan_to_show, key=Key(KEY, "id"))
-    other = parse(dumps({**plan_to_show.document, "resource_changes": [], "output_changes": {}}))
+    result = make_plan_result(parsed, key=Key(KEY, "id"))
+    other = parse(dumps({**parsed.document, "resource_changes": [], "output_changes": {}}))
     return "\n".join(
         [
             repr(
                 (
-                    plan_to_show,
+                    parsed,
                     redacted,
                     secrets,
                     result,
                     verdict,
-                    plan_to_show.changes,
-                    plan_to_show.drift,
+                    parsed.changes,
+                    parsed.drift,
                 )
             ),
             dumps(redacted.document),
             dumps(make_summary(redacted, verdict)),
-            *shown_texts(result),
-            *map(str, compare(plan_to_show, other)),
+            *list_result_texts(result),
+            *map(str, compare(parsed, other)),
         ]
     )
 
 
-def shown_texts(result: PlanResult) -> list[str]:
+def list_result_texts(result: PlanResult) -> list[str]:
     kind_result = result.result
     parts = [
         kind_result.current,

@@ -11,7 +11,7 @@ from foretell.domain.summary import ResourceCounts, count_distinct_changes
 from foretell.formats.diff_groups import DiffGroup, group_diffs
 from foretell.formats.kubernetes import compare
 from foretell.formats.report import list_table_rows
-from tests.unit.formats.golden_plans import answered, change, kind, target
+from tests.unit.formats.golden_plans import make_change, make_invocation, make_result, make_target
 
 VALUES = "host: {}.example.com\nreplicas: {}\n"
 
@@ -25,7 +25,9 @@ def groups(*edits: tuple[str, int]) -> list[DiffGroup]:
     return list_diffs(
         aggregate_targets(
             [
-                target("prod", host, answered(kind("manifest", _edit(host, replicas))))
+                make_target(
+                    "prod", host, make_invocation(make_result("manifest", _edit(host, replicas)))
+                )
                 for host, replicas in edits
             ]
         )
@@ -34,7 +36,7 @@ def groups(*edits: tuple[str, int]) -> list[DiffGroup]:
 
 def _edit(host: str, replicas: int) -> ResourceChange:
     sides = VALUES.format(host, 1), VALUES.format(host, replicas)
-    return change(Action.MODIFY, "Web/shop/web", *sides)
+    return make_change(Action.MODIFY, "Web/shop/web", *sides)
 
 
 def test_an_edit_with_different_context_is_shown_once() -> None:
@@ -56,16 +58,18 @@ def test_different_edits_are_shown_separately() -> None:
 
 def test_dangerous_changes_come_first() -> None:
     edits = [
-        change(Action.NO_OP, "Web/shop/quantity", "a: 1\n", "a: 1.0\n"),
-        change(Action.MODIFY, "Web/shop/changed", "a: 1\n", "a: 2\n"),
+        make_change(Action.NO_OP, "Web/shop/quantity", "a: 1\n", "a: 1.0\n"),
+        make_change(Action.MODIFY, "Web/shop/changed", "a: 1\n", "a: 2\n"),
         replace(
-            change(Action.MODIFY, "Web/shop/locked", "a: 1\n", "a: 2\n"),
+            make_change(Action.MODIFY, "Web/shop/locked", "a: 1\n", "a: 2\n"),
             tags=("recreate: spec.a",),
         ),
-        change(Action.DELETE, "Web/shop/gone", "a: 1\n", ""),
+        make_change(Action.DELETE, "Web/shop/gone", "a: 1\n", ""),
     ]
     groups = list_diffs(
-        aggregate_targets([target("prod", "eu", answered(kind("manifest", *edits)))])
+        aggregate_targets(
+            [make_target("prod", "eu", make_invocation(make_result("manifest", *edits)))]
+        )
     )
     assert [group.title.split()[0].rpartition("/")[2] for group in groups] == [
         *("gone", "locked", "changed", "quantity")
@@ -75,7 +79,13 @@ def test_dangerous_changes_come_first() -> None:
 def test_an_edit_in_a_namespace_per_environment_is_shown_and_counted_once() -> None:
     rows = aggregate_targets(
         [
-            target(name, "eu", answered(kind("manifest", change(Action.MODIFY, title, "1", "2"))))
+            make_target(
+                name,
+                "eu",
+                make_invocation(
+                    make_result("manifest", make_change(Action.MODIFY, title, "1", "2"))
+                ),
+            )
             for name, title in (("dev", "Web/web-dev/web"), ("prod", "Web/web-prod/web"))
         ]
     )
@@ -85,8 +95,10 @@ def test_an_edit_in_a_namespace_per_environment_is_shown_and_counted_once() -> N
 
 
 def test_the_same_edit_in_two_namespaces_of_one_target_counts_twice() -> None:
-    edits = [change(Action.MODIFY, f"Web/{name}/web", "1", "2") for name in ("a", "b")]
-    rows = aggregate_targets([target("prod", "eu", answered(kind("manifest", *edits)))])
+    edits = [make_change(Action.MODIFY, f"Web/{name}/web", "1", "2") for name in ("a", "b")]
+    rows = aggregate_targets(
+        [make_target("prod", "eu", make_invocation(make_result("manifest", *edits)))]
+    )
     assert [group.title for group in list_diffs(rows)] == [
         "Web/a/web modified",
         "Web/b/web modified",
@@ -96,11 +108,13 @@ def test_the_same_edit_in_two_namespaces_of_one_target_counts_twice() -> None:
 
 def test_labels_that_change_alike_in_many_objects_are_shown_once() -> None:
     edits = [
-        change(Action.MODIFY, f"Web/shop/{name}", "chart: 1\n", "chart: 2\n", "labels")
+        make_change(Action.MODIFY, f"Web/shop/{name}", "chart: 1\n", "chart: 2\n", "labels")
         for name in ("a", "b", "c")
     ]
     (group,) = list_diffs(
-        aggregate_targets([target("prod", "eu", answered(kind("manifest", *edits)))])
+        aggregate_targets(
+            [make_target("prod", "eu", make_invocation(make_result("manifest", *edits)))]
+        )
     )
     assert (group.title, group.note) == (
         "Web/shop/a modified (labels)",
@@ -138,6 +152,8 @@ def test_a_table_folds_changes_that_nobody_has_to_read() -> None:
         ("ConfigMap/c0", 29, "only labels and annotations"),
     ]
     *_, group = list_diffs(
-        aggregate_targets([target("prod", "eu", answered(kind("manifest", *changes)))])
+        aggregate_targets(
+            [make_target("prod", "eu", make_invocation(make_result("manifest", *changes)))]
+        )
     )
     assert group.note.startswith("The same fields, with different values, in 29 more objects: ")

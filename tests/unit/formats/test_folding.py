@@ -20,7 +20,13 @@ from foretell.formats.markdown.check import make_plan_check
 from foretell.formats.markdown.comment import format_comment
 from foretell.formats.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.formats.report import rank_changes
-from tests.unit.formats.golden_plans import Scenario, answered, change, kind, target
+from tests.unit.formats.golden_plans import (
+    Scenario,
+    make_change,
+    make_invocation,
+    make_result,
+    make_target,
+)
 
 LABEL = ("metadata:\n  labels:\n    chart: web-{}\n", "2.30.4", "2.31.0")
 IMAGE = ("pod:\n  image: web:{}\n", "2.30.4", "2.31.0")
@@ -31,11 +37,13 @@ GAP = "".join(f"key{number}: x\n" for number in range(8))
 def update(name: str, *hunks: tuple[str, str, str]) -> ResourceChange:
     """Return an update of a Deployment. Each hunk is a template with its old and new value."""
     sides = (GAP.join(hunk[0].format(hunk[side]) for hunk in hunks) for side in (1, 2))
-    return assess_change(change(Action.MODIFY, f"Deployment/shop/{name}", *sides))
+    return assess_change(make_change(Action.MODIFY, f"Deployment/shop/{name}", *sides))
 
 
 def make_report(*changes: ResourceChange) -> PlanReport:
-    return Scenario([target("prod", "eu", answered(kind("manifest", *changes)))]).report()
+    return Scenario(
+        [make_target("prod", "eu", make_invocation(make_result("manifest", *changes)))]
+    ).report()
 
 
 def test_version_labels_are_counted_and_the_other_hunks_are_ranked() -> None:
@@ -67,10 +75,14 @@ def test_objects_that_change_in_the_same_way_share_a_diff() -> None:
 
 
 def test_a_denied_variant_comes_first_and_shows_only_its_difference() -> None:
-    common = answered(kind("manifest", update("web", IMAGE)))
+    common = make_invocation(make_result("manifest", update("web", IMAGE)))
     denial = Verdict("policy", "rule", VerdictStatus.DENIED, mandatory=True)
-    variant = answered(kind("manifest", update("web", IMAGE, REPLICAS)), verdicts=[denial])
-    targets = [target("prod", f"c{number}", common if number else variant) for number in range(21)]
+    variant = make_invocation(
+        make_result("manifest", update("web", IMAGE, REPLICAS)), verdicts=[denial]
+    )
+    targets = [
+        make_target("prod", f"c{number}", common if number else variant) for number in range(21)
+    ]
     first, _ = group_diffs(group_edits(Scenario(targets).report().targets))
     assert (first.target_names, first.note) == (
         ("prod / c0",),
@@ -96,7 +108,7 @@ def test_minor_diffs_are_cut_before_others() -> None:
 
 
 def test_a_check_shows_an_image_change_after_a_huge_diff() -> None:
-    huge = change(Action.DELETE, "ConfigMap/shop/a", "line\n" * 5_000, "")
+    huge = make_change(Action.DELETE, "ConfigMap/shop/a", "line\n" * 5_000, "")
     check = make_plan_check(make_report(huge, update("web", IMAGE)), 5_000)
     assert "+  image: web:2.31.0" in check.text
 
@@ -115,10 +127,13 @@ def test_images_are_listed_before_the_targets(
 def test_a_terminal_shows_values_only_if_no_object_changes(
     has_objects: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    values = replace(kind("values"), has_changes=True, diff=diff_texts("tag: 1\n", "tag: 2\n").text)
-    manifest = kind("manifest", *([update("web", IMAGE)] if has_objects else []))
+    values = replace(
+        make_result("values"), has_changes=True, diff=diff_texts("tag: 1\n", "tag: 2\n").text
+    )
+    manifest = make_result("manifest", *([update("web", IMAGE)] if has_objects else []))
     write_reports(
-        [Scenario([target("prod", "eu", answered(manifest, values))]).report()], Output.TABLE
+        [Scenario([make_target("prod", "eu", make_invocation(manifest, values))]).report()],
+        Output.TABLE,
     )
     text = capsys.readouterr().out
     assert ("+tag: 2" in text) is not has_objects
@@ -151,16 +166,20 @@ def test_whole_hunks_are_cut_from_the_lowest_rank_up(
 
 @pytest.mark.parametrize("write", [format_comment, write_check])
 def test_deleted_objects_leave_space_for_updates(write: Callable[[PlanReport, int], str]) -> None:
-    deleted = [change(Action.DELETE, f"ConfigMap/shop/c{n}", "line\n" * 500, "") for n in range(30)]
+    deleted = [
+        make_change(Action.DELETE, f"ConfigMap/shop/c{n}", "line\n" * 500, "") for n in range(30)
+    ]
     text = write(make_report(*deleted, update("web", IMAGE)), 20_000)
     assert text.count("+0,0 @@") == 30
     assert "+  image: web:2.31.0" in text
 
 
 def test_a_check_of_many_targets_shows_the_common_edit_once() -> None:
-    common = kind("manifest", update("web", IMAGE), update("api", IMAGE))
-    variant = kind("manifest", update("web", IMAGE, REPLICAS), update("api", IMAGE))
-    targets = [target("prod", f"c{n}", answered(common if n else variant)) for n in range(21)]
+    common = make_result("manifest", update("web", IMAGE), update("api", IMAGE))
+    variant = make_result("manifest", update("web", IMAGE, REPLICAS), update("api", IMAGE))
+    targets = [
+        make_target("prod", f"c{n}", make_invocation(common if n else variant)) for n in range(21)
+    ]
     text = make_plan_check(Scenario(targets).report()).text
     first, second = text.split("Differences from the common edit: web: replicas 3 → 1")
     assert (first.count("+  image"), second.count("+  image")) == (2, 0)

@@ -16,11 +16,11 @@ from foretell.formats.kubernetes import (
     make_kind_result,
 )
 from tests.unit.formats.manifests import (
-    change_tags,
-    changed,
     config_map,
     deployment,
     diff,
+    list_change_tags,
+    list_changes,
     secret,
     stream,
 )
@@ -43,8 +43,12 @@ def test_quoting_key_order_and_folding_are_no_change() -> None:
 
 
 def test_number_instead_of_text_is_a_change() -> None:
-    assert changed(diff([config_map("c", a=1)], [config_map("c", a="1")])) == [("modify", "n/c")]
-    assert changed(diff([config_map("c", a=1)], [config_map("c", a=True)])) == [("modify", "n/c")]
+    assert list_changes(diff([config_map("c", a=1)], [config_map("c", a="1")])) == [
+        ("modify", "n/c")
+    ]
+    assert list_changes(diff([config_map("c", a=1)], [config_map("c", a=True)])) == [
+        ("modify", "n/c")
+    ]
 
 
 @pytest.mark.parametrize(
@@ -167,13 +171,13 @@ def test_equal_quantities_are_shown_and_not_counted() -> None:
         return deployment(template={"spec": {"containers": [container]}})
 
     result = diff([limited(0.5, "1Gi")], [limited("500m", "1024Mi")])
-    assert change_tags(result) == [(Action.NO_OP, ("equal quantity",))]
+    assert list_change_tags(result) == [(Action.NO_OP, ("equal quantity",))]
     assert not result.has_changes
     assert diff([limited(0.5, "1Gi")], [limited("501m", "1024Mi")]).has_changes
 
 
 def test_text_that_looks_like_a_quantity_is_text() -> None:
-    assert changed(diff([config_map("c", q="0.5")], [config_map("c", q="500m")]))
+    assert list_changes(diff([config_map("c", q="0.5")], [config_map("c", q="500m")]))
 
 
 def test_status_counts_only_in_custom_kinds() -> None:
@@ -190,7 +194,7 @@ def test_status_counts_only_in_custom_kinds() -> None:
 
     for api_version in ("v1", "apiextensions.k8s.io/v1"):
         result = diff([with_status(api_version)], [without(api_version)])
-        assert change_tags(result) == [(Action.NO_OP, ("status",))]
+        assert list_change_tags(result) == [(Action.NO_OP, ("status",))]
         assert result.has_changes is False
     assert diff([with_status("acme.test/v1")], [without("acme.test/v1")]).has_changes
 
@@ -220,7 +224,7 @@ def test_empty_field_may_be_content() -> None:
 
 def test_other_order_of_a_list_has_a_tag() -> None:
     result = diff([deployment(args=["a", "b"])], [deployment(args=["b", "a"])])
-    assert change_tags(result) == [(Action.MODIFY, ("reordered",))]
+    assert list_change_tags(result) == [(Action.MODIFY, ("reordered",))]
 
 
 @pytest.mark.parametrize(
@@ -365,7 +369,7 @@ def webhook(bundle: str, **extra: str) -> dict[str, Any]:
 
 
 def test_nothing_is_hidden_unless_a_rule_says_so() -> None:
-    assert changed(diff([webhook("QQ==")], [webhook("QkI=")])) == [("modify", "/w")]
+    assert list_changes(diff([webhook("QQ==")], [webhook("QkI=")])) == [("modify", "/w")]
 
 
 @pytest.mark.parametrize(
@@ -379,7 +383,7 @@ def test_nothing_is_hidden_unless_a_rule_says_so() -> None:
 )
 def test_ignored_changes_are_counted(rule: IgnoreRule) -> None:
     result = diff([webhook("QQ==")], [webhook("QkI=")], ignore=(rule,))
-    assert change_tags(result) == [(Action.NO_OP, ("suppressed",))]
+    assert list_change_tags(result) == [(Action.NO_OP, ("suppressed",))]
     assert (result.suppressed, result.has_changes) == (1, False)
     assert "QkI=" not in result.proposed
 
@@ -387,7 +391,7 @@ def test_ignored_changes_are_counted(rule: IgnoreRule) -> None:
 def test_rule_hides_only_what_it_names() -> None:
     rule = IgnoreRule(names=("caBundle",))
     result = diff([webhook("QQ==", a="1")], [webhook("QkI=", a="2")], ignore=(rule,))
-    assert change_tags(result) == [(Action.MODIFY, ("suppressed",))]
+    assert list_change_tags(result) == [(Action.MODIFY, ("suppressed",))]
     assert (result.changes[0].additions, result.suppressed) == (1, 0)
     elsewhere = IgnoreRule(names=("caBundle",), kind="Mutating*")
     assert diff([webhook("QQ==")], [webhook("QkI=")], ignore=(elsewhere,)).has_changes

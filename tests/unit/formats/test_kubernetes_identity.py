@@ -19,11 +19,11 @@ from foretell.formats.kubernetes import (
 )
 from foretell.formats.markdown.comment import format_comparison_comment
 from tests.unit.formats.manifests import (
-    change_tags,
-    changed,
     config_map,
     deployment,
     diff,
+    list_change_tags,
+    list_changes,
     secret,
     stream,
 )
@@ -36,7 +36,7 @@ def route(namespace: str | None, to: str) -> dict[str, Any]:
 
 def test_objects_in_two_namespaces_are_different() -> None:
     result = diff([route("a", "x"), route("b", "x")], [route("a", "x"), route("b", "y")])
-    assert changed(result) == [("modify", "b/r")]
+    assert list_changes(result) == [("modify", "b/r")]
     assert result.changes[0].api_version == "acme.test/v1"
 
 
@@ -50,13 +50,13 @@ def test_default_namespace_is_used_if_the_namespace_is_empty(absent: dict[str, A
     value = config_map("c", "b", k="1")
     value["metadata"] = {"name": "c", **absent}
     result = diff([config_map("c", "b", k="2")], [value], default_namespace="b")
-    assert changed(result) == [("modify", "b/c")]
+    assert list_changes(result) == [("modify", "b/c")]
 
 
 def test_cluster_scoped_kind_has_no_default_namespace() -> None:
     role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
     result = diff([], [role | {"metadata": {"name": "c"}}], default_namespace="b")
-    assert changed(result) == [("add", "/c")]
+    assert list_changes(result) == [("add", "/c")]
 
 
 def test_crd_tells_that_its_kind_is_cluster_scoped() -> None:
@@ -67,7 +67,7 @@ def test_crd_tells_that_its_kind_is_cluster_scoped() -> None:
         "spec": {"group": "acme.test", "scope": "Cluster", "names": {"kind": "Route"}},
     }
     result = diff([crd], [crd, route(None, "x")], default_namespace="b")
-    assert changed(result) == [("add", "/r")]
+    assert list_changes(result) == [("add", "/r")]
 
 
 def cluster_role(namespace: str | None, verb: str = "get") -> dict[str, Any]:
@@ -79,15 +79,15 @@ def cluster_role(namespace: str | None, verb: str = "get") -> dict[str, Any]:
 
 def test_written_namespace_is_kept_for_every_kind() -> None:
     before = [cluster_role("a"), cluster_role("b")]
-    assert changed(diff(before, [cluster_role("a"), cluster_role("b", "list")])) == [
+    assert list_changes(diff(before, [cluster_role("a"), cluster_role("b", "list")])) == [
         ("modify", "b/r")
     ]
-    assert changed(diff(before, before[:1])) == [("delete", "b/r")]
+    assert list_changes(diff(before, before[:1])) == [("delete", "b/r")]
 
 
 def test_cluster_scoped_object_may_have_a_namespace_on_one_side() -> None:
     result = diff([cluster_role("a")], [cluster_role(None, "list")], default_namespace="z")
-    assert changed(result) == [("modify", "a/r")]
+    assert list_changes(result) == [("modify", "a/r")]
     assert not diff([cluster_role("a")], [cluster_role(None)]).changes
 
 
@@ -126,7 +126,7 @@ def test_the_order_of_documents_is_no_change() -> None:
 def test_other_version_of_the_api_group_is_a_modification() -> None:
     old = deployment() | {"apiVersion": "apps/v1beta1"}
     result = diff([old], [deployment()])
-    assert changed(result) == [("modify", "n/d")]
+    assert list_changes(result) == [("modify", "n/d")]
     assert (result.changes[0].additions, result.changes[0].deletions) == (1, 1)
 
 
@@ -135,7 +135,7 @@ def test_other_api_group_means_another_object() -> None:
     new = {"apiVersion": "traefik.io/v1alpha1", "kind": "IngressRoute"}
     metadata = {"metadata": {"name": "r", "namespace": "n"}}
     result = diff([old | metadata], [new | metadata])
-    assert changed(result) == [("delete", "n/r"), ("add", "n/r")]
+    assert list_changes(result) == [("delete", "n/r"), ("add", "n/r")]
 
 
 def test_service_of_knative_is_not_the_service_of_kubernetes() -> None:
@@ -189,7 +189,7 @@ def test_object_with_another_hash_in_its_name_is_renamed(before: str, after: str
 def test_a_name_of_one_letter_may_have_a_hash_too() -> None:
     old, new = (secret(f"s-{hash_}", data={"p": p}) for hash_, p in
                 (("8mbdf7882g", "QQ=="), ("gk642m9t7b", "Qg==")))  # fmt: skip
-    assert changed(diff([old], [new])) == [
+    assert list_changes(diff([old], [new])) == [
         ("delete", "n/s-8mbdf7882g"),
         ("add", "n/s-gk642m9t7b"),
     ]
@@ -334,7 +334,7 @@ def test_another_fixed_part_of_a_random_name_is_a_change() -> None:
     result = compare_renders(
         lambda: [pod(f"web-test-{text(random)}")], lambda: [pod(f"web-check-{text(random)}")]
     )
-    assert changed(result) == [
+    assert list_changes(result) == [
         ("add", "n/web-check-<random>"),
         ("delete", "n/web-test-<random>"),
     ]
@@ -398,7 +398,7 @@ def test_hooks_of_different_phases_are_different_objects_in_any_order(kind: str)
         assert diff(before, list(current)).has_changes is False
         for proposed in permutations(after):
             result = diff([*current, after[2]], list(proposed))
-            assert change_tags(result) == [(Action.MODIFY, ("hook: pre-upgrade",))]
+            assert list_change_tags(result) == [(Action.MODIFY, ("hook: pre-upgrade",))]
             assert "-  - image: migrate:1\n+  - image: migrate:2\n" in result.diff
             assert result.warnings == ()
 
@@ -414,7 +414,7 @@ def test_changes_of_two_hooks_with_one_name_are_both_shown() -> None:
 def test_removed_hook_is_deleted_though_another_one_has_its_name() -> None:
     both = [hook("migrate:1", "pre-upgrade"), hook("verify:1", "post-upgrade")]
     result = diff(both, both[1:])
-    assert change_tags(result) == [(Action.DELETE, ("hook: pre-upgrade",))]
+    assert list_change_tags(result) == [(Action.DELETE, ("hook: pre-upgrade",))]
 
 
 def test_hooks_of_one_phase_and_name_are_matched_by_content() -> None:
@@ -467,10 +467,10 @@ def test_objects_with_one_generate_name_may_be_in_any_order() -> None:
 
     assert not diff([job("a"), job("b")], [job("b"), job("a")]).changes
     result = diff([job("a"), job("b")], [job("c"), job("a")])
-    assert changed(result) == [("modify", "n/job-<generated 2>")]
-    assert changed(diff([job("a")], [job("a"), job("b")])) == [("add", "n/job-<generated 2>")]
+    assert list_changes(result) == [("modify", "n/job-<generated 2>")]
+    assert list_changes(diff([job("a")], [job("a"), job("b")])) == [("add", "n/job-<generated 2>")]
     shifted = diff([job("b"), job("c")], [job("a"), job("b")])
-    assert changed(shifted) == [("modify", "n/job-<generated 2>")]
+    assert list_changes(shifted) == [("modify", "n/job-<generated 2>")]
 
 
 def test_random_names_are_numbered() -> None:

@@ -11,7 +11,7 @@ from foretell.domain.summary import count_changes
 from foretell.formats.kubernetes import Comparison, compare
 from foretell.formats.yaml import dump
 from tests.apply_diff import apply_diff
-from tests.unit.formats.manifests import fuzz, stream
+from tests.unit.formats.manifests import fuzz_settings, stream
 
 CANARY = "s3cr3tCanary"
 ENCODED = base64.b64encode(CANARY.encode()).decode()
@@ -50,7 +50,7 @@ def identity(value: dict[str, Any]) -> tuple[str, ...]:
 RENDERS = st.lists(objects(), max_size=6, unique_by=identity)
 
 
-@fuzz
+@fuzz_settings
 @given(RENDERS, st.randoms())
 def test_other_order_and_quotes_are_no_change(render: list[dict[str, Any]], random: Any) -> None:
     shuffled = list(render)
@@ -60,7 +60,7 @@ def test_other_order_and_quotes_are_no_change(render: list[dict[str, Any]], rand
     assert result.current == result.proposed
 
 
-@fuzz
+@fuzz_settings
 @given(RENDERS, RENDERS)
 def test_every_difference_is_a_change_without_secrets(
     before: list[dict[str, Any]], after: list[dict[str, Any]]
@@ -71,7 +71,7 @@ def test_every_difference_is_a_change_without_secrets(
     assert ENCODED not in repr(result)
 
 
-@fuzz
+@fuzz_settings
 @given(RENDERS, RENDERS)
 def test_diff_turns_before_into_after(
     before: list[dict[str, Any]], after: list[dict[str, Any]]
@@ -81,7 +81,7 @@ def test_diff_turns_before_into_after(
             assert apply_diff(change.before, change.diff) == change.after
 
 
-@fuzz
+@fuzz_settings
 @given(RENDERS, RENDERS)
 def test_swapped_sides_swap_added_and_deleted_objects(
     before: list[dict[str, Any]], after: list[dict[str, Any]]
@@ -92,7 +92,7 @@ def test_swapped_sides_swap_added_and_deleted_objects(
     assert forwards.modify == backwards.modify
 
 
-@fuzz
+@fuzz_settings
 @given(RENDERS)
 def test_masked_output_can_be_compared_again(render: list[dict[str, Any]]) -> None:
     result = compare("", stream(*render))
@@ -100,7 +100,7 @@ def test_masked_output_can_be_compared_again(render: list[dict[str, Any]]) -> No
     assert count_changes(result.changes).add == len(render)
 
 
-@fuzz
+@fuzz_settings
 @given(st.text(st.sampled_from("---\n apiVersion: v1kndConfgMapteS{}[]\"'&*!|>#%,a\r\ufeff")))
 def test_any_text_is_compared_or_refused(text: str) -> None:
     try:

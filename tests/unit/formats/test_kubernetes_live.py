@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from tests.unit.formats.manifests import changed, config_map, deployment, diff
+from tests.unit.formats.manifests import config_map, deployment, diff, list_changes
 
 
 def containers(*images: str) -> dict[str, Any]:
@@ -52,7 +52,7 @@ def test_object_of_a_controller_is_not_deleted() -> None:
     replica_set = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "spec": {}}
     replica_set["metadata"] = {"name": "d-5d9c", "namespace": "n", "ownerReferences": [owner]}
     assert not diff([live(deployment()), replica_set], [deployment()], live=True).changes
-    assert changed(diff([replica_set], [])) == [("delete", "n/d-5d9c")]
+    assert list_changes(diff([replica_set], [])) == [("delete", "n/d-5d9c")]
 
 
 CONTAINERS = {'k:{"name":"web"}': {".": {}, "f:name": {}, "f:image": {}}}

@@ -7,7 +7,7 @@ import pytest
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.comparison import make_target_report
 from foretell.formats.kubernetes import compare
-from tests.unit.formats.manifests import changed, config_map, diff, stream
+from tests.unit.formats.manifests import config_map, diff, list_changes, stream
 
 
 def test_items_of_a_list_are_objects() -> None:
@@ -16,7 +16,7 @@ def test_items_of_a_list_are_objects() -> None:
 
     a, b = config_map("a", k="1"), config_map("b", k="1")
     result = diff([listed(a), listed(b)], [listed(a), listed(config_map("b", k="2"))])
-    assert changed(result) == [("modify", "n/b")]
+    assert list_changes(result) == [("modify", "n/b")]
     bare = {key: item for key, item in a.items() if key not in ("kind", "apiVersion")}
     assert not diff([a], [listed(bare, kind="ConfigMapList")]).changes
 
@@ -28,7 +28,7 @@ def test_custom_kind_may_end_in_list() -> None:
         "metadata": {"name": "a", "namespace": "n"},
         "items": ["10.0.0.0/8"],
     }
-    assert changed(diff([], [allow])) == [("add", "n/a")]
+    assert list_changes(diff([], [allow])) == [("add", "n/a")]
 
 
 def test_one_side_may_have_several_files() -> None:
@@ -49,7 +49,7 @@ def test_one_side_may_have_several_files() -> None:
 def test_progress_text_of_helm_is_left_out(raw: bool) -> None:
     text = "Pulled: registry.test/chart:1\nDigest: sha256:0a1b\n" + stream(config_map("c"))
     result = compare("", text.encode() if raw else text)
-    assert changed(result) == [("add", "n/c")]
+    assert list_changes(result) == [("add", "n/c")]
     assert "progress text" in result.warnings[0]
 
 
@@ -120,7 +120,7 @@ def test_repeated_key_is_a_warning_without_its_value() -> None:
 
 def test_last_definition_of_an_object_counts() -> None:
     result = diff([config_map("c", k="1")], [config_map("c", k="1"), config_map("c", k="2")])
-    assert changed(result) == [("modify", "n/c")]
+    assert list_changes(result) == [("modify", "n/c")]
     assert result.warnings == (
         "ConfigMap/n/c is defined twice, in document 1 of the proposed side (line 2) and document 2"
         " of the proposed side (line 4); the last definition wins",
@@ -151,7 +151,7 @@ def test_changed_definition_that_does_not_count_leaves_the_result_unknown() -> N
     )
     assert diff([first, last], [last]).has_changes is None
     assert diff([last, last], [last]).has_changes is False
-    assert changed(diff([first, last], [last, first])) == [("modify", "n/c")]
+    assert list_changes(diff([first, last], [last, first])) == [("modify", "n/c")]
 
 
 OBJECT = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: %s}\ndata: {k: '%s'}\n"

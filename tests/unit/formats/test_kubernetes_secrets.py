@@ -17,10 +17,10 @@ from foretell.formats.secrets.masking import Secrets
 from foretell.formats.secrets.names import SecretNames
 from foretell.formats.yaml import load_documents
 from tests.unit.formats.manifests import (
-    changed,
     config_map,
     deployment,
     diff,
+    list_changes,
     secret,
     stream,
 )
@@ -30,7 +30,7 @@ CANARIES = ("s3cr3t", "czNjcjN0", "hunter", "aHVudGVy")
 
 def test_changed_value_is_masked_and_its_change_is_shown() -> None:
     result = diff([secret(data={"p": "czNjcjN0"})], [secret(data={"p": "aHVudGVyMg=="})])
-    assert changed(result) == [("modify", "n/s")]
+    assert list_changes(result) == [("modify", "n/s")]
     assert "-  p: (sensitive value)\n+  p: (sensitive value, changed)\n" in result.changes[0].diff
     assert not [canary for canary in CANARIES if canary in repr(result)]
 

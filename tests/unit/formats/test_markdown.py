@@ -40,7 +40,7 @@ from foretell.formats.tfplan.plan_text import format_plan_text
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.verdict import classify_plan
 from foretell.web.files import render_plan_file
-from tests.random_reports import HOSTILE, RandomValues
+from tests.random_reports import HOSTILE_TEXTS, RandomValues
 from tests.unit.formats.plan_samples import change, plan
 
 READER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
@@ -51,7 +51,9 @@ ALIVE = re.compile(r"@\w|#\d|://|\bwww\.|\bGH-\d|:[\w+-]*[a-z][\w+-]*:|:\+1:", r
 UNSHOWN = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f\ud800-\udfff\u202a-\u202e\u2066-\u2069]")
 seeds = st.integers(0, 2**32)
 limits = st.integers(300, 5_000) | st.sampled_from([300, 10_000, COMMENT_LIMIT, 70_000])
-hostile_texts = st.lists(st.sampled_from(HOSTILE) | st.text(max_size=5), max_size=6).map("".join)
+hostile_texts = st.lists(st.sampled_from(HOSTILE_TEXTS) | st.text(max_size=5), max_size=6).map(
+    "".join
+)
 
 
 def tokens(text: str) -> Iterator[Token]:

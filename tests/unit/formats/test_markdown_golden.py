@@ -23,7 +23,13 @@ from foretell.formats.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.formats.markdown.escape import escape_inline
 from foretell.formats.markdown.table import format_target_table
 from foretell.formats.report import TARGET_COLUMNS
-from tests.unit.formats.golden_plans import SCENARIOS, answered, change, kind, target
+from tests.unit.formats.golden_plans import (
+    SCENARIOS,
+    make_change,
+    make_invocation,
+    make_result,
+    make_target,
+)
 
 GOLDEN = Path(__file__).parents[2] / "golden"
 WRITE = "FORETELL_WRITE_GOLDEN"
@@ -144,18 +150,22 @@ def test_the_alert_is_above_the_table() -> None:
 
 
 def test_updates_that_a_cluster_refuses_are_listed() -> None:
-    locked = replace(change(Action.MODIFY, "x//a", "v: 1\n", "v: 2\n"), tags=("recreate: spec.a",))
+    locked = replace(
+        make_change(Action.MODIFY, "x//a", "v: 1\n", "v: 2\n"), tags=("recreate: spec.a",)
+    )
     report = SCENARIOS["rfc"]().report()
-    rows = aggregate_targets([target("production", "eu", answered(kind("manifest", locked)))])
+    rows = aggregate_targets(
+        [make_target("production", "eu", make_invocation(make_result("manifest", locked)))]
+    )
     text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
     assert "**1 resource that can't be updated in place** on production / eu" in text
     assert "**Can't be updated in place**\n\n- `x/a` (spec.a) on production / eu\n" in text
 
 
 def test_an_errored_row_shows_the_error_and_no_objects() -> None:
-    proposed = kind("plan", change(Action.ADD, "x//a", "", "v: 1\n"))
-    stopped = answered(proposed, status=Status.ERRORED, message="a policy stopped it")
-    rows = aggregate_targets([target("production", "eu", stopped)])
+    proposed = make_result("plan", make_change(Action.ADD, "x//a", "", "v: 1\n"))
+    stopped = make_invocation(proposed, status=Status.ERRORED, message="a policy stopped it")
+    rows = aggregate_targets([make_target("production", "eu", stopped)])
     text = format_target_table(rows, group_edits(rows), 2_000)
     assert text.endswith("| production | eu | Error | a policy stopped it |")
 

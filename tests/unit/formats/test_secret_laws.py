@@ -18,13 +18,13 @@ from foretell.formats.secrets.randomness import resembles_name
 from foretell.formats.secrets.readable import is_common_value, may_name_object
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
-from tests.unit.formats.manifests import config_map, deployment, fuzz, secret, stream
+from tests.unit.formats.manifests import config_map, deployment, fuzz_settings, secret, stream
 from tests.unit.formats.plan_samples import (
     REAL_PLANS,
     change,
     document,
-    everything_shown,
-    shown_texts,
+    list_result_texts,
+    render_all_outputs,
 )
 
 Path = tuple[str | int, ...]
@@ -127,7 +127,7 @@ def make_mark(value: Any, path: Path) -> Any:
     return {path[0]: make_mark(value[path[0]], path[1:])}
 
 
-@fuzz
+@fuzz_settings
 @given(st.sampled_from(PLANS), st.data(), random_secrets())
 def test_a_secret_that_is_marked_once_is_in_no_output(plan: Any, data: Any, token: str) -> None:
     sides = [
@@ -154,12 +154,12 @@ def test_a_secret_that_is_marked_once_is_in_no_output(plan: Any, data: Any, toke
         )
     entry, side = changed["resource_changes"][index // 2]["change"], sides[index][1]
     entry[f"{side}_sensitive"] = make_mark(entry[side], path)
-    shown = everything_shown(parse(json.dumps(changed)))
+    shown = render_all_outputs(parse(json.dumps(changed)))
     assert token not in shown
     assert json.dumps(token)[1:-1] not in shown
 
 
-@fuzz
+@fuzz_settings
 @given(st.data(), random_secrets())
 def test_a_value_of_a_secret_is_in_no_other_object(data: Any, token: str) -> None:
     texts = [text for _, text in list_texts([item.get("data", item) for item in OBJECTS])]
@@ -184,7 +184,7 @@ DOCUMENTS = st.sampled_from(
 )
 
 
-@fuzz
+@fuzz_settings
 @given(
     OBJECT_NAMES,
     DOCUMENTS,
@@ -202,7 +202,7 @@ def test_names_of_changed_objects_are_readable(
         change("aws_s3_bucket.b", action, *sides),
         change("x_secret.s", "create", None, held, after_sensitive={"text": True}),
     )
-    shown = "\n".join(shown_texts(make_plan_result(parse(plan))))
+    shown = "\n".join(list_result_texts(make_plan_result(parse(plan))))
     assert f'bucket = "{name}"' in shown
     assert "Birch-Saddle-77" not in shown
     manifests = stream(secret(stringData={"text": text}), config_map(name, a="1"))

@@ -17,14 +17,14 @@ from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from foretell.testing.agents import make_context, make_side
 from tests.unit.formats.manifests import config_map, secret, stream
-from tests.unit.formats.plan_samples import change, document, shown_texts
+from tests.unit.formats.plan_samples import change, document, list_result_texts
 
 HIDDEN = "(sensitive value)"
 TOKEN = "q8Zt1VnR4kLw9XbC2mYd"
 
 
 def terraform_text(*changes: Any) -> str:
-    return "\n".join(shown_texts(make_plan_result(parse(document(*changes)))))
+    return "\n".join(list_result_texts(make_plan_result(parse(document(*changes)))))
 
 
 def created(address: str, after: Any, *marked: str) -> Any:

@@ -18,8 +18,8 @@ from tests.unit.formats.plan_samples import (
     SECRET,
     change,
     document,
-    everything_shown,
     output,
+    render_all_outputs,
 )
 
 MARKED = document(
@@ -188,19 +188,19 @@ def test_enough_real_plans_have_marks() -> None:
 @pytest.mark.parametrize("text", FIXTURES)
 def test_no_output_contains_a_marked_secret(text: str) -> None:
     plan_document, secrets = planted(text)
-    assert_hidden(everything_shown(parse(json.dumps(plan_document))), secrets)
+    assert_hidden(render_all_outputs(parse(json.dumps(plan_document))), secrets)
 
 
 @pytest.mark.parametrize("text", FIXTURES)
 def test_no_output_contains_an_unmarked_copy_of_a_secret(text: str) -> None:
     plan_document, secrets = planted(text)
     copied = with_copies(plan_document, secrets)
-    assert_hidden(everything_shown(parse(json.dumps(copied))), secrets)
+    assert_hidden(render_all_outputs(parse(json.dumps(copied))), secrets)
 
 
 @pytest.mark.parametrize("path", REAL_PLANS, ids=lambda path: path.stem)
 def test_no_output_contains_the_secret_of_a_real_plan(path: Path) -> None:
-    assert "S3cr3t-Value-42" not in everything_shown(parse(path.read_bytes()))
+    assert "S3cr3t-Value-42" not in render_all_outputs(parse(path.read_bytes()))
 
 
 FLAGGED = {
@@ -286,7 +286,7 @@ COPY = change("x.a", "create", None, {"t": SECRET})
     ],
 )
 def test_masks_secrets_marked_anywhere_in_the_json(plan_document: dict[str, Any]) -> None:
-    assert SECRET not in everything_shown(parse(json.dumps(plan_document)))
+    assert SECRET not in render_all_outputs(parse(json.dumps(plan_document)))
 
 
 def test_masks_by_schema_and_path_rule() -> None:
@@ -324,7 +324,7 @@ def test_masks_keys_below_a_mark() -> None:
     redacted = redact(parse(json.dumps(document(entry))))
     assert redacted.changes[0].after_unknown == {"by": False, "id": True}
     assert redacted.changes[0].replace_paths == (("by",), ("v",))
-    assert not any(name in everything_shown(parse(document(entry))) for name in ("alice", "bob"))
+    assert not any(name in render_all_outputs(parse(document(entry))) for name in ("alice", "bob"))
 
 
 def test_redacting_twice_changes_nothing() -> None:

@@ -19,7 +19,15 @@ from foretell.formats.tfplan.result import make_plan_result
 from foretell.formats.tfplan.verdict import classify_plan
 from foretell.web.files import render_terraform_file
 from tests.apply_diff import apply_diff
-from tests.unit.formats.plan_samples import KEY, SECRET, change, document, output, plan, real
+from tests.unit.formats.plan_samples import (
+    KEY,
+    SECRET,
+    change,
+    document,
+    load_real_plan,
+    output,
+    plan,
+)
 
 
 def render(given: Plan) -> str:
@@ -480,7 +488,7 @@ def test_shows_the_imported_identity() -> None:
 
 
 def test_a_sensitivity_change_is_shown_without_the_value() -> None:
-    given = real("sensitivity_only")
+    given = load_real_plan("sensitivity_only")
     text = render(given)
     assert "(sensitive value) # sensitivity changes" in text
     assert "sensitivity only" in make_plan_result(given).result.resources[0].tags

@@ -6,7 +6,7 @@ from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.report import make_summary
 from foretell.formats.tfplan.result import make_plan_result
 from foretell.formats.tfplan.verdict import PlanCategory, RunOutcome, classify_plan, count_changes
-from tests.unit.formats.plan_samples import change, output, plan, real
+from tests.unit.formats.plan_samples import change, load_real_plan, output, plan
 
 SAME = ({"v": 1}, {"v": 1})
 NEW = (None, {"v": 1})
@@ -243,6 +243,6 @@ def test_an_incomplete_plan_without_changes_is_unknown() -> None:
 def test_real_plans_have_the_right_verdict(
     name: str, category: PlanCategory, counts: dict[str, int]
 ) -> None:
-    verdict = classify_plan(real(name))
+    verdict = classify_plan(load_real_plan(name))
     assert verdict.category is category
     assert {key: n for key, n in verdict.counts.to_dict().items() if n} == counts

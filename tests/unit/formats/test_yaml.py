@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.yaml import Limits, dump, load_documents
-from tests.unit.formats.manifests import fuzz
+from tests.unit.formats.manifests import fuzz_settings
 
 FINITE = st.floats(allow_nan=False, allow_infinity=False)
 TEXT = st.text(st.characters(exclude_categories=["Cs"]))
@@ -43,7 +43,7 @@ def numbered(item: Any) -> Any:
     return [numbered(part) for part in item] if isinstance(item, list) else item
 
 
-@fuzz
+@fuzz_settings
 @given(VALUES)
 def test_written_value_is_read_back(item: Any) -> None:
     documents = load_documents(dump({"a": item}), source="here")
@@ -51,13 +51,13 @@ def test_written_value_is_read_back(item: Any) -> None:
     assert dump(documents[0].value) == dump(numbered({"a": item}))
 
 
-@fuzz
+@fuzz_settings
 @given(st.text() | TRICKY)
 def test_any_text_is_read_or_refused(text: str) -> None:
     read_or_refused(text)
 
 
-@fuzz
+@fuzz_settings
 @given(st.binary())
 def test_any_bytes_are_read_or_refused(raw: bytes) -> None:
     read_or_refused(raw)
