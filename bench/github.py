@@ -49,7 +49,7 @@ from foretell.reporters.github.reporter import GithubReporter, ReporterOptions
 from foretell.settings import Settings
 from foretell.store.postgres import open_database
 from foretell.testing.clock import ManualClock
-from tests.contract.store.world import World
+from tests.contract.store.harness import StoreHarness
 from tests.services.github import FakeGithub, app_key
 
 ROUNDS = 3
@@ -117,7 +117,7 @@ def _make_target(number: int, diff: str, status: Status = Status.COMPLETED) -> T
 
 def _make_report(targets: list[TargetState], plan: Plan | None = None) -> PlanReport:
     rows = aggregate_targets(targets)
-    plan_row = plan or World.new_plan(World(None), request=PlanRequest("v2"))  # type: ignore[arg-type]
+    plan_row = plan or StoreHarness.make_plan(StoreHarness(None), request=PlanRequest("v2"))  # type: ignore[arg-type]
     return PlanReport(
         id=plan_row.id,
         workspace="bench",
@@ -212,14 +212,14 @@ def _make_targets(number: int, share: float) -> list[TargetState]:
     ]
 
 
-def _make_plan(rows: World, clock: ManualClock, number: int) -> Plan:
+def _make_plan(rows: StoreHarness, clock: ManualClock, number: int) -> Plan:
     github = CommitRef("acme", "shop", f"{number:040x}", number + 1)
     request = PlanRequest("v2", github=github, webhook=WebhookContext(other_deployment_count=0))
-    return rows.new_plan(at=clock.now(), request=request)
+    return rows.make_plan(at=clock.now(), request=request)
 
 
 @asynccontextmanager
-async def _make_github() -> AsyncIterator[tuple[FakeGithub, GithubReporter, World]]:
+async def _make_github() -> AsyncIterator[tuple[FakeGithub, GithubReporter, StoreHarness]]:
     fake = FakeGithub()
     fake.add_repository("acme/shop")
     fake.add_app(7, "foretell", app_key(), owners=["acme"])
@@ -235,7 +235,7 @@ async def _make_github() -> AsyncIterator[tuple[FakeGithub, GithubReporter, Worl
         ):
             access = AppAuth(http, "7", app_key, fake.clock)
             github = Github(http, access, _SimulatedRateLimiter(fake.clock), fake.clock)
-            rows = await World(store).write()
+            rows = await StoreHarness(store).save_inventory()
             yield (
                 fake,
                 GithubReporter(store, github, RandomIds(), ReporterOptions(signing_key=b"k" * 32)),

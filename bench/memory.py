@@ -11,10 +11,10 @@ import psycopg
 from bench import Line
 from tests.e2e.program import (
     PLAN,
-    Home,
+    Installation,
     Server,
     make_inventory,
-    open_home,
+    open_installation,
     put_inventory,
     request_plan,
 )
@@ -32,23 +32,28 @@ SETTINGS = {
 
 def run() -> Iterable[Line]:
     """Compare the memory after the last wave with that after the wave before."""
-    with open_home() as folder:
-        folder.env |= SETTINGS
-        server = folder.serve()
-        processes = {"server": server.process.pid, "worker": folder.work().process.pid}
-        put_inventory(server, make_inventory(places=TARGETS))
-        waves = [_plan_once(folder, server, processes) for _ in range(WAVES)]
+    with open_installation() as installation:
+        installation.env |= SETTINGS
+        server = installation.serve()
+        processes = {
+            "server": server.process.pid,
+            "worker": installation.start_worker().process.pid,
+        }
+        put_inventory(server, make_inventory(targets=TARGETS))
+        waves = [_plan_once(installation, server, processes) for _ in range(WAVES)]
     for name in processes:
         sizes = [wave[name] for wave in waves]
         note = f"{TARGETS:,} targets per wave: {', '.join(f'{size:.1f}' for size in sizes)} MB"
         yield Line(f"memory-{name}", sizes[-1] / sizes[-2], 1.02, note)
 
 
-def _plan_once(folder: Home, server: Server, processes: dict[str, int]) -> dict[str, float]:
+def _plan_once(
+    installation: Installation, server: Server, processes: dict[str, int]
+) -> dict[str, float]:
     """Plan all targets, let the plan expire, and return the memory of each process in MB."""
     started = time.monotonic()
     id = request_plan(server)["id"]
-    with psycopg.connect(folder.dsn(), autocommit=True) as connection:
+    with psycopg.connect(installation.dsn(), autocommit=True) as connection:
         while connection.execute("SELECT FROM deployment_plan WHERE status = 'computing'").rowcount:
             time.sleep(0.5)
         with server.client() as client:

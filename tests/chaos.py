@@ -17,7 +17,14 @@ from typing import Any
 import httpx
 import psycopg
 
-from tests.e2e.program import PLAN, Home, Server, make_inventory, open_home, put_inventory
+from tests.e2e.program import (
+    PLAN,
+    Installation,
+    Server,
+    make_inventory,
+    open_installation,
+    put_inventory,
+)
 
 ROUNDS = 30
 TARGETS = 6
@@ -36,40 +43,40 @@ POLICY = {"name": "gate", "rules": [{"planValidationOpa": RULE}]}
 
 
 @dataclass
-class Installation:
+class Processes:
     """Two servers and two workers on one database. Each is started again after a kill."""
 
-    folder: Home
+    installation: Installation
     random: Random
     servers: list[Server] = field(default_factory=list)
     workers: list[Server] = field(default_factory=list)
     kills: Counter[str] = field(default_factory=Counter)
 
     def start(self) -> None:
-        self.servers = [self.folder.serve(), self.folder.serve()]
-        self.workers = [self.folder.work(), self.folder.work()]
-        inventory = make_inventory(delay=0.2, places=TARGETS, pendingRounds=2)
+        self.servers = [self.installation.serve(), self.installation.serve()]
+        self.workers = [self.installation.start_worker(), self.installation.start_worker()]
+        inventory = make_inventory(delay=0.2, targets=TARGETS, pendingRounds=2)
         put_inventory(self.servers[0], inventory | {"policies": [POLICY]})
 
     def kill_server(self) -> None:
-        self._restart_random(self.servers, self.folder.serve)
+        self._restart_random(self.servers, self.installation.serve)
         self.kills["server"] += 1
 
     def kill_worker(self) -> None:
-        self._restart_random(self.workers, self.folder.work)
+        self._restart_random(self.workers, self.installation.start_worker)
         self.kills["worker"] += 1
 
-    def _restart_random(self, processes: list[Server], start: Callable[[], Server]) -> None:
-        index = self.random.randrange(len(processes))
-        processes[index].kill()
-        processes[index] = _retry(start)
+    def _restart_random(self, group: list[Server], start: Callable[[], Server]) -> None:
+        index = self.random.randrange(len(group))
+        group[index].kill()
+        group[index] = _retry(start)
 
     def kill_connection(self) -> None:
         _retry(self._kill_connection)
         self.kills["connection"] += 1
 
     def _kill_connection(self) -> None:
-        with psycopg.connect(self.folder.dsn(), autocommit=True) as connection:
+        with psycopg.connect(self.installation.dsn(), autocommit=True) as connection:
             pids = connection.execute(
                 "SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend'"
                 " AND pid <> pg_backend_pid() ORDER BY pid"
@@ -93,7 +100,7 @@ def _retry(action: Callable[[], Any]) -> Any:
 class Client:
     """Requests plans from whichever server answers, and records the responses."""
 
-    installation: Installation
+    processes: Processes
     ids: dict[str, str] = field(default_factory=dict)
     refused: set[str] = field(default_factory=set)
 
@@ -118,7 +125,7 @@ class Client:
 
     def _request(self, tag: str, headers: dict[str, str]) -> httpx.Response | None:
         """Return the response, or None if the connection broke."""
-        server = self.installation.servers[len(self.ids) % 2]
+        server = self.processes.servers[len(self.ids) % 2]
         with suppress(httpx.TransportError), server.client() as client:
             return client.post(PLAN, json={"tag": tag}, headers={"Prefer": "wait=1", **headers})
         return None
@@ -127,11 +134,11 @@ class Client:
 def run(seed: int) -> list[str]:
     """Run all rounds, and return the problems found afterward."""
     random = Random(seed)
-    with open_home() as folder, ThreadPoolExecutor(2 * PLANS_PER_ROUND) as pool:
-        folder.env |= SETTINGS
-        installation = Installation(folder, random)
-        installation.start()
-        client = Client(installation)
+    with open_installation() as installation, ThreadPoolExecutor(2 * PLANS_PER_ROUND) as pool:
+        installation.env |= SETTINGS
+        processes = Processes(installation, random)
+        processes.start()
+        client = Client(processes)
         for number in range(ROUNDS):
             requests = [
                 pool.submit(request, f"{kind}-{number}-{plan}")
@@ -141,21 +148,21 @@ def run(seed: int) -> list[str]:
                     ("once", client.request_once),
                 )
             ]
-            kills = [installation.kill_server, installation.kill_worker]
-            kills += [installation.kill_connection] * 3
+            kills = [processes.kill_server, processes.kill_worker]
+            kills += [processes.kill_connection] * 3
             for kill in random.sample(kills, len(kills)):
                 time.sleep(random.random())
                 kill()
             for request in requests:
                 request.result()
-            print(f"round {number + 1}: {dict(installation.kills)}", flush=True)
-        return find_problems(folder, client)
+            print(f"round {number + 1}: {dict(processes.kills)}", flush=True)
+        return find_problems(installation, client)
 
 
-def find_problems(folder: Home, client: Client) -> list[str]:
+def find_problems(installation: Installation, client: Client) -> list[str]:
     """Wait until all plans and jobs end, and compare the database with the client's responses."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
-    with psycopg.connect(folder.dsn(), autocommit=True) as connection:
+    with psycopg.connect(installation.dsn(), autocommit=True) as connection:
 
         def read(statement: str) -> list[Any]:
             return connection.execute(statement.encode()).fetchall()

@@ -14,7 +14,7 @@ from typing import Any
 
 import schemathesis
 
-from tests.e2e.program import make_inventory, open_home, put_inventory, request_plan
+from tests.e2e.program import make_inventory, open_installation, put_inventory, request_plan
 
 WEBHOOK_SECRET = "the secret of the webhook"
 SETTINGS = {
@@ -44,9 +44,9 @@ def _sign(request: Any) -> Any:
 
 def main(arguments: list[str]) -> int:
     """Return the exit code of schemathesis."""
-    with open_home() as folder:
-        folder.env |= SETTINGS
-        server = folder.serve()
+    with open_installation() as installation:
+        installation.env |= SETTINGS
+        server = installation.serve()
         for workspace in ("shop", "scratch"):
             put_inventory(server, {**make_inventory(), "workspace": workspace})
         plan = request_plan(server, wait=30)

@@ -8,7 +8,7 @@ import pytest
 
 from foretell.ports import Step
 from foretell.store.postgres import PostgresStore, open_store
-from tests.contract.store import Queued, StoreContract
+from tests.contract.store import QueueReader, StoreContract
 
 WAITING = """
 SELECT entrypoint, convert_from(payload, 'UTF8'),
@@ -25,7 +25,7 @@ class TestPostgresStore(StoreContract):
         await store.close()
 
     @pytest.fixture
-    def queued(self, database: str) -> Queued:
+    def read_queue(self, database: str) -> QueueReader:
         async def read() -> dict[tuple[Step, str], timedelta]:
             async with await psycopg.AsyncConnection.connect(database) as connection:
                 rows = await (await connection.execute(WAITING)).fetchall()

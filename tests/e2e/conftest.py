@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.program import Home, open_home
+from tests.e2e.program import Installation, open_installation
 
 
 @pytest.fixture
-def own_home() -> Iterator[Home]:
-    with open_home() as new_home:
-        yield new_home
+def installation() -> Iterator[Installation]:
+    with open_installation() as installation:
+        yield installation

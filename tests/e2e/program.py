@@ -51,7 +51,7 @@ class Server:
 
 
 @dataclass
-class Home:
+class Installation:
     """A data folder, and the servers that a test started on it."""
 
     data_folder: Path
@@ -65,7 +65,7 @@ class Home:
         self._wait_until_started(server)
         return server
 
-    def work(self, **settings: str) -> Server:
+    def start_worker(self, **settings: str) -> Server:
         """Start another worker on the servers' database. If it exits, fail with its log."""
         worker = self._start_service("worker", FORETELL_DATABASE_URL=self.dsn(), **settings)
         self._wait_until_started(worker)
@@ -128,7 +128,7 @@ class Home:
         defaults = {"FORETELL_DATA_DIR": str(self.data_folder), "FORETELL_LOG_FORMAT": "json"}
         return {**environment, **defaults, **self.env, **settings}
 
-    def postmaster(self) -> int:
+    def read_postmaster_pid(self) -> int:
         """Return the process id of the database server."""
         return int((self.data_folder / "postgres/data/postmaster.pid").read_text().split("\n")[0])
 
@@ -144,19 +144,19 @@ class Home:
 
 
 @contextmanager
-def open_home() -> Iterator[Home]:
+def open_installation() -> Iterator[Installation]:
     """Create an empty data folder. All its servers are stopped at the end of the block."""
     # Don't use pytest's temporary folder: the database's account can't access it.
     with tempfile.TemporaryDirectory(prefix="foretell-e2e-", ignore_cleanup_errors=True) as folder:
-        new_home = Home(Path(folder))
+        installation = Installation(Path(folder))
         try:
-            yield new_home
+            yield installation
         finally:
             with suppress(OSError, ValueError):
-                postmaster = new_home.postmaster()
-                new_home.close()
+                postmaster = installation.read_postmaster_pid()
+                installation.close()
                 wait_for_exit(postmaster)
-            new_home.close()
+            installation.close()
 
 
 def wait_for_exit(pid: int) -> None:
@@ -172,7 +172,7 @@ def wait_for_exit(pid: int) -> None:
     assert ended, f"process {pid} is still running"
 
 
-def make_inventory(delay: float = 0, places: int = 4, **config: Any) -> dict[str, Any]:
+def make_inventory(delay: float = 0, targets: int = 4, **config: Any) -> dict[str, Any]:
     """Return an inventory with one deployment of a test runner in two environments."""
     return {
         "workspace": "shop",
@@ -189,7 +189,7 @@ def make_inventory(delay: float = 0, places: int = 4, **config: Any) -> dict[str
                 "kind": "Cluster",
                 "metadata": {"stage": "prod" if number % 2 else "stage"},
             }
-            for number in range(places)
+            for number in range(targets)
         ],
         "deployments": [{"name": "Web", "slug": "web", "jobAgentSelector": "true"}],
     }

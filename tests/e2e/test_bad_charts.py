@@ -17,7 +17,14 @@ from tests.e2e.bad_charts import (
     make_inventory,
     write_charts,
 )
-from tests.e2e.program import PLAN, Home, follow_plan, open_home, put_inventory, request_plan
+from tests.e2e.program import (
+    PLAN,
+    Installation,
+    follow_plan,
+    open_installation,
+    put_inventory,
+    request_plan,
+)
 
 ENCODED = base64.b64encode(CANARY.encode()).decode()
 WRONG = {
@@ -36,27 +43,30 @@ WRONG = {
 
 
 @pytest.fixture(scope="module")
-def charts_home() -> Iterator[Home]:
+def shared_installation() -> Iterator[Installation]:
     """Start a server that can read the repository of broken charts and has a secret."""
     helm = find_helm_program()
-    with open_home() as new_home, tempfile.TemporaryDirectory(prefix="foretell-charts-") as folder:
+    with (
+        open_installation() as installation,
+        tempfile.TemporaryDirectory(prefix="foretell-charts-") as folder,
+    ):
         repository = Path(folder).resolve()
         write_charts(repository)
-        new_home.env = {
+        installation.env = {
             CANARY_VARIABLE: CANARY,
             "FORETELL_HELM": str(helm),
-            "FORETELL_CACHE_DIR": str(new_home.data_folder / "cache"),
+            "FORETELL_CACHE_DIR": str(installation.data_folder / "cache"),
             "FORETELL_CHART_ROOTS": json.dumps([str(repository)]),
         }
-        server = new_home.serve()
+        server = installation.serve()
         put_inventory(server, make_inventory(repository))
-        yield new_home
+        yield installation
         assert server.terminate() == 0
 
 
 @pytest.fixture(scope="module")
-def planned(charts_home: Home) -> dict[str, Any]:
-    (server,) = charts_home.servers
+def planned(shared_installation: Installation) -> dict[str, Any]:
+    (server,) = shared_installation.servers
     return follow_plan(server, request_plan(server)["id"])
 
 
@@ -87,8 +97,10 @@ def test_each_target_has_its_own_error(
     assert reason in message
 
 
-def test_the_secret_is_in_no_output_log_or_row(charts_home: Home, planned: dict[str, Any]) -> None:
-    (server,) = charts_home.servers
+def test_the_secret_is_in_no_output_log_or_row(
+    shared_installation: Installation, planned: dict[str, Any]
+) -> None:
+    (server,) = shared_installation.servers
     with server.client() as client:
         answers = [client.get(f"{PLAN}/{planned['id']}").text]
         results = {
@@ -99,8 +111,8 @@ def test_the_secret_is_in_no_output_log_or_row(charts_home: Home, planned: dict[
         }
         answers += [client.get(f"{PLAN}/{planned['id']}/results/{id}").text for id in results]
     assert len(results) > 1
-    key = (charts_home.data_folder / "secret.key").read_bytes().strip()
-    database = dump_database(charts_home.dsn(), key)
+    key = (shared_installation.data_folder / "secret.key").read_bytes().strip()
+    database = dump_database(shared_installation.dsn(), key)
     everything = [*answers, server.log.read_text(), server.output, database]
     assert "postgresql://web:" in answers[0]
     for place, text in enumerate(everything):

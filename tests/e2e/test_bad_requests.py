@@ -9,11 +9,11 @@ import pytest
 
 from tests.e2e.program import (
     PLAN,
-    Home,
+    Installation,
     Server,
     follow_plan,
     make_inventory,
-    open_home,
+    open_installation,
     put_inventory,
     request_plan,
 )
@@ -24,21 +24,21 @@ GITHUB = {"owner": "acme", "repo": "web", "sha": "3f9c1d2", "prNumber": 7}
 
 
 @pytest.fixture(scope="module")
-def site_home() -> Iterator[Home]:
+def shared_installation() -> Iterator[Installation]:
     """Start a server with two workspaces whose targets take long."""
-    with open_home() as new_home:
-        new_home.env = {"FORETELL_PLANS_PER_MINUTE": "1000", "FORETELL_PLANS_COMPUTING": "1000"}
-        server = new_home.serve()
+    with open_installation() as installation:
+        installation.env = {"FORETELL_PLANS_PER_MINUTE": "1000", "FORETELL_PLANS_COMPUTING": "1000"}
+        server = installation.serve()
         put_inventory(server, make_inventory(delay=600))
         put_inventory(server, {**make_inventory(), "workspace": "rival"})
-        yield new_home
+        yield installation
         # Running jobs are requeued without waiting for them.
         assert server.terminate() == 0
 
 
 @pytest.fixture
-def site(site_home: Home) -> Server:
-    return site_home.servers[0]
+def site(shared_installation: Installation) -> Server:
+    return shared_installation.servers[0]
 
 
 @pytest.mark.parametrize(
@@ -78,8 +78,12 @@ def test_an_invalid_request_names_the_field(
         assert [error["field"] for error in answer.json()["errors"]] == [field]
 
 
-def test_a_token_is_valid_for_its_workspace_and_role_only(site_home: Home, site: Server) -> None:
-    created = site_home.run("token", "create", "reader", "--workspace", "shop", "--role", "viewer")
+def test_a_token_is_valid_for_its_workspace_and_role_only(
+    shared_installation: Installation, site: Server
+) -> None:
+    created = shared_installation.run(
+        "token", "create", "reader", "--workspace", "shop", "--role", "viewer"
+    )
     assert created.returncode == 0, created.stderr
     token = next(word for word in created.stdout.split() if word.startswith("ft_"))
     with site.client() as admin:
@@ -121,11 +125,11 @@ def test_a_plan_can_be_canceled(site: Server) -> None:
     assert follow_plan(site, plan["id"])["reason"] == "cancelled"
 
 
-def test_an_expired_plan_is_not_found(site_home: Home, site: Server) -> None:
+def test_an_expired_plan_is_not_found(shared_installation: Installation, site: Server) -> None:
     plan = request_plan(site)
     with site.client() as client:
         client.delete(f"{PLAN}/{plan['id']}")
-        with psycopg.connect(site_home.dsn(), autocommit=True) as connection:
+        with psycopg.connect(shared_installation.dsn(), autocommit=True) as connection:
             connection.execute(
                 "UPDATE deployment_plan SET expires_at = now() WHERE id = %s", [plan["id"]]
             )
@@ -133,10 +137,10 @@ def test_an_expired_plan_is_not_found(site_home: Home, site: Server) -> None:
     assert answer.status_code == 404
 
 
-def test_a_request_over_the_limit_gets_a_retry_time(site_home: Home) -> None:
+def test_a_request_over_the_limit_gets_a_retry_time(shared_installation: Installation) -> None:
     strict: dict[str, Any] = {"FORETELL_PLANS_PER_MINUTE": "1", "FORETELL_PLANS_COMPUTING": "1"}
-    server = site_home.serve(**strict)
-    request_plan(site_home.servers[0])
+    server = shared_installation.serve(**strict)
+    request_plan(shared_installation.servers[0])
     with server.client() as client:
         answer = client.post(PLAN, json={"tag": "v9"})
     assert answer.status_code == 429

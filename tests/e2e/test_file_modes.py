@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.program import Home
+from tests.e2e.program import Installation
 
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 INVENTORY = """
@@ -36,7 +36,7 @@ def open_files(folder: Path) -> list[Path]:
     return [path for path in paths if not path.is_symlink() and path.stat().st_mode & 0o077]
 
 
-def test_the_cache_of_a_local_plan_is_private(own_home: Home, tmp_path: Path) -> None:
+def test_the_cache_of_a_local_plan_is_private(installation: Installation, tmp_path: Path) -> None:
     repository, cache = tmp_path / "shop", tmp_path / "cache"
     repository.mkdir()
     cache.mkdir()
@@ -44,7 +44,7 @@ def test_the_cache_of_a_local_plan_is_private(own_home: Home, tmp_path: Path) ->
     for command in (("init", "-q"), ("add", "."), ("commit", "-q", "-m", "x")):
         subprocess.run([*GIT, *command], cwd=repository, check=True)
     inventory = str(repository / "inventory.yaml")
-    process = own_home.run(
+    process = installation.run(
         *("plan", "--local", "-f", inventory, "--base", "HEAD"), FORETELL_CACHE_DIR=str(cache)
     )
     assert process.returncode in (0, 2), process.stderr
@@ -52,8 +52,10 @@ def test_the_cache_of_a_local_plan_is_private(own_home: Home, tmp_path: Path) ->
     assert open_files(cache) == []
 
 
-def test_a_server_closes_an_existing_cache_folder(own_home: Home, tmp_path: Path) -> None:
+def test_a_server_closes_an_existing_cache_folder(
+    installation: Installation, tmp_path: Path
+) -> None:
     cache = tmp_path / "cache"
     cache.mkdir()
-    own_home.serve(FORETELL_CACHE_DIR=str(cache))
+    installation.serve(FORETELL_CACHE_DIR=str(cache))
     assert open_files(cache) == []

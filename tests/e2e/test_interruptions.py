@@ -13,7 +13,7 @@ import pytest
 
 from tests.e2e.program import (
     TIMEOUT,
-    Home,
+    Installation,
     follow_plan,
     list_statuses,
     make_inventory,
@@ -24,12 +24,14 @@ from tests.e2e.program import (
 )
 
 
-def test_two_servers_share_one_folder_and_the_last_one_stops_the_database(own_home: Home) -> None:
-    first, second = own_home.serve(), own_home.serve()
+def test_two_servers_share_one_folder_and_the_last_one_stops_the_database(
+    installation: Installation,
+) -> None:
+    first, second = installation.serve(), installation.serve()
     put_inventory(first, make_inventory())
     plan = follow_plan(second, request_plan(first)["id"])
     assert list_statuses(plan) == ["completed"] * 4
-    postmaster = own_home.postmaster()
+    postmaster = installation.read_postmaster_pid()
     assert first.terminate() == 0
     assert list_statuses(request_plan(second, "v3", wait=30)) == ["completed"] * 4
     assert second.terminate() == 0
@@ -37,43 +39,43 @@ def test_two_servers_share_one_folder_and_the_last_one_stops_the_database(own_ho
     assert "queue.lost" not in first.log.read_text() + second.log.read_text()
 
 
-def test_the_next_server_completes_a_plan_after_sigterm(own_home: Home) -> None:
-    server = own_home.serve(FORETELL_WORKER_CONCURRENCY="2")
+def test_the_next_server_completes_a_plan_after_sigterm(installation: Installation) -> None:
+    server = installation.serve(FORETELL_WORKER_CONCURRENCY="2")
     # One round of each target takes far longer than the grace of a server that ends.
-    put_inventory(server, make_inventory(delay=3, places=12))
+    put_inventory(server, make_inventory(delay=3, targets=12))
     plan = request_plan(server)
     wait_for_first_target(server, plan["id"])
-    postmaster = own_home.postmaster()
+    postmaster = installation.read_postmaster_pid()
     assert server.terminate() == 0
     wait_for_exit(postmaster)
-    again = own_home.serve()
+    again = installation.serve()
     ended = follow_plan(again, plan["id"])
     assert list_statuses(ended) == ["completed"] * 12
     assert again.terminate() == 0
 
 
-def test_the_next_server_completes_a_plan_after_sigkill(own_home: Home) -> None:
-    server = own_home.serve()
-    put_inventory(server, make_inventory(delay=1, places=20))
+def test_the_next_server_completes_a_plan_after_sigkill(installation: Installation) -> None:
+    server = installation.serve()
+    put_inventory(server, make_inventory(delay=1, targets=20))
     plan = request_plan(server)
     wait_for_first_target(server, plan["id"])
-    postmaster = own_home.postmaster()
+    postmaster = installation.read_postmaster_pid()
     server.kill()
     wait_for_exit(postmaster)
-    again = own_home.serve()
+    again = installation.serve()
     ended = follow_plan(again, plan["id"])
     assert list_statuses(ended) == ["completed"] * 20
-    postmaster = own_home.postmaster()
+    postmaster = installation.read_postmaster_pid()
     assert again.terminate() == 0
     wait_for_exit(postmaster)
 
 
-def test_a_plan_survives_the_loss_of_all_connections(own_home: Home) -> None:
-    server = own_home.serve()
-    put_inventory(server, make_inventory(delay=1, places=20))
+def test_a_plan_survives_the_loss_of_all_connections(installation: Installation) -> None:
+    server = installation.serve()
+    put_inventory(server, make_inventory(delay=1, targets=20))
     plan = request_plan(server)
     wait_for_first_target(server, plan["id"])
-    with psycopg.connect(own_home.dsn(), autocommit=True) as connection:
+    with psycopg.connect(installation.dsn(), autocommit=True) as connection:
         connection.execute(
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
             "WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'"
@@ -83,12 +85,12 @@ def test_a_plan_survives_the_loss_of_all_connections(own_home: Home) -> None:
     assert server.terminate() == 0
 
 
-def test_a_killed_database_is_restarted_and_the_plan_completes(own_home: Home) -> None:
-    server = own_home.serve()
-    put_inventory(server, make_inventory(delay=1, places=20))
+def test_a_killed_database_is_restarted_and_the_plan_completes(installation: Installation) -> None:
+    server = installation.serve()
+    put_inventory(server, make_inventory(delay=1, targets=20))
     plan = request_plan(server)
     wait_for_first_target(server, plan["id"])
-    postmaster = own_home.postmaster()
+    postmaster = installation.read_postmaster_pid()
     os.kill(postmaster, signal.SIGKILL)
     wait_for_exit(postmaster)
     ended = follow_plan(server, plan["id"])
@@ -98,29 +100,29 @@ def test_a_killed_database_is_restarted_and_the_plan_completes(own_home: Home) -
 
 
 def test_sigterm_ends_a_plan_on_the_command_line_for_good(
-    own_home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    installation: Installation, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Pipelines end their jobs by SIGTERM; whoever does wants nothing to run on, here or later."""
     monkeypatch.chdir(tmp_path)
-    own_home.data_folder.chmod(0o711)  # open to the account that the database runs as
+    installation.data_folder.chmod(0o711)  # open to the account that the database runs as
     author = ("-c", "user.name=t", "-c", "user.email=t@example.test")
     for command in (["init", "--quiet"], ["commit", "--quiet", "--allow-empty", "-m", "first"]):
         subprocess.run(["git", *author, *command], check=True)
     slow = make_inventory()
     slow["jobAgents"][0]["config"]["delay"] = "{{ 0 if resource.name == 'place-0' else 600 }}"
     Path("inventory.yaml").write_text(json.dumps(slow))
-    with own_home.start("plan", "--local") as planning:
+    with installation.start("plan", "--local") as planning:
         assert planning.stderr is not None
         assert any(line == "Web: 1 of 4 targets\n" for line in planning.stderr)
         planning.terminate()
         assert planning.wait(TIMEOUT / 3) == 128 + signal.SIGTERM
     Path("inventory.yaml").write_text(json.dumps(make_inventory()))
-    again = own_home.run("plan", "--local")
+    again = installation.run("plan", "--local")
     assert again.returncode == 0, again.stderr
 
 
 def test_a_killed_server_leaves_no_programs_and_no_temporary_files(
-    own_home: Home, tmp_path: Path
+    installation: Installation, tmp_path: Path
 ) -> None:
     (tmp_path / "chart").mkdir()
     (tmp_path / "chart" / "Chart.yaml").write_text("name: web\nversion: 1.0.0\n")
@@ -130,12 +132,12 @@ def test_a_killed_server_leaves_no_programs_and_no_temporary_files(
         f"pwd > {tmp_path}/folder; sleep 600 & echo $! > {tmp_path}/pid; wait\n"
     )
     helm.chmod(0o755)
-    own_home.env = {
+    installation.env = {
         "FORETELL_HELM": str(helm),
         "FORETELL_CACHE_DIR": str(tmp_path / "cache"),
         "FORETELL_CHART_ROOTS": str(tmp_path),
     }
-    server = own_home.serve()
+    server = installation.serve()
     config = {"chart": str(tmp_path / "chart")}
     put_inventory(
         server, {**make_inventory(), "jobAgents": [{"name": "h", "type": "helm", "config": config}]}

@@ -12,7 +12,7 @@ from typing import Any
 import httpx
 import pytest
 
-from tests.e2e.program import Home
+from tests.e2e.program import Installation
 
 ROOT = Path(__file__).parents[2]
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
@@ -77,20 +77,20 @@ def service(name: str) -> Iterator[tuple[str, dict[str, str]]]:
 
 
 @pytest.fixture
-def repository(own_home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def repository(installation: Installation, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A git repository with a Terraform configuration, as the current folder."""
     monkeypatch.chdir(tmp_path)
     # The database runs as another account if root runs the tests.
-    own_home.data_folder.chmod(0o711)
+    installation.data_folder.chmod(0o711)
     Path("main.tf").write_text('resource "terraform_data" "web" {}\n')
     for command in (["init", "--quiet"], ["add", "--all"], ["commit", "--quiet", "-m", "first"]):
         subprocess.run([*GIT, *command], check=True)
     return tmp_path
 
 
-def plan_target(home: Home, *options: str, **settings: str) -> dict[str, Any]:
+def plan_target(installation: Installation, *options: str, **settings: str) -> dict[str, Any]:
     """Run `foretell plan` and return its only target."""
-    result = home.run("plan", *options, "--output", "json", **settings)
+    result = installation.run("plan", *options, "--output", "json", **settings)
     assert result.returncode == 0, result.stderr
     (target,) = json.loads(result.stdout)["targets"]
     return dict(target)
@@ -101,18 +101,20 @@ def plan_target(home: Home, *options: str, **settings: str) -> dict[str, Any]:
     [("terraform-cloud", TERRAFORM_CLOUD, 1), ("argo-cd", ARGO_CD, 2)],
 )
 def test_a_local_plan_shows_the_changes_of_the_stand_in(
-    name: str, inventory: str, changes: int, own_home: Home, repository: Path
+    name: str, inventory: str, changes: int, installation: Installation, repository: Path
 ) -> None:
     with service(name) as (address, settings):
         (repository / "inventory.yaml").write_text(inventory.replace("ADDRESS", address))
-        target = plan_target(own_home, "--local", "--tag", "v2", **settings)
+        target = plan_target(installation, "--local", "--tag", "v2", **settings)
     assert [change["action"] for change in target["diff"]["resources"]] == ["modify"] * changes
 
 
-def test_argo_cd_plans_a_commit_without_an_inventory(own_home: Home, repository: Path) -> None:
+def test_argo_cd_plans_a_commit_without_an_inventory(
+    installation: Installation, repository: Path
+) -> None:
     with service("argo-cd") as (address, settings):
         options = ["--argocd", address, "--repo", "acme/shop", "--sha", "1" * 40]
-        assert plan_target(own_home, *options, **settings)["hasChanges"]
+        assert plan_target(installation, *options, **settings)["hasChanges"]
 
 
 def test_github_has_an_open_pull_request() -> None:

@@ -3,13 +3,15 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.e2e.program import open_home
+from tests.e2e.program import open_installation
 
 
 def test_the_link_opens_the_plan(real_program: Callable[[str], Path], cache_with_opa: Path) -> None:
     helm = str(real_program("helm4"))
-    with open_home() as folder:
-        server = folder.serve("--demo", FORETELL_HELM=helm, FORETELL_CACHE_DIR=str(cache_with_opa))
+    with open_installation() as installation:
+        server = installation.serve(
+            "--demo", FORETELL_HELM=helm, FORETELL_CACHE_DIR=str(cache_with_opa)
+        )
         assert server.process.stdout
         link = next(line.strip() for line in server.process.stdout if "/login?code=" in line)
         with server.client("") as browser, server.client("") as other:

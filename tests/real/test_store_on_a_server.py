@@ -11,7 +11,7 @@ import pytest
 from foretell.ports import Step
 from foretell.store.migrate import migrate
 from foretell.store.postgres import PostgresStore, open_store
-from tests.contract.store import Queued, StoreContract
+from tests.contract.store import QueueReader, StoreContract
 
 TEMPLATE = "foretell_server_template"
 WAITING = """
@@ -55,7 +55,7 @@ class TestPostgresStoreOnAServer(StoreContract):
         await store.close()
 
     @pytest.fixture
-    def queued(self, server_database: str) -> Queued:
+    def read_queue(self, server_database: str) -> QueueReader:
         async def read() -> dict[tuple[Step, str], timedelta]:
             async with await psycopg.AsyncConnection.connect(server_database) as connection:
                 rows = await (await connection.execute(WAITING)).fetchall()

@@ -4,6 +4,7 @@ Subclass `StoreContract`, override its two fixtures, and run it with pytest and 
 automatic mode.
 """
 
+from tests.contract.store.harness import QueueReader, StoreHarness
 from tests.contract.store.inventory import InventoryTests
 from tests.contract.store.invocation import InvocationTests
 from tests.contract.store.listing import ListingTests
@@ -14,9 +15,8 @@ from tests.contract.store.queue import QueueTests
 from tests.contract.store.report import ReportTests
 from tests.contract.store.token import TokenTests
 from tests.contract.store.watch import WatchTests
-from tests.contract.store.world import Queued, World
 
-__all__ = ["Queued", "StoreContract", "World"]
+__all__ = ["QueueReader", "StoreContract", "StoreHarness"]
 
 
 class StoreContract(

@@ -20,14 +20,14 @@ from foretell.domain.inventory import (
 )
 from foretell.domain.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
 from foretell.ports import InventoryKind, Workspace
-from tests.contract.store.world import (
+from tests.contract.store.harness import (
     MINUTE,
     NOW,
     ODD,
     ODD_JSON,
     POLICY,
+    StoreHarness,
     StoreTests,
-    World,
     new_id,
 )
 
@@ -55,115 +55,117 @@ RESOURCE = Resource(
 
 
 class InventoryTests(StoreTests):
-    async def test_an_inventory_is_stored_in_its_order(self, world: World) -> None:
+    async def test_an_inventory_is_stored_in_its_order(self, harness: StoreHarness) -> None:
         policy = replace(POLICY, id=new_id())
-        async with world.store.begin() as tx:
-            await tx.put_items(world.workspace.id, [RESOURCE, policy, DEPLOYMENT])
-            inventory = await tx.get_inventory(world.workspace.id)
+        async with harness.store.begin() as tx:
+            await tx.put_items(harness.workspace.id, [RESOURCE, policy, DEPLOYMENT])
+            inventory = await tx.get_inventory(harness.workspace.id)
         assert inventory == Inventory(
-            deployments=(DEPLOYMENT, world.deployment),
-            environments=(world.environments[1], world.environments[0]),
-            resources=(RESOURCE, world.resources[1], world.resources[0]),
-            agents=(world.agent,),
+            deployments=(DEPLOYMENT, harness.deployment),
+            environments=(harness.environments[1], harness.environments[0]),
+            resources=(RESOURCE, harness.resources[1], harness.resources[0]),
+            agents=(harness.agent,),
             policies=(policy,),
         )
 
-    async def test_an_item_with_the_same_id_is_replaced(self, world: World) -> None:
-        moved = replace(world.deployment, slug="moved", metadata={"a": 1})
-        async with world.store.begin() as tx:
-            await tx.put_items(world.workspace.id, [moved])
-            assert (await tx.get_inventory(world.workspace.id)).deployments == (moved,)
+    async def test_an_item_with_the_same_id_is_replaced(self, harness: StoreHarness) -> None:
+        moved = replace(harness.deployment, slug="moved", metadata={"a": 1})
+        async with harness.store.begin() as tx:
+            await tx.put_items(harness.workspace.id, [moved])
+            assert (await tx.get_inventory(harness.workspace.id)).deployments == (moved,)
 
-    async def test_names_are_unique_in_a_workspace(self, world: World) -> None:
-        twin = Environment(EnvironmentId(new_id()), world.environments[0].name)
+    async def test_names_are_unique_in_a_workspace(self, harness: StoreHarness) -> None:
+        twin = Environment(EnvironmentId(new_id()), harness.environments[0].name)
         with pytest.raises(Conflict):
-            async with world.store.begin() as tx:
-                await tx.put_items(world.workspace.id, [twin])
+            async with harness.store.begin() as tx:
+                await tx.put_items(harness.workspace.id, [twin])
 
-    async def test_two_items_can_swap_their_names(self, world: World) -> None:
-        first, second = world.environments
+    async def test_two_items_can_swap_their_names(self, harness: StoreHarness) -> None:
+        first, second = harness.environments
         swapped = [replace(first, name=second.name), replace(second, name=first.name)]
-        async with world.store.begin() as tx:
-            await tx.put_items(world.workspace.id, swapped)
-            environments = (await tx.get_inventory(world.workspace.id)).environments
+        async with harness.store.begin() as tx:
+            await tx.put_items(harness.workspace.id, swapped)
+            environments = (await tx.get_inventory(harness.workspace.id)).environments
         assert environments == (swapped[0], swapped[1])
 
-    async def test_workspaces_are_isolated(self, world: World) -> None:
-        other = await World(world.store).write()
-        async with world.store.begin() as tx:
+    async def test_workspaces_are_isolated(self, harness: StoreHarness) -> None:
+        other = await StoreHarness(harness.store).save_inventory()
+        async with harness.store.begin() as tx:
             await tx.delete_items(
-                other.workspace.id, InventoryKind.DEPLOYMENT, [world.deployment.id]
+                other.workspace.id, InventoryKind.DEPLOYMENT, [harness.deployment.id]
             )
-            assert await tx.find_deployment(other.workspace.id, world.deployment.id) is None
-            assert await tx.find_deployment(other.workspace.id, world.deployment.slug) is None
+            assert await tx.find_deployment(other.workspace.id, harness.deployment.id) is None
+            assert await tx.find_deployment(other.workspace.id, harness.deployment.slug) is None
             assert (await tx.get_inventory(other.workspace.id)).deployments == (other.deployment,)
         with pytest.raises(Conflict):
-            async with world.store.begin() as tx:
-                await tx.put_items(other.workspace.id, [replace(world.deployment, slug="mine")])
-        async with world.store.begin() as tx:
-            assert await tx.find_deployment(world.workspace.id, "mine") is None
-            assert (await tx.get_inventory(world.workspace.id)).deployments == (world.deployment,)
+            async with harness.store.begin() as tx:
+                await tx.put_items(other.workspace.id, [replace(harness.deployment, slug="mine")])
+        async with harness.store.begin() as tx:
+            assert await tx.find_deployment(harness.workspace.id, "mine") is None
+            assert (await tx.get_inventory(harness.workspace.id)).deployments == (
+                harness.deployment,
+            )
 
-    async def test_a_deployment_is_found_by_id_and_by_slug(self, world: World) -> None:
-        workspace, deployment = world.workspace.id, world.deployment
-        async with world.store.begin() as tx:
+    async def test_a_deployment_is_found_by_id_and_by_slug(self, harness: StoreHarness) -> None:
+        workspace, deployment = harness.workspace.id, harness.deployment
+        async with harness.store.begin() as tx:
             assert await tx.find_deployment(workspace, deployment.id) == deployment
             assert await tx.find_deployment(workspace, deployment.id.upper()) == deployment
             assert await tx.find_deployment(workspace, deployment.slug) == deployment
             assert await tx.find_deployment(workspace, "other") is None
 
-    async def test_deleting_an_item_is_idempotent(self, world: World) -> None:
-        async with world.store.begin() as tx:
+    async def test_deleting_an_item_is_idempotent(self, harness: StoreHarness) -> None:
+        async with harness.store.begin() as tx:
             for kind, ids in (
-                (InventoryKind.RESOURCE, [item.id for item in world.resources]),
-                (InventoryKind.RESOURCE, [item.id for item in world.resources]),
-                (InventoryKind.ENVIRONMENT, [world.environments[0].id]),
-                (InventoryKind.AGENT, [world.agent.id]),
+                (InventoryKind.RESOURCE, [item.id for item in harness.resources]),
+                (InventoryKind.RESOURCE, [item.id for item in harness.resources]),
+                (InventoryKind.ENVIRONMENT, [harness.environments[0].id]),
+                (InventoryKind.AGENT, [harness.agent.id]),
                 (InventoryKind.POLICY, []),
-                (InventoryKind.DEPLOYMENT, [world.deployment.id]),
+                (InventoryKind.DEPLOYMENT, [harness.deployment.id]),
             ):
-                await tx.delete_items(world.workspace.id, kind, ids)
-            inventory = await tx.get_inventory(world.workspace.id)
-        assert inventory == Inventory(environments=(world.environments[1],))
+                await tx.delete_items(harness.workspace.id, kind, ids)
+            inventory = await tx.get_inventory(harness.workspace.id)
+        assert inventory == Inventory(environments=(harness.environments[1],))
 
-    async def test_workspaces_are_found_and_listed_by_slug(self, world: World) -> None:
+    async def test_workspaces_are_found_and_listed_by_slug(self, harness: StoreHarness) -> None:
         first = Workspace(WorkspaceId(new_id()), "A", ODD)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             await tx.put_workspace(first)
-            assert await tx.list_workspaces() == [first, world.workspace]
+            assert await tx.list_workspaces() == [first, harness.workspace]
             assert await tx.find_workspace("A") == first
             assert await tx.find_workspace(first.id) == first
             assert await tx.find_workspace("a") is None
             await tx.put_workspace(replace(first, slug="B"))
             assert await tx.find_workspace("A") is None
         with pytest.raises(Conflict):
-            async with world.store.begin() as tx:
+            async with harness.store.begin() as tx:
                 await tx.put_workspace(Workspace(WorkspaceId(new_id()), "B", ""))
 
-    async def test_an_item_in_an_unknown_workspace_is_refused(self, world: World) -> None:
+    async def test_an_item_in_an_unknown_workspace_is_refused(self, harness: StoreHarness) -> None:
         with pytest.raises(NotFound):
-            async with world.store.begin() as tx:
+            async with harness.store.begin() as tx:
                 await tx.put_items(WorkspaceId(new_id()), [DEPLOYMENT])
 
     async def test_agents_of_all_workspaces_and_policies_of_one_are_listed(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        other = await World(world.store).write()
+        other = await StoreHarness(harness.store).save_inventory()
         late, early = (replace(POLICY, id=new_id(), name=name) for name in "ba")
-        async with world.store.begin() as tx:
-            await tx.put_items(world.workspace.id, [late, early])
+        async with harness.store.begin() as tx:
+            await tx.put_items(harness.workspace.id, [late, early])
             assert {agent.id for agent in await tx.list_agent_specs()} == {
-                world.agent.id,
+                harness.agent.id,
                 other.agent.id,
             }
-            assert list(await tx.list_policies(world.workspace.id)) == [early, late]
+            assert list(await tx.list_policies(harness.workspace.id)) == [early, late]
             assert list(await tx.list_policies(other.workspace.id)) == []
 
-    async def test_an_older_record_never_replaces_a_newer_one(self, world: World) -> None:
-        plan = await world.computing()
-        place = (world.deployment.id, world.environments[0].id, world.resources[0].id)
+    async def test_an_older_record_never_replaces_a_newer_one(self, harness: StoreHarness) -> None:
+        plan = await harness.computing()
+        place = (harness.deployment.id, harness.environments[0].id, harness.resources[0].id)
         new, old = Deployed(Version("v2")), Deployed(Version("v1"), {}, ODD)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             await tx.record_deployed(*place, old, NOW - MINUTE)
             await tx.record_deployed(*place, new, NOW)
             await tx.record_deployed(*place, old, NOW - MINUTE)

@@ -12,7 +12,7 @@ from foretell.domain.plan import InvocationId, PlanReason, PlanStatus
 from foretell.domain.result import Pending, Status
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.ports import FinalStatus
-from tests.contract.store.world import (
+from tests.contract.store.harness import (
     DONE,
     MINUTE,
     NOW,
@@ -20,8 +20,8 @@ from tests.contract.store.world import (
     ODD_JSON,
     POLICY,
     SMALL,
+    StoreHarness,
     StoreTests,
-    World,
     new_id,
 )
 
@@ -41,11 +41,13 @@ VERDICTS = (
 
 
 class InvocationTests(StoreTests):
-    async def test_an_invocation_has_the_context_that_was_saved(self, world: World) -> None:
-        plan = await world.computing()
-        targets = world.planned(plan)
+    async def test_an_invocation_has_the_context_that_was_saved(
+        self, harness: StoreHarness
+    ) -> None:
+        plan = await harness.computing()
+        targets = harness.planned(plan)
         planned = targets[0].invocations[0]
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             await tx.insert_targets(plan, targets, NOW)
             attempt = await tx.start_attempt(planned.id, NOW)
         assert attempt is not None
@@ -59,29 +61,31 @@ class InvocationTests(StoreTests):
         assert (attempt.status, attempt.plan_status) == (Status.COMPUTING, PlanStatus.COMPUTING)
         assert (attempt.started_at, attempt.attempts, attempt.state) == (NOW, 1, None)
 
-    async def test_targets_are_saved_once(self, world: World) -> None:
-        plan, _ = await world.fanned_out()
+    async def test_targets_are_saved_once(self, harness: StoreHarness) -> None:
+        plan, _ = await harness.fanned_out()
         with pytest.raises(IllegalTransition):
-            async with world.store.begin() as tx:
-                await tx.insert_targets(plan, world.planned(plan), NOW)
-        assert (await world.plan(plan.id)).fanned_out_at == NOW
+            async with harness.store.begin() as tx:
+                await tx.insert_targets(plan, harness.planned(plan), NOW)
+        assert (await harness.plan(plan.id)).fanned_out_at == NOW
 
-    async def test_the_start_time_is_that_of_the_first_attempt(self, world: World) -> None:
-        _, (id, *_) = await world.fanned_out()
-        async with world.store.begin() as tx:
+    async def test_the_start_time_is_that_of_the_first_attempt(self, harness: StoreHarness) -> None:
+        _, (id, *_) = await harness.fanned_out()
+        async with harness.store.begin() as tx:
             await tx.start_attempt(id, NOW)
             again = await tx.start_attempt(id, NOW + MINUTE)
         assert again is not None
         assert (again.started_at, again.attempts) == (NOW, 2)
 
-    async def test_a_deleted_invocation_is_none(self, world: World) -> None:
-        async with world.store.begin() as tx:
+    async def test_a_deleted_invocation_is_none(self, harness: StoreHarness) -> None:
+        async with harness.store.begin() as tx:
             assert await tx.start_attempt(InvocationId(new_id()), NOW) is None
             assert await tx.get_invocation_to_validate(InvocationId(new_id())) is None
 
-    async def test_state_and_message_are_returned_at_the_next_attempt(self, world: World) -> None:
-        _, (id, other, *_) = await world.fanned_out()
-        async with world.store.begin() as tx:
+    async def test_state_and_message_are_returned_at_the_next_attempt(
+        self, harness: StoreHarness
+    ) -> None:
+        _, (id, other, *_) = await harness.fanned_out()
+        async with harness.store.begin() as tx:
             assert await tx.save_pending(id, Pending(ODD_JSON, timedelta(seconds=1), ODD))
             assert await tx.save_message(other, "locked")
             attempt, silent = await tx.start_attempt(id, NOW), await tx.start_attempt(other, NOW)
@@ -90,11 +94,13 @@ class InvocationTests(StoreTests):
         assert (attempt.state, attempt.message) == (ODD_JSON, ODD)
         assert (silent.state, silent.message) == (None, "locked")
 
-    async def test_an_invocation_shows_that_its_plan_was_stopped(self, world: World) -> None:
-        plan, (id, *_) = await world.fanned_out()
-        async with world.store.begin() as tx:
+    async def test_an_invocation_shows_that_its_plan_was_stopped(
+        self, harness: StoreHarness
+    ) -> None:
+        plan, (id, *_) = await harness.fanned_out()
+        async with harness.store.begin() as tx:
             await tx.save_failed_plan(plan.fail(PlanReason.SUPERSEDED, NOW))
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             attempt = await tx.start_attempt(id, NOW)
         assert attempt is not None
         assert (attempt.plan_status, attempt.plan_reason) == (
@@ -103,24 +109,26 @@ class InvocationTests(StoreTests):
         )
 
     async def test_an_invocation_needs_verdicts_if_the_workspace_has_rules(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        _, (id, *_) = await world.fanned_out()
-        async with world.store.begin() as tx:
+        _, (id, *_) = await harness.fanned_out()
+        async with harness.store.begin() as tx:
             before = await tx.start_attempt(id, NOW)
-            await tx.put_items(world.workspace.id, [replace(POLICY, id=new_id())])
+            await tx.put_items(harness.workspace.id, [replace(POLICY, id=new_id())])
             after = await tx.start_attempt(id, NOW)
         assert before is not None
         assert after is not None
         assert (before.has_policies, after.has_policies) == (False, True)
 
-    async def test_a_settled_invocation_is_never_started_or_overwritten(self, world: World) -> None:
-        plan, (id, *_) = await world.fanned_out()
-        async with world.store.begin() as tx:
+    async def test_a_settled_invocation_is_never_started_or_overwritten(
+        self, harness: StoreHarness
+    ) -> None:
+        plan, (id, *_) = await harness.fanned_out()
+        async with harness.store.begin() as tx:
             invocation = await tx.start_attempt(id, NOW)
             assert invocation is not None
             assert await tx.save_done(invocation.id, DONE, NOW, settled=True)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             before = await tx.get_targets(plan.id)
             assert await tx.start_attempt(id, NOW) is None
             assert not await tx.save_done(invocation.id, SMALL, NOW, settled=True)
@@ -131,13 +139,15 @@ class InvocationTests(StoreTests):
             assert not await tx.save_verdicts(id, VERDICTS, NOW)
             assert await tx.get_targets(plan.id) == before
 
-    async def test_an_answer_without_verdicts_is_kept_and_not_replaced(self, world: World) -> None:
-        plan, (id, *_) = await world.fanned_out()
-        async with world.store.begin() as tx:
+    async def test_an_answer_without_verdicts_is_kept_and_not_replaced(
+        self, harness: StoreHarness
+    ) -> None:
+        plan, (id, *_) = await harness.fanned_out()
+        async with harness.store.begin() as tx:
             invocation = await tx.start_attempt(id, NOW)
             assert invocation is not None
             assert await tx.save_done(invocation.id, DONE, NOW, settled=False)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             assert await tx.start_attempt(id, NOW) is None
             assert not await tx.save_done(invocation.id, SMALL, NOW, settled=False)
             assert not await tx.save_pending(id, Pending({}, MINUTE))
@@ -151,10 +161,10 @@ class InvocationTests(StoreTests):
         assert waiting.status is Status.COMPUTING
         assert waiting.results == DONE.results
 
-    async def test_verdicts_settle_an_answered_invocation_once(self, world: World) -> None:
-        plan, (id, unanswered, *_) = await world.fanned_out()
-        await world.answer(id, DONE, settled=False)
-        async with world.store.begin() as tx:
+    async def test_verdicts_settle_an_answered_invocation_once(self, harness: StoreHarness) -> None:
+        plan, (id, unanswered, *_) = await harness.fanned_out()
+        await harness.answer(id, DONE, settled=False)
+        async with harness.store.begin() as tx:
             await tx.mark_masked(plan.id)
             assert not await tx.save_verdicts(unanswered, VERDICTS, NOW)
             assert await tx.save_verdicts(id, VERDICTS, NOW)
@@ -166,12 +176,12 @@ class InvocationTests(StoreTests):
         assert (state.status, state.verdicts) == (Status.COMPLETED, VERDICTS)
 
     async def test_an_answered_invocation_is_found_by_its_id_or_a_result_id(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        plan, (id, unanswered, *_) = await world.fanned_out()
-        other, _ = await world.fanned_out()
-        await world.answer(id, DONE, settled=True)
-        async with world.store.begin() as tx:
+        plan, (id, unanswered, *_) = await harness.fanned_out()
+        other, _ = await harness.fanned_out()
+        await harness.answer(id, DONE, settled=True)
+        async with harness.store.begin() as tx:
             states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
             (kinds,) = [state.results for state in states if state.id == id]
             for invocation_id in (id, *(kind.id for kind in kinds)):
@@ -181,35 +191,41 @@ class InvocationTests(StoreTests):
             assert await tx.get_invocation_with_results(plan.id, unanswered) is None
             assert await tx.get_invocation_with_results(other.id, id) is None
 
-    async def test_an_answer_without_rules_is_settled_without_verdicts(self, world: World) -> None:
-        _, (id, *_) = await world.fanned_out()
-        await world.answer(id, SMALL, settled=False)
-        async with world.store.begin() as tx:
+    async def test_an_answer_without_rules_is_settled_without_verdicts(
+        self, harness: StoreHarness
+    ) -> None:
+        _, (id, *_) = await harness.fanned_out()
+        await harness.answer(id, SMALL, settled=False)
+        async with harness.store.begin() as tx:
             assert await tx.save_verdicts(id, (), NOW)
 
-    async def test_simultaneous_answers_settle_an_invocation_once(self, world: World) -> None:
-        _, (id, *_) = await world.fanned_out()
+    async def test_simultaneous_answers_settle_an_invocation_once(
+        self, harness: StoreHarness
+    ) -> None:
+        _, (id, *_) = await harness.fanned_out()
         both_are_in = asyncio.Barrier(2)
 
         async def settle() -> bool:
-            async with world.store.begin() as tx:
+            async with harness.store.begin() as tx:
                 await both_are_in.wait()
                 return await tx.save_final_status(id, TIMEOUT, NOW)
 
         assert sorted(await asyncio.gather(settle(), settle())) == [False, True]
 
     async def test_open_invocations_include_what_other_transactions_committed(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        plan, (id, *_) = await world.fanned_out()
-        async with world.store.begin() as tx:
+        plan, (id, *_) = await harness.fanned_out()
+        async with harness.store.begin() as tx:
             assert await tx.count_open_invocations(plan.id) == (4, 0)
-            await world.answer(id, SMALL)
+            await harness.answer(id, SMALL)
             assert await tx.count_open_invocations(plan.id) == (3, 0)
 
-    async def test_live_invocations_are_those_that_are_not_settled(self, world: World) -> None:
-        _, (first, second, *others) = await world.fanned_out()
-        await world.answer(first, SMALL)
-        await world.answer(second, SMALL, settled=False)
-        async with world.store.begin() as tx:
+    async def test_live_invocations_are_those_that_are_not_settled(
+        self, harness: StoreHarness
+    ) -> None:
+        _, (first, second, *others) = await harness.fanned_out()
+        await harness.answer(first, SMALL)
+        await harness.answer(second, SMALL, settled=False)
+        async with harness.store.begin() as tx:
             assert await tx.list_active_invocations() == {second, *others}

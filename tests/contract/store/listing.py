@@ -10,22 +10,24 @@ from foretell.domain.rollup import aggregate_targets
 from foretell.domain.summary import summarize
 from foretell.domain.target import Target
 from foretell.ports import FinalStatus, PlannedInvocation, PlannedTarget
-from tests.contract.store.world import (
+from tests.contract.store.harness import (
     CHANGE,
     DONE,
     MANIFEST,
     NOW,
     ODD,
+    StoreHarness,
     StoreTests,
-    World,
     new_id,
 )
 
 
 class ListingTests(StoreTests):
-    async def test_targets_are_in_order_of_environment_and_resource(self, world: World) -> None:
-        plan, _ = await world.fanned_out()
-        async with world.store.begin() as tx:
+    async def test_targets_are_in_order_of_environment_and_resource(
+        self, harness: StoreHarness
+    ) -> None:
+        plan, _ = await harness.fanned_out()
+        async with harness.store.begin() as tx:
             targets = await tx.get_targets(plan.id)
         assert [(t.environment_name, t.resource_name, t.resource_identifier) for t in targets] == [
             ("Production", "Ireland", "eu-west"),
@@ -35,27 +37,27 @@ class ListingTests(StoreTests):
         ]
 
     async def test_a_target_keeps_its_names_and_its_invocations_in_order(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        plan = await world.computing()
-        environment = replace(world.environments[0], name=ODD)
-        target = Target(environment, world.resources[0])
-        invocations = tuple(world.invocation(plan, target, type=type) for type in "bca")
-        async with world.store.begin() as tx:
+        plan = await harness.computing()
+        environment = replace(harness.environments[0], name=ODD)
+        target = Target(environment, harness.resources[0])
+        invocations = tuple(harness.invocation(plan, target, type=type) for type in "bca")
+        async with harness.store.begin() as tx:
             planned = PlannedTarget(TargetId(new_id()), target, invocations, "new")
             await tx.insert_targets(plan, [planned], NOW)
             (listed,) = await tx.get_targets(plan.id)
         assert (listed.id, listed.change, listed.environment_name) == (planned.id, "new", ODD)
         assert (listed.environment_id, listed.resource_id) == (
             environment.id,
-            world.resources[0].id,
+            harness.resources[0].id,
         )
         assert [state.id for state in listed.invocations] == [i.id for i in invocations]
         assert [state.agent for state in listed.invocations] == [i.agent for i in invocations]
         assert all(state.results == () for state in listed.invocations)
 
-    async def test_a_target_without_agents_is_settled_at_once(self, world: World) -> None:
-        plan = await world.computing()
+    async def test_a_target_without_agents_is_settled_at_once(self, harness: StoreHarness) -> None:
+        plan = await harness.computing()
         nobody = PlannedInvocation(
             InvocationId(new_id()),
             AgentRef(AgentId(""), "", ""),
@@ -66,9 +68,9 @@ class ListingTests(StoreTests):
             ODD,
         )
         target = PlannedTarget(
-            TargetId(new_id()), Target(world.environments[0], world.resources[0]), (nobody,)
+            TargetId(new_id()), Target(harness.environments[0], harness.resources[0]), (nobody,)
         )
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             await tx.insert_targets(plan, [target], NOW)
             assert await tx.count_open_invocations(plan.id) == (0, 0)
             ((state,),) = [target.invocations for target in await tx.get_targets(plan.id)]
@@ -76,10 +78,12 @@ class ListingTests(StoreTests):
         assert (state.status, state.reason, state.message) == (Status.UNSUPPORTED, "reason", ODD)
         assert state.results == ()
 
-    async def test_results_are_listed_in_order_without_their_texts(self, world: World) -> None:
-        plan, (id, *_) = await world.fanned_out()
-        await world.answer(id, DONE)
-        async with world.store.begin() as tx:
+    async def test_results_are_listed_in_order_without_their_texts(
+        self, harness: StoreHarness
+    ) -> None:
+        plan, (id, *_) = await harness.fanned_out()
+        await harness.answer(id, DONE)
+        async with harness.store.begin() as tx:
             states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
         state = next(state for state in states if state.id == id)
         assert (state.message, state.phases) == (DONE.message, DONE.phases)
@@ -95,10 +99,10 @@ class ListingTests(StoreTests):
         assert (manifest.additions, manifest.deletions) == (1, 2)
         assert manifest.resources == (replace(CHANGE, before="", after=""),)
 
-    async def test_a_single_result_has_all_its_texts(self, world: World) -> None:
-        plan, (id, *_) = await world.fanned_out()
-        await world.answer(id, DONE)
-        async with world.store.begin() as tx:
+    async def test_a_single_result_has_all_its_texts(self, harness: StoreHarness) -> None:
+        plan, (id, *_) = await harness.fanned_out()
+        await harness.answer(id, DONE)
+        async with harness.store.begin() as tx:
             states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
             kinds = next(state for state in states if state.id == id).results
             results = [await tx.get_result(plan.id, kind.id) for kind in kinds]
@@ -107,12 +111,12 @@ class ListingTests(StoreTests):
         assert results == [(Status.COMPLETED, result) for result in DONE.results]
         assert (strange, missing) == (None, None)
 
-    async def test_a_report_has_the_current_state_of_a_plan(self, world: World) -> None:
-        plan, (first, second, *_) = await world.fanned_out()
-        await world.answer(first, DONE)
-        async with world.store.begin() as tx:
+    async def test_a_report_has_the_current_state_of_a_plan(self, harness: StoreHarness) -> None:
+        plan, (first, second, *_) = await harness.fanned_out()
+        await harness.answer(first, DONE)
+        async with harness.store.begin() as tx:
             await tx.save_final_status(second, FinalStatus(Status.ERRORED, "timeout", "slow"), NOW)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             report = await tx.get_report(plan.id)
             targets = await tx.get_targets(plan.id)
         assert report is not None
@@ -120,14 +124,16 @@ class ListingTests(StoreTests):
         assert report.summary == summarize(report.targets)
         assert (report.summary.total, report.summary.computing) == (4, 2)
         assert (report.workspace, report.deployment_slug) == (
-            world.workspace.slug,
-            world.deployment.slug,
+            harness.workspace.slug,
+            harness.deployment.slug,
         )
         assert (report.tag, report.status) == (plan.request.tag, plan.status)
 
-    async def test_a_plan_that_was_not_fanned_out_has_no_summary(self, world: World) -> None:
-        plan = await world.computing()
-        async with world.store.begin() as tx:
+    async def test_a_plan_that_was_not_fanned_out_has_no_summary(
+        self, harness: StoreHarness
+    ) -> None:
+        plan = await harness.computing()
+        async with harness.store.begin() as tx:
             report = await tx.get_report(plan.id)
             assert report is not None
             assert (report.summary, report.targets) == (None, ())

@@ -6,14 +6,14 @@ from foretell.domain.override import Override, OverrideRequirement, PlanOverride
 from foretell.domain.plan import Plan
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.ports import OverrideRecord
-from tests.contract.store.world import (
+from tests.contract.store.harness import (
     MINUTE,
     NOW,
     ODD,
     ODD_JSON,
     SMALL,
+    StoreHarness,
     StoreTests,
-    World,
     new_id,
 )
 
@@ -34,20 +34,20 @@ def _record(plan: Plan, by: str = "kim") -> OverrideRecord:
     )
 
 
-async def _judged(world: World) -> Plan:
-    plan, ids = await world.fanned_out()
+async def _judged(harness: StoreHarness) -> Plan:
+    plan, ids = await harness.fanned_out()
     for id in ids:
-        assert await world.answer(id, SMALL, settled=False)
-        async with world.store.begin() as tx:
+        assert await harness.answer(id, SMALL, settled=False)
+        async with harness.store.begin() as tx:
             assert await tx.save_verdicts(id, [DENIED], NOW)
     return plan
 
 
 class OverrideTests(StoreTests):
-    async def test_every_way_to_read_a_plan_has_its_overrides(self, world: World) -> None:
-        plan = await _judged(world)
+    async def test_every_way_to_read_a_plan_has_its_overrides(self, harness: StoreHarness) -> None:
+        plan = await _judged(harness)
         everywhere = _record(plan)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             first, *_ = await tx.get_targets(plan.id)
             target_override = replace(
                 _record(plan, by="lee"),
@@ -55,7 +55,7 @@ class OverrideTests(StoreTests):
             )
             await tx.insert_override(everywhere)
             await tx.insert_override(target_override)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             assert {override.target_id for override in await tx.list_overrides(plan.id)} == {
                 None,
                 first.id,
@@ -71,23 +71,23 @@ class OverrideTests(StoreTests):
         assert len(counts) == 4
 
     async def test_the_document_of_a_completed_plan_is_replaced_and_counted(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        plan = await _judged(world)
-        async with world.store.begin() as tx:
+        plan = await _judged(harness)
+        async with harness.store.begin() as tx:
             assert not await tx.save_overridden_plan(plan, b'{"summary": null}')
-        current = await world.plan(plan.id)
-        async with world.store.begin() as tx:
+        current = await harness.plan(plan.id)
+        async with harness.store.begin() as tx:
             assert await tx.complete_plan(current.complete(NOW), b'{"summary": {"total": 4}}')
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             assert await tx.save_overridden_plan(current, b'{"summary": {"total": 5}}')
             assert await tx.get_document(plan.id) == b'{"summary": {"total": 5}}'
-        assert (current.overrides, (await world.plan(plan.id)).overrides) == (0, 1)
+        assert (current.overrides, (await harness.plan(plan.id)).overrides) == (0, 1)
 
     async def test_the_log_has_pages_and_keeps_overrides_of_deleted_plans(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        plan = await _judged(world)
+        plan = await _judged(harness)
         records = []
         for minutes in range(3):
             record = _record(plan)
@@ -95,15 +95,15 @@ class OverrideTests(StoreTests):
             records.append(
                 replace(record, plan_override=replace(record.plan_override, override=at))
             )
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             for record in records:
                 await tx.insert_override(record)
-            await tx.complete_plan((await world.plan(plan.id)).complete(NOW), b"{}")
-        async with world.store.begin() as tx:
+            await tx.complete_plan((await harness.plan(plan.id)).complete(NOW), b"{}")
+        async with harness.store.begin() as tx:
             assert await tx.delete_expired(plan.expires_at) == 1
         newest = records[::-1]
-        async with world.store.begin() as tx:
-            page = list(await tx.list_override_log(world.workspace.id, "", 2))
-            next_page = list(await tx.list_override_log(world.workspace.id, page[-1].id, 2))
-            others = await tx.list_override_log(type(world.workspace.id)(new_id()), "", 2)
+        async with harness.store.begin() as tx:
+            page = list(await tx.list_override_log(harness.workspace.id, "", 2))
+            next_page = list(await tx.list_override_log(harness.workspace.id, page[-1].id, 2))
+            others = await tx.list_override_log(type(harness.workspace.id)(new_id()), "", 2)
         assert (page, next_page, list(others)) == (newest[:2], newest[2:], [])

@@ -13,7 +13,15 @@ from foretell.formats.pull_request.event import (
 )
 from foretell.ports import Delivery, Job, PullRequestState, Step
 from foretell.ports.reports import ReportThread
-from tests.contract.store.world import MINUTE, NOW, ODD, Queued, StoreTests, World, new_id
+from tests.contract.store.harness import (
+    MINUTE,
+    NOW,
+    ODD,
+    QueueReader,
+    StoreHarness,
+    StoreTests,
+    new_id,
+)
 
 SUBJECT = "github.com/org/app#7"
 PULL = PullRequest("github.com", "org", "app", 7, "a" * 40, ODD, ODD, NOW, labels=("x", ODD))
@@ -30,21 +38,25 @@ def delivery(event: Event = EVENTS[0], *, subject: str = SUBJECT) -> Delivery:
 
 
 class PullRequestTests(StoreTests):
-    async def test_events_are_kept_in_order_until_they_are_processed(self, world: World) -> None:
+    async def test_events_are_kept_in_order_until_they_are_processed(
+        self, harness: StoreHarness
+    ) -> None:
         deliveries = [delivery(event) for event in EVENTS]
         other = delivery(subject="github.com/org/app#8")
         for received in (*deliveries[:1], other, *deliveries[1:]):
-            async with world.store.begin() as tx:
+            async with harness.store.begin() as tx:
                 assert await tx.insert_delivery(received)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             assert list(await tx.list_pending_deliveries(SUBJECT)) == deliveries
             await tx.finish_deliveries(deliveries[:2])
             assert list(await tx.list_pending_deliveries(SUBJECT)) == deliveries[2:]
             assert list(await tx.list_pending_deliveries(other.subject)) == [other]
 
-    async def test_a_delivery_with_a_known_id_or_body_is_ignored(self, world: World) -> None:
+    async def test_a_delivery_with_a_known_id_or_body_is_ignored(
+        self, harness: StoreHarness
+    ) -> None:
         first, second = delivery(), delivery()
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             assert await tx.insert_delivery(first)
             assert not await tx.insert_delivery(replace(second, id=first.id))
             assert not await tx.insert_delivery(replace(second, digest=first.digest))
@@ -53,38 +65,38 @@ class PullRequestTests(StoreTests):
             assert await tx.insert_delivery(second)
 
     async def test_a_delivery_and_its_job_are_saved_together(
-        self, world: World, queued: Queued
+        self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
         new_delivery = delivery()
         try:
-            async with world.store.begin() as tx:
+            async with harness.store.begin() as tx:
                 await tx.insert_delivery(new_delivery)
                 await tx.enqueue([Job(Step.PULL_REQUEST, SUBJECT)])
                 raise InterruptedError
         except InterruptedError:
             pass
-        assert (Step.PULL_REQUEST, SUBJECT) not in await queued()
-        async with world.store.begin() as tx:
+        assert (Step.PULL_REQUEST, SUBJECT) not in await read_queue()
+        async with harness.store.begin() as tx:
             assert await tx.insert_delivery(new_delivery)
             await tx.enqueue([Job(Step.PULL_REQUEST, SUBJECT)])
-        assert (Step.PULL_REQUEST, SUBJECT) in await queued()
+        assert (Step.PULL_REQUEST, SUBJECT) in await read_queue()
 
     async def test_an_event_without_a_job_is_enqueued_again(
-        self, world: World, queued: Queued
+        self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
         waiting, finished = delivery(), delivery(subject="github.com/org/app#8")
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             await tx.insert_delivery(waiting)
             await tx.insert_delivery(finished)
             await tx.finish_deliveries([finished])
             assert await tx.enqueue_missing_jobs() == 1
-        assert list(await queued()) == [(Step.PULL_REQUEST, SUBJECT)]
-        async with world.store.begin() as tx:
+        assert list(await read_queue()) == [(Step.PULL_REQUEST, SUBJECT)]
+        async with harness.store.begin() as tx:
             assert await tx.enqueue_missing_jobs() == 0
 
-    async def test_only_old_deliveries_are_deleted(self, world: World) -> None:
+    async def test_only_old_deliveries_are_deleted(self, harness: StoreHarness) -> None:
         old, young = delivery(), replace(delivery(), received_at=NOW + MINUTE)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             for received in (old, young):
                 await tx.insert_delivery(received)
             await tx.save_pull_request_state("old", STATE, NOW)
@@ -95,8 +107,10 @@ class PullRequestTests(StoreTests):
             assert await tx.get_pull_request_state("old") is None
             assert await tx.get_pull_request_state("young") == STATE
 
-    async def test_the_last_saved_state_of_a_pull_request_counts(self, world: World) -> None:
-        async with world.store.begin() as tx:
+    async def test_the_last_saved_state_of_a_pull_request_counts(
+        self, harness: StoreHarness
+    ) -> None:
+        async with harness.store.begin() as tx:
             assert await tx.get_pull_request_state(SUBJECT) is None
             await tx.save_pull_request_state(SUBJECT, STATE, NOW)
             assert await tx.get_pull_request_state(SUBJECT) == STATE
@@ -104,40 +118,44 @@ class PullRequestTests(StoreTests):
             await tx.save_pull_request_state(SUBJECT, newer, NOW)
             assert await tx.get_pull_request_state(SUBJECT) == newer
 
-    async def test_a_subject_is_locked_until_the_transaction_ends(self, world: World) -> None:
-        async with world.store.begin() as first:
+    async def test_a_subject_is_locked_until_the_transaction_ends(
+        self, harness: StoreHarness
+    ) -> None:
+        async with harness.store.begin() as first:
             assert await first.lock_subject(SUBJECT)
             assert await first.lock_subject(SUBJECT)
-            async with world.store.begin() as second:
+            async with harness.store.begin() as second:
                 assert not await second.lock_subject(SUBJECT)
                 assert await second.lock_subject("github.com/org/app#8")
-        async with world.store.begin() as third:
+        async with harness.store.begin() as third:
             assert await third.lock_subject(SUBJECT)
 
-    async def test_items_are_found_by_a_text_that_they_contain(self, world: World) -> None:
+    async def test_items_are_found_by_a_text_that_they_contain(self, harness: StoreHarness) -> None:
         url = {"repoURL": "https://github.com/Org/Special-App"}
-        changed = replace(world.deployment, job_agent_config=url)
-        agent = replace(world.agent, config={"owner": "special", "repo": "per%cent_app"})
-        async with world.store.begin() as tx:
+        changed = replace(harness.deployment, job_agent_config=url)
+        agent = replace(harness.agent, config={"owner": "special", "repo": "per%cent_app"})
+        async with harness.store.begin() as tx:
             assert await tx.search_inventories("special-app") == {}
-            resource = replace(world.resources[0], config={"repo": "of-a-resource"})
-            await tx.put_items(world.workspace.id, [changed, agent, resource])
+            resource = replace(harness.resources[0], config={"repo": "of-a-resource"})
+            await tx.put_items(harness.workspace.id, [changed, agent, resource])
             for word, ids in (
                 ("of-a-resource", {resource.id}),
                 ("special-app", {changed.id}),
                 ("per%cent", {agent.id}),
                 ("SPECIAL", {changed.id, agent.id}),
             ):
-                assert await tx.search_inventories(word) == {world.workspace.id: frozenset(ids)}, (
-                    word
-                )
+                assert await tx.search_inventories(word) == {
+                    harness.workspace.id: frozenset(ids)
+                }, word
             for word in ("per_cent", "percent", "special.app"):
                 assert await tx.search_inventories(word) == {}, word
 
-    async def test_stopped_plans_of_a_pull_request_are_left_out(self, world: World) -> None:
-        older, newer = world.new_plan(pr=7), world.new_plan(pr=7, at=NOW + MINUTE)
-        others = [world.new_plan(pr=8), world.new_plan(), world.new_plan(pr=7)]
-        async with world.store.begin() as tx:
+    async def test_stopped_plans_of_a_pull_request_are_left_out(
+        self, harness: StoreHarness
+    ) -> None:
+        older, newer = harness.make_plan(pr=7), harness.make_plan(pr=7, at=NOW + MINUTE)
+        others = [harness.make_plan(pr=8), harness.make_plan(), harness.make_plan(pr=7)]
+        async with harness.store.begin() as tx:
             await tx.insert_plan(newer, idempotency_key="webhook:1")
             await tx.insert_plan(older)
             for other_plan in others:
@@ -147,15 +165,15 @@ class PullRequestTests(StoreTests):
             ours = await tx.list_plans_of_pull_request("org", "app", 7, key_prefix="webhook:")
         assert [list(plans_of_any_case), list(ours)] == [[older, newer], [newer]]
 
-    async def test_a_commit_has_the_newest_plan_of_each_scope(self, world: World) -> None:
+    async def test_a_commit_has_the_newest_plan_of_each_scope(self, harness: StoreHarness) -> None:
         def plan(later: int, sha: str = "s1", pr: int | None = 7, scope: str = "") -> Plan:
             github = CommitRef("Org", "app", sha, pr)
             request = PlanRequest("v2", github=github, environment_selector=scope)
-            return world.new_plan(at=NOW + later * MINUTE, request=request)
+            return harness.make_plan(at=NOW + later * MINUTE, request=request)
 
         first, second, other = plan(0), plan(1), plan(2, sha="s2")
         scoped, bare, retired = plan(3, scope="x"), plan(4, pr=None), plan(5, scope="y")
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             for new_plan in (first, second, other, scoped, bare, retired):
                 await tx.insert_plan(new_plan)
             stopped = retired.fail(PlanReason.SUPERSEDED, NOW)
@@ -165,9 +183,13 @@ class PullRequestTests(StoreTests):
             assert list(await tx.list_plans_of_commit("org", "app", "s")) == []
         assert sorted(plan.id for plan in plans) == sorted([second.id, scoped.id, bare.id])
 
-    async def test_a_plan_is_found_by_the_commit_that_has_its_check(self, world: World) -> None:
-        plan = world.new_plan(request=PlanRequest("v2", github=CommitRef("Org", "app", "merge", 7)))
-        async with world.store.begin() as tx:
+    async def test_a_plan_is_found_by_the_commit_that_has_its_check(
+        self, harness: StoreHarness
+    ) -> None:
+        plan = harness.make_plan(
+            request=PlanRequest("v2", github=CommitRef("Org", "app", "merge", 7))
+        )
+        async with harness.store.begin() as tx:
             await tx.insert_plan(plan)
             await tx.claim_check(
                 ReportThread(plan.deployment_id, "Org", "app", 7, "head"), plan, "x"

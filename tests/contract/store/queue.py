@@ -6,7 +6,7 @@ import pytest
 
 from foretell.domain.plan import PlanReason
 from foretell.ports import Job, Step
-from tests.contract.store.world import MINUTE, NOW, SMALL, Queued, StoreTests, World
+from tests.contract.store.harness import MINUTE, NOW, SMALL, QueueReader, StoreHarness, StoreTests
 
 
 class GivenUpError(Exception):
@@ -14,71 +14,75 @@ class GivenUpError(Exception):
 
 
 class QueueTests(StoreTests):
-    async def test_rows_and_jobs_are_committed_together(self, world: World, queued: Queued) -> None:
-        plan = world.new_plan()
-        async with world.store.begin() as tx:
+    async def test_rows_and_jobs_are_committed_together(
+        self, harness: StoreHarness, read_queue: QueueReader
+    ) -> None:
+        plan = harness.make_plan()
+        async with harness.store.begin() as tx:
             await tx.insert_plan(plan)
             await tx.enqueue([Job(Step.FAN_OUT, plan.id)])
-            assert await queued() == {}
-        assert await queued() == {(Step.FAN_OUT, plan.id): timedelta(0)}
+            assert await read_queue() == {}
+        assert await read_queue() == {(Step.FAN_OUT, plan.id): timedelta(0)}
 
     async def test_rows_and_jobs_are_rolled_back_together(
-        self, world: World, queued: Queued
+        self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        plan = world.new_plan()
+        plan = harness.make_plan()
         with pytest.raises(GivenUpError):  # noqa: PT012 - what came before it must vanish
-            async with world.store.begin() as tx:
+            async with harness.store.begin() as tx:
                 await tx.insert_plan(plan)
                 await tx.enqueue([Job(Step.FAN_OUT, plan.id)])
                 raise GivenUpError
-        assert await queued() == {}
-        async with world.store.begin() as tx:
+        assert await read_queue() == {}
+        async with harness.store.begin() as tx:
             assert await tx.get_plan(plan.id) is None
 
     async def test_the_same_step_is_queued_once_at_the_earlier_time(
-        self, world: World, queued: Queued
+        self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        plan = await world.computing()
-        async with world.store.begin() as tx:
+        plan = await harness.computing()
+        async with harness.store.begin() as tx:
             await tx.enqueue([])
             await tx.enqueue([Job(Step.SETTLE, plan.id, 30 * MINUTE)])
             await tx.enqueue([Job(Step.SETTLE, plan.id), Job(Step.SETTLE, plan.id, MINUTE)])
             await tx.enqueue([Job(Step.SETTLE, plan.id, 60 * MINUTE)])
-        assert await queued() == {(Step.SETTLE, plan.id): timedelta(0)}
+        assert await read_queue() == {(Step.SETTLE, plan.id): timedelta(0)}
 
     async def test_stopping_a_plan_enqueues_its_open_invocations_and_a_report(
-        self, world: World, queued: Queued
+        self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        plan = await world.computing()
-        targets = world.planned(plan)
+        plan = await harness.computing()
+        targets = harness.planned(plan)
         first, second, *others = (target.invocations[0].id for target in targets)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             await tx.insert_targets(plan, targets, NOW)
-        await world.answer(first, SMALL)
-        await world.answer(second, SMALL, settled=False)
-        async with world.store.begin() as tx:
+        await harness.answer(first, SMALL)
+        await harness.answer(second, SMALL, settled=False)
+        async with harness.store.begin() as tx:
             await tx.mark_masked(plan.id)
             await tx.enqueue([Job(Step.INVOKE, others[0], 60 * MINUTE)])
             await tx.save_failed_plan(plan.fail(PlanReason.CANCELED, NOW))
         woken = [(Step.VALIDATE, second), *((Step.INVOKE, id) for id in others)]
         report_job = (Step.REPORT, plan.id)
-        assert await queued() == dict.fromkeys([*woken, report_job], timedelta(0))
+        assert await read_queue() == dict.fromkeys([*woken, report_job], timedelta(0))
 
-    async def test_lost_jobs_are_enqueued_once(self, world: World, queued: Queued) -> None:
-        unplanned = await world.computing()
-        plan = await world.computing()
-        targets = world.planned(plan)
+    async def test_lost_jobs_are_enqueued_once(
+        self, harness: StoreHarness, read_queue: QueueReader
+    ) -> None:
+        unplanned = await harness.computing()
+        plan = await harness.computing()
+        targets = harness.planned(plan)
         first, second, third, fourth = (target.invocations[0].id for target in targets)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             await tx.insert_targets(plan, targets, NOW)
             await tx.enqueue([Job(Step.INVOKE, fourth, MINUTE)])
-        await world.answer(first, SMALL)
-        await world.answer(second, SMALL, settled=False)
-        async with world.store.begin() as tx:
+        await harness.answer(first, SMALL)
+        await harness.answer(second, SMALL, settled=False)
+        async with harness.store.begin() as tx:
             await tx.mark_masked(plan.id)
             assert await tx.enqueue_missing_jobs() == 3
             assert await tx.enqueue_missing_jobs() == 0
-        assert (await queued()).keys() == {
+        assert (await read_queue()).keys() == {
             (Step.FAN_OUT, unplanned.id),
             (Step.VALIDATE, second),
             (Step.INVOKE, third),
@@ -86,14 +90,14 @@ class QueueTests(StoreTests):
         }
 
     async def test_a_plan_without_open_invocations_is_settled_if_its_job_was_lost(
-        self, world: World, queued: Queued
+        self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        plan = await world.computing()
-        targets = world.planned(plan)
-        async with world.store.begin() as tx:
+        plan = await harness.computing()
+        targets = harness.planned(plan)
+        async with harness.store.begin() as tx:
             await tx.insert_targets(plan, targets, NOW)
         for target in targets:
-            await world.answer(target.invocations[0].id, SMALL)
-        async with world.store.begin() as tx:
+            await harness.answer(target.invocations[0].id, SMALL)
+        async with harness.store.begin() as tx:
             assert await tx.enqueue_missing_jobs() == 1
-        assert (await queued()).keys() == {(Step.SETTLE, plan.id)}
+        assert (await read_queue()).keys() == {(Step.SETTLE, plan.id)}

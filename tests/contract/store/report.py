@@ -6,42 +6,44 @@ from datetime import timedelta
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import DeploymentId
 from foretell.ports.reports import PublishedCheck, ReportThread
-from tests.contract.store.world import MINUTE, NOW, ODD, StoreTests, World, new_id
+from tests.contract.store.harness import MINUTE, NOW, ODD, StoreHarness, StoreTests, new_id
 
 HELD = timedelta(minutes=5)
 NOT_HELD = timedelta(0)
 
 
-def thread_of(world: World, *, pr: int | None = 7, commit: str = "c1") -> ReportThread:
-    return ReportThread(world.deployment.id, "Org", "App", pr, commit)
+def thread_of(harness: StoreHarness, *, pr: int | None = 7, commit: str = "c1") -> ReportThread:
+    return ReportThread(harness.deployment.id, "Org", "App", pr, commit)
 
 
 class ReportTests(StoreTests):
     async def test_one_writer_has_the_lock_until_it_finishes_or_times_out(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        plan, thread = world.new_plan(pr=7), thread_of(world)
-        async with world.store.begin() as tx:
+        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+        async with harness.store.begin() as tx:
             assert await tx.acquire_lease(thread, plan, "a", HELD)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             assert await tx.acquire_lease(thread, plan, "b", HELD) is None
             assert await tx.acquire_lease(thread, plan, "a", HELD)
             await tx.release_lease(thread, "b")
             assert await tx.acquire_lease(thread, plan, "b", HELD) is None
             await tx.release_lease(thread, "a")
             assert await tx.acquire_lease(thread, plan, "b", NOT_HELD)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             assert await tx.acquire_lease(thread, plan, "c", HELD)
 
-    async def test_the_newest_plan_owns_the_comment_while_it_waits(self, world: World) -> None:
-        older, thread = world.new_plan(pr=7), thread_of(world)
-        newer = world.new_plan(pr=7, at=NOW + MINUTE)
-        async with world.store.begin() as tx:
+    async def test_the_newest_plan_owns_the_comment_while_it_waits(
+        self, harness: StoreHarness
+    ) -> None:
+        older, thread = harness.make_plan(pr=7), thread_of(harness)
+        newer = harness.make_plan(pr=7, at=NOW + MINUTE)
+        async with harness.store.begin() as tx:
             turn = await tx.acquire_lease(thread, older, "a", HELD)
             assert turn is not None
             assert turn.is_newest
             assert await tx.renew_lease(thread, older.id, "a", HELD)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             assert await tx.acquire_lease(thread, newer, "b", HELD) is None
             assert not await tx.renew_lease(thread, older.id, "a", HELD)
             await tx.release_lease(thread, "a")
@@ -49,22 +51,24 @@ class ReportTests(StoreTests):
             assert late is not None
             assert not late.is_newest
 
-    async def test_a_lost_lock_is_not_extended(self, world: World) -> None:
-        plan, thread = world.new_plan(pr=7), thread_of(world)
-        async with world.store.begin() as tx:
+    async def test_a_lost_lock_is_not_extended(self, harness: StoreHarness) -> None:
+        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+        async with harness.store.begin() as tx:
             await tx.acquire_lease(thread, plan, "a", NOT_HELD)
             await tx.acquire_lease(thread, plan, "b", HELD)
             assert not await tx.renew_lease(thread, plan.id, "a", HELD)
 
-    async def test_a_comment_is_found_by_its_pull_request_in_any_case(self, world: World) -> None:
-        plan, thread = world.new_plan(pr=7), thread_of(world)
-        async with world.store.begin() as tx:
+    async def test_a_comment_is_found_by_its_pull_request_in_any_case(
+        self, harness: StoreHarness
+    ) -> None:
+        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+        async with harness.store.begin() as tx:
             await tx.acquire_lease(thread, plan, "a", HELD)
             await tx.save_comment(thread, 2**40, ODD)
             await tx.release_lease(thread, "a")
         same = replace(thread, owner="ORG", repo="app", commit="c2")
         other = replace(thread, pr_number=8)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             known = await tx.acquire_lease(same, plan, "a", HELD)
             assert known is not None
             assert (known.comment_id, known.comment_digest) == (2**40, ODD)
@@ -73,10 +77,10 @@ class ReportTests(StoreTests):
             assert new.comment_id is None
 
     async def test_a_comment_without_an_id_is_saved_before_it_is_created(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        plan, thread = world.new_plan(pr=7), thread_of(world)
-        async with world.store.begin() as tx:
+        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+        async with harness.store.begin() as tx:
             new = await tx.acquire_lease(thread, plan, "a", HELD)
             assert new is not None
             assert (new.comment_id, new.comment_digest) == (None, "")
@@ -85,30 +89,36 @@ class ReportTests(StoreTests):
             assert known is not None
             assert (known.comment_id, known.comment_digest) == (None, "begun")
 
-    async def test_a_commit_without_a_pull_request_has_its_own_thread(self, world: World) -> None:
-        plan = world.new_plan()
-        first, second = thread_of(world, pr=None), thread_of(world, pr=None, commit="c2")
-        async with world.store.begin() as tx:
+    async def test_a_commit_without_a_pull_request_has_its_own_thread(
+        self, harness: StoreHarness
+    ) -> None:
+        plan = harness.make_plan()
+        first, second = thread_of(harness, pr=None), thread_of(harness, pr=None, commit="c2")
+        async with harness.store.begin() as tx:
             assert await tx.acquire_lease(first, plan, "a", HELD)
             assert await tx.acquire_lease(second, plan, "b", HELD)
 
-    async def test_a_namesake_is_a_deployment_of_the_same_workspace(self, world: World) -> None:
+    async def test_a_namesake_is_a_deployment_of_the_same_workspace(
+        self, harness: StoreHarness
+    ) -> None:
         """Whether it had a plan doesn't matter, so names of checks don't depend on the order."""
-        plan, thread = world.new_plan(pr=7), thread_of(world)
-        name = world.deployment.name
-        await World(world.store, deployment=Deployment(DeploymentId(new_id()), "x", name)).write()
+        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+        name = harness.deployment.name
+        await StoreHarness(
+            harness.store, deployment=Deployment(DeploymentId(new_id()), "x", name)
+        ).save_inventory()
         for other_name, has_duplicate_name in ((f"not {name}", False), (name, True)):
             other = Deployment(DeploymentId(new_id()), f"other-{has_duplicate_name}", other_name)
-            async with world.store.begin() as tx:
-                await tx.put_items(world.workspace.id, [other])
+            async with harness.store.begin() as tx:
+                await tx.put_items(harness.workspace.id, [other])
                 turn = await tx.acquire_lease(thread, plan, "a", HELD)
             assert turn is not None
             assert turn.has_duplicate_name is has_duplicate_name
 
-    async def test_the_newest_plan_owns_a_check(self, world: World) -> None:
-        older, thread = world.new_plan(pr=7), thread_of(world)
-        newer = world.new_plan(pr=7, at=NOW + MINUTE)
-        async with world.store.begin() as tx:
+    async def test_the_newest_plan_owns_a_check(self, harness: StoreHarness) -> None:
+        older, thread = harness.make_plan(pr=7), thread_of(harness)
+        newer = harness.make_plan(pr=7, at=NOW + MINUTE)
+        async with harness.store.begin() as tx:
             assert await tx.claim_check(thread, older, "x") == PublishedCheck("x", "c1")
             check = PublishedCheck("x", "c1", ODD, 2**40, "d", is_open=True)
             await tx.save_check(thread, check)
@@ -116,10 +126,10 @@ class ReportTests(StoreTests):
             assert await tx.claim_check(thread, older, "x") is None
             assert await tx.claim_check(thread, newer, "x") == check
 
-    async def test_checks_of_older_plans_only_are_dropped(self, world: World) -> None:
-        older, thread = world.new_plan(pr=7), thread_of(world)
-        newer = world.new_plan(pr=7, at=NOW + MINUTE)
-        async with world.store.begin() as tx:
+    async def test_checks_of_older_plans_only_are_dropped(self, harness: StoreHarness) -> None:
+        older, thread = harness.make_plan(pr=7), thread_of(harness)
+        newer = harness.make_plan(pr=7, at=NOW + MINUTE)
+        async with harness.store.begin() as tx:
             for name in ("b", "a", "still"):
                 await tx.claim_check(thread, older, name)
                 await tx.save_check(thread, PublishedCheck(name, "c1", name, 1, "d"))
@@ -130,13 +140,15 @@ class ReportTests(StoreTests):
             assert await tx.list_dropped_checks(thread, older) == []
             assert await tx.list_dropped_checks(replace(thread, commit="c2"), newer) == []
 
-    async def test_the_reported_head_is_that_of_the_newest_plan(self, world: World) -> None:
-        older = world.new_plan(pr=7)
+    async def test_the_reported_head_is_that_of_the_newest_plan(
+        self, harness: StoreHarness
+    ) -> None:
+        older = harness.make_plan(pr=7)
         assert older.request.github is not None
         owner, repo = older.request.github.owner, older.request.github.repo
-        thread = replace(thread_of(world), owner=owner, repo=repo)
-        newer = world.new_plan(pr=7, at=NOW + MINUTE)
-        async with world.store.begin() as tx:
+        thread = replace(thread_of(harness), owner=owner, repo=repo)
+        newer = harness.make_plan(pr=7, at=NOW + MINUTE)
+        async with harness.store.begin() as tx:
             assert await tx.get_reported_commit(older) == ""
             await tx.acquire_lease(thread, older, "a", NOT_HELD)
             await tx.acquire_lease(replace(thread, commit="c2"), older, "a", NOT_HELD)
@@ -145,11 +157,11 @@ class ReportTests(StoreTests):
             assert [await tx.get_reported_commit(plan) for plan in (older, newer)] == ["", "c3"]
 
     async def test_open_checks_of_older_commits_are_found_until_they_end(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        older, first = world.new_plan(pr=7), thread_of(world)
-        newer, second = world.new_plan(pr=7, at=NOW + MINUTE), thread_of(world, commit="c2")
-        async with world.store.begin() as tx:
+        older, first = harness.make_plan(pr=7), thread_of(harness)
+        newer, second = harness.make_plan(pr=7, at=NOW + MINUTE), thread_of(harness, commit="c2")
+        async with harness.store.begin() as tx:
             for name in ("b", "a", "done"):
                 await tx.claim_check(first, older, name)
                 await tx.save_check(

@@ -6,69 +6,71 @@ import pytest
 
 from foretell.domain.errors import Conflict
 from foretell.ports import Role, Token
-from tests.contract.store.world import MINUTE, NOW, ODD, StoreTests, World, new_id
+from tests.contract.store.harness import MINUTE, NOW, ODD, StoreHarness, StoreTests, new_id
 
 
 class TokenTests(StoreTests):
     async def test_a_token_is_found_by_its_digest_and_listed_newest_first(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        own = Token(new_id(), ODD, Role.PLANNER, "d1", world.workspace.id, NOW, NOW + MINUTE)
+        own = Token(new_id(), ODD, Role.PLANNER, "d1", harness.workspace.id, NOW, NOW + MINUTE)
         newer = replace(own, id=new_id(), digest="d2", created_at=NOW + MINUTE, expires_at=None)
         admin = Token(new_id(), "admin", Role.ADMIN, "d3", None, NOW - MINUTE)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             for token in (own, newer, admin):
                 await tx.insert_token(token)
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             assert await tx.find_token("d1") == own
             assert await tx.find_token("D1") is None
-            assert list(await tx.list_tokens(world.workspace.id)) == [newer, own]
+            assert list(await tx.list_tokens(harness.workspace.id)) == [newer, own]
             assert list(await tx.list_tokens(None)) == [newer, own, admin]
 
-    async def test_a_token_is_revoked_once(self, world: World) -> None:
-        token = Token(new_id(), "ci", Role.VIEWER, "d1", world.workspace.id, NOW)
-        async with world.store.begin() as tx:
+    async def test_a_token_is_revoked_once(self, harness: StoreHarness) -> None:
+        token = Token(new_id(), "ci", Role.VIEWER, "d1", harness.workspace.id, NOW)
+        async with harness.store.begin() as tx:
             await tx.insert_token(token)
             assert await tx.revoke_token(token.id, NOW)
             assert not await tx.revoke_token(token.id, NOW + MINUTE)
             assert not await tx.revoke_token(new_id(), NOW)
             assert await tx.find_token("d1") == replace(token, revoked_at=NOW)
 
-    async def test_digests_are_unique(self, world: World) -> None:
-        token = Token(new_id(), "ci", Role.VIEWER, "d1", world.workspace.id, NOW)
-        async with world.store.begin() as tx:
+    async def test_digests_are_unique(self, harness: StoreHarness) -> None:
+        token = Token(new_id(), "ci", Role.VIEWER, "d1", harness.workspace.id, NOW)
+        async with harness.store.begin() as tx:
             await tx.insert_token(token)
         with pytest.raises(Conflict):
-            async with world.store.begin() as tx:
+            async with harness.store.begin() as tx:
                 await tx.insert_token(replace(token, id=new_id()))
 
-    async def test_one_query_returns_everything_that_a_request_names(self, world: World) -> None:
-        token = Token(new_id(), "ci", Role.VIEWER, "d1", world.workspace.id, NOW)
-        plan = await world.computing()
-        async with world.store.begin() as tx:
+    async def test_one_query_returns_everything_that_a_request_names(
+        self, harness: StoreHarness
+    ) -> None:
+        token = Token(new_id(), "ci", Role.VIEWER, "d1", harness.workspace.id, NOW)
+        plan = await harness.computing()
+        async with harness.store.begin() as tx:
             await tx.insert_token(token)
             for names in (
-                (world.workspace.slug, world.deployment.slug, plan.id),
-                (world.workspace.id, world.deployment.id, plan.id),
+                (harness.workspace.slug, harness.deployment.slug, plan.id),
+                (harness.workspace.id, harness.deployment.id, plan.id),
             ):
                 context = await tx.get_request_context("d1", *names)
                 assert (context.token, context.workspace, context.plan) == (
                     token,
-                    world.workspace,
+                    harness.workspace,
                     plan,
                 )
-                assert context.deployment_slug == world.deployment.slug
+                assert context.deployment_slug == harness.deployment.slug
 
     async def test_a_plan_is_found_only_in_its_own_workspace_and_deployment(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        plan = await world.computing()
-        async with world.store.begin() as tx:
+        plan = await harness.computing()
+        async with harness.store.begin() as tx:
             for workspace, deployment, ref in (
-                ("other", world.deployment.slug, plan.id),
-                (world.workspace.slug, "other", plan.id),
-                (world.workspace.slug, "", plan.id),
-                (world.workspace.slug, world.deployment.slug, "no uuid"),
+                ("other", harness.deployment.slug, plan.id),
+                (harness.workspace.slug, "other", plan.id),
+                (harness.workspace.slug, "", plan.id),
+                (harness.workspace.slug, harness.deployment.slug, "no uuid"),
             ):
                 context = await tx.get_request_context("unknown", workspace, deployment, ref)
                 assert (context.token, context.plan) == (None, None)

@@ -5,21 +5,21 @@ import asyncio
 from foretell.domain.plan import PlanReason
 from foretell.domain.result import Status
 from foretell.ports import FinalStatus
-from tests.contract.store.world import NOW, SMALL, StoreTests, World
+from tests.contract.store.harness import NOW, SMALL, StoreHarness, StoreTests
 
 PATIENCE_SECONDS = 30.0
 
 
 class WatchTests(StoreTests):
     async def test_a_watcher_is_notified_at_the_start_and_of_each_change(
-        self, world: World
+        self, harness: StoreHarness
     ) -> None:
-        plan, ids = await world.fanned_out()
+        plan, ids = await harness.fanned_out()
 
         async def wait_until_open(count: int) -> None:
-            async with world.store.watch(plan.id) as wakes:
+            async with harness.store.watch(plan.id) as wakes:
                 async for _ in wakes:
-                    async with world.store.begin() as tx:
+                    async with harness.store.begin() as tx:
                         if sum(await tx.count_open_invocations(plan.id)) <= count:
                             return
 
@@ -27,16 +27,16 @@ class WatchTests(StoreTests):
             await wait_until_open(4)
             waiting = [asyncio.create_task(wait_until_open(0)) for _ in range(3)]
             for id in ids[1:]:
-                await world.answer(id, SMALL)
-            async with world.store.begin() as tx:
+                await harness.answer(id, SMALL)
+            async with harness.store.begin() as tx:
                 await tx.save_final_status(ids[0], FinalStatus(Status.ERRORED, "timeout"), NOW)
             await asyncio.gather(*waiting)
 
-    async def test_a_watcher_is_notified_if_a_plan_is_stopped(self, world: World) -> None:
-        plan = await world.computing()
-        async with asyncio.timeout(PATIENCE_SECONDS), world.store.watch(plan.id) as wakes:
+    async def test_a_watcher_is_notified_if_a_plan_is_stopped(self, harness: StoreHarness) -> None:
+        plan = await harness.computing()
+        async with asyncio.timeout(PATIENCE_SECONDS), harness.store.watch(plan.id) as wakes:
             await anext(wakes)
-            async with world.store.begin() as tx:
+            async with harness.store.begin() as tx:
                 await tx.save_failed_plan(plan.fail(PlanReason.CANCELED, NOW))
             await anext(wakes)
-        assert (await world.plan(plan.id)).reason is PlanReason.CANCELED
+        assert (await harness.plan(plan.id)).reason is PlanReason.CANCELED

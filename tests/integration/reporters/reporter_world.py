@@ -37,8 +37,7 @@ from foretell.reporters.github.reporter import GithubReporter, ReporterOptions
 from foretell.store.postgres import open_store
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
-from tests.contract.store.world import World as Rows
-from tests.contract.store.world import new_id
+from tests.contract.store.harness import StoreHarness, new_id
 from tests.github_wire import SHA, make_app_access, make_fake_github, make_http
 from tests.services.github import FakeGithub
 
@@ -98,7 +97,7 @@ class ReporterWorld:
     """Each call of `plan` returns a newer plan. `report` passes it to the reporter."""
 
     store: Store
-    rows: Rows
+    rows: StoreHarness
     fake: FakeGithub
     github: Github
     style: ReporterOptions = field(default_factory=lambda: ReporterOptions(signing_key=KEY))
@@ -120,12 +119,12 @@ class ReporterWorld:
         github = CommitRef("acme", "shop", sha, pr)
         webhook = replace(webhook, other_deployment_count=webhook.other_deployment_count or 0)
         plan_request = PlanRequest("v2", github=github, webhook=webhook, **request)
-        return self.rows.new_plan(at=self.clock.now(), request=plan_request)
+        return self.rows.make_plan(at=self.clock.now(), request=plan_request)
 
     async def use_deployment(self, name: str) -> None:
         """Plan another deployment with this name, in another workspace, from now on."""
         deployment = Deployment(DeploymentId(new_id()), f"api-{new_id()}", name)
-        self.rows = await replace(self.rows, deployment=deployment).write()
+        self.rows = await replace(self.rows, deployment=deployment).save_inventory()
 
     def report_of(self, plan: Plan, *targets: TargetState) -> PlanReport:
         """Return a report. Without targets, a computing plan has no summary."""
@@ -183,7 +182,7 @@ def superseded(plan: Plan) -> Plan:
 async def open_world(database: str, *, token: str = "") -> AsyncIterator[ReporterWorld]:
     fake = make_fake_github()
     store = await open_store(database, size=4)
-    rows = await Rows(store).write()
+    rows = await StoreHarness(store).save_inventory()
     async with make_http(fake) as http:
         access: Auth = TokenAuth(http, token) if token else make_app_access(fake, http)
         github = Github(http, access, FakeRateLimiter(), fake.clock)

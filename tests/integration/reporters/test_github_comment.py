@@ -12,7 +12,7 @@ from foretell.domain.result import Status
 from foretell.ports.reports import ReportThread
 from foretell.reporters.comment import make_marker
 from foretell.reporters.github.reporter import ReporterOptions
-from tests.contract.store.world import World as Rows
+from tests.contract.store.harness import StoreHarness
 from tests.github_wire import SHA
 from tests.integration.reporters.reporter_world import OTHER_SHA, ReporterWorld, superseded, target
 from tests.services.github import Fault, Limits
@@ -35,7 +35,7 @@ async def test_the_comment_is_created_at_the_start_and_updated_with_the_result(
 
 
 async def test_a_plan_without_github_has_no_comment(world: ReporterWorld) -> None:
-    plan = world.rows.new_plan(request=PlanRequest("v2"))
+    plan = world.rows.make_plan(request=PlanRequest("v2"))
     await world.report_completed(plan, target("eu"))
     assert world.fake.calls == []
 
@@ -106,7 +106,7 @@ async def test_a_duplicate_comment_is_deleted(world: ReporterWorld) -> None:
 
 async def test_installations_do_not_change_comments_of_each_other(world: ReporterWorld) -> None:
     await world.report_completed(world.plan(), target("eu"))
-    world.rows = await Rows(world.store).write()
+    world.rows = await StoreHarness(world.store).save_inventory()
     world.style = ReporterOptions(signing_key=b"another" * 5)
     await world.report_completed(world.plan(), target("us"))
     first, second = world.bodies

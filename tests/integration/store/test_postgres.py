@@ -20,7 +20,7 @@ from foretell.ports import FinalStatus, Job, Step
 from foretell.store.embedded import EmbeddedPostgres
 from foretell.store.migrate import migrate_async
 from foretell.store.postgres import PostgresStore, open_store
-from tests.contract.store.world import DONE, NOW, SMALL, World
+from tests.contract.store.harness import DONE, NOW, SMALL, StoreHarness
 
 PATIENCE_SECONDS = 30.0
 texts = st.text(st.characters(codec=None), max_size=8)
@@ -47,12 +47,12 @@ async def store(database: str) -> AsyncIterator[PostgresStore]:
 
 
 @pytest.fixture
-async def world(store: PostgresStore) -> World:
-    return await World(store).write()
+async def harness(store: PostgresStore) -> StoreHarness:
+    return await StoreHarness(store).save_inventory()
 
 
-async def test_any_request_and_state_can_be_stored(world: World) -> None:
-    _, (id, *_) = await world.fanned_out()
+async def test_any_request_and_state_can_be_stored(harness: StoreHarness) -> None:
+    _, (id, *_) = await harness.fanned_out()
     requests: list[tuple[PlanRequest, dict[str, object]]] = []
 
     @settings(max_examples=60, suppress_health_check=list(HealthCheck))
@@ -61,9 +61,9 @@ async def test_any_request_and_state_can_be_stored(world: World) -> None:
         requests.append((PlanRequest(tag, config=body, resource_selector=tag), state))
 
     collect()
-    async with world.store.begin() as tx:
+    async with harness.store.begin() as tx:
         for request, state in requests:
-            plan = world.new_plan(request=request)
+            plan = harness.make_plan(request=request)
             await tx.insert_plan(plan)
             assert await tx.get_plan(plan.id) == plan
             assert await tx.save_pending(id, Pending(state, timedelta(0), request.tag))
@@ -72,10 +72,12 @@ async def test_any_request_and_state_can_be_stored(world: World) -> None:
             assert (attempt.state, attempt.message) == (state, request.tag)
 
 
-async def test_the_summary_can_be_read_without_the_document(world: World, database: str) -> None:
-    plan, _ = await world.fanned_out()
-    completed = (await world.plan(plan.id)).complete(NOW)
-    async with world.store.begin() as tx:
+async def test_the_summary_can_be_read_without_the_document(
+    harness: StoreHarness, database: str
+) -> None:
+    plan, _ = await harness.fanned_out()
+    completed = (await harness.plan(plan.id)).complete(NOW)
+    async with harness.store.begin() as tx:
         await tx.complete_plan(completed, b'{"summary":{"total":4},"targets":["x"]}')
     with psycopg.connect(database) as connection:
         rows = connection.execute("SELECT status, result FROM deployment_plan").fetchall()
@@ -96,30 +98,30 @@ def _count(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 
 async def test_an_attempt_takes_one_statement_and_an_answer_three(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    harness: StoreHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan, (id, *_) = await world.fanned_out()
+    plan, (id, *_) = await harness.fanned_out()
     sent = _count(monkeypatch)
-    async with world.store.begin() as tx:
+    async with harness.store.begin() as tx:
         invocation = await tx.start_attempt(id, NOW)
     assert sent == ["UPDATE"]
     sent.clear()
     assert invocation is not None
-    async with world.store.begin() as tx:
+    async with harness.store.begin() as tx:
         assert await tx.save_done(invocation.id, DONE, NOW, settled=True)
         await tx.enqueue([Job(Step.SETTLE, plan.id)])
     assert sent == ["BEGIN", "WITH", "--", "COMMIT"]
 
 
 async def test_every_other_operation_takes_one_statement(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    harness: StoreHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan, (first, second, *_) = await world.fanned_out()
-    await world.answer(first, SMALL, settled=False)
-    async with world.store.begin() as tx:
+    plan, (first, second, *_) = await harness.fanned_out()
+    await harness.answer(first, SMALL, settled=False)
+    async with harness.store.begin() as tx:
         await tx.mark_masked(plan.id)
     sent = _count(monkeypatch)
-    async with world.store.begin() as tx:
+    async with harness.store.begin() as tx:
         assert await tx.get_invocation_to_validate(first)
         assert await tx.save_verdicts(first, (), NOW)
         assert await tx.save_pending(second, Pending({}, timedelta(0)))
@@ -131,34 +133,34 @@ async def test_every_other_operation_takes_one_statement(
 
 
 async def test_a_fan_out_takes_the_same_statements_for_any_number_of_targets(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    harness: StoreHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = await world.computing()
+    plan = await harness.computing()
     sent = _count(monkeypatch)
-    async with world.store.begin() as tx:
-        await tx.insert_targets(plan, world.planned(plan, agents=50), NOW)
+    async with harness.store.begin() as tx:
+        await tx.insert_targets(plan, harness.planned(plan, agents=50), NOW)
         await tx.enqueue_open_invocations(plan.id)
     # Beside them two COPYs: the targets and the invocations.
     assert sent == ["BEGIN", "UPDATE", "SELECT", "--", "COMMIT"]
 
 
-async def test_only_repeatable_writes_do_not_wait_for_the_disk(world: World) -> None:
-    _, (id, *_) = await world.fanned_out()
+async def test_only_repeatable_writes_do_not_wait_for_the_disk(harness: StoreHarness) -> None:
+    _, (id, *_) = await harness.fanned_out()
 
     async def waits(tx: Any) -> str:
         return str((await (await tx._connection.execute("SHOW synchronous_commit")).fetchone())[0])
 
-    async with world.store.begin() as tx:
+    async with harness.store.begin() as tx:
         assert await tx.save_pending(id, Pending({}, timedelta(0)))
         assert await waits(tx) == "off"
-    async with world.store.begin() as tx:
-        await tx.insert_plan(world.new_plan())
+    async with harness.store.begin() as tx:
+        await tx.insert_plan(harness.make_plan())
         assert await waits(tx) == "on"
 
 
-async def test_an_exception_in_a_transaction_reaches_the_caller(world: World) -> None:
+async def test_an_exception_in_a_transaction_reaches_the_caller(harness: StoreHarness) -> None:
     with pytest.raises(KeyError):
-        async with world.store.begin():
+        async with harness.store.begin():
             raise KeyError("mine")
 
 
@@ -184,7 +186,7 @@ async def test_a_connection_that_breaks_during_a_commit_leaves_the_outcome_unkno
     store = await open_store(new_database, size=1)
     try:
         with pytest.raises(OutcomeUnknown):
-            await World(store).write()
+            await StoreHarness(store).save_inventory()
     finally:
         await store.close()
 
@@ -193,9 +195,9 @@ async def test_a_connection_is_replaced_after_a_large_document(database: str) ->
     """Its buffers would stay as large as the document."""
     store = await open_store(database, size=1)
     try:
-        world = await World(store).write()
-        plan, _ = await world.fanned_out()
-        completed = (await world.plan(plan.id)).complete(NOW)
+        harness = await StoreHarness(store).save_inventory()
+        plan, _ = await harness.fanned_out()
+        completed = (await harness.plan(plan.id)).complete(NOW)
         used = []
         for size in (10, 2_000_000):
             async with store.begin() as tx:
@@ -254,8 +256,8 @@ async def test_a_store_survives_its_server() -> None:
         dsn = await server.start()
         await migrate_async(dsn)
         store = await open_store(dsn, size=2, timeout=timedelta(seconds=20))
-        world = await World(store).write()
-        plan, (id, *others) = await world.fanned_out()
+        harness = await StoreHarness(store).save_inventory()
+        plan, (id, *others) = await harness.fanned_out()
         async with asyncio.timeout(PATIENCE_SECONDS), store.watch(plan.id) as wakes:
             await anext(wakes)
             await server.stop()
@@ -263,18 +265,18 @@ async def test_a_store_survives_its_server() -> None:
                 async with store.begin() as tx:
                     await tx.get_plan(plan.id)
             await server.start()
-            await _settle_all(world, [id, *others])
-            while (await _open(world, id)) is not None:
+            await _settle_all(harness, [id, *others])
+            while (await _open(harness, id)) is not None:
                 await anext(wakes)
         await store.close()
         await server.stop()
 
 
-async def _settle_all(world: World, ids: list[InvocationId]) -> None:
+async def _settle_all(harness: StoreHarness, ids: list[InvocationId]) -> None:
     for id in ids:
         while True:
             try:
-                if not await world.answer(id, SMALL):
+                if not await harness.answer(id, SMALL):
                     break
             except Unavailable:
                 # The pool finds out by trying that a connection is dead; the next is a new one.
@@ -282,8 +284,8 @@ async def _settle_all(world: World, ids: list[InvocationId]) -> None:
             break
 
 
-async def _open(world: World, id: InvocationId) -> object:
-    async with world.store.begin() as tx:
+async def _open(harness: StoreHarness, id: InvocationId) -> object:
+    async with harness.store.begin() as tx:
         return await tx.start_attempt(id, NOW)
 
 

@@ -53,7 +53,7 @@ ODD_JSON = {
     "a": {"nested": {"deeply": [1, 2.0, "3"]}},
 }
 
-Queued = Callable[[], Awaitable[Mapping[tuple[Step, str], timedelta]]]
+QueueReader = Callable[[], Awaitable[Mapping[tuple[Step, str], timedelta]]]
 """The jobs that wait, each with the time it waits from now on, at the committed state."""
 
 
@@ -62,7 +62,7 @@ def new_id() -> str:
 
 
 @dataclass(frozen=True)
-class World:
+class StoreHarness:
     """A workspace with one deployment, two environments, two resources, and a store with them."""
 
     store: Store
@@ -88,7 +88,7 @@ class World:
         default_factory=lambda: AgentSpec(AgentId(new_id()), "argo", "argo-cd", {"url": "u"})
     )
 
-    async def write(self) -> "World":
+    async def save_inventory(self) -> "StoreHarness":
         async with self.store.begin() as tx:
             await tx.put_workspace(self.workspace)
             await tx.put_items(
@@ -97,7 +97,7 @@ class World:
             )
         return self
 
-    def new_plan(
+    def make_plan(
         self, *, pr: int | None = None, at: datetime = NOW, request: PlanRequest | None = None
     ) -> Plan:
         github = CommitRef("org", "app", "abc123", pr) if pr is not None else None
@@ -113,7 +113,7 @@ class World:
 
     async def computing(self, *, pr: int | None = None, at: datetime = NOW) -> Plan:
         """Return a plan that isn't fanned out yet."""
-        plan = self.new_plan(pr=pr, at=at)
+        plan = self.make_plan(pr=pr, at=at)
         async with self.store.begin() as tx:
             await tx.insert_plan(plan)
         return plan
@@ -207,16 +207,16 @@ OPEN = (Status.COMPUTING,)
 
 
 class StoreTests:
-    """Base class of the tests. Implementations override `store` and `queued`."""
+    """Base class of the tests. Implementations override `store` and `read_queue`."""
 
     @pytest.fixture
     def store(self) -> Store:
         raise NotImplementedError("override: a store on an empty, migrated database")
 
     @pytest.fixture
-    def queued(self) -> Queued:
+    def read_queue(self) -> QueueReader:
         raise NotImplementedError("override: reads the jobs that wait in that database")
 
     @pytest.fixture
-    async def world(self, store: Store) -> World:
-        return await World(store).write()
+    async def harness(self, store: Store) -> StoreHarness:
+        return await StoreHarness(store).save_inventory()
