@@ -247,7 +247,7 @@ def _make_transport(fake: FakeGithub) -> httpx.MockTransport:
     async def respond(request: httpx.Request) -> httpx.Response:
         headers = {name.lower(): value for name, value in request.headers.items()}
         query = request.url.query.decode()
-        response = await fake.answer(
+        response = await fake.respond(
             request.method, request.url.path, query, headers, await request.aread()
         )
         return httpx.Response(response.status, headers=response.headers, content=response.content)

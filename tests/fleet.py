@@ -35,7 +35,7 @@ from foretell.store.postgres import PostgresStore, open_store
 from foretell.testing.scripted import ScriptedAgent
 from foretell.web.app import add_pages
 from tests.fakes import ScriptedValidator
-from tests.integration.api.installation import CANARY, OneAgent, Site, make_site
+from tests.integration.api.harness import CANARY, ApiHarness, SingleAgentRegistry, make_api_harness
 
 PULL_REQUEST = CommitRef("acme", "shop", "1a2b3c4d" * 5, 482)
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
@@ -149,7 +149,7 @@ class Fleet:
     `planned` the clusters that it was called for.
     """
 
-    site: Site
+    site: ApiHarness
     outcome: Outcome | None = None
     errors: dict[str, str] = field(default_factory=_ERRORS.copy)
     render: Callable[[str], tuple[KindResult, ...]] = make_results
@@ -177,7 +177,7 @@ class Fleet:
     async def advance(self, plan: Plan, count: int | None = None) -> None:
         """Select the targets, and plan the first `count` of them, or all."""
         store, clock, selectors = self.site.store, self.site.clock, CelSelectors()
-        agents = OneAgent(ScriptedAgent(self._answer))
+        agents = SingleAgentRegistry(ScriptedAgent(self._answer))
         await fan_out(store, agents, selectors, clock, self.site.ids, plan.id)
         async with store.begin() as tx:
             ids = [row.invocations[0].id for row in await tx.get_targets(plan.id)][:count]
@@ -220,7 +220,7 @@ async def open_fleet(dsn: str) -> AsyncIterator[Fleet]:
 
 
 async def make_fleet(store: PostgresStore, dsn: str) -> Fleet:
-    fleet = Fleet(await make_site(store, dsn))
+    fleet = Fleet(await make_api_harness(store, dsn))
     add_pages(fleet.site.app)
     async with store.begin() as tx:
         first, second = (await tx.get_inventory(fleet.site.workspaces["shop"].id)).environments

@@ -24,7 +24,7 @@ def make_transport(fake: FakeGithub) -> httpx.MockTransport:
     async def respond(request: httpx.Request) -> httpx.Response:
         headers = {name.lower(): value for name, value in request.headers.items()}
         query = request.url.query.decode()
-        response = await fake.answer(
+        response = await fake.respond(
             request.method, request.url.path, query, headers, await request.aread()
         )
         if response.status == 0:

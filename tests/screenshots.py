@@ -16,7 +16,7 @@ from playwright.async_api import Page, async_playwright
 from foretell.store.embedded import EmbeddedPostgres
 from foretell.store.migrate import migrate_async
 from tests.fleet import PULL_REQUEST, Fleet, open_fleet
-from tests.integration.api.installation import served
+from tests.integration.api.harness import serve_locally
 
 DOCS = Path(__file__).parents[1] / "docs"
 
@@ -27,7 +27,7 @@ async def open_browser(dsn: str) -> AsyncIterator[tuple[Fleet, Page]]:
     await migrate_async(dsn)
     async with (
         open_fleet(dsn) as fleet,
-        served(fleet.site.app) as address,
+        serve_locally(fleet.site.app) as address,
         async_playwright() as playwright,
     ):
         browser = await playwright.chromium.launch(executable_path=shutil.which("chromium"))

@@ -11,7 +11,7 @@ from foretell.agents.argocd.agent import ArgoCdAgent
 from foretell.agents.argocd.client import connect
 from foretell.domain.errors import AgentError
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
-from tests.openapi_answers import Answers, load_published_schema
+from tests.openapi_schema import OpenApiSchema, load_published_schema
 from tests.services.argocd import ADMIN, Chart, FakeArgoCD, an_application
 
 TOKEN = "canary-argo-4f1c"
@@ -19,7 +19,7 @@ URL = "https://git.example.test/shop.git"
 
 
 @pytest.fixture
-def schema() -> Answers:
+def schema() -> OpenApiSchema:
     schema = load_published_schema("argocd-swagger-subset.json", nulls_are_absent=True)
     paths = dict(schema.document["paths"])
     # The schema has `{name}` under a second name, for a call (PUT) that the agent doesn't make.
@@ -80,14 +80,14 @@ async def heard() -> Heard:
     return await _calls(FakeArgoCD({TOKEN: ADMIN}))
 
 
-async def test_responses_match_the_published_schema(schema: Answers, heard: Heard) -> None:
+async def test_responses_match_the_published_schema(schema: OpenApiSchema, heard: Heard) -> None:
     assert len(heard) > 15
     for request, status, body in heard:
         path = request.url.raw_path.decode()
-        assert schema.problems(request.method, path, status, body) == [], path
+        assert schema.response_problems(request.method, path, status, body) == [], path
 
 
-async def test_requests_match_the_published_schema(schema: Answers, heard: Heard) -> None:
+async def test_requests_match_the_published_schema(schema: OpenApiSchema, heard: Heard) -> None:
     for request, _, _ in heard:
         path, call = request.url.raw_path.decode(), _call(schema, request)
         assert schema.request_problems(request.method, path, _body(request)) == []
@@ -97,7 +97,7 @@ async def test_requests_match_the_published_schema(schema: Answers, heard: Heard
         assert set(request.url.params) <= known, path
 
 
-def _call(schema: Answers, request: httpx.Request) -> Any:
+def _call(schema: OpenApiSchema, request: httpx.Request) -> Any:
     template = schema.template(request.url.raw_path.decode())
     return schema.document["paths"][template][request.method.lower()]
 
@@ -111,16 +111,16 @@ def _body(request: httpx.Request) -> Any:
     ["/api/version", "/api/v1/projects", "/api/v1/projects/default", "/api/v1/applicationsets"],
 )
 async def test_calls_of_other_commands_match_the_published_schema(
-    schema: Answers, path: str
+    schema: OpenApiSchema, path: str
 ) -> None:
     transport = httpx.ASGITransport(app=FakeArgoCD({TOKEN: ADMIN}).app)
     headers = {"Authorization": f"Bearer {TOKEN}"}
     async with httpx.AsyncClient(transport=transport, base_url="https://argo.test") as client:
         answer = await client.get(path, headers=headers)
-    assert schema.problems("GET", path, answer.status_code, answer.json()) == []
+    assert schema.response_problems("GET", path, answer.status_code, answer.json()) == []
 
 
-async def test_generated_applications_match_the_published_schema(schema: Answers) -> None:
+async def test_generated_applications_match_the_published_schema(schema: OpenApiSchema) -> None:
     argocd = FakeArgoCD({TOKEN: ADMIN})
     spec = an_application("x", {"repoURL": URL, "path": "{{.team}}"})["spec"]
     application_set = {
@@ -140,4 +140,4 @@ async def test_generated_applications_match_the_published_schema(schema: Answers
     ((request, status, body),) = heard
     path = request.url.raw_path.decode()
     assert schema.request_problems("POST", path, json.loads(request.content)) == []
-    assert schema.problems("POST", path, status, body) == []
+    assert schema.response_problems("POST", path, status, body) == []

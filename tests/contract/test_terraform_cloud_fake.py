@@ -13,7 +13,7 @@ from foretell.agents.terraform_cloud.run import ACTIVE_STATUSES, TERMINAL_STATUS
 from foretell.domain.errors import AgentError
 from foretell.domain.plan import InvocationId
 from foretell.domain.result import Pending
-from tests.openapi_answers import Answers, load_published_schema
+from tests.openapi_schema import OpenApiSchema, load_published_schema
 from tests.services.terraform_cloud.archivist import OBJECTS
 from tests.services.terraform_cloud.http import Call
 from tests.services.terraform_cloud.state import Delivery
@@ -41,7 +41,7 @@ NOT_ENTITLED = {"id": "ws-nobody", "type": "workspaces"}
 
 
 @pytest.fixture
-def answers() -> Answers:
+def answers() -> OpenApiSchema:
     return load_published_schema("tfe-openapi-subset.json")
 
 
@@ -51,7 +51,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
         yield world
 
 
-def problems(answers: Answers, calls: list[Call]) -> list[str]:
+def problems(answers: OpenApiSchema, calls: list[Call]) -> list[str]:
     differences: list[str] = []
     for call in calls:
         if call.path.startswith(OBJECTS) or call.path.endswith(UNPUBLISHED):
@@ -62,7 +62,7 @@ def problems(answers: Answers, calls: list[Call]) -> list[str]:
             for method, end, status in UNPUBLISHED_STATUSES
         )
         if not odd:
-            differences += answers.problems(call.method, path, call.status, call.document)
+            differences += answers.response_problems(call.method, path, call.status, call.document)
         if call.body and "json" in call.content_type:
             differences += answers.request_problems(call.method, path, json.loads(call.body))
     return differences
@@ -99,7 +99,7 @@ def policy_check() -> dict[str, Any]:
     return {"id": "polchk-1", "type": "policy-checks", "attributes": attributes}
 
 
-async def test_responses_match_the_published_schema(world: World, answers: Answers) -> None:
+async def test_responses_match_the_published_schema(world: World, answers: OpenApiSchema) -> None:
     await everything(world)
     for status in ("pending", "planning", "planned_and_finished", "errored", "policy_override"):
         world.script(statuses=(status,))
@@ -116,7 +116,7 @@ async def test_responses_match_the_published_schema(world: World, answers: Answe
     assert problems(answers, world.fake.calls) == []
 
 
-async def test_an_invalid_response_is_found(world: World, answers: Answers) -> None:
+async def test_an_invalid_response_is_found(world: World, answers: OpenApiSchema) -> None:
     await follow(world, world.make_context())
     (call, *_) = world.fake.seen("POST", "/runs")
     broken = json.loads(call.answer)
@@ -124,7 +124,7 @@ async def test_an_invalid_response_is_found(world: World, answers: Answers) -> N
     assert problems(answers, [replace(call, answer=json.dumps(broken).encode())])
 
 
-async def test_all_statuses_of_the_agent_are_published(answers: Answers) -> None:
+async def test_all_statuses_of_the_agent_are_published(answers: OpenApiSchema) -> None:
     runs = answers.document["components"]["schemas"]["runs"]
     known = set(runs["properties"]["attributes"]["properties"]["status"]["enum"])
     not_published = {"force_canceled", "post_plan_awaiting_decision"}  # go-tfe has them

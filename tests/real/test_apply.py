@@ -17,7 +17,7 @@ from foretell.formats.tfplan.hash import EMPTY_HASH
 from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, write_event
 from tests.e2e.program import FORETELL
 from tests.runner_pod import assert_no_secret
-from tests.services.github import listening
+from tests.services.github import serve_github
 from tests.unit.formats.plan_samples import KEY, SECRET
 
 HOWTO = (Path(__file__).parents[2] / "docs/howto/apply.md").read_text()
@@ -81,7 +81,7 @@ async def plan_pull_request(head: str) -> str:
     """Run the command of the plan workflow, and return its comment."""
     github, event = make_github(head), Path("event.json")
     write_event(event, head)
-    async with listening(github) as address:
+    async with serve_github(github) as address:
         variables = make_github_variables(address, event) | {"GITHUB_TOKEN": GITHUB_TOKEN}
         await asyncio.to_thread(shell, find_command(PLAN_WORKFLOW), 0, **variables)
     (comment,) = github.comments.values()

@@ -21,7 +21,7 @@ from foretell.formats.tfplan.verdict import classify_plan
 from foretell.web.files import render_comparison_file, render_plan_file, render_terraform_file
 from tests import admission_cases
 from tests.fleet import CLUSTERS, PULL_REQUEST, Fleet, get_page_path, make_results, open_fleet
-from tests.integration.api.installation import served
+from tests.integration.api.harness import serve_locally
 from tests.unit.formats import plan_samples
 
 TIMEOUT_MS = 60_000
@@ -41,7 +41,7 @@ async def fleet(database: str) -> AsyncIterator[Fleet]:
 async def page(fleet: Fleet, real_program: Callable[[str], Path]) -> AsyncIterator[Page]:
     """A browser in which an admin is signed in."""
     program = real_program("chromium")
-    async with served(fleet.site.app) as address, async_playwright() as playwright:
+    async with serve_locally(fleet.site.app) as address, async_playwright() as playwright:
         browser = await playwright.chromium.launch(executable_path=program, args=["--disable-gpu"])
         tab = await browser.new_page(
             base_url=address, permissions=["clipboard-read", "clipboard-write"]

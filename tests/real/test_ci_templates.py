@@ -21,7 +21,7 @@ from tests.ci_jobs import (
 )
 from tests.real.action_runner import HOME, PROJECT, Runner
 from tests.real.image import Image
-from tests.services.github import listening
+from tests.services.github import serve_github
 from tests.services.gitlab import FakeGitlab
 
 INVENTORY = """\
@@ -78,7 +78,7 @@ async def test_the_action_installs_once_and_keeps_one_comment(runner: Runner, ca
     branches = make_pull_request(runner.home / "origin")
     write_event(runner.home / "event.json", branches.head)
     github = make_github(branches.head)
-    async with listening(github) as address:
+    async with serve_github(github) as address:
         variables = make_github_variables(address, Path(HOME, "event.json"))
         await asyncio.to_thread(runner.run_job, variables, GITHUB_TOKEN, checks_out=False)
         assert "Install Foretell" in runner.steps
@@ -93,7 +93,7 @@ async def test_the_action_installs_once_and_keeps_one_comment(runner: Runner, ca
     assert "color: blue" in comment.body
     assert "production is frozen" in comment.body
     assert "upstream" not in comment.body
-    first, second = github.checks_of("acme/shop", branches.head)
+    first, second = github.list_checks("acme/shop", branches.head)
     assert (first.conclusion, second.conclusion) == ("neutral", "failure")
     assert "web/templates/config.yaml" in [annotation["path"] for annotation in first.annotations]
 

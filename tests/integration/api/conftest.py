@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from foretell.store.postgres import PostgresStore, open_store
-from tests.integration.api.installation import Site, make_site, working
+from tests.integration.api.harness import ApiHarness, make_api_harness, working
 
 
 @pytest.fixture
@@ -16,13 +16,13 @@ async def store(database: str) -> AsyncIterator[PostgresStore]:
 
 
 @pytest.fixture
-async def quiet_site(store: PostgresStore, database: str) -> Site:
+async def quiet_site(store: PostgresStore, database: str) -> ApiHarness:
     """An installation whose worker is not running."""
-    return await make_site(store, database)
+    return await make_api_harness(store, database)
 
 
 @pytest.fixture
-async def site(quiet_site: Site) -> AsyncIterator[Site]:
+async def site(quiet_site: ApiHarness) -> AsyncIterator[ApiHarness]:
     """An installation with a worker."""
     async with working(quiet_site):
         yield quiet_site

@@ -13,7 +13,7 @@ from foretell.auth.tokens import Grant, create_token, ensure_first_token, hash_t
 from foretell.kit.clock import SystemClock
 from foretell.ports import Role
 from foretell.store.postgres import PostgresStore
-from tests.integration.api.installation import NOW, PLAN, Site
+from tests.integration.api.harness import NOW, PLAN, ApiHarness
 
 OPEN = {"/healthz": 200, "/readyz": 200, "/v1/github/webhook": 404}
 """What each answers without a token; GitHub's events are signed, and not taken without a secret."""
@@ -35,7 +35,7 @@ def filled(path: str, workspace: str) -> str:
 EVERY_CALL = list(calls())
 
 
-async def test_only_health_checks_work_without_a_token(quiet_site: Site) -> None:
+async def test_only_health_checks_work_without_a_token(quiet_site: ApiHarness) -> None:
     value = ({}, {"Authorization": "Bearer ft_x_y"}, {"Authorization": "Basic eDp5"})
     async with quiet_site.client("") as client:
         for method, path in EVERY_CALL:
@@ -50,7 +50,7 @@ async def test_only_health_checks_work_without_a_token(quiet_site: Site) -> None
                     assert answer.headers["Content-Type"] == "application/problem+json"
 
 
-async def test_other_workspaces_look_like_missing_ones(quiet_site: Site) -> None:
+async def test_other_workspaces_look_like_missing_ones(quiet_site: ApiHarness) -> None:
     theirs = quiet_site.workspaces["shop"].id
     async with quiet_site.client("rival") as client:
         for method, path in (call for call in EVERY_CALL if "{workspaceId}" in call[1]):
@@ -62,7 +62,7 @@ async def test_other_workspaces_look_like_missing_ones(quiet_site: Site) -> None
             assert answers[0].text.replace("shop", "shoq") == answers[2].text
 
 
-async def test_ids_of_other_workspaces_are_not_found(quiet_site: Site) -> None:
+async def test_ids_of_other_workspaces_are_not_found(quiet_site: ApiHarness) -> None:
     submitted = await quiet_site.submit(**NOW)
     async with quiet_site.client("rival") as client:
         own = "/v1/workspaces/rival/deployments"
@@ -82,7 +82,7 @@ async def test_ids_of_other_workspaces_are_not_found(quiet_site: Site) -> None:
     assert untouched.name == "Web"
 
 
-async def test_each_role_includes_the_lower_ones(quiet_site: Site) -> None:
+async def test_each_role_includes_the_lower_ones(quiet_site: ApiHarness) -> None:
     plan = await quiet_site.submit(**NOW)
     read, ask, save = [], [], []
     for token_name in ("viewer", "planner", "admin", "root"):
@@ -96,7 +96,7 @@ async def test_each_role_includes_the_lower_ones(quiet_site: Site) -> None:
     assert save == [403, 403, 201, 200]
 
 
-async def test_revoked_and_expired_tokens_are_rejected(quiet_site: Site) -> None:
+async def test_revoked_and_expired_tokens_are_rejected(quiet_site: ApiHarness) -> None:
     shop = quiet_site.workspaces["shop"].id
     until = quiet_site.clock.now() + timedelta(hours=1)
     quiet_site.tokens["brief"], _ = await create_token(
@@ -118,7 +118,7 @@ async def test_revoked_and_expired_tokens_are_rejected(quiet_site: Site) -> None
 
 
 async def test_the_first_token_is_created_once_and_stored_as_a_digest(
-    store: PostgresStore, quiet_site: Site
+    store: PostgresStore, quiet_site: ApiHarness
 ) -> None:
     assert await ensure_first_token(store, quiet_site.clock) is None
     async with store.begin() as tx:
@@ -142,7 +142,7 @@ async def test_two_servers_that_start_together_create_one_first_token(
     assert token.digest == hash_token(texts[0])
 
 
-async def test_only_an_instance_admin_creates_workspaces(quiet_site: Site) -> None:
+async def test_only_an_instance_admin_creates_workspaces(quiet_site: ApiHarness) -> None:
     path = "/v1/workspaces/new-one"
     async with quiet_site.client("admin") as client:
         refused = await client.put(path, json={"name": "New"})
@@ -161,7 +161,7 @@ async def test_only_an_instance_admin_creates_workspaces(quiet_site: Site) -> No
     assert odd.status_code == 422
 
 
-async def test_tokens_never_appear_in_logs_or_responses(quiet_site: Site) -> None:
+async def test_tokens_never_appear_in_logs_or_responses(quiet_site: ApiHarness) -> None:
     secrets = [*quiet_site.tokens.values(), "ft_0_wr0ng-s3cret"]
     quiet_site.tokens["wrong"] = secrets[-1]
     texts: list[str] = []

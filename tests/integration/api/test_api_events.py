@@ -15,12 +15,12 @@ from foretell.domain.plan import PlanId, PlanStatus
 from foretell.domain.summary import choose_exit_code
 from foretell.formats.document import EndDocument, ResultTextsDocument, TargetDocument
 from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
-from tests.integration.api.installation import NOW, PLAN, REST, TIMEOUT, Site, served
+from tests.integration.api.harness import NOW, PLAN, REST, TIMEOUT, ApiHarness, serve_locally
 
 WEB = DeploymentRef("shop", "web")
 
 
-async def stream(site: Site, plan_id: str, last: str = "") -> tuple[int, list[Event]]:
+async def stream(site: ApiHarness, plan_id: str, last: str = "") -> tuple[int, list[Event]]:
     async def lines(text: str) -> AsyncIterator[str]:
         for line in text.split("\n"):
             yield line
@@ -31,7 +31,7 @@ async def stream(site: Site, plan_id: str, last: str = "") -> tuple[int, list[Ev
     return answer.status_code, [event async for event in parse_events(lines(answer.text))]
 
 
-async def test_each_target_is_sent_once_and_then_the_summary(site: Site) -> None:
+async def test_each_target_is_sent_once_and_then_the_summary(site: ApiHarness) -> None:
     plan = await site.submit()
     status, events = await stream(site, plan["id"])
     assert status == 200
@@ -45,26 +45,26 @@ async def test_each_target_is_sent_once_and_then_the_summary(site: Site) -> None
 
 
 @pytest.mark.parametrize("position", [1, 2, 3])
-async def test_a_stream_continues_after_any_event(site: Site, position: int) -> None:
+async def test_a_stream_continues_after_any_event(site: ApiHarness, position: int) -> None:
     plan = await site.submit()
     _, events = await stream(site, plan["id"])
     _, missed_events = await stream(site, plan["id"], events[position - 1].id)
     assert [event.data for event in missed_events] == [event.data for event in events[position:]]
 
 
-async def test_a_client_that_has_the_summary_gets_204(site: Site) -> None:
+async def test_a_client_that_has_the_summary_gets_204(site: ApiHarness) -> None:
     plan = await site.submit()
     assert await stream(site, plan["id"], "end") == (204, [])
 
 
-async def test_an_unknown_event_id_starts_from_the_beginning(site: Site) -> None:
+async def test_an_unknown_event_id_starts_from_the_beginning(site: ApiHarness) -> None:
     plan = await site.submit()
     for odd in ("zzz", "-1", "f" * 200_000):
         _, events = await stream(site, plan["id"], odd)
         assert len(events) == 4
 
 
-async def test_a_failed_plan_ends_its_stream_with_the_reason(quiet_site: Site) -> None:
+async def test_a_failed_plan_ends_its_stream_with_the_reason(quiet_site: ApiHarness) -> None:
     plan = await quiet_site.submit(**NOW)
     async with quiet_site.client() as client:
         await client.delete(f"{PLAN}/{plan['id']}")
@@ -72,11 +72,11 @@ async def test_a_failed_plan_ends_its_stream_with_the_reason(quiet_site: Site) -
     assert [(event.name, event.data["reason"]) for event in events] == [("summary", "cancelled")]
 
 
-async def test_the_client_follows_a_plan_to_its_report(site: Site) -> None:
+async def test_the_client_follows_a_plan_to_its_report(site: ApiHarness) -> None:
     site.agent.open.clear()
     async with (
         asyncio.timeout(TIMEOUT),
-        served(site.app) as address,
+        serve_locally(site.app) as address,
         open_client(address, site.tokens["planner"]) as client,
     ):
         submitted = await client.submit(WEB, {"tag": "v2"}, idempotency_key="a")
@@ -95,9 +95,9 @@ async def test_the_client_follows_a_plan_to_its_report(site: Site) -> None:
     assert [row.has_changes for row in report.targets] == [True, False, True]
 
 
-async def test_diffs_can_have_more_or_less_context(site: Site) -> None:
+async def test_diffs_can_have_more_or_less_context(site: ApiHarness) -> None:
     plan = await site.submit()
-    async with asyncio.timeout(TIMEOUT), served(site.app) as address:
+    async with asyncio.timeout(TIMEOUT), serve_locally(site.app) as address:
         server = Server(address, site.tokens["viewer"])
         stored = await fetch_report(server, WEB, plan["id"])
         bare = await fetch_report(server, WEB, plan["id"], 0)
@@ -134,7 +134,7 @@ class Breaking:
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-async def test_a_broken_connection_neither_loses_nor_repeats_events(site: Site) -> None:
+async def test_a_broken_connection_neither_loses_nor_repeats_events(site: ApiHarness) -> None:
     plan = await site.submit()
     breaking: Any = Breaking(site.app, events=1)
     retry_policy = RetryPolicy(initial_delay=RetryPolicy().initial_delay / 250)
@@ -142,7 +142,7 @@ async def test_a_broken_connection_neither_loses_nor_repeats_events(site: Site) 
     options = HttpOptions(headers={"Authorization": f"Bearer {token}"}, retry_policy=retry_policy)
     async with (
         asyncio.timeout(TIMEOUT),
-        served(breaking) as address,
+        serve_locally(breaking) as address,
         HttpClient(address, options) as http,
     ):
         events = [event async for event in Client(http).stream_events(WEB, PlanId(plan["id"]))]
@@ -151,9 +151,9 @@ async def test_a_broken_connection_neither_loses_nor_repeats_events(site: Site) 
     assert len({event.data["id"] for event in events[:3]}) == 3
 
 
-async def test_the_client_raises_the_errors_of_the_server(site: Site) -> None:
+async def test_the_client_raises_the_errors_of_the_server(site: ApiHarness) -> None:
     async with (
-        served(site.app) as address,
+        serve_locally(site.app) as address,
         open_client(address, site.tokens["planner"]) as client,
     ):
         with pytest.raises(NotFound, match="deployment 'nope' not found"):
@@ -168,7 +168,7 @@ async def test_the_client_raises_the_errors_of_the_server(site: Site) -> None:
     assert [problem.field for problem in caught.value.problems] == ["color"]
 
 
-async def test_a_result_has_both_texts(site: Site) -> None:
+async def test_a_result_has_both_texts(site: ApiHarness) -> None:
     plan = await site.submit()
     target = next(item for item in plan["targets"] if item["resourceName"] == "Europe")
     result = target["agents"][0]["results"][0]["id"]

@@ -8,7 +8,7 @@ import pytest
 from foretell.api.items import MODELS, make_item_document
 from foretell.api.responses import InventoryChangesDocument, ItemDocument
 from foretell.ports import InventoryKind
-from tests.integration.api.installation import NOW, PLAN, Site, items
+from tests.integration.api.harness import NOW, PLAN, ApiHarness, items
 
 SHOP = "/v1/workspaces/shop"
 WEB_ID = "a0000000-0000-4000-8000-000000000001"
@@ -51,7 +51,7 @@ BODIES: dict[InventoryKind, dict[str, Any]] = {
 
 @pytest.mark.parametrize("kind", InventoryKind)
 async def test_items_can_be_added_read_replaced_and_deleted(
-    quiet_site: Site, kind: InventoryKind
+    quiet_site: ApiHarness, kind: InventoryKind
 ) -> None:
     ref = "eu/2 ü" if kind is not InventoryKind.DEPLOYMENT else "api"
     body = BODIES[kind]
@@ -87,7 +87,7 @@ def _get_model_name(item: Any) -> str:
     return type(item).__name__.replace("AgentSpec", "AgentModel")
 
 
-async def test_renaming_an_item_by_its_uuid_keeps_its_plans(quiet_site: Site) -> None:
+async def test_renaming_an_item_by_its_uuid_keeps_its_plans(quiet_site: ApiHarness) -> None:
     submitted = await quiet_site.submit(Prefer="wait=0")
     async with quiet_site.client("admin") as client:
         renamed = await client.put(f"{SHOP}/deployments/{WEB_ID}", json={"name": "W", "slug": "w"})
@@ -113,7 +113,7 @@ async def test_renaming_an_item_by_its_uuid_keeps_its_plans(quiet_site: Site) ->
     ],
 )
 async def test_invalid_fields_of_an_item_are_named(
-    quiet_site: Site, path: str, body: dict[str, Any], field: str
+    quiet_site: ApiHarness, path: str, body: dict[str, Any], field: str
 ) -> None:
     async with quiet_site.client("admin") as client:
         answer = await client.put(f"{SHOP}/{path}", json=body)
@@ -123,7 +123,7 @@ async def test_invalid_fields_of_an_item_are_named(
     assert nothing.status_code == 404
 
 
-async def test_invalid_rules_are_rejected_when_they_are_saved(quiet_site: Site) -> None:
+async def test_invalid_rules_are_rejected_when_they_are_saved(quiet_site: ApiHarness) -> None:
     rule = {"planValidationOpa": {"name": "r", "rego": "BROKEN"}}
     text = f"policies:\n  - name: guard\n    rules: [{rule}]\n"
     async with quiet_site.client("admin") as client:
@@ -135,7 +135,7 @@ async def test_invalid_rules_are_rejected_when_they_are_saved(quiet_site: Site) 
     assert stored.status_code == 200
 
 
-async def test_a_dry_run_changes_nothing(quiet_site: Site) -> None:
+async def test_a_dry_run_changes_nothing(quiet_site: ApiHarness) -> None:
     async with quiet_site.client("admin") as client:
         message = await client.put(
             f"{SHOP}/inventory", params={"dryRun": "true"}, content=WHOLE, headers=YAML
@@ -157,7 +157,7 @@ async def test_a_dry_run_changes_nothing(quiet_site: Site) -> None:
     assert nothing.json()["changes"] == []
 
 
-async def test_unchanged_items_keep_their_ids(quiet_site: Site) -> None:
+async def test_unchanged_items_keep_their_ids(quiet_site: ApiHarness) -> None:
     async with quiet_site.client("admin") as client:
         await client.put(f"{SHOP}/inventory", content=WHOLE, headers=YAML)
         web = await client.get(f"{SHOP}/deployments/web")
@@ -166,7 +166,7 @@ async def test_unchanged_items_keep_their_ids(quiet_site: Site) -> None:
     assert cluster.json()["config"] == {"on": True, "short": 1000}
 
 
-async def test_an_inventory_for_another_workspace_is_rejected(quiet_site: Site) -> None:
+async def test_an_inventory_for_another_workspace_is_rejected(quiet_site: ApiHarness) -> None:
     async with quiet_site.client("admin") as client:
         answer = await client.put(f"{SHOP}/inventory", content="workspace: rival\n", headers=YAML)
         stored = await client.get(f"{SHOP}/deployments/web")
@@ -187,7 +187,9 @@ async def test_an_inventory_for_another_workspace_is_rejected(quiet_site: Site) 
         ),
     ],
 )
-async def test_problems_of_an_inventory_have_lines(quiet_site: Site, text: str, where: str) -> None:
+async def test_problems_of_an_inventory_have_lines(
+    quiet_site: ApiHarness, text: str, where: str
+) -> None:
     async with quiet_site.client("admin") as client:
         answer = await client.put(f"{SHOP}/inventory", content=text, headers=YAML)
     assert answer.status_code == 422, answer.text
@@ -195,7 +197,7 @@ async def test_problems_of_an_inventory_have_lines(quiet_site: Site, text: str, 
 
 
 @pytest.mark.parametrize("text", ["{", "a: [", "\x00", "a: &a [*a]", "- 1", "\x7f: 1"])
-async def test_invalid_inventories_are_rejected(quiet_site: Site, text: str) -> None:
+async def test_invalid_inventories_are_rejected(quiet_site: ApiHarness, text: str) -> None:
     async with quiet_site.client("admin") as client:
         answer = await client.put(f"{SHOP}/inventory", content=text.encode(), headers=YAML)
     assert answer.status_code == 422, answer.text
@@ -216,7 +218,7 @@ async def test_invalid_inventories_are_rejected(quiet_site: Site, text: str) -> 
         "deployments: []",
     ],
 )
-async def test_an_empty_inventory_deletes_nothing(quiet_site: Site, text: str) -> None:
+async def test_an_empty_inventory_deletes_nothing(quiet_site: ApiHarness, text: str) -> None:
     async with quiet_site.client("admin") as client:
         answer = await client.put(f"{SHOP}/inventory", content=text.encode())
         assert answer.status_code == 422, answer.text
@@ -226,7 +228,7 @@ async def test_an_empty_inventory_deletes_nothing(quiet_site: Site, text: str) -
         assert (await client.get(f"{SHOP}/deployments/web")).status_code == 200
 
 
-async def test_delete_removes_the_whole_inventory_and_its_plans(quiet_site: Site) -> None:
+async def test_delete_removes_the_whole_inventory_and_its_plans(quiet_site: ApiHarness) -> None:
     plan = await quiet_site.submit(**NOW)
     async with quiet_site.client("admin") as client:
         assert (await client.delete(f"{SHOP}/inventory")).status_code == 204
@@ -236,7 +238,9 @@ async def test_delete_removes_the_whole_inventory_and_its_plans(quiet_site: Site
         assert not (await tx.get_inventory(quiet_site.workspaces["rival"].id)).is_empty
 
 
-async def test_an_inventory_without_deployments_does_not_delete_them(quiet_site: Site) -> None:
+async def test_an_inventory_without_deployments_does_not_delete_them(
+    quiet_site: ApiHarness,
+) -> None:
     truncated = WHOLE.partition("deployments:")[0]
     async with quiet_site.client("admin") as client:
         answer = await client.put(f"{SHOP}/inventory", content=truncated.encode(), headers=YAML)
@@ -245,7 +249,7 @@ async def test_an_inventory_without_deployments_does_not_delete_them(quiet_site:
         assert (await client.get(f"{SHOP}/deployments/web")).status_code == 200
 
 
-async def test_a_misspelled_agent_type_is_refused(quiet_site: Site) -> None:
+async def test_a_misspelled_agent_type_is_refused(quiet_site: ApiHarness) -> None:
     text = WHOLE.replace("type: held", "type: hled")
     async with quiet_site.client("admin") as client:
         answer = await client.put(f"{SHOP}/inventory", content=text.encode(), headers=YAML)
@@ -255,7 +259,7 @@ async def test_a_misspelled_agent_type_is_refused(quiet_site: Site) -> None:
         assert "'hled' is installed; did you mean 'held'?" in refused.json()["errors"][0]["message"]
 
 
-async def test_plans_compare_with_the_recorded_version(site: Site) -> None:
+async def test_plans_compare_with_the_recorded_version(site: ApiHarness) -> None:
     path = f"{SHOP}/deployments/web/targets"
     body = {"tag": "v1", "variables": {"a": 1}, "contentHash": "sha:0"}
     async with site.client() as client:
@@ -284,7 +288,7 @@ async def test_plans_compare_with_the_recorded_version(site: Site) -> None:
 
 
 async def test_the_targets_of_a_deployment_share_a_limit_for_records(
-    site: Site, monkeypatch: pytest.MonkeyPatch
+    site: ApiHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("foretell.api.routes.inventory.MAX_DEPLOYED_VERSIONS_BYTES", 100_000)
     path = PLAN.replace("/plan", "/targets/prod/eu-1/current")

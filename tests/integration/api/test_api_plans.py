@@ -22,7 +22,15 @@ from foretell.ports import PlanLimits, Role, Workspace
 from foretell.settings import Settings
 from foretell.store.postgres import PostgresStore
 from foretell.wiring.server import open_backend, serve_api
-from tests.integration.api.installation import NOW, PLAN, TIMEOUT, Site, items, make_site, working
+from tests.integration.api.harness import (
+    NOW,
+    PLAN,
+    TIMEOUT,
+    ApiHarness,
+    items,
+    make_api_harness,
+    working,
+)
 
 RFC_BODY = """{
     "tag": "pr-456-3f9c1d2",
@@ -45,7 +53,7 @@ def round_trip(model: Any, body: bytes) -> Any:
     return json.loads(msgspec.json.encode(msgspec.json.decode(body, type=model)))
 
 
-async def test_the_example_of_rfc_0004_works(site: Site) -> None:
+async def test_the_example_of_rfc_0004_works(site: ApiHarness) -> None:
     # `curl -d` claims to send a form.
     claimed = {"Content-Type": "application/x-www-form-urlencoded"}
     async with site.client() as client:
@@ -66,7 +74,7 @@ async def test_the_example_of_rfc_0004_works(site: Site) -> None:
     assert (same["hasChanges"], same["diff"]) == (False, None) or same["hasChanges"] is False
 
 
-async def test_a_slow_plan_is_202_with_its_location(site: Site) -> None:
+async def test_a_slow_plan_is_202_with_its_location(site: ApiHarness) -> None:
     site.agent.open.clear()
     async with site.client() as client:
         answer = await client.post(PLAN, json={"tag": "v2"}, headers=NOW)
@@ -82,7 +90,7 @@ async def test_a_slow_plan_is_202_with_its_location(site: Site) -> None:
     assert completed.json()["status"] == "completed"
 
 
-async def test_a_completed_plan_is_returned_as_stored_with_an_etag(site: Site) -> None:
+async def test_a_completed_plan_is_returned_as_stored_with_an_etag(site: ApiHarness) -> None:
     plan = await site.submit()
     async with site.client("viewer") as client:
         first = await client.get(f"{PLAN}/{plan['id']}")
@@ -97,7 +105,7 @@ async def test_a_completed_plan_is_returned_as_stored_with_an_etag(site: Site) -
 
 
 @pytest.mark.parametrize("mode", ["full", "resources", "none"])
-async def test_plans_match_their_schema_in_each_mode(site: Site, mode: str) -> None:
+async def test_plans_match_their_schema_in_each_mode(site: ApiHarness, mode: str) -> None:
     plan = await site.submit()
     async with site.client("viewer") as client:
         answer = await client.get(f"{PLAN}/{plan['id']}", params={"diff": mode})
@@ -113,7 +121,7 @@ async def test_plans_match_their_schema_in_each_mode(site: Site, mode: str) -> N
             assert target["diff"] is None
 
 
-async def test_the_version_can_be_in_its_own_object(site: Site) -> None:
+async def test_the_version_can_be_in_its_own_object(site: ApiHarness) -> None:
     body = {"version": {"tag": "v9", "metadata": {"a": "1"}}, "metadata": {"b": "2"}}
     async with site.client() as client:
         answer = await client.post(PLAN, json=body)
@@ -126,7 +134,7 @@ async def test_the_version_can_be_in_its_own_object(site: Site) -> None:
 
 @pytest.mark.parametrize(("number", "pr"), [({}, None), ({"github/pull-request": "7"}, 7)])
 async def test_metadata_can_name_the_commit(
-    quiet_site: Site, number: dict[str, str], pr: int | None
+    quiet_site: ApiHarness, number: dict[str, str], pr: int | None
 ) -> None:
     named = {"github/owner": "myorg", "github/repo": "platform", "git/sha": "abc123"}
     labels = {**named, **number}
@@ -141,7 +149,7 @@ async def test_metadata_can_name_the_commit(
 
 
 async def test_an_idempotency_key_returns_the_same_plan(
-    quiet_site: Site,
+    quiet_site: ApiHarness,
 ) -> None:
     key = {"Idempotency-Key": "build-7", **NOW}
     async with quiet_site.client() as client:
@@ -153,7 +161,7 @@ async def test_an_idempotency_key_returns_the_same_plan(
     assert "build-7" in other.json()["detail"]
 
 
-async def test_an_expired_plan_is_not_found(site: Site) -> None:
+async def test_an_expired_plan_is_not_found(site: ApiHarness) -> None:
     plan = await site.submit()
     site.clock.ahead = timedelta(hours=2)
     async with site.client("viewer") as client:
@@ -163,7 +171,7 @@ async def test_an_expired_plan_is_not_found(site: Site) -> None:
     assert page.json() == {"plans": [], "next": None}
 
 
-async def test_canceling_a_plan_abandons_its_work(site: Site) -> None:
+async def test_canceling_a_plan_abandons_its_work(site: ApiHarness) -> None:
     site.agent.open.clear()
     plan = await site.submit(**NOW)
     async with asyncio.timeout(TIMEOUT):
@@ -195,7 +203,7 @@ class LostStore:
 
 @pytest.mark.parametrize(("transactions", "status"), list(enumerate([503, 503, 202, 202, 202])))
 async def test_a_saved_plan_is_never_answered_with_an_error(
-    quiet_site: Site, transactions: int, status: int
+    quiet_site: ApiHarness, transactions: int, status: int
 ) -> None:
     state = quiet_site.app.state
     state.services = replace(state.services, store=LostStore(quiet_site.store, transactions))
@@ -214,7 +222,7 @@ async def test_a_saved_plan_is_never_answered_with_an_error(
 
 @pytest.mark.parametrize(("transactions", "status"), [(1, 503), (2, 200)])
 async def test_a_canceled_plan_is_never_answered_with_an_error(
-    quiet_site: Site, transactions: int, status: int
+    quiet_site: ApiHarness, transactions: int, status: int
 ) -> None:
     plan = await quiet_site.submit(**NOW)
     state = quiet_site.app.state
@@ -255,7 +263,7 @@ async def test_the_api_answers_while_workers_use_all_their_connections(
     assert [answer.status_code for answer in answers] == [202] * 10
 
 
-async def test_a_plan_without_targets_is_completed(site: Site) -> None:
+async def test_a_plan_without_targets_is_completed(site: ApiHarness) -> None:
     body = {"tag": "v2", "environmentSelector": 'environment.name == "nowhere"'}
     async with site.client() as client:
         answer = await client.post(PLAN, json=body)
@@ -263,14 +271,14 @@ async def test_a_plan_without_targets_is_completed(site: Site) -> None:
     assert answer.json()["summary"]["total"] == 0
 
 
-async def test_selectors_of_a_request_limit_the_targets(site: Site) -> None:
+async def test_selectors_of_a_request_limit_the_targets(site: ApiHarness) -> None:
     body = {"tag": "v2", "environmentSelector": 'environment.name == "stage"'}
     async with site.client() as client:
         answer = await client.post(PLAN, json=body)
     assert [item["resourceIdentifier"] for item in answer.json()["targets"]] == ["lab"]
 
 
-async def test_pages_list_every_plan_once(quiet_site: Site) -> None:
+async def test_pages_list_every_plan_once(quiet_site: ApiHarness) -> None:
     plan_ids = [(await quiet_site.submit(f"v{n}", **NOW))["id"] for n in range(5)]
     listed, cursor = [], ""
     async with quiet_site.client("viewer") as client:
@@ -290,7 +298,7 @@ async def test_pages_list_every_plan_once(quiet_site: Site) -> None:
 
 
 async def test_a_reached_limit_has_retry_after(store: PostgresStore, database: str) -> None:
-    site = await make_site(store, database, PlanLimits(deployment_per_minute=1))
+    site = await make_api_harness(store, database, PlanLimits(deployment_per_minute=1))
     await site.submit(**NOW)
     async with site.client() as client:
         answer = await client.post(PLAN, json={"tag": "v3"}, headers=NOW)
@@ -299,7 +307,7 @@ async def test_a_reached_limit_has_retry_after(store: PostgresStore, database: s
 
 
 async def test_waiting_ends_with_the_plan(
-    quiet_site: Site,
+    quiet_site: ApiHarness,
 ) -> None:
     quiet_site.agent.open.clear()
     async with quiet_site.client() as client, working(quiet_site):
@@ -326,7 +334,7 @@ async def test_waiting_ends_with_the_plan(
     ],
 )
 async def test_a_request_sets_only_what_the_agent_allows(
-    site: Site, config: dict[str, Any], field: str
+    site: ApiHarness, config: dict[str, Any], field: str
 ) -> None:
     async with site.client() as client:
         answer = await client.post(PLAN, json={"tag": "v2", "jobAgentConfig": config})
@@ -335,7 +343,7 @@ async def test_a_request_sets_only_what_the_agent_allows(
     assert site.agent.contexts == []
 
 
-async def test_a_request_may_set_the_keys_that_the_agent_opens(site: Site) -> None:
+async def test_a_request_may_set_the_keys_that_the_agent_opens(site: ApiHarness) -> None:
     body = {"tag": "v2", "jobAgentConfig": {"values": {"replicas": 3}}}
     async with site.client() as client:
         answer = await client.post(PLAN, json=body)
@@ -343,7 +351,7 @@ async def test_a_request_may_set_the_keys_that_the_agent_opens(site: Site) -> No
     assert site.agent.contexts[0].side.request_config["values"] == {"replicas": 3}
 
 
-async def test_the_inventory_decides_which_keys_a_request_may_set(site: Site) -> None:
+async def test_the_inventory_decides_which_keys_a_request_may_set(site: ApiHarness) -> None:
     agent = "/v1/workspaces/shop/job-agents/held"
     requests = [{"tag": "v2", "jobAgentConfig": {key: {}}} for key in ("values", "labels")]
     async with site.client() as client, site.client("admin") as admin:

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from foretell.api.responses import ProblemDocument
 from foretell.auth.dependencies import Authentication
 from foretell.domain.errors import Unavailable
-from tests.integration.api.installation import CANARY, NOW, PLAN, Site
+from tests.integration.api.harness import CANARY, NOW, PLAN, ApiHarness
 
 DEEP = b'{"tag":"v2","config":' + b'{"a":' * 70 + b"1" + b"}" * 70 + b"}"
 
@@ -62,7 +62,7 @@ def problem(answer: Any, status: int) -> dict[str, Any]:
     ],
 )
 async def test_invalid_fields_of_a_plan_are_named(
-    quiet_site: Site, body: dict[str, Any], fields: list[str] | None
+    quiet_site: ApiHarness, body: dict[str, Any], fields: list[str] | None
 ) -> None:
     async with quiet_site.client() as client:
         document = problem(await client.post(PLAN, json=body), 422)
@@ -92,13 +92,15 @@ async def test_invalid_fields_of_a_plan_are_named(
     ],
     ids=lambda body: body[:24].decode(errors="replace"),
 )
-async def test_a_body_that_is_not_a_json_object_is_rejected(quiet_site: Site, body: bytes) -> None:
+async def test_a_body_that_is_not_a_json_object_is_rejected(
+    quiet_site: ApiHarness, body: bytes
+) -> None:
     async with quiet_site.client() as client:
         document = problem(await client.post(PLAN, content=body), 422)
     assert document["detail"].startswith("the body ")
 
 
-async def test_json_values_are_stored_exactly(quiet_site: Site) -> None:
+async def test_json_values_are_stored_exactly(quiet_site: ApiHarness) -> None:
     config = {"big": 2**80, "text": "\u2028 \U0001f600", "none": None, "f": 1.0}
     async with quiet_site.client() as client:
         answer = await client.post(
@@ -114,7 +116,7 @@ async def test_json_values_are_stored_exactly(quiet_site: Site) -> None:
     assert plan.request.config == config
 
 
-async def test_a_large_body_is_rejected_before_it_is_read(quiet_site: Site) -> None:
+async def test_a_large_body_is_rejected_before_it_is_read(quiet_site: ApiHarness) -> None:
     sent = 0
 
     async def endless() -> AsyncIterator[bytes]:
@@ -131,7 +133,7 @@ async def test_a_large_body_is_rejected_before_it_is_read(quiet_site: Site) -> N
     assert sent <= 7_000_000
 
 
-async def test_unknown_addresses_and_methods_are_problem_documents(quiet_site: Site) -> None:
+async def test_unknown_addresses_and_methods_are_problem_documents(quiet_site: ApiHarness) -> None:
     async with quiet_site.client("root") as client:
         for path in (
             "/",
@@ -154,7 +156,7 @@ async def test_unknown_addresses_and_methods_are_problem_documents(quiet_site: S
         assert refused.headers["Allow"] == "DELETE, GET"
 
 
-async def test_other_content_types_are_rejected(quiet_site: Site) -> None:
+async def test_other_content_types_are_rejected(quiet_site: ApiHarness) -> None:
     async with quiet_site.client("admin") as client:
         path = "/v1/workspaces/shop/environments/qa"
         xml = await client.put(path, content=b"<a/>", headers={"Content-Type": "text/xml"})
@@ -163,7 +165,7 @@ async def test_other_content_types_are_rejected(quiet_site: Site) -> None:
     problem(packed, 415)
 
 
-async def test_invalid_parameters_are_named(quiet_site: Site) -> None:
+async def test_invalid_parameters_are_named(quiet_site: ApiHarness) -> None:
     plan = await quiet_site.submit(**NOW)
     async with quiet_site.client("viewer") as client:
         diff = problem(await client.get(f"{PLAN}/{plan['id']}", params={"diff": "all"}), 422)
@@ -182,7 +184,7 @@ class Failing:
         raise self._error
 
 
-async def test_a_missing_database_is_503_without_its_address(quiet_site: Site) -> None:
+async def test_a_missing_database_is_503_without_its_address(quiet_site: ApiHarness) -> None:
     broken: Any = Failing(Unavailable(f"connection to server at 10.0.0.1 failed: {CANARY}"))
     quiet_site.app.state.authentication = Authentication(broken, quiet_site.clock)
     async with quiet_site.client() as client:
@@ -193,7 +195,7 @@ async def test_a_missing_database_is_503_without_its_address(quiet_site: Site) -
     assert "10.0.0.1" not in answer.text
 
 
-async def test_an_internal_error_has_an_id_that_is_in_the_log(quiet_site: Site) -> None:
+async def test_an_internal_error_has_an_id_that_is_in_the_log(quiet_site: ApiHarness) -> None:
     broken: Any = Failing(RuntimeError(f"password={CANARY}"))
     quiet_site.app.state.authentication = Authentication(broken, quiet_site.clock)
     with capture_logs() as lines:
@@ -207,7 +209,7 @@ async def test_an_internal_error_has_an_id_that_is_in_the_log(quiet_site: Site) 
     assert any("dependencies.py" in frame for frame in failed["frames"])
 
 
-async def test_a_problem_document_has_a_size_limit(quiet_site: Site) -> None:
+async def test_a_problem_document_has_a_size_limit(quiet_site: ApiHarness) -> None:
     config = {f"{number}{'k' * 1_500}": 1 for number in range(1_000)}
     async with quiet_site.client("planner") as client:
         response = await client.post(PLAN, json={"tag": "v2", "jobAgentConfig": config})

@@ -13,7 +13,7 @@ from fastapi import FastAPI
 
 from foretell.api.server import serve_app
 from foretell.formats.yaml import load_documents
-from tests.integration.api.installation import Site
+from tests.integration.api.harness import ApiHarness
 from tests.integration.api.test_oidc_access import GRANT, admitted, token
 
 PAGE = Path(__file__).parents[3] / "docs" / "howto" / "ci-oidc.md"
@@ -36,7 +36,9 @@ def workflow() -> dict[str, Any]:
 
 
 @pytest.mark.skipif(not (shutil.which("curl") and shutil.which("jq")), reason="no curl or no jq")
-async def test_the_documented_workflow_plans_without_a_stored_secret(quiet_site: Site) -> None:
+async def test_the_documented_workflow_plans_without_a_stored_secret(
+    quiet_site: ApiHarness,
+) -> None:
     github = FastAPI()
 
     @github.get("/token")

@@ -7,19 +7,19 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.app import run
-from tests.integration.api.installation import Site, served
+from tests.integration.api.harness import ApiHarness, serve_locally
 
 INVENTORY = "workspace: blog\nenvironments: [{name: production}]\n"
 
 
 @pytest.fixture
 async def file(
-    quiet_site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    quiet_site: ApiHarness, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[str]:
     """The inventory, and in the environment the server and its admin's token."""
     (tmp_path / "inventory.yaml").write_text(INVENTORY)
     monkeypatch.setenv("FORETELL_TOKEN", quiet_site.tokens["root"])
-    async with served(quiet_site.app) as address:
+    async with serve_locally(quiet_site.app) as address:
         monkeypatch.setenv("FORETELL_URL", address)
         yield str(tmp_path / "inventory.yaml")
 
@@ -54,7 +54,7 @@ policies: [{name: guard, rules: [{planValidationOpa: {name: r, rego: DEAD}}]}]
 
 async def test_creating_a_workspace_needs_an_instance_admin(
     file: str,
-    quiet_site: Site,
+    quiet_site: ApiHarness,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:

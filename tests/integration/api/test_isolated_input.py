@@ -12,7 +12,7 @@ from foretell.inventory.load import parse_inventory, parse_untrusted_inventory
 from foretell.inventory.selectors import CelSelectors
 from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.fakes import FakeAgents
-from tests.integration.api.installation import Site
+from tests.integration.api.harness import ApiHarness
 
 TEXT = """\
 environments: [{name: prod}]
@@ -48,7 +48,7 @@ async def test_a_child_gives_the_same_inventory_errors_and_targets(
     assert target.key == ("prod", "us-1")
 
 
-async def test_an_inventory_that_exceeds_a_limit_is_invalid(quiet_site: Site) -> None:
+async def test_an_inventory_that_exceeds_a_limit_is_invalid(quiet_site: ApiHarness) -> None:
     limits, state = replace(FUNCTION_LIMITS, timeout=timedelta(0)), quiet_site.app.state
     async with FunctionSandbox(limits) as children, quiet_site.client("admin") as client:
         state.services = replace(state.services, isolation=children)

@@ -15,7 +15,7 @@ from foretell.kit.http import HttpClient, HttpOptions
 from foretell.kit.network import Network
 from foretell.ports import Role
 from foretell.settings import GITHUB_ISSUER, OidcGrant
-from tests.integration.api.installation import NOW, PLAN, Site
+from tests.integration.api.harness import NOW, PLAN, ApiHarness
 
 KEY = rsa.generate_private_key(65537, 2048)
 GRANT = OidcGrant(workspace="shop", audience="foretell", repository="acme/shop", ref="refs/pull/*")
@@ -34,11 +34,11 @@ def connect(address: str, network: Network) -> HttpClient:
 
 
 @pytest.fixture
-def with_oidc(quiet_site: Site) -> Site:
+def with_oidc(quiet_site: ApiHarness) -> ApiHarness:
     return admitted(quiet_site, GRANT)
 
 
-def admitted(site: Site, *grants: OidcGrant) -> Site:
+def admitted(site: ApiHarness, *grants: OidcGrant) -> ApiHarness:
     site.app.state.authentication = Authentication(
         site.store, site.clock, Oidc(grants, site.clock, connect)
     )
@@ -46,7 +46,7 @@ def admitted(site: Site, *grants: OidcGrant) -> Site:
     return site
 
 
-def token(site: Site, **changes: Any) -> str:
+def token(site: ApiHarness, **changes: Any) -> str:
     now = int(site.clock.now().timestamp())
     claims = {
         "iss": GITHUB_ISSUER,
@@ -59,7 +59,7 @@ def token(site: Site, **changes: Any) -> str:
     return jwt.encode(claims, KEY, "RS256", {"kid": "k"})
 
 
-async def test_a_pipeline_can_plan_with_its_oidc_token(with_oidc: Site) -> None:
+async def test_a_pipeline_can_plan_with_its_oidc_token(with_oidc: ApiHarness) -> None:
     async with with_oidc.client("ci") as client:
         answer = await client.post(PLAN, json={"tag": "v2"}, headers=NOW)
         read = await client.get(answer.headers["Location"])
@@ -68,7 +68,7 @@ async def test_a_pipeline_can_plan_with_its_oidc_token(with_oidc: Site) -> None:
 
 
 async def test_a_pipeline_has_no_role_in_other_workspaces(
-    with_oidc: Site,
+    with_oidc: ApiHarness,
 ) -> None:
     admitted(with_oidc, GRANT.model_copy(update={"role": Role.ADMIN}))
     theirs = with_oidc.workspaces["rival"]
@@ -83,7 +83,7 @@ async def test_a_pipeline_has_no_role_in_other_workspaces(
     assert described.status_code == 200
 
 
-async def test_a_pipeline_cannot_override_denials(with_oidc: Site) -> None:
+async def test_a_pipeline_cannot_override_denials(with_oidc: ApiHarness) -> None:
     """A token of each branch would be another person, and the branch is whoever pushed it."""
     admitted(with_oidc, GRANT.model_copy(update={"role": Role.ADMIN}))
     plan = await with_oidc.submit(**NOW)
@@ -93,7 +93,7 @@ async def test_a_pipeline_cannot_override_denials(with_oidc: Site) -> None:
     assert (answer.status_code, "pipelines can't override denials" in answer.text) == (403, True)
 
 
-async def test_foretells_own_tokens_still_work(with_oidc: Site) -> None:
+async def test_foretells_own_tokens_still_work(with_oidc: ApiHarness) -> None:
     async with with_oidc.client("viewer") as client:
         assert (await client.get(PLAN + "s")).status_code == 200
 
@@ -109,7 +109,7 @@ async def test_foretells_own_tokens_still_work(with_oidc: Site) -> None:
     ],
 )
 async def test_an_error_names_the_claim_and_never_the_token(
-    with_oidc: Site, changes: dict[str, Any], status: int, claim: str
+    with_oidc: ApiHarness, changes: dict[str, Any], status: int, claim: str
 ) -> None:
     value = with_oidc.tokens["ci"] = token(with_oidc, **changes)
     with capture_logs() as logs:
@@ -124,7 +124,7 @@ async def test_an_error_names_the_claim_and_never_the_token(
         assert part not in json.dumps(logs, default=str)
 
 
-async def test_without_grants_oidc_tokens_are_unknown(quiet_site: Site) -> None:
+async def test_without_grants_oidc_tokens_are_unknown(quiet_site: ApiHarness) -> None:
     quiet_site.tokens["ci"] = token(quiet_site)
     async with quiet_site.client("ci") as client:
         assert (await client.get(PLAN + "s")).status_code == 401

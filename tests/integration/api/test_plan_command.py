@@ -6,18 +6,18 @@ from dataclasses import replace
 import pytest
 
 from foretell.cli.app import run
-from tests.integration.api.installation import Site, served
+from tests.integration.api.harness import ApiHarness, serve_locally
 
 WHERE = ["-w", "shop", "-d", "web"]
 
 
 @pytest.mark.parametrize("wait", ["--wait", "--no-wait"])
 async def test_the_command_that_shows_the_plan_again_is_printed_to_stderr(
-    wait: str, site: Site, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    wait: str, site: ApiHarness, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("FORETELL_TOKEN", site.tokens["planner"])
     site.app.state.services = replace(site.app.state.services, public_url="https://ft.example.com")
-    async with served(site.app) as address:
+    async with serve_locally(site.app) as address:
         monkeypatch.setenv("FORETELL_URL", address)
         code = await asyncio.to_thread(run, ["plan", *WHERE, "--tag", "v2", wait])
         assert code == 0

@@ -13,7 +13,7 @@ from foretell.api.webhook import MAX_BYTES
 from foretell.domain.errors import InvalidRequest
 from foretell.store.postgres import PostgresStore
 from tests.integration.api.github_events import SECRET, WEBHOOK, Pull, send, signature
-from tests.integration.api.installation import Site, make_site
+from tests.integration.api.harness import ApiHarness, make_api_harness
 from tests.integration.api.webhook_desk import Desk, make_desk
 
 
@@ -27,7 +27,7 @@ async def output(desk: Desk) -> list[tuple[str, str, str]]:
     return await desk.plan_states()
 
 
-async def test_without_a_secret_the_webhook_is_404(quiet_site: Site) -> None:
+async def test_without_a_secret_the_webhook_is_404(quiet_site: ApiHarness) -> None:
     async with quiet_site.client("") as client:
         answer = await send(client, Pull().event("opened"))
     assert answer.status_code == 404
@@ -39,7 +39,7 @@ async def test_an_empty_secret_is_rejected(
     store: PostgresStore, database: str, secret: bytes
 ) -> None:
     with pytest.raises(InvalidRequest, match="empty"):
-        await make_site(store, database, webhook_secret=secret)
+        await make_api_harness(store, database, webhook_secret=secret)
 
 
 async def test_the_secret_is_never_printed(desk: Desk) -> None:

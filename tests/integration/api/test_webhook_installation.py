@@ -26,8 +26,8 @@ from foretell.ports.rows import InventoryItem
 from foretell.settings import Settings
 from foretell.wiring.server import Backend, open_backend, serve_api
 from tests.integration.api.github_events import SECRET, Pull, send, sha_of
-from tests.integration.api.installation import TIMEOUT
-from tests.services.github import Comment, FakeGithub, app_key, listening
+from tests.integration.api.harness import TIMEOUT
+from tests.services.github import Comment, FakeGithub, app_key, serve_github
 from tests.services.github.request import Response
 
 REPOSITORY = "acme/shop"
@@ -40,14 +40,14 @@ class WatchedGithub(FakeGithub):
         super().__init__(SystemClock())
         self.answered = asyncio.Event()
 
-    async def answer(self, *call: Any) -> Response:
-        answer = await super().answer(*call)
+    async def respond(self, *call: Any) -> Response:
+        answer = await super().respond(*call)
         self.answered.set()
         return answer
 
 
 @dataclass
-class Site:
+class ApiHarness:
     """Foretell with an App on GitHub, and a pull request."""
 
     github: WatchedGithub
@@ -110,20 +110,20 @@ async def fill(backend: Backend) -> None:
 
 
 @pytest.fixture
-async def site(database: str, tmp_path: Path) -> AsyncIterator[Site]:
+async def site(database: str, tmp_path: Path) -> AsyncIterator[ApiHarness]:
     github, pull = WatchedGithub(), Pull()
     github.add_repository(REPOSITORY).permissions["dora"] = "write"
     github.add_app(77, "foretell", app_key(), owners=["acme"])
     github.add_pull(REPOSITORY, pull.number, pull.sha)
     async with (
-        listening(github) as address,
+        serve_github(github) as address,
         installed(database, tmp_path, address) as (
             backend,
             client,
         ),
     ):
         await fill(backend)
-        yield Site(github, pull, backend, client)
+        yield ApiHarness(github, pull, backend, client)
 
 
 @asynccontextmanager
@@ -149,7 +149,9 @@ async def installed(
         await working
 
 
-async def test_a_pull_request_is_planned_from_its_first_push_until_it_is_closed(site: Site) -> None:
+async def test_a_pull_request_is_planned_from_its_first_push_until_it_is_closed(
+    site: ApiHarness,
+) -> None:
     site.pull.draft = True
     await site.happens(site.pull.event("opened"))
     await site.until(lambda: site.shows(sha_of(0)))
@@ -178,7 +180,7 @@ async def test_a_pull_request_is_planned_from_its_first_push_until_it_is_closed(
     assert {item.status for item in site.github.checks.values()} == {"completed"}
 
 
-async def plans(site: Site) -> Sequence[Plan]:
+async def plans(site: ApiHarness) -> Sequence[Plan]:
     """Return all plans, newest first."""
     async with site.backend.store.begin() as tx:
         (workspace,) = await tx.list_workspaces()
@@ -186,12 +188,12 @@ async def plans(site: Site) -> Sequence[Plan]:
         return await tx.list_plans(workspace.id, deployment.id, "", 10)
 
 
-async def has_plans(site: Site, number: int, status: str) -> bool:
+async def has_plans(site: ApiHarness, number: int, status: str) -> bool:
     result = await plans(site)
     return len(result) == number and result[0].status == status
 
 
-async def is_forgotten(site: Site) -> bool:
+async def is_forgotten(site: ApiHarness) -> bool:
     async with site.backend.store.begin() as tx:
         return not await tx.list_plans_of_pull_request("acme", "shop", 7)
 

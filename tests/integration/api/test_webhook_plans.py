@@ -16,7 +16,7 @@ from foretell.ports import Forks, PlanLimits, PullRequestFilters, Reaction
 from foretell.ports.reports import ReportThread
 from foretell.store.postgres import PostgresStore
 from tests.integration.api.github_events import Pull, sha_of
-from tests.integration.api.installation import TIMEOUT, working
+from tests.integration.api.harness import TIMEOUT, working
 from tests.integration.api.webhook_desk import Desk, deployment, make_desk
 
 SECOND = timedelta(seconds=1)

@@ -16,7 +16,7 @@ from foretell.formats.pull_request.event import make_pull_request_subject
 from foretell.ports import InventoryItem, PlanLimits, PullRequestFilters, Templates
 from foretell.store.postgres import PostgresStore
 from tests.integration.api.github_events import SECRET, FakeForge, Pull, send
-from tests.integration.api.installation import Site, make_site
+from tests.integration.api.harness import ApiHarness, make_api_harness
 
 NO_WAIT = timedelta(0)
 
@@ -25,7 +25,7 @@ NO_WAIT = timedelta(0)
 class Desk:
     """A pull request on GitHub, and the installation that plans it."""
 
-    site: Site
+    site: ApiHarness
     pull: Pull
     forge: FakeForge | None
     filters: PullRequestFilters = field(default_factory=PullRequestFilters)
@@ -107,7 +107,7 @@ def deployment(number: int, slug: str, config: Mapping[str, Any], **extra: Any) 
 
 async def make_desk(store: PostgresStore, dsn: str) -> Desk:
     """Return an installation with a deployment that refers to acme/shop."""
-    site = await make_site(store, dsn, webhook_secret=SECRET)
+    site = await make_api_harness(store, dsn, webhook_secret=SECRET)
     pull = Pull()
     desk = Desk(site, pull, FakeForge(pull))
     await desk.put(deployment(1, "front", {"repoURL": "git@github.com:acme/shop.git"}))

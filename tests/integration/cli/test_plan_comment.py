@@ -24,7 +24,7 @@ from tests.ci_jobs import (
     make_gitlab_variables,
     write_event,
 )
-from tests.services.github import FakeGithub, Fault, listening
+from tests.services.github import FakeGithub, Fault, serve_github
 from tests.services.gitlab import TOKEN, FakeGitlab
 
 # The test runner's diff shows the versions of both sides, which are the ids of their commits.
@@ -55,7 +55,7 @@ async def github(branches: Branches, tmp_path: Path, monkeypatch) -> AsyncIterat
     fake = make_github(branches.head)
     write_event(tmp_path / "event.json", branches.head)
     monkeypatch.setenv("GITHUB_TOKEN", GITHUB_TOKEN)
-    async with listening(fake) as address:
+    async with serve_github(fake) as address:
         for name, value in make_github_variables(address, tmp_path / "event.json").items():
             monkeypatch.setenv(name, value)
         yield fake
@@ -85,7 +85,7 @@ async def test_each_deployment_gets_a_comment_and_a_check(github, branches) -> N
     assert "the test runner failed" in broken
     assert f"-version: {branches.main}\n+version: {branches.merge}" in web
     assert f"**Commit:** `{branches.head[:7]}`" in web
-    checks = github.checks_of("acme/shop", branches.head)
+    checks = github.list_checks("acme/shop", branches.head)
     assert {check.name: check.conclusion for check in checks} == {
         "foretell / Broken": "failure",
         "foretell / Web": "neutral",

@@ -168,10 +168,10 @@ class ReporterWorld:
 
     @property
     def bodies(self) -> list[str]:
-        return [comment.body for comment in self.fake.comments_of("acme/shop", 7)]
+        return [comment.body for comment in self.fake.list_comments("acme/shop", 7)]
 
     def conclusions(self, sha: str = SHA) -> dict[str, str | None]:
-        return {check.name: check.conclusion for check in self.fake.checks_of("acme/shop", sha)}
+        return {check.name: check.conclusion for check in self.fake.list_checks("acme/shop", sha)}
 
 
 def superseded(plan: Plan) -> Plan:

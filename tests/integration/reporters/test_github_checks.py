@@ -363,7 +363,7 @@ async def test_a_personal_token_sets_each_status_once(
     plan, waiting = world.plan(), target("eu", status=Status.COMPUTING)
     for _ in range(5):
         await world.report(plan, waiting)
-    states = world.fake.statuses_of("acme/shop", SHA)
+    states = world.fake.get_statuses("acme/shop", SHA)
     assert {name: row.state for name, row in states.items()} == {
         "foretell / production / eu": "pending"
     }
@@ -386,7 +386,7 @@ async def test_a_pending_status_is_completed_after_a_change_of_its_name(
         plan, request=replace(plan.request, webhook=WebhookContext(other_deployment_count=1))
     )
     await world.report_completed(plan, target("eu"))
-    states = world.fake.statuses_of("acme/shop", SHA)
+    states = world.fake.get_statuses("acme/shop", SHA)
     assert {name: row.state for name, row in states.items()} == {
         "foretell / production / eu": "success"
     }
@@ -396,7 +396,7 @@ async def test_the_fields_of_a_status_fit_their_limits(world_with_token: Reporte
     world = world_with_token
     world.style = ReporterOptions(prefix="p" * 300, signing_key=world.style.signing_key)
     await world.report_completed(world.plan(), target("a" * 300), target("a" * 299 + "b"))
-    contexts = world.fake.statuses_of("acme/shop", SHA)
+    contexts = world.fake.get_statuses("acme/shop", SHA)
     assert len(contexts) == 2
     assert all(len(name) <= 255 for name in contexts)
 

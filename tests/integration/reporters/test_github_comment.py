@@ -24,12 +24,12 @@ async def test_the_comment_is_created_at_the_start_and_updated_with_the_result(
 ) -> None:
     plan = world.plan()
     await world.report(plan)
-    (first,) = world.fake.comments_of("acme/shop", 7)
+    (first,) = world.fake.list_comments("acme/shop", 7)
     assert "Finding the targets." in first.body
     await world.report(plan, target("eu"), target("us", status=Status.COMPUTING))
     assert "1 computing" in first.body
     await world.report_completed(plan, target("eu"), target("us", "image: v1"))
-    assert [comment.id for comment in world.fake.comments_of("acme/shop", 7)] == [first.id]
+    assert [comment.id for comment in world.fake.list_comments("acme/shop", 7)] == [first.id]
     assert "**Summary:** 1 of 2 targets affected (1 resource modified)" in first.body
     assert "-image: v1\n+image: v2" in first.body
 
@@ -45,7 +45,7 @@ async def test_reporting_twice_writes_once(world: ReporterWorld) -> None:
     for _ in range(3):
         await world.report_completed(plan, target("eu"))
     assert len(world.bodies) == 1
-    assert len(world.fake.checks_of("acme/shop", SHA)) == 1
+    assert len(world.fake.list_checks("acme/shop", SHA)) == 1
 
 
 async def test_an_unchanged_comment_is_not_written_again(world: ReporterWorld) -> None:

@@ -35,7 +35,7 @@ from foretell.ports.rows import InventoryItem
 from foretell.settings import Settings
 from foretell.wiring.server import Backend, open_backend, serve_api
 from tests.github_wire import SHA, make_fake_github
-from tests.services.github import FakeGithub, app_key, listening, shapes
+from tests.services.github import FakeGithub, app_key, serve_github, shapes
 
 SECRET = "the webhook's secret"
 CHECKS = {"foretell / production / eu", "foretell / production / us"}
@@ -71,14 +71,14 @@ class Installation:
     def is_shown(self, sha: str = SHA) -> bool:
         """Return whether both checks have ended and the comment has the result."""
         bodies = "".join(comment.body for comment in self.fake.comments.values())
-        completed = [check for check in self.fake.checks_of("acme/shop", sha) if check.conclusion]
+        completed = [check for check in self.fake.list_checks("acme/shop", sha) if check.conclusion]
         return len(completed) == 2 and sha[:7] in bodies and "of 2 targets affected" in bodies
 
 
 @asynccontextmanager
 async def installed(database: str, folder: Path) -> AsyncIterator[Installation]:
     fake = make_fake_github(SystemClock())
-    async with listening(fake) as address:
+    async with serve_github(fake) as address:
         settings = Settings(
             port=0,
             database_url=SecretStr(database),

@@ -15,7 +15,7 @@ from foretell.engine.submit import cancel
 from foretell.formats.markdown.comment import format_comment
 from foretell.web.routes import lists
 from tests.fleet import PULL_REQUEST, Fleet, get_page_path
-from tests.integration.api.installation import CANARY
+from tests.integration.api.harness import CANARY
 
 NEXT_PUSH = replace(PULL_REQUEST, sha="b" * 40)
 

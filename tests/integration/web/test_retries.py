@@ -7,7 +7,7 @@ from foretell.domain.result import Kind, KindResult, Unsupported
 from foretell.engine.report import report
 from tests.fakes import RecordingReporter
 from tests.fleet import PULL_REQUEST, Fleet, get_page_path, make_results
-from tests.integration.api.installation import CANARY
+from tests.integration.api.harness import CANARY
 from tests.integration.web.test_pages import NEXT_PUSH, find_target, read
 
 

@@ -67,7 +67,7 @@ class Route:
     method: str
     template: str
     needs: Sequence[tuple[str, str]]
-    answer: Callable[[World, Request], Response]
+    handler: Callable[[World, Request], Response]
 
 
 def make_validation_error(field: str, message: str) -> Refused:

@@ -80,13 +80,13 @@ class FakeGithub(World):
         path = scope["path"]
         headers = {name.decode(): value.decode() for name, value in scope["headers"]}
         query = scope["query_string"].decode()
-        response = await self.answer(scope["method"], path, query, headers, body)
+        response = await self.respond(scope["method"], path, query, headers, body)
         if response.status == 0:
             await send({"type": "http.response.start", "status": 200, "headers": _UNFINISHED})
             raise Broken(f"{scope['method']} {path}")
         await _send(send, response)
 
-    async def answer(
+    async def respond(
         self, method: str, path: str, query: str, headers: Mapping[str, str], body: bytes
     ) -> Response:
         """Return GitHub's response with header names in lower case. Status 0 means no response."""
@@ -100,7 +100,7 @@ class FakeGithub(World):
             call = Call(method, path, fault.status, query)
             response = self._apply_fault(fault)
         else:
-            response, call = self._respond(method, path, query, headers, body)
+            response, call = self._dispatch(method, path, query, headers, body)
         if fault is not None and fault.after:
             response = self._apply_fault(fault)
         self.calls.append(replace(call, status=response.status, answer=response.body))
@@ -120,7 +120,7 @@ class FakeGithub(World):
         fault.times -= 1
         return Response(fault.status, {"message": fault.message}, fault.headers)
 
-    def _respond(
+    def _dispatch(
         self, method: str, path: str, query: str, headers: Mapping[str, str], body: bytes
     ) -> tuple[Response, Call]:
         call = Call(method, path, 0, query, _parse(body))
@@ -141,7 +141,7 @@ class FakeGithub(World):
             check_permission(caller, route.needs)
             content = call.body if isinstance(call.body, dict) else {}
             request = Request(method, path, dict(parse_qsl(query)), content, caller, parts)
-            response = route.answer(self, request)
+            response = route.handler(self, request)
             limits = self.meter.headers(caller.account, self.clock.now())
             return replace(response, headers={**limits, **response.headers}), call
         except Refused as refusal:
@@ -172,7 +172,7 @@ class _Server(uvicorn.Server):
 
 
 @asynccontextmanager
-async def listening(fake: FakeGithub) -> AsyncIterator[str]:
+async def serve_github(fake: FakeGithub) -> AsyncIterator[str]:
     """Serve the stand-in on a free port, and return the address of its API."""
     listener = socket.create_server(("127.0.0.1", 0))
     config = uvicorn.Config(fake, log_config=None, access_log=False, lifespan="off")

@@ -139,7 +139,7 @@ class World:
             raise Refused(404, "Not Found")
         return pull
 
-    def comments_of(self, full_name: str, number: int) -> list[Comment]:
+    def list_comments(self, full_name: str, number: int) -> list[Comment]:
         """Return the comments of a pull request, oldest first."""
         repo = self.repo(full_name)
         return [
@@ -148,14 +148,14 @@ class World:
             if comment.repo is repo and comment.number == number
         ]
 
-    def checks_of(self, full_name: str, sha: str) -> list[Check]:
+    def list_checks(self, full_name: str, sha: str) -> list[Check]:
         """Return the checks of a commit, oldest first."""
         repo = self.repo(full_name)
         return [
             check for check in self.checks.values() if check.repo is repo and check.head_sha == sha
         ]
 
-    def statuses_of(self, full_name: str, sha: str) -> dict[str, StatusRow]:
+    def get_statuses(self, full_name: str, sha: str) -> dict[str, StatusRow]:
         """Return the newest status of each context."""
         repo = self.repo(full_name)
         return {

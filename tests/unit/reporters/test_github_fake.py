@@ -8,7 +8,7 @@ from foretell.domain.errors import ForetellError
 from foretell.reporters.github.auth import Repository
 from foretell.reporters.github.client import Github
 from tests.github_wire import APP, SHA, make_fake_github, open_client
-from tests.openapi_answers import load_published_schema
+from tests.openapi_schema import load_published_schema
 from tests.services.github import Call, FakeGithub
 
 SCHEMA = "github-openapi-subset.json"
@@ -91,7 +91,7 @@ async def test_responses_match_the_published_schema() -> None:
 
 
 def _problems(answers: Any, call: Call) -> list[str]:
-    differences = list(answers.problems(call.method, call.path, call.status, call.answer))
+    differences = list(answers.response_problems(call.method, call.path, call.status, call.answer))
     if call.status >= 400 or call.status == 204:
         # The schema omits most error responses, and an empty body needs no check.
         differences = [

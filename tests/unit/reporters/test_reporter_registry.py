@@ -13,7 +13,7 @@ from foretell.reporters.registry import open_pull_request
 from foretell.settings import Settings, make_settings
 from foretell.testing.agents import FakeRateLimiter
 from tests.github_wire import make_fake_github
-from tests.services.github import app_key, listening
+from tests.services.github import app_key, serve_github
 
 
 async def opened(**settings: Any) -> Any:
@@ -66,7 +66,7 @@ async def test_the_settings_can_name_an_enterprise_server() -> None:
     fake = make_fake_github()
     fake.prefix = "/api/v3"
     fake.add_token("ghp_1", "octocat", {"pull_requests": "read"})
-    async with listening(fake) as address:
+    async with serve_github(fake) as address:
         settings = Settings(github_token="ghp_1", github_api_url=address)  # type: ignore[arg-type]
         async with open_github(settings, FakeRateLimiter(), SystemClock()) as github:
             assert github is not None

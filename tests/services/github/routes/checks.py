@@ -127,7 +127,7 @@ def _list_annotations(world: World, request: Request) -> Response:
 
 
 def _list_for_commit(world: World, request: Request) -> Response:
-    checks = world.checks_of(request.repo(world).full_name, request.parts["ref"])
+    checks = world.list_checks(request.repo(world).full_name, request.parts["ref"])
     for name in ("check_name", "app_id"):
         if value := request.query.get(name):
             checks = [check for check in checks if str(_get_filter_value(check, name)) == value]

@@ -35,7 +35,7 @@ def _read_body(request: Request) -> str:
 
 def _list(world: World, request: Request) -> Response:
     pull = world.pull(request.repo(world), request.number("issue_number"))
-    comments = world.comments_of(pull.repo.full_name, pull.number)
+    comments = world.list_comments(pull.repo.full_name, pull.number)
     return paginate(request, comments, lambda comment: _serialize(world, comment))
 
 

@@ -99,7 +99,7 @@ class HeldAgent(Agent):
         self.abandoned.set()
 
 
-class OneAgent:
+class SingleAgentRegistry:
     """A registry with one agent."""
 
     def __init__(self, agent: Agent) -> None:
@@ -125,7 +125,7 @@ class OffsetClock(SystemClock):
 
 
 @dataclass
-class Site:
+class ApiHarness:
     """A running installation: two workspaces, the tokens of each role, a worker."""
 
     app: FastAPI
@@ -196,12 +196,12 @@ class FakeValidator(ScriptedValidator):
         return [Problem(f"{item.name}:1", "rego", "dead") for item in rules if "DEAD" in item.rego]
 
 
-async def make_site(
+async def make_api_harness(
     store: PostgresStore,
     dsn: str,
     limits: PlanLimits | None = None,
     webhook_secret: bytes | None = None,
-) -> Site:
+) -> ApiHarness:
     clock, ids, agent = OffsetClock(), RandomIds(), HeldAgent()
     app = create_app(
         Services(
@@ -211,12 +211,12 @@ async def make_site(
             clock=clock,
             ids=ids,
             limits=limits or PlanLimits(),
-            agents=OneAgent(agent),
+            agents=SingleAgentRegistry(agent),
             webhook_secret=webhook_secret,
             repositories=RepositoryDeployments(CelSelectors()),
         )
     )
-    site = Site(app, store, agent, clock, ids, dsn)
+    site = ApiHarness(app, store, agent, clock, ids, dsn)
     for prefix, slug in (("a", "shop"), ("b", "rival")):
         workspace = Workspace(
             WorkspaceId(f"{prefix}1111111-0000-4000-8000-000000000000"), slug, slug
@@ -235,11 +235,11 @@ async def make_site(
 
 
 @asynccontextmanager
-async def working(site: Site, **ports: Any) -> AsyncIterator[None]:
+async def working(site: ApiHarness, **ports: Any) -> AsyncIterator[None]:
     """Run a worker until the end of the block. `ports` are further ports of `Tasks`."""
     tasks = Tasks(
         site.store,
-        OneAgent(site.agent),
+        SingleAgentRegistry(site.agent),
         FakeValidator(),
         [],
         CelSelectors(),
@@ -263,7 +263,7 @@ async def working(site: Site, **ports: Any) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def served(app: FastAPI) -> AsyncIterator[str]:
+async def serve_locally(app: FastAPI) -> AsyncIterator[str]:
     """Serve the application on a free port, and return its address."""
     config = uvicorn.Config(
         app, port=0, log_config=None, access_log=False, lifespan="off", timeout_graceful_shutdown=1

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.openapi_answers import VARIABLE, Answers, load_published_schema
+from tests.openapi_schema import SCHEMAS_VARIABLE, OpenApiSchema, load_published_schema
 
 RUN: dict[str, Any] = {
     "type": "object",
@@ -20,7 +20,7 @@ RUN: dict[str, Any] = {
         "either": {"oneOf": [{"type": "string"}, {"type": "integer", "minimum": 1}]},
     },
 }
-THREE = Answers(
+THREE = OpenApiSchema(
     {
         "paths": {
             "/runs/{id}": {
@@ -65,16 +65,16 @@ THREE = Answers(
     ],
 )
 def test_differences_from_the_schema_have_their_place(body: Any, expected: list[str]) -> None:
-    problems = THREE.problems("GET", "/runs/run-1?x=y", 200, body)
+    problems = THREE.response_problems("GET", "/runs/run-1?x=y", 200, body)
     assert [part for part in expected if any(part in problem for problem in problems)] == expected
     assert bool(problems) == bool(expected)
 
 
 def test_a_call_that_is_not_published_is_a_problem() -> None:
-    assert THREE.problems("GET", "/walks/1", 200, {})
-    assert THREE.problems("PUT", "/runs/1", 200, {})
-    assert THREE.problems("GET", "/runs/1", 302, {})
-    assert THREE.problems("GET", "/runs/1", 204, None) == []
+    assert THREE.response_problems("GET", "/walks/1", 200, {})
+    assert THREE.response_problems("PUT", "/runs/1", 200, {})
+    assert THREE.response_problems("GET", "/runs/1", 302, {})
+    assert THREE.response_problems("GET", "/runs/1", 204, None) == []
 
 
 def test_a_literal_path_wins_over_a_placeholder() -> None:
@@ -89,7 +89,7 @@ def test_requests_are_checked_too() -> None:
 
 
 def test_an_unknown_keyword_is_an_error() -> None:
-    odd = Answers({"definitions": {"odd": {"not": {"type": "string"}}}})
+    odd = OpenApiSchema({"definitions": {"odd": {"not": {"type": "string"}}}})
     with pytest.raises(NotImplementedError, match="not"):
         odd.schema_problems("odd", 1)
 
@@ -107,9 +107,9 @@ def test_swagger_2_and_nulls_of_go_are_supported() -> None:
         },
         "definitions": {"app": {"type": "object", "properties": {"items": {"type": "array"}}}},
     }
-    assert Answers(document).problems("GET", "/apps/x", 200, {"items": None})
-    go = Answers(document, nulls_are_absent=True)
-    assert go.problems("GET", "/apps/x", 200, {"items": None}) == []
+    assert OpenApiSchema(document).response_problems("GET", "/apps/x", 200, {"items": None})
+    go = OpenApiSchema(document, nulls_are_absent=True)
+    assert go.response_problems("GET", "/apps/x", 200, {"items": None}) == []
     assert go.request_problems("POST", "/apps/x", {"items": 1})
 
 
@@ -129,6 +129,6 @@ def test_every_published_schema_is_supported(name: str) -> None:
 def test_without_schemas_the_test_is_skipped_with_a_reason(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.delenv(VARIABLE, raising=False)
-    with pytest.raises(pytest.skip.Exception, match=VARIABLE):
+    monkeypatch.delenv(SCHEMAS_VARIABLE, raising=False)
+    with pytest.raises(pytest.skip.Exception, match=SCHEMAS_VARIABLE):
         load_published_schema("any.json")

@@ -3,8 +3,8 @@
 Supports the keywords of OpenAPI 3.0 and Swagger 2 that the published schemas use. An unknown
 keyword is an error, so a new one is never ignored.
 
-    answers = load_published_schema("tfe-openapi-subset.json")  # needs FORETELL_SCHEMAS
-    assert answers.problems("GET", "/runs/run-1", 200, body) == []
+    schema = load_published_schema("tfe-openapi-subset.json")  # needs FORETELL_SCHEMAS
+    assert schema.response_problems("GET", "/runs/run-1", 200, body) == []
 """
 
 import json
@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-VARIABLE = "FORETELL_SCHEMAS"
+SCHEMAS_VARIABLE = "FORETELL_SCHEMAS"
 _ASSERTIONS = (
     "$ref type properties required enum nullable x-nullable items additionalProperties allOf oneOf "
     "anyOf format pattern minLength maxLength minimum maximum minItems maxItems"
@@ -40,26 +40,26 @@ _TYPES: dict[str, tuple[type, ...]] = {
 }
 
 
-def load_published_schema(file_name: str, *, nulls_are_absent: bool = False) -> "Answers":
+def load_published_schema(file_name: str, *, nulls_are_absent: bool = False) -> "OpenApiSchema":
     """Return a schema from the folder in FORETELL_SCHEMAS. Skips the test if it isn't set.
 
     `nulls_are_absent` is for services in Go, which print an empty list or map as null.
     """
-    folder = os.environ.get(VARIABLE)
+    folder = os.environ.get(SCHEMAS_VARIABLE)
     if not folder:
-        pytest.skip(f"{VARIABLE} is not set: no published schema to check the fake against")
+        pytest.skip(f"{SCHEMAS_VARIABLE} is not set: no published schema to check the fake against")
     document = json.loads(Path(folder, file_name).read_text(encoding="utf-8"))
-    return Answers(document, nulls_are_absent)
+    return OpenApiSchema(document, nulls_are_absent)
 
 
 @dataclass(frozen=True)
-class Answers:
+class OpenApiSchema:
     """A published API description that checks responses and requests."""
 
     document: Mapping[str, Any]
     nulls_are_absent: bool = False
 
-    def problems(
+    def response_problems(
         self, method: str, path: str, status: int, body: Any, *, body_only: str = ""
     ) -> list[str]:
         """Return the differences between a response and the schema.
