@@ -17,7 +17,7 @@ from foretell.domain.plan import InvocationId
 from foretell.domain.result import Pending
 from foretell.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs, an_application
+from tests.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs, make_application
 
 TOKEN = "token"
 URL = "https://git.example.test/shop.git"
@@ -52,11 +52,11 @@ class _Setup:
 
     async def deploy(self, name: str, path: str) -> DispatchContext:
         """Sync `path` at `main`, and return a context that plans it at `head`."""
-        await self.argocd.deploy(an_application(name, _make_source(path, "main")))
+        await self.argocd.deploy(make_application(name, _make_source(path, "main")))
         return self.make_context(name, path)
 
     def make_context(self, name: str, path: str, **helm: Any) -> DispatchContext:
-        template = an_application(name, {**_make_source(path, "{{ version.tag }}"), "helm": helm})
+        template = make_application(name, {**_make_source(path, "{{ version.tag }}"), "helm": helm})
         config = {"serverUrl": "http://argo.test", "apiKey": {"env": "TOKEN"}, "template": template}
         side = make_side({**config, "concurrency": CONCURRENCY}, tag="head")
         context = make_context("argo-cd", current=None, proposed=side)
@@ -95,7 +95,7 @@ async def _measure_slow_renders(*, targets: int, render_for: timedelta) -> Line:
     baseline = targets / CONCURRENCY * render_for.total_seconds()
     async with _open_setup() as setup:
         contexts = [await setup.deploy(f"web-{n}", f"app-{n}") for n in range(targets)]
-        setup.argocd.faults.render_for = render_for
+        setup.argocd.faults.render_duration = render_for
         seconds = await setup.wait_for_plans(contexts)
         peak = setup.argocd.repo_server.peak
     note = (
@@ -134,7 +134,7 @@ async def _make_calls(client: httpx.AsyncClient, name: str, path: str) -> None:
     temporary = f"{name}-plan-00000000"
     await client.get(f"/{name}")
     await client.get(f"/{name}/manifests")
-    await client.post("", json=an_application(temporary, _make_source(path, "head")))
+    await client.post("", json=make_application(temporary, _make_source(path, "head")))
     await client.get(f"/{temporary}/manifests")
     await client.delete(f"/{temporary}?cascade=false")
 

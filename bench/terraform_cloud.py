@@ -91,7 +91,7 @@ def _make_script() -> Script:
     }
     plan = {"format_version": "1.2", "resource_changes": [change], "applyable": True}
     statuses = ("pending", "planning", "planned_and_finished")
-    return Script(statuses=statuses, each_for=timedelta(seconds=1), plan=plan)
+    return Script(statuses=statuses, status_duration=timedelta(seconds=1), plan=plan)
 
 
 def _make_context(folder: Path, workspace: str) -> DispatchContext:

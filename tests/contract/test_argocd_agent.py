@@ -20,7 +20,7 @@ from tests.services.argocd import (
     Directory,
     FakeArgoCD,
     RenderInputs,
-    an_application,
+    make_application,
 )
 
 TOKEN = "canary-argo-4f1c"
@@ -48,12 +48,12 @@ async def _world(sources: int) -> tuple[FakeArgoCD, dict[str, Any]]:
     repository.commit("main", {"chart": Chart(_deployment), "plain": Directory([CONFIG_MAP])})
     chart = {"repoURL": REPOSITORY, "path": "chart", "targetRevision": "main"}
     plain = {"repoURL": REPOSITORY, "path": "plain", "targetRevision": "main"}
-    application = an_application("web", *[chart, plain][:sources])
+    application = make_application("web", *[chart, plain][:sources])
     await argocd.deploy(application)
     repository.commit("head", {"chart": Chart(_deployment), "plain": Directory([])})
     for source in [chart, plain][:sources]:
         source["targetRevision"] = "{{ version.tag }}"
-    return argocd, an_application("web", *[chart, plain][:sources])
+    return argocd, make_application("web", *[chart, plain][:sources])
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ class TestArgoCdAgent(AgentContract):
     @pytest.fixture
     async def case(self, sources: int, poll_timeout: timedelta) -> AsyncIterator[AgentCase]:
         argocd, template = await _world(sources)
-        async with argocd.serving() as address, agent_tools(environ={"TOKEN": TOKEN}) as tools:
+        async with argocd.serve() as address, agent_tools(environ={"TOKEN": TOKEN}) as tools:
             config = {"serverUrl": address, "apiKey": {"env": "TOKEN"}, "template": template}
             refused = make_side({**config, "template": {**template, "kind": "AppProject"}})
             agent = ArgoCdAgent(tools, poll_timeout=poll_timeout)

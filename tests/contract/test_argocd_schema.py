@@ -12,7 +12,7 @@ from foretell.agents.argocd.client import connect
 from foretell.domain.errors import AgentError
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from tests.openapi_schema import OpenApiSchema, load_published_schema
-from tests.services.argocd import ADMIN, Chart, FakeArgoCD, an_application
+from tests.services.argocd import ADMIN, Chart, FakeArgoCD, make_application
 
 TOKEN = "canary-argo-4f1c"
 URL = "https://git.example.test/shop.git"
@@ -52,19 +52,19 @@ async def _calls(argocd: FakeArgoCD) -> Heard:
     for branch in ("main", "head"):
         repository.commit(branch, {"app": chart, "more": chart})
     sources = [{"repoURL": URL, "path": path, "targetRevision": "main"} for path in ("app", "more")]
-    await argocd.deploy(an_application("web", sources[0]))
-    await argocd.deploy(an_application("both", *sources))
+    await argocd.deploy(make_application("web", sources[0]))
+    await argocd.deploy(make_application("both", *sources))
     heads = [{**source, "targetRevision": "head"} for source in sources]
     heard: Heard = []
     config = {"serverUrl": "https://argo.example.test", "apiKey": {"env": "TOKEN"}}
     async with agent_tools(environ={"TOKEN": TOKEN}) as tools:
         agent = ArgoCdAgent(tools, transport=listening(argocd, heard))
-        wanted = [an_application("web", heads[0]), an_application("both", *heads)]
-        wanted += [an_application("new", heads[0])]
+        wanted = [make_application("web", heads[0]), make_application("both", *heads)]
+        wanted += [make_application("new", heads[0])]
         for template in wanted:
             side = make_side({**config, "template": template})
             await plan_until_done(agent, make_context("argo-cd", current=None, proposed=side))
-        wrong = an_application("web", {**heads[0], "path": "nowhere"})
+        wrong = make_application("web", {**heads[0], "path": "nowhere"})
         side = make_side({**config, "template": wrong})
         with pytest.raises(AgentError):
             await plan_until_done(
@@ -122,7 +122,7 @@ async def test_calls_of_other_commands_match_the_published_schema(
 
 async def test_generated_applications_match_the_published_schema(schema: OpenApiSchema) -> None:
     argocd = FakeArgoCD({TOKEN: ADMIN})
-    spec = an_application("x", {"repoURL": URL, "path": "{{.team}}"})["spec"]
+    spec = make_application("x", {"repoURL": URL, "path": "{{.team}}"})["spec"]
     application_set = {
         "apiVersion": "argoproj.io/v1alpha1",
         "kind": "ApplicationSet",

@@ -7,15 +7,15 @@ import pytest
 
 from foretell.testing.agents import AgentCase, AgentContract
 from tests.services.terraform_cloud.state import Script
-from tests.terraform_cloud_world import TOKEN, UPDATE, terraform_cloud
+from tests.terraform_cloud_harness import TOKEN, UPDATE_PLAN, open_terraform_cloud
 
 
 class TestTerraformCloudAgent(AgentContract):
     @pytest.fixture
     async def case(self, tmp_path: Path) -> AsyncIterator[AgentCase]:
-        async with terraform_cloud(tmp_path, Script(plan=UPDATE, not_ready=1)) as world:
+        async with open_terraform_cloud(tmp_path, Script(plan=UPDATE_PLAN, not_ready=1)) as harness:
             variables = {"image_tag": "{{ version.tag }}", "password": {"env": "DB_PW"}}
             template = {"workspace": "web-production", "variables": variables}
-            answered = world.make_context(template=template)
-            refused = world.make_context(token={"env": "READER"}, template=template)
-            yield AgentCase(world.agent, answered, refused, (TOKEN, "S3cr3t"))
+            answered = harness.make_context(template=template)
+            refused = harness.make_context(token={"env": "READER"}, template=template)
+            yield AgentCase(harness.agent, answered, refused, (TOKEN, "S3cr3t"))

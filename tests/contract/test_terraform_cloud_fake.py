@@ -17,13 +17,13 @@ from tests.openapi_schema import OpenApiSchema, load_published_schema
 from tests.services.terraform_cloud.archivist import OBJECTS
 from tests.services.terraform_cloud.http import Call
 from tests.services.terraform_cloud.state import Delivery
-from tests.terraform_cloud_world import (
+from tests.terraform_cloud_harness import (
     TOKEN,
-    UPDATE,
-    World,
+    UPDATE_PLAN,
+    TerraformCloudHarness,
     follow,
     make_redacted_plan,
-    terraform_cloud,
+    open_terraform_cloud,
 )
 
 UNPUBLISHED = (
@@ -46,9 +46,9 @@ def answers() -> OpenApiSchema:
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
-    async with terraform_cloud(tmp_path) as world:
-        yield world
+async def harness(tmp_path: Path) -> AsyncIterator[TerraformCloudHarness]:
+    async with open_terraform_cloud(tmp_path) as harness:
+        yield harness
 
 
 def problems(answers: OpenApiSchema, calls: list[Call]) -> list[str]:
@@ -68,29 +68,29 @@ def problems(answers: OpenApiSchema, calls: list[Call]) -> list[str]:
     return differences
 
 
-async def everything(world: World) -> None:
+async def everything(harness: TerraformCloudHarness) -> None:
     """Call each endpoint in each of its states."""
-    await follow(world, world.make_context(id="i-1"))
-    world.script(redacted=make_redacted_plan(UPDATE), counts=(0, 1, 0, 0), has_changes=True)
-    await follow(world, world.make_context(id="i-2", token={"env": "PLANNER"}))
+    await follow(harness, harness.make_context(id="i-1"))
+    harness.script(redacted=make_redacted_plan(UPDATE_PLAN), counts=(0, 1, 0, 0), has_changes=True)
+    await follow(harness, harness.make_context(id="i-2", token={"env": "PLANNER"}))
     for number, delivery in enumerate(Delivery):
-        world.script(delivery=delivery, not_ready=1)
-        await follow(world, world.make_context(id=f"i-3{number}"))
-    world.script(too_old=True)
-    await follow(world, world.make_context(id="i-4"))
-    world.script(too_old=False, unpack_error="empty")
-    await unwelcome(world, id="i-5")
-    world.script(unpack_error="", policy_checks=[policy_check()])
-    await follow(world, replace(world.make_context(id="i-6"), attempt=0), attempt=5)
-    await unwelcome(world, id="i-7", token={"env": "ORG"})
-    await unwelcome(world, id="i-8", template={"workspace": "nowhere"})
-    world.script(statuses=("planning",), ignores_cancel=True)
-    await unwelcome(world, id="i-9", runTimeout="10s")
+        harness.script(delivery=delivery, not_ready=1)
+        await follow(harness, harness.make_context(id=f"i-3{number}"))
+    harness.script(too_old=True)
+    await follow(harness, harness.make_context(id="i-4"))
+    harness.script(too_old=False, unpack_error="empty")
+    await unwelcome(harness, id="i-5")
+    harness.script(unpack_error="", policy_checks=[policy_check()])
+    await follow(harness, replace(harness.make_context(id="i-6"), attempt=0), attempt=5)
+    await unwelcome(harness, id="i-7", token={"env": "ORG"})
+    await unwelcome(harness, id="i-8", template={"workspace": "nowhere"})
+    harness.script(statuses=("planning",), ignores_cancel=True)
+    await unwelcome(harness, id="i-9", runTimeout="10s")
 
 
-async def unwelcome(world: World, **config: Any) -> None:
+async def unwelcome(harness: TerraformCloudHarness, **config: Any) -> None:
     with pytest.raises(AgentError):
-        await follow(world, world.make_context(**config))
+        await follow(harness, harness.make_context(**config))
 
 
 def policy_check() -> dict[str, Any]:
@@ -99,26 +99,30 @@ def policy_check() -> dict[str, Any]:
     return {"id": "polchk-1", "type": "policy-checks", "attributes": attributes}
 
 
-async def test_responses_match_the_published_schema(world: World, answers: OpenApiSchema) -> None:
-    await everything(world)
+async def test_responses_match_the_published_schema(
+    harness: TerraformCloudHarness, answers: OpenApiSchema
+) -> None:
+    await everything(harness)
     for status in ("pending", "planning", "planned_and_finished", "errored", "policy_override"):
-        world.script(statuses=(status,))
-        context = world.make_context(id=f"i-{status}")
-        pending = await world.agent.plan(context, None)
+        harness.script(statuses=(status,))
+        context = harness.make_context(id=f"i-{status}")
+        pending = await harness.agent.plan(context, None)
         assert isinstance(pending, Pending)
-        await world.agent.plan(context, pending.state)
-        run = world.fake.runs[-1]
-        await world.agent._get_client("https://app.terraform.io", TOKEN).get_run(run.id)
-    await world.agent.sweep(
-        world.make_context().side.agent_config, timedelta(0), frozenset({InvocationId("i-1")})
+        await harness.agent.plan(context, pending.state)
+        run = harness.fake.runs[-1]
+        await harness.agent._get_client("https://app.terraform.io", TOKEN).get_run(run.id)
+    await harness.agent.sweep(
+        harness.make_context().side.agent_config, timedelta(0), frozenset({InvocationId("i-1")})
     )
-    assert {call.status for call in world.fake.calls} >= {200, 201, 202, 204, 302, 307, 404, 422}
-    assert problems(answers, world.fake.calls) == []
+    assert {call.status for call in harness.fake.calls} >= {200, 201, 202, 204, 302, 307, 404, 422}
+    assert problems(answers, harness.fake.calls) == []
 
 
-async def test_an_invalid_response_is_found(world: World, answers: OpenApiSchema) -> None:
-    await follow(world, world.make_context())
-    (call, *_) = world.fake.seen("POST", "/runs")
+async def test_an_invalid_response_is_found(
+    harness: TerraformCloudHarness, answers: OpenApiSchema
+) -> None:
+    await follow(harness, harness.make_context())
+    (call, *_) = harness.fake.find_calls("POST", "/runs")
     broken = json.loads(call.answer)
     broken["data"]["attributes"]["status"] = "pondering"
     assert problems(answers, [replace(call, answer=json.dumps(broken).encode())])

@@ -10,7 +10,7 @@ import pytest
 from foretell.agents.argocd.agent import ArgoCdAgent
 from foretell.domain.result import KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
-from tests.services.argocd import ADMIN, FakeArgoCD, HelmFolder, an_application
+from tests.services.argocd import ADMIN, FakeArgoCD, HelmFolder, make_application
 
 URL = "https://git.example.test/shop.git"
 HELPERS = """\
@@ -44,8 +44,8 @@ async def planned(helm: Path, folder: Path, name: str, *colors: str) -> KindResu
         content = HelmFolder(helm, a_chart(folder / branch, color))
         argocd.repository(URL).commit(branch, {"chart": content})
     source = {"repoURL": URL, "path": "chart", "targetRevision": "main"}
-    await argocd.deploy(an_application(name, source))
-    template = an_application(name, {**source, "targetRevision": "head"})
+    await argocd.deploy(make_application(name, source))
+    template = make_application(name, {**source, "targetRevision": "head"})
     async with agent_tools(environ={"TOKEN": "token"}) as tools:
         agent = ArgoCdAgent(tools, transport=httpx.ASGITransport(app=argocd.app))
         config = {"serverUrl": "http://argo.test", "apiKey": {"env": "TOKEN"}, "template": template}

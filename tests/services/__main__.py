@@ -14,7 +14,7 @@ from typing import Any, Final
 from foretell.api.server import serve_app
 from foretell.domain.errors import ForetellError
 from foretell.kit.clock import SystemClock
-from tests.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs, an_application
+from tests.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs, make_application
 from tests.services.github import FakeGithub
 from tests.services.terraform_cloud.server import FakeTerraformCloud
 from tests.services.terraform_cloud.state import Access, Script
@@ -64,7 +64,7 @@ async def argo_cd(port: int, sha: str) -> AsyncIterator[str]:
     for version in ("v1", "v2", sha):
         fake.repository(url).release(version, {"charts/web": Chart(_render_config_map)})
     source = {"repoURL": url, "path": "charts/web", "targetRevision": "v1"}
-    await fake.deploy(an_application("web", source))
+    await fake.deploy(make_application("web", source))
     async with _serve(fake.app, port) as address:
         yield (
             f"Argo CD is at {address}, with the Application web of {REPOSITORY} at v1;\n"

@@ -24,7 +24,7 @@ from tests.services.argocd import (
     RenderInputs,
     Repository,
     Request,
-    an_application,
+    make_application,
 )
 
 TOKEN = "canary-argo-4f1c"
@@ -117,8 +117,8 @@ async def deployed(
     """Sync `web` to `before`, and return a template for `after`, which is on the branch `head`."""
     world.repository.commit("main", {"app": before})
     world.repository.commit("head", {"app": after or before})
-    await world.argocd.deploy(an_application(name, {**a_source(), **(source or {})}), **more)
-    return an_application(name, {**a_source(revision="{{ version.tag }}"), **(source or {})})
+    await world.argocd.deploy(make_application(name, {**a_source(), **(source or {})}), **more)
+    return make_application(name, {**a_source(revision="{{ version.tag }}"), **(source or {})})
 
 
 def kinds(outcome: Done) -> dict[str, KindResult]:

@@ -16,7 +16,7 @@ from tests.integration.agents.argocd_world import (
     config_map,
     manifest,
 )
-from tests.services.argocd import Directory, an_application
+from tests.services.argocd import Directory, make_application
 
 BRANCH = "environments/dev"
 
@@ -33,7 +33,7 @@ async def world() -> AsyncIterator[World]:
 
 
 def hydrated() -> dict[str, Any]:
-    application = an_application("web", a_source())
+    application = make_application("web", a_source())
     application["spec"]["sourceHydrator"] = {
         "drySource": application["spec"].pop("source"),
         "syncSource": {"targetBranch": BRANCH, "path": "web"},
@@ -63,7 +63,7 @@ async def test_a_commit_to_the_hydrated_branch_is_planned(world: World) -> None:
 
 async def test_a_hydrated_application_is_compared_with_one_without_a_hydrator(world: World) -> None:
     source = a_source("web", "next")
-    (change,) = manifest(await world.plan(an_application("web", source))).resources
+    (change,) = manifest(await world.plan(make_application("web", source))).resources
     assert "+  color: red" in change.diff
 
 

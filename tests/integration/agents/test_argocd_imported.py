@@ -20,7 +20,7 @@ from tests.integration.agents.argocd_world import (
     kinds,
     manifest,
 )
-from tests.services.argocd import Directory, an_application, read_policies
+from tests.services.argocd import Directory, make_application, read_policies
 
 READER = read_policies("p, r, applications, get, */*, allow\n")
 
@@ -33,7 +33,7 @@ async def planned(
         for branch, color in (("main", "blue"), ("head", "red")):
             content = {"app": Directory([config_map("web", color=color)])}
             world.repository.commit(branch, content)
-        deployed = await world.argocd.deploy(an_application("web", source))
+        deployed = await world.argocd.deploy(make_application("web", source))
         if not compared:
             deployed["status"] = {}
         read = read_application(deployed["metadata"], deployed["spec"], URL, ("Directory",))

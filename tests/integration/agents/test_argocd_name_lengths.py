@@ -14,7 +14,7 @@ from tests.integration.agents.argocd_world import (
     deployed,
     manifest,
 )
-from tests.services.argocd import RenderInputs, an_application
+from tests.services.argocd import RenderInputs, make_application
 
 CUTS = (20, 24, 53, 63)
 TRACKING = st.sampled_from(["annotation", "label", "annotation+label"])
@@ -40,9 +40,9 @@ async def _changes(name: str, tracking: str, *, several: bool) -> bool | None:
         if several:
             del world.argocd.applications[name]
             sources = [a_source(), a_source(ref="again")]
-            await world.argocd.deploy(an_application(name, *sources))
+            await world.argocd.deploy(make_application(name, *sources))
             heads = [{**source, "targetRevision": "head"} for source in sources]
-            template = an_application(name, *heads)
+            template = make_application(name, *heads)
         outcome = await world.plan(template)
         assert len(world.created) == (2 if several else 1)
         assert "temporary" not in outcome.message
@@ -82,7 +82,7 @@ async def test_an_application_in_another_namespace_keeps_its_names(
         world.argocd.repo_server.tracking = "annotation+label"
         helm = {"parameters": [{"name": "app", "value": "$ARGOCD_APP_NAME"}]}
         world.repository.commit("main", {"app": chart(made)})
-        template = an_application(name, a_source(helm=helm))
+        template = make_application(name, a_source(helm=helm))
         template["metadata"]["namespace"] = namespace
         await world.argocd.deploy(template)
         template["spec"]["destination"]["name"] = "elsewhere"

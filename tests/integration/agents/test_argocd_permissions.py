@@ -8,7 +8,7 @@ import pytest
 from foretell.domain.errors import AgentRejected, ForetellError
 from foretell.testing.agents import plan_until_done
 from tests.integration.agents.argocd_world import TOKEN, World, a_source, a_world, chart, deployed
-from tests.services.argocd import Policy, an_application, read_policies
+from tests.services.argocd import Policy, make_application, read_policies
 from tests.services.argocd.rbac import is_permitted
 
 FILE = Path(__file__).parents[3] / "docs/agents/argo-cd-rbac.csv"
@@ -23,7 +23,7 @@ async def _everything(world: World) -> None:
     context = world.context(template)
     await plan_until_done(world.agent, context)
     (temporary,) = (request.body for request in world.created)
-    await world.plan(an_application("new", a_source(revision="head")), invocation="new")
+    await world.plan(make_application("new", a_source(revision="head")), invocation="new")
     temporary["metadata"]["annotations"]["ctrlplane.dev/plan-created-at"] = "2026-01-01T11:00:00Z"
     world.argocd.store(temporary)
     again = world.another_agent(remembers=False)

@@ -25,7 +25,7 @@ from tests.integration.agents.argocd_world import (
     kinds,
     manifest,
 )
-from tests.services.argocd import ADMIN, Directory, RenderInputs, an_application, read_policies
+from tests.services.argocd import ADMIN, Directory, RenderInputs, make_application, read_policies
 from tests.services.argocd.faults import EXHAUSTED, Fault, Refused
 
 
@@ -94,7 +94,7 @@ async def test_fields_that_the_server_adds_or_leaves_out_are_no_change(world: Wo
 
 async def test_a_new_application_adds_every_object(world: World) -> None:
     world.repository.commit("head", {"app": chart()})
-    outcome = await world.plan(an_application("web", a_source(revision="head")))
+    outcome = await world.plan(make_application("web", a_source(revision="head")))
     assert "there is no Application web yet: all objects are new" in outcome.message
     for result in outcome.results:
         (change,) = result.resources
@@ -213,9 +213,9 @@ async def test_a_missing_application_differs_from_a_forbidden_one(
         world.repository.commit("head", {"app": chart()})
         if others:
             await world.argocd.deploy(
-                an_application("other", a_source(revision="head"), project="shop")
+                make_application("other", a_source(revision="head"), project="shop")
             )
-        template = an_application("web", a_source(revision="head"), project="shop")
+        template = make_application("web", a_source(revision="head"), project="shop")
         if not message:
             assert manifest(await world.plan(template)).has_changes is True
             return
@@ -234,7 +234,7 @@ async def test_a_render_without_objects_deletes_everything(world: World) -> None
 
 async def test_a_new_application_may_render_no_object(world: World) -> None:
     world.repository.commit("head", {"app": Directory([])})
-    outcome = await world.plan(an_application("web", a_source(revision="head")))
+    outcome = await world.plan(make_application("web", a_source(revision="head")))
     assert manifest(outcome).has_changes is False
     assert "renders no objects on either side" in outcome.message
 
@@ -294,9 +294,9 @@ async def two_sources(world: World, **second: Any) -> dict[str, Any]:
         world.repository.commit(branch, {"app": chart(valued)})
         world.argocd.repository(OTHER).commit(branch, {"extra": Directory([config_map(branch)])})
     values = {"repoURL": OTHER, "path": "extra", "targetRevision": "main"}
-    await world.argocd.deploy(an_application("web", a_source(), values))
+    await world.argocd.deploy(make_application("web", a_source(), values))
     values |= {"targetRevision": "head", **second}
-    return an_application("web", a_source(), values)
+    return make_application("web", a_source(), values)
 
 
 async def test_several_sources_are_rendered_each_at_its_revision(
@@ -398,7 +398,7 @@ async def test_a_deployed_secret_is_hidden_from_the_proposed_chart(without_tempo
 async def test_equal_inputs_are_rendered_once(world: World) -> None:
     world.repository.commit("head", {f"app-{number}": chart() for number in range(20)})
     templates = [
-        an_application(
+        make_application(
             f"web-{number}",
             a_source(f"app-{number % 20}", "head", helm={"releaseName": "web"}),
         )
@@ -413,7 +413,7 @@ async def test_equal_inputs_are_rendered_once(world: World) -> None:
 
 async def test_a_server_with_a_limit_renders_all_targets(world: World) -> None:
     world.argocd.faults.max_concurrent = 8
-    world.argocd.faults.render_for = timedelta(milliseconds=100)
+    world.argocd.faults.render_duration = timedelta(milliseconds=100)
     templates = [
         await deployed(world, chart(a_chart), name=f"web-{number}") for number in range(60)
     ]
@@ -438,9 +438,9 @@ async def test_an_invalid_address_is_an_error(world: World) -> None:
         ("not: [an, application]", "expected kind Application"),
         ("a: [", "the template is not a valid Application"),
         ({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application"}, "metadata: expected a map"),
-        (an_application("Web", a_source()), "metadata.name"),
-        (an_application("web"), "expected source, or a list of sources"),
-        (an_application("web", {"path": "x"}), "source #1 has no repoURL"),
+        (make_application("Web", a_source()), "metadata.name"),
+        (make_application("web"), "expected source, or a list of sources"),
+        (make_application("web", {"path": "x"}), "source #1 has no repoURL"),
     ],
 )
 async def test_a_template_that_makes_no_application_names_the_field(
@@ -490,9 +490,9 @@ async def test_applications_of_one_folder_may_render_differently(
     world.repository.commit("head", {"app": Directory([config_map("web", own="False")])})
     for name in ("one", "two"):
         helm = {"releaseName": "web"}
-        await world.argocd.deploy(an_application(name, a_source(helm=helm)))
+        await world.argocd.deploy(make_application(name, a_source(helm=helm)))
         source = a_source(revision="head", directory={})
-        outcome = await world.plan(an_application(name, source), invocation=name)
+        outcome = await world.plan(make_application(name, source), invocation=name)
         assert manifest(outcome).has_changes is (name == "one")
 
 

@@ -19,7 +19,7 @@ from tests.integration.agents.argocd_world import (
     kinds,
     manifest,
 )
-from tests.services.argocd import Directory, RenderInputs, an_application
+from tests.services.argocd import Directory, RenderInputs, make_application
 
 OTHER = "https://git.example.test/other.git"
 HEAD = {"repository": URL, "commit": "{{ version.tag }}"}
@@ -47,7 +47,7 @@ def red(outcome: Done) -> list[str]:
 
 
 async def test_an_application_that_follows_a_branch_is_rendered_at_the_commit(world: World) -> None:
-    template = an_application("web", a_source("a"))
+    template = make_application("web", a_source("a"))
     await world.argocd.deploy(template)
     outcome = await world.plan(template, revision=HEAD)
     assert red(outcome) == ["a"]
@@ -55,7 +55,7 @@ async def test_an_application_that_follows_a_branch_is_rendered_at_the_commit(wo
 
 
 async def test_a_source_of_another_repository_stays_where_it_is(world: World) -> None:
-    template = an_application("web", a_source("a"), {**a_source("b"), "repoURL": OTHER})
+    template = make_application("web", a_source("a"), {**a_source("b"), "repoURL": OTHER})
     await world.argocd.deploy(template)
     assert red(await world.plan(template, revision=HEAD)) == ["a"]
 
@@ -95,7 +95,7 @@ def github(world: World) -> str:
 async def test_the_head_of_the_pull_request_is_rendered(
     world: World, github: str, revision: str, base: str, expected: list[str]
 ) -> None:
-    template = an_application("web", {**a_source("a", revision), "repoURL": github})
+    template = make_application("web", {**a_source("a", revision), "repoURL": github})
     await world.argocd.deploy(template)
     outcome = await of_pull_request(world, template, **{"github/base": base})
     assert red(outcome) == expected
@@ -104,7 +104,7 @@ async def test_the_head_of_the_pull_request_is_rendered(
 async def test_a_pull_request_in_another_repository_changes_nothing(
     world: World, github: str
 ) -> None:
-    template = an_application("web", {**a_source("a"), "repoURL": github})
+    template = make_application("web", {**a_source("a"), "repoURL": github})
     await world.argocd.deploy(template)
     outcome = await of_pull_request(world, template, "else")
     assert red(outcome) == []
@@ -112,7 +112,7 @@ async def test_a_pull_request_in_another_repository_changes_nothing(
 
 async def test_a_commit_in_the_template_wins(world: World, github: str) -> None:
     blue = world.repository.resolve("main")
-    template = an_application("web", {**a_source("a"), "repoURL": github})
+    template = make_application("web", {**a_source("a"), "repoURL": github})
     await world.argocd.deploy(template)
     template["spec"]["source"]["targetRevision"] = blue
     outcome = await of_pull_request(world, template)
@@ -120,7 +120,7 @@ async def test_a_commit_in_the_template_wins(world: World, github: str) -> None:
 
 
 async def test_a_plan_without_a_commit_says_so(world: World) -> None:
-    template = an_application("web", a_source("a"))
+    template = make_application("web", a_source("a"))
     await world.argocd.deploy(template)
     outcome = await world.plan(template)
     assert outcome.message.endswith(
@@ -140,7 +140,7 @@ async def test_a_value_made_of_the_target_revision_is_no_change(
     for branch in ("main", "head"):
         world.repository.commit(branch, {"chart": chart(valued)})
     value = {"name": "branch", "value": "$ARGOCD_APP_SOURCE_TARGET_REVISION"}
-    template = an_application("web", a_source("chart", helm={"parameters": [value]}))
+    template = make_application("web", a_source("chart", helm={"parameters": [value]}))
     await world.argocd.deploy(template)
     outcome = await world.plan(template, revision=HEAD, withoutTemporary=without)
     assert manifest(outcome).has_changes is False

@@ -26,7 +26,7 @@ from tests.integration.agents.argocd_world import (
     kinds,
     manifest,
 )
-from tests.services.argocd import Directory, Plugin, RenderInputs, an_application
+from tests.services.argocd import Directory, Plugin, RenderInputs, make_application
 
 
 @pytest.fixture
@@ -81,9 +81,9 @@ async def test_only_sources_that_are_helm_get_a_release_name(
 ) -> None:
     content = {"app": chart(), "web": chart()}
     world.repository.commit("main", content)
-    await world.argocd.deploy(an_application("web", a_source(**source)))
+    await world.argocd.deploy(make_application("web", a_source(**source)))
     world.repository.commit("head", content)
-    moved = an_application("web", a_source(revision="head", **source), namespace="elsewhere")
+    moved = make_application("web", a_source(revision="head", **source), namespace="elsewhere")
     await world.plan(moved)
     helm = world.created[-1].body["spec"]["source"].get("helm")
     assert (helm["releaseName"] if helm else None) == release
@@ -94,7 +94,7 @@ async def test_the_server_detects_the_type_of_a_new_source(
     world: World, content: Any, is_helm: bool
 ) -> None:
     world.repository.commit("head", {"app": content})
-    await world.plan(an_application("web", a_source(revision="head")))
+    await world.plan(make_application("web", a_source(revision="head")))
     details, created = world.created
     assert details.path.endswith("/appdetails")
     assert ("helm" in created.body["spec"]["source"]) is is_helm
@@ -240,7 +240,7 @@ async def test_the_temporary_application_is_deleted_after_a_timeout(
 
 async def test_the_timeout_does_not_include_the_wait_for_other_targets(world: World) -> None:
     templates = [await deployed(world, chart(), name=f"web-{number}") for number in range(6)]
-    world.argocd.faults.render_for = timedelta(seconds=1)
+    world.argocd.faults.render_duration = timedelta(seconds=1)
     outcomes = await asyncio.gather(
         *(
             world.plan(
@@ -329,7 +329,7 @@ def _orphan(world: World, name: str, *, label: bool = True, age: timedelta) -> N
         "ctrlplane.dev/plan-invocation": f"of-{name}",
     }
     source = a_source()
-    world.argocd.store(an_application(name, source, labels=labels, annotations=annotations))
+    world.argocd.store(make_application(name, source, labels=labels, annotations=annotations))
 
 
 async def test_a_sweep_deletes_old_temporary_applications_of_dead_invocations(world: World) -> None:

@@ -108,7 +108,7 @@ async def test_an_untrusted_certificate_is_an_error_at_once(server: str) -> None
 
 
 async def test_a_port_without_tls_is_an_error_at_once() -> None:
-    async with FakeArgoCD({"token": ADMIN}).serving() as address:
+    async with FakeArgoCD({"token": ADMIN}).serve() as address:
         secure = address.replace("http://", "https://")
         async with connect(secure, "token") as argocd, asyncio.timeout(5):
             with pytest.raises(InvalidRequest, match="doesn't use TLS"):

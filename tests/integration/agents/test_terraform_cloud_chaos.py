@@ -12,7 +12,7 @@ import pytest
 from foretell.domain.errors import AgentUnavailable
 from foretell.domain.result import Done, Pending
 from tests.services.terraform_cloud.faults import Break, Fault
-from tests.terraform_cloud_world import World, terraform_cloud
+from tests.terraform_cloud_harness import TerraformCloudHarness, open_terraform_cloud
 
 HOW: list[Break | int] = [500, 502, 503, 429, Break.PAGE, Break.BEFORE, Break.AFTER]
 
@@ -27,35 +27,35 @@ class Sometimes(Fault):
         return self.chance.random() < 1 / 7
 
 
-async def planned(world: World, id: str, chance: random.Random) -> Done:
+async def planned(harness: TerraformCloudHarness, id: str, chance: random.Random) -> Done:
     """Plan as the engine does. Sometimes the worker dies before it saves the outcome."""
     state: Any = None
     for attempt in range(1, 200):
         try:
-            outcome = await world.agent.plan(
-                replace(world.make_context(id=id), attempt=attempt), state
+            outcome = await harness.agent.plan(
+                replace(harness.make_context(id=id), attempt=attempt), state
             )
         except AgentUnavailable as error:
-            world.clock.advance(error.retry_after or timedelta(seconds=5))
+            harness.clock.advance(error.retry_after or timedelta(seconds=5))
             continue
         if isinstance(outcome, Done):
             return outcome
         assert isinstance(outcome, Pending)
         if chance.random() > 1 / 10:
             state = outcome.state
-            world.clock.advance(outcome.after)
+            harness.clock.advance(outcome.after)
     raise AssertionError("no answer after 200 calls")
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 async def test_random_errors_lead_to_one_run_with_one_result(tmp_path: Path, seed: int) -> None:
     chance = random.Random(seed)
-    async with terraform_cloud(tmp_path) as world:
+    async with open_terraform_cloud(tmp_path) as harness:
         fault = Sometimes("GET", "", 500)
         fault.chance = chance
-        world.fake.faults.append(fault)
+        harness.fake.faults.append(fault)
         for number in range(5):
-            answer = await planned(world, f"i-{number}", chance)
+            answer = await planned(harness, f"i-{number}", chance)
             assert answer.results[0].has_changes is True
-        runs = Counter(run.message.split(":")[0] for run in world.fake.runs)
+        runs = Counter(run.message.split(":")[0] for run in harness.fake.runs)
         assert list(runs.values()) == [1] * 5

@@ -20,7 +20,7 @@ from tests.services.argocd import (
     Directory,
     FakeArgoCD,
     RenderInputs,
-    an_application,
+    make_application,
     read_policies,
 )
 from tests.services.argocd.application_set import generate_applications
@@ -71,11 +71,11 @@ def argocd(clone: Path) -> FakeArgoCD:
         repository.commit(branch, content)
     repository.release(git(clone, "rev-parse", "topic"), content)
     source = {"repoURL": URL, "path": "web", "targetRevision": "main"}
-    asyncio.run(argocd.deploy(an_application("web", source)))
-    asyncio.run(argocd.deploy(an_application("stable", {**source, "targetRevision": "release"})))
+    asyncio.run(argocd.deploy(make_application("web", source)))
+    asyncio.run(argocd.deploy(make_application("stable", {**source, "targetRevision": "release"})))
     created_at = {"ctrlplane.dev/plan-created-at": "2026-01-01T00:00:00Z"}
     labels = {"ctrlplane.dev/plan": "true"}
-    argocd.store(an_application("a-plan-0123abcd", source, labels=labels, annotations=created_at))
+    argocd.store(make_application("a-plan-0123abcd", source, labels=labels, annotations=created_at))
     return argocd
 
 
@@ -85,7 +85,7 @@ def address(argocd: FakeArgoCD) -> Iterator[str]:
     loop = asyncio.new_event_loop()
     thread = Thread(target=loop.run_forever)
     thread.start()
-    serving = argocd.serving()
+    serving = argocd.serve()
     try:
         yield asyncio.run_coroutine_threadsafe(serving.__aenter__(), loop).result()
     finally:
@@ -178,7 +178,7 @@ def _sized(inputs: RenderInputs) -> list[dict[str, Any]]:
 def child(name: str, **values: Any) -> dict[str, Any]:
     helm = {"helm": {"valuesObject": values}} if values else {}
     source = {"repoURL": URL, "path": "web", "targetRevision": "main", **helm}
-    application = an_application(name, source)
+    application = make_application(name, source)
     application["metadata"]["namespace"] = "argocd"
     return application
 
@@ -199,7 +199,7 @@ def test_children_are_planned_as_their_app_of_apps_will_create_them(
         child("resized"),
         child("old"),
         child("same"),
-        an_application("parent", parent),
+        make_application("parent", parent),
     ):
         asyncio.run(argocd.deploy(deployed))
     head = committed(clone, "apps/children.yaml")
@@ -225,7 +225,7 @@ def test_children_of_a_hydrated_app_of_apps_are_unknown(
     repository = argocd.repository(URL)
     repository.commit("main", {"web": Chart(_sized), "dry": Directory([child("one")])})
     repository.commit("environments/dev", {"apps": Directory([child("one")])})
-    parent = an_application("parent", {})
+    parent = make_application("parent", {})
     del parent["spec"]["source"]
     parent["spec"]["sourceHydrator"] = {
         "drySource": {"repoURL": URL, "path": "dry", "targetRevision": "main"},
@@ -303,7 +303,7 @@ FINALIZERS = ["resources-finalizer.argocd.argoproj.io"]
 
 
 def make_parent(name: str, path: str, **metadata: Any) -> dict[str, Any]:
-    application = an_application(name, {"repoURL": URL, "path": path, "targetRevision": "main"})
+    application = make_application(name, {"repoURL": URL, "path": path, "targetRevision": "main"})
     application["metadata"] |= {"namespace": "argocd", **metadata}
     return application
 

@@ -13,21 +13,26 @@ from foretell.ports import Step
 from tests.fakes import FakeAgents
 from tests.integration.engine.engine_world import World, some_resources
 from tests.services.terraform_cloud.state import Script
-from tests.terraform_cloud_world import ENVIRON, TOKEN, UPDATE, terraform_cloud
-from tests.terraform_cloud_world import World as Cloud
+from tests.terraform_cloud_harness import (
+    ENVIRON,
+    TOKEN,
+    UPDATE_PLAN,
+    TerraformCloudHarness,
+    open_terraform_cloud,
+)
 
 
 @pytest.fixture
-async def cloud(tmp_path: Path) -> AsyncIterator[Cloud]:
-    async with terraform_cloud(tmp_path, Script(plan=UPDATE)) as new_cloud:
+async def cloud(tmp_path: Path) -> AsyncIterator[TerraformCloudHarness]:
+    async with open_terraform_cloud(tmp_path, Script(plan=UPDATE_PLAN)) as new_cloud:
         yield new_cloud
 
 
-async def planned_by(world: World, cloud: Cloud, targets: int = 1) -> None:
+async def planned_by(world: World, cloud: TerraformCloudHarness, targets: int = 1) -> None:
     cloud.agent._tools = replace(cloud.agent._tools, clock=world.clock)
     cloud.fake.state.clock = world.clock
     for number in range(targets):
-        cloud.fake.add("acme", f"web-{number}", Script(plan=UPDATE))
+        cloud.fake.add("acme", f"web-{number}", Script(plan=UPDATE_PLAN))
     config = {
         "organization": "acme",
         "token": {"env": "TOKEN"},
@@ -47,19 +52,23 @@ async def planned_by(world: World, cloud: Cloud, targets: int = 1) -> None:
     await world.write()
 
 
-async def test_every_target_is_planned_without_listing_runs(world: World, cloud: Cloud) -> None:
+async def test_every_target_is_planned_without_listing_runs(
+    world: World, cloud: TerraformCloudHarness
+) -> None:
     await planned_by(world, cloud, targets=3)
     plan, report = await world.completed()
     assert plan.status is PlanStatus.COMPLETED
     assert [target.has_changes for target in report.targets] == [True] * 3
     assert len({target.results[0].content_hash for target in report.targets}) == 3
     assert len(cloud.fake.runs) == 3
-    assert not [call for call in cloud.fake.seen("GET") if call.path.endswith("/runs")]
+    assert not [call for call in cloud.fake.find_calls("GET") if call.path.endswith("/runs")]
     assert len({run.configuration_version.content for run in cloud.fake.runs}) == 1
 
 
 @pytest.mark.parametrize("how", ["cancelled", "superseded"])
-async def test_a_stopped_plan_cancels_its_runs(world: World, cloud: Cloud, how: str) -> None:
+async def test_a_stopped_plan_cancels_its_runs(
+    world: World, cloud: TerraformCloudHarness, how: str
+) -> None:
     await planned_by(world, cloud, targets=2)
     pull = PlanRequest("v2", github=CommitRef("acme", "infra", "1" * 40, 7))
     plan = await world.fanned_out(pull)
@@ -76,7 +85,9 @@ async def test_a_stopped_plan_cancels_its_runs(world: World, cloud: Cloud, how: 
     assert [run.ended_as for run in cloud.fake.runs[:2]] == ["canceled", "canceled"]
 
 
-async def test_a_waiting_target_shows_its_position_in_the_queue(world: World, cloud: Cloud) -> None:
+async def test_a_waiting_target_shows_its_position_in_the_queue(
+    world: World, cloud: TerraformCloudHarness
+) -> None:
     await planned_by(world, cloud, targets=3)
     cloud.fake.state.organizations["acme"].concurrency = 1
     plan = await world.fanned_out()
@@ -88,7 +99,7 @@ async def test_a_waiting_target_shows_its_position_in_the_queue(world: World, cl
 
 
 async def test_a_deployment_that_does_not_enable_the_agent_causes_no_call(
-    world: World, cloud: Cloud
+    world: World, cloud: TerraformCloudHarness
 ) -> None:
     await planned_by(world, cloud)
     world.deployment = replace(world.deployment, plan=PlanSettings())
@@ -98,14 +109,16 @@ async def test_a_deployment_that_does_not_enable_the_agent_causes_no_call(
     assert cloud.fake.calls == []
 
 
-async def test_no_secret_is_stored(world: World, cloud: Cloud) -> None:
+async def test_no_secret_is_stored(world: World, cloud: TerraformCloudHarness) -> None:
     await planned_by(world, cloud)
     await world.completed()
     for secret in (TOKEN, ENVIRON["DB_PW"], "SIGNED"):
         assert secret not in world.dump()
 
 
-async def test_a_target_that_times_out_leaves_fingerprints(world: World, cloud: Cloud) -> None:
+async def test_a_target_that_times_out_leaves_fingerprints(
+    world: World, cloud: TerraformCloudHarness
+) -> None:
     await planned_by(world, cloud)
     plan = await world.fanned_out()
     world.clock.advance(world.limits.deadline)

@@ -2,8 +2,8 @@
 
     argocd = FakeArgoCD({TOKEN: ADMIN})
     argocd.repository(URL).commit("main", {"app": Directory([config_map])})
-    await argocd.deploy(an_application("web", {"repoURL": URL, "path": "app"}))
-    async with argocd.serving() as address: ...
+    await argocd.deploy(make_application("web", {"repoURL": URL, "path": "app"}))
+    async with argocd.serve() as address: ...
 
 `api_server` responds with the contents of `state` if `rbac` permits it. `repo_server` renders a
 `repository`. `faults` are errors that tests cause.
@@ -22,7 +22,7 @@ from tests.services.argocd.repository import (
     RenderInputs,
     Repository,
 )
-from tests.services.argocd.state import an_application
+from tests.services.argocd.state import make_application
 
 __all__ = [
     "ADMIN",
@@ -37,6 +37,6 @@ __all__ = [
     "RenderInputs",
     "Repository",
     "Request",
-    "an_application",
+    "make_application",
     "read_policies",
 ]

@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from tests.services.argocd.application_set import generate_applications
-from tests.services.argocd.asgi import App, Request, make_app, serving
+from tests.services.argocd.asgi import App, Request, make_app, serve
 from tests.services.argocd.faults import (
     INVALID,
     NOT_FOUND,
@@ -24,16 +24,16 @@ Route = Callable[[ServerState, Request, str], Awaitable[Any]]
 
 
 class FakeArgoCD(ServerState):
-    """Behaves like Argo CD 3.1, in memory with `app` (ASGI) or over HTTP with `serving`."""
+    """Behaves like Argo CD 3.1, in memory with `app` (ASGI) or over HTTP with `serve`."""
 
     @property
     def app(self) -> App:
         """Return the ASGI application for a transport in memory."""
         return make_app(self._respond)
 
-    def serving(self) -> AbstractAsyncContextManager[str]:
+    def serve(self) -> AbstractAsyncContextManager[str]:
         """Serve the stand-in on a free port until the end of the block, and return its address."""
-        return serving(self.app)
+        return serve(self.app)
 
     async def _respond(self, request: Request) -> Any:
         self.requests.append(request)

@@ -52,7 +52,7 @@ def make_app(handler: Callable[[Request], Awaitable[Any]]) -> App:
 
 
 @asynccontextmanager
-async def serving(app: App) -> AsyncIterator[str]:
+async def serve(app: App) -> AsyncIterator[str]:
     """Serve the application on a free port, and return its address."""
     application: Any = app
     async with serve_app(application, "127.0.0.1", 0) as address:

@@ -60,7 +60,7 @@ class Fault:
 class Faults:
     """The configurable faults. None is active by default.
 
-    `render_for` is the duration of an uncached render. Renders beyond `max_concurrent` are refused
+    `render_duration` applies to uncached renders. Renders beyond `max_concurrent` are refused
     with the code `refuses_with`. For the commits in `stale`, the server returns an older render
     until a call bypasses the cache, or even then if `always_stale`. `finalizers` are added to each
     new Application, as by a webhook, and block its deletion.
@@ -70,7 +70,7 @@ class Faults:
     for an event.
     """
 
-    render_for: timedelta = timedelta(0)
+    render_duration: timedelta = timedelta(0)
     max_concurrent: int | None = None
     refuses_with: int = EXHAUSTED
     stale: dict[str, str] = field(default_factory=dict)
@@ -104,5 +104,5 @@ class Faults:
         for pattern, event in self.hanging.items():
             if re.search(pattern, name):
                 await event.wait()
-        if self.render_for:
-            await asyncio.sleep(self.render_for.total_seconds())
+        if self.render_duration:
+            await asyncio.sleep(self.render_duration.total_seconds())

@@ -184,7 +184,7 @@ def get_rbac_name(application: Mapping[str, Any]) -> str:
     return format_rbac_name(get_project(application), namespace, metadata["name"])
 
 
-def an_application(
+def make_application(
     name: str,
     *sources: Mapping[str, Any],
     project: str = "default",

@@ -57,7 +57,7 @@ class FakeTerraformCloud:
         owner.workspaces[name] = created
         return created
 
-    def seen(self, method: str, path: str = "") -> list[Call]:
+    def find_calls(self, method: str, path: str = "") -> list[Call]:
         """Return the calls of this method with `path` in their path."""
         return [call for call in self.calls if call.method == method and path in call.path]
 

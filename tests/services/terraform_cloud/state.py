@@ -59,14 +59,14 @@ class Dialect:
 class Script:
     """The stages and the result of a workspace's runs.
 
-    Each request for a run, or each period of `each_for`, moves it to the next of the `statuses`.
+    Each request for a run, or each period of `status_duration`, moves it to the next status.
     `not_ready` is how often plan output is 204 first. Without a `plan` its output is 404. With
     `too_old`, the full and the redacted output are 422. `refuse_cancel` is how often canceling is
     refused with 409. With `ignores_cancel` it's accepted, but the run continues.
     """
 
     statuses: Sequence[str] = ("pending", "plan_queued", "planning", "planned_and_finished")
-    each_for: timedelta = ONE_STATUS_PER_POLL
+    status_duration: timedelta = ONE_STATUS_PER_POLL
     plan: Any = None
     redacted: Any = None
     log: bytes = b""
@@ -158,8 +158,8 @@ class Run:
             return "pending"
         script = self.workspace.script
         position = self.polls
-        if script.each_for:
-            position = int((now - self.started_at) / script.each_for)
+        if script.status_duration:
+            position = int((now - self.started_at) / script.status_duration)
         return script.statuses[min(position, len(script.statuses) - 1)]
 
     def can(self, action: str, now: datetime) -> bool:

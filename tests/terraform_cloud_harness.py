@@ -67,7 +67,7 @@ def plan_json(*changes: dict[str, Any], **top: Any) -> dict[str, Any]:
     }
 
 
-UPDATE = plan_json(change("x.a", "update", {"v": 1}, {"v": 2}))
+UPDATE_PLAN = plan_json(change("x.a", "update", {"v": 1}, {"v": 2}))
 
 
 def make_redacted_plan(plan: dict[str, Any]) -> dict[str, Any]:
@@ -84,7 +84,7 @@ def make_redacted_plan(plan: dict[str, Any]) -> dict[str, Any]:
 
 
 @dataclass
-class World:
+class TerraformCloudHarness:
     """The stand-in, the agent, and the agent's settings."""
 
     fake: FakeTerraformCloud
@@ -147,9 +147,9 @@ def git(folder: Path, *arguments: str) -> str:
 
 
 @asynccontextmanager
-async def terraform_cloud(
+async def open_terraform_cloud(
     folder: Path, script: Script | None = None, *, trusted: bool = True, **settings: Any
-) -> AsyncIterator[World]:
+) -> AsyncIterator[TerraformCloudHarness]:
     """Create a repository in `folder`, and the stand-in with an agent.
 
     Without `trusted`, the agent has the permissions of a server.
@@ -165,7 +165,7 @@ async def terraform_cloud(
         ORGANIZATION_TOKEN: Access.ORGANIZATION,
     }
     fake = FakeTerraformCloud(clock, tokens)
-    fake.add("acme", "web-production", script or Script(plan=UPDATE))
+    fake.add("acme", "web-production", script or Script(plan=UPDATE_PLAN))
     world_settings = make_settings(cache_dir=folder / "cache", **settings)
     async with agent_tools(world_settings, trusted=trusted, environ=ENVIRON) as tools:
         rate_limiter = FakeRateLimiter()
@@ -180,26 +180,28 @@ async def terraform_cloud(
             },
             "repository": {"url": "."},
         }
-        yield World(fake, agent, clock, rate_limiter, repository, sha, config)
+        yield TerraformCloudHarness(fake, agent, clock, rate_limiter, repository, sha, config)
 
 
 async def follow(
-    world: World, context: DispatchContext, state: Any = None, *, attempt: int = 1
+    harness: TerraformCloudHarness, context: DispatchContext, state: Any = None, *, attempt: int = 1
 ) -> tuple[Outcome, list[Pending]]:
     """Plan until the outcome isn't pending, as the engine does, and return all pending ones too."""
     rounds: list[Pending] = []
     for number in range(attempt, attempt + 200):
-        outcome = await world.agent.plan(replace(context, attempt=number), state)
+        outcome = await harness.agent.plan(replace(context, attempt=number), state)
         if not isinstance(outcome, Pending):
             return outcome, rounds
         rounds.append(outcome)
         state = outcome.state
-        world.clock.advance(outcome.after)
+        harness.clock.advance(outcome.after)
     raise AssertionError("no answer after 200 calls")
 
 
-async def plan_until_done(world: World, context: DispatchContext, state: Any = None) -> Done:
+async def plan_until_done(
+    harness: TerraformCloudHarness, context: DispatchContext, state: Any = None
+) -> Done:
     """Return the final outcome."""
-    outcome, _ = await follow(world, context, state)
+    outcome, _ = await follow(harness, context, state)
     assert isinstance(outcome, Done), outcome
     return outcome
