@@ -3,10 +3,10 @@
 from typing import Any
 
 MANAGER = "system:serviceaccount:captf-system:captf-manager"
-LABEL = "metadata.labels[captf.io/plan-phase]"
+PHASE_LABEL = "metadata.labels[captf.io/plan-phase]"
 APPROVED, APPROVER = "spec.approved", "spec.approvedBy"
-FINISHED = ("Applied", "Superseded", "Failed")
-EDITS: dict[str, Any] = {
+FINAL_PHASES = ("Applied", "Superseded", "Failed")
+SPEC_EDITS: dict[str, Any] = {
     "planHash": "p2:other",
     "inputsHash": "h2:other",
     "reason": "Destructive",
@@ -41,7 +41,7 @@ def owned_plan(uid: str) -> dict[str, Any]:
     return document
 
 
-WEBHOOK: dict[str, tuple[Any, Any, str, list[str]]] = {
+WEBHOOK_CASES: dict[str, tuple[Any, Any, str, list[str]]] = {
     "manager creates": (None, plan(), MANAGER, []),
     "manager creates approved": (None, plan("Approved", "alice"), MANAGER, []),
     "create without approver": (None, plan(approved=True), MANAGER, [APPROVER]),
@@ -52,17 +52,17 @@ WEBHOOK: dict[str, tuple[Any, Any, str, list[str]]] = {
     "create own, no label": (None, plan(None, "alice"), "alice", []),
     "create pending": (None, plan(), "mallory", []),
     **{
-        f"create with label {label!r}": (None, plan(label), "mallory", [LABEL])
+        f"create with label {label!r}": (None, plan(label), "mallory", [PHASE_LABEL])
         for label in ("Approved", "Other", "")
     },
-    **{f"move {phase}": (None, plan(phase, "alice"), "mover", []) for phase in FINISHED},
+    **{f"move {phase}": (None, plan(phase, "alice"), "mover", []) for phase in FINAL_PHASES},
     **{
         f"approve {phase}": (plan(phase), plan(phase, "alice"), "alice", [])
         for phase in ("Pending", "Approved", None)
     },
     **{
         f"approve {phase}": (plan(phase), plan(phase, "alice"), "alice", [APPROVED])
-        for phase in FINISHED
+        for phase in FINAL_PHASES
     },
     "approve forged": (plan(), plan(by="alice"), "mallory", [APPROVER]),
     "manager approves forged": (plan(), plan(by="alice"), MANAGER, [APPROVER]),
@@ -73,17 +73,22 @@ WEBHOOK: dict[str, tuple[Any, Any, str, list[str]]] = {
     "annotate": (plan(by="alice"), plan(by="alice", annotations={"a": "b"}), "bob", []),
     **{
         f"change {name}": (plan(), plan(**{name: value}), MANAGER, [f"spec.{name}"])
-        for name, value in EDITS.items()
+        for name, value in SPEC_EDITS.items()
     },
     "keep owner": (owned_plan("1"), owned_plan("1"), "bob", []),
     "remove owner": (owned_plan("1"), plan(by="alice"), "bob", []),
     "add owner": (plan(by="alice"), owned_plan("1"), "bob", ["metadata.ownerReferences"]),
     "change owner": (owned_plan("1"), owned_plan("2"), "bob", ["metadata.ownerReferences"]),
     "manager changes phase": (plan(), plan("Applied"), MANAGER, []),
-    "person changes phase": (plan(), plan("Applied"), "alice", [LABEL]),
-    "bot changes phase": (plan(), plan("Applied"), "system:serviceaccount:ci:bot", [LABEL]),
-    "remove phase": (plan(), plan(None), "alice", [LABEL]),
+    "person changes phase": (plan(), plan("Applied"), "alice", [PHASE_LABEL]),
+    "bot changes phase": (plan(), plan("Applied"), "system:serviceaccount:ci:bot", [PHASE_LABEL]),
+    "remove phase": (plan(), plan(None), "alice", [PHASE_LABEL]),
     "add label": (plan(), plan(labels={"team": "a"}), "alice", []),
-    "three violations": (plan("Failed"), plan(by="alice"), "bob", [APPROVED, APPROVER, LABEL]),
+    "three violations": (
+        plan("Failed"),
+        plan(by="alice"),
+        "bob",
+        [APPROVED, APPROVER, PHASE_LABEL],
+    ),
 }
 """Old object, new object, user, refused fields."""

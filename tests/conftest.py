@@ -19,12 +19,12 @@ from foretell.settings import read_settings
 from foretell.store.embedded import EmbeddedPostgres
 from foretell.store.migrate import migrate
 
-# Busy machines are slow: an example may take any time.
+# No deadline: an example can be slow on a busy machine.
 settings.register_profile("foretell", deadline=None, max_examples=30)
 settings.load_profile("foretell")
 
 SERVER_VARIABLE = "FORETELL_TEST_DATABASE_URL"
-_numbers = count(1)
+_database_numbers = count(1)
 
 # Git sets these for hooks and `rebase --exec`. The git programs that tests start would write to
 # that repository, whatever their folder is.
@@ -77,7 +77,7 @@ def postgres() -> Iterator[str]:
 
 
 @pytest.fixture(scope="session")
-def template(postgres: str) -> Iterator[str]:
+def template_database(postgres: str) -> Iterator[str]:
     """Create a migrated database that others are copied from."""
     name = f"foretell_template_{os.getpid()}"
     _execute(postgres, f"CREATE DATABASE {name}")
@@ -87,19 +87,19 @@ def template(postgres: str) -> Iterator[str]:
 
 
 @pytest.fixture
-def new_database(postgres: str, template: str) -> Iterator[str]:
+def new_database(postgres: str, template_database: str) -> Iterator[str]:
     """Create a database for a test that changes its tables."""
-    name = f"foretell_test_{os.getpid()}_{next(_numbers)}"
-    _execute(postgres, f"CREATE DATABASE {name} TEMPLATE {template}")
+    name = f"foretell_test_{os.getpid()}_{next(_database_numbers)}"
+    _execute(postgres, f"CREATE DATABASE {name} TEMPLATE {template_database}")
     yield _make_url(postgres, name)
     _execute(postgres, f"DROP DATABASE {name} WITH (FORCE)")
 
 
 @pytest.fixture(scope="session")
-def shared_database(postgres: str, template: str) -> Iterator[str]:
+def shared_database(postgres: str, template_database: str) -> Iterator[str]:
     """Create the database that the `database` fixture reuses for each test."""
     name = f"foretell_shared_{os.getpid()}"
-    _execute(postgres, f"CREATE DATABASE {name} TEMPLATE {template}")
+    _execute(postgres, f"CREATE DATABASE {name} TEMPLATE {template_database}")
     yield _make_url(postgres, name)
     _execute(postgres, f"DROP DATABASE {name} WITH (FORCE)")
 

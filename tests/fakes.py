@@ -30,14 +30,14 @@ class FakeAgents:
 
 
 class ScriptedValidator:
-    """A rule engine that returns the verdict in `answers` for a rule's name, or else passes it.
+    """A rule engine that returns the verdict in `verdicts` for a rule's name, or else passes it.
 
-    It raises `faults` first, one per call. `documents` records the inputs.
+    It raises `errors` first, one per call. `documents` records the inputs.
     """
 
-    def __init__(self, answers: Mapping[str, Verdict] | None = None, *faults: Exception) -> None:
-        self._answers = dict(answers or {})
-        self._faults = list(faults)
+    def __init__(self, verdicts: Mapping[str, Verdict] | None = None, *errors: Exception) -> None:
+        self._verdicts = dict(verdicts or {})
+        self._errors = list(errors)
         self.documents: list[JsonObject] = []
 
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:
@@ -47,9 +47,9 @@ class ScriptedValidator:
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
         """Return one verdict per rule, in the same order."""
         self.documents.append(document)
-        if self._faults:
-            raise self._faults.pop(0)
-        return [self._answers.get(rule.name) or _make_passed_verdict(rule) for rule in rules]
+        if self._errors:
+            raise self._errors.pop(0)
+        return [self._verdicts.get(rule.name) or _make_passed_verdict(rule) for rule in rules]
 
 
 def _make_passed_verdict(rule: Rule) -> Verdict:
@@ -57,14 +57,14 @@ def _make_passed_verdict(rule: Rule) -> Verdict:
 
 
 class RecordingReporter:
-    """A reporter that records its calls in `calls`. It raises `faults` first, one per call."""
+    """A reporter that records its calls in `calls`. It raises `errors` first, one per call."""
 
-    def __init__(self, *faults: Exception) -> None:
-        self._faults = list(faults)
+    def __init__(self, *errors: Exception) -> None:
+        self._errors = list(errors)
         self.calls: list[tuple[Plan, PlanReport]] = []
 
     async def report(self, plan: Plan, report: PlanReport) -> None:
-        """Record the report, or raise the next fault."""
-        if self._faults:
-            raise self._faults.pop(0)
+        """Record the report, or raise the next error."""
+        if self._errors:
+            raise self._errors.pop(0)
         self.calls.append((plan, report))

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from foretell.controller.manifests import render_manifests
-from tests.admission_cases import EDITS, MANAGER, WEBHOOK, plan
+from tests.admission_cases import MANAGER, SPEC_EDITS, WEBHOOK_CASES, plan
 from tests.real.operator_cluster import Cluster, Namespace
 
 APPROVED = plan(by="alice")
@@ -23,7 +23,7 @@ WITHOUT_WEBHOOK: list[tuple[Any, Any, bool]] = [
     (APPROVED, plan(approved=False), False),
     (APPROVED, plan(), False),
     (APPROVED, plan(by="bob"), False),
-    *((plan(), plan(**{name: value}), False) for name, value in EDITS.items()),
+    *((plan(), plan(**{name: value}), False) for name, value in SPEC_EDITS.items()),
     *((plan(summary={name: 1}), plan(summary={name: 2}), False) for name in ("import", "delete")),
     (None, plan(summary={"resources": ["a" * 600] * 50}, planHash="a" * 128), True),
     *((None, plan(summary={"resources": items}), False) for items in ([], ["a"] * 51, ["a" * 601])),
@@ -55,7 +55,9 @@ def test_the_crd_alone_keeps_plans_and_approvals_unchanged(cluster, old, new, is
     assert write(cluster, old, new, "mallory").status_code in ((200, 201) if is_valid else (422,))
 
 
-@pytest.mark.parametrize(("old", "new", "user", "fields"), WEBHOOK.values(), ids=WEBHOOK)
+@pytest.mark.parametrize(
+    ("old", "new", "user", "fields"), WEBHOOK_CASES.values(), ids=WEBHOOK_CASES
+)
 def test_the_api_server_names_every_refused_field(operated_cluster, old, new, user, fields):
     response = write(operated_cluster, old, new, user)
     assert response.status_code in ((422,) if fields else (200, 201)), response.text

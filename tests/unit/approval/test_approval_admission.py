@@ -1,10 +1,12 @@
 import pytest
 
 from foretell.approval.admission import validate_admission
-from tests.admission_cases import MANAGER, WEBHOOK, plan
+from tests.admission_cases import MANAGER, WEBHOOK_CASES, plan
 
 
-@pytest.mark.parametrize(("old", "new", "user", "fields"), WEBHOOK.values(), ids=WEBHOOK)
+@pytest.mark.parametrize(
+    ("old", "new", "user", "fields"), WEBHOOK_CASES.values(), ids=WEBHOOK_CASES
+)
 def test_refused_fields(old, new, user, fields):
     assert [violation.field for violation in validate_admission(old, new, user, MANAGER)] == fields
 
