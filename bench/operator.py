@@ -59,7 +59,7 @@ def _measure(targets: int) -> Cost:
             namespace.patch("TerraformPlan", name, spec={"approved": True, "approvedBy": "alice"})
         _finish_jobs(cluster, namespace, targets, format_result())
         phases = [plan["status"]["phase"] for plan in namespace.select("TerraformPlan").values()]
-        assert phases == ["Applied"] * targets, cluster.children.read_log_tail("operator")
+        assert phases == ["Applied"] * targets, cluster.processes.read_log_tail("operator")
         return Cost(
             _count_calls(cluster) / targets,
             1000 * (_read_metric(cluster, "process_cpu_seconds_total") - startup) / targets,

@@ -2,7 +2,7 @@
 
 Usage: python tools/update_token_formats.py v8.30.1 path/to/gitleaks.toml
 
-Rules for a value after a certain name are left out, because Foretell has names of its own.
+Rules that find a secret by its key's name are skipped: Foretell has its own list of such names.
 """
 
 import sys

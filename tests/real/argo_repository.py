@@ -12,7 +12,9 @@ from tests.real.argo_server import IN_CLUSTER
 
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 
-CONFIG = "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{color: {color}}}\n"
+CONFIG_MAP = (
+    "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{color: {color}}}\n"
+)
 DEPLOYMENT = """\
 apiVersion: apps/v1
 kind: Deployment
@@ -25,14 +27,14 @@ spec:
     metadata: {labels: {app: web}}
     spec: {containers: [{name: web, image: "web:{{ .Values.tag }}"}]}
 """
-SLOW = "{{ range until 4000 }}{{ range until 4000 }}{{ end }}{{ end }}\n"
-"""A template of a chart that takes seconds."""
+SLOW_TEMPLATE = "{{ range until 4000 }}{{ range until 4000 }}{{ end }}{{ end }}\n"
+"""A chart template that takes seconds to render."""
 FILES: Mapping[str, str] = {
-    "plain/config.yaml": CONFIG.format(name="plain", color="blue"),
+    "plain/config.yaml": CONFIG_MAP.format(name="plain", color="blue"),
     "chart/Chart.yaml": "apiVersion: v2\nname: web\nversion: 1.0.0\n",
     "chart/values.yaml": "replicas: 1\ntag: v1\n",
     "chart/templates/deployment.yaml": DEPLOYMENT,
-    "kustom/base/config.yaml": CONFIG.format(name="kustom", color="blue"),
+    "kustom/base/config.yaml": CONFIG_MAP.format(name="kustom", color="blue"),
     "kustom/base/kustomization.yaml": "resources: [config.yaml]\n",
     "kustom/eu/kustomization.yaml": "resources: [../base]\nnamePrefix: eu-\n",
     "envs/production.yaml": "replicas: 3\n",
@@ -67,17 +69,17 @@ class Repository:
         """Switch to a branch. A new one starts at the last commit."""
         subprocess.run([*GIT, "checkout", "--quiet", "-B", branch], cwd=self.folder, check=True)
 
-    def source(self, path: str, **more: Any) -> dict[str, Any]:
-        return {"repoURL": self.address, "path": path, "targetRevision": "main", **more}
+    def source(self, path: str, **overrides: Any) -> dict[str, Any]:
+        return {"repoURL": self.address, "path": path, "targetRevision": "main", **overrides}
 
-    def chart_with_values(self) -> list[dict[str, Any]]:
+    def make_chart_sources(self) -> list[dict[str, Any]]:
         """Return two sources: the chart, and its values from another folder."""
         helm = {"valueFiles": ["$values/envs/production.yaml"]}
         values = {"repoURL": self.address, "targetRevision": "main", "ref": "values"}
         return [self.source("chart", helm=helm), values]
 
 
-def a_repository(folder: Path) -> Repository:
+def make_repository(folder: Path) -> Repository:
     """Create a repository with `FILES` on the branch main."""
     folder.mkdir()
     subprocess.run([*GIT, "init", "--quiet", "-b", "main"], cwd=folder, check=True)
@@ -114,10 +116,7 @@ def app_of_apps(repository: Repository, name: str, *children: Mapping[str, Any])
 
 
 def application_set(name: str, source: Mapping[str, Any], *regions: str) -> dict[str, Any]:
-    """Return an ApplicationSet with the Application `NAME-REGION` for each region.
-
-    The region is the Helm value `tag`.
-    """
+    """Return an ApplicationSet with the Application `NAME-REGION` for each region."""
     template = application(f"{name}-{{{{.region}}}}", source)
     return {
         "apiVersion": "argoproj.io/v1alpha1",

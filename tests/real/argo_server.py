@@ -17,13 +17,13 @@ from typing import Any, TypeVar
 import httpx
 import yaml
 
-from tests.real.argo_children import PATIENCE_SECONDS, Children, free_ports, listens
-from tests.real.argo_kubernetes import Find, Kubernetes, start_kubernetes
+from tests.real.api_server import FindProgram, Kubernetes, start_kubernetes
+from tests.real.processes import TIMEOUT_SECONDS, Processes, find_free_ports, is_listening
 
 T = TypeVar("T")
 IN_CLUSTER = "https://kubernetes.default.svc"
-PARTS = ("redis", "repo", "repo-metrics", "server", "server-metrics")
-MORE_PARTS = ("controller-metrics", "sets-metrics", "sets-probe", "sets-webhook")
+SERVER_PORTS = ("redis", "repo", "repo-metrics", "server", "server-metrics")
+CONTROLLER_PORTS = ("controller-metrics", "sets-metrics", "sets-probe", "sets-webhook")
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,79 +33,90 @@ class ArgoCd:
     address: str
     kubernetes: Kubernetes
     tokens: Mapping[str, str]
-    children: Children
+    processes: Processes
 
     def api(self, account: str) -> httpx.Client:
         """Return an API client for `account`. The caller has to close it."""
         headers = {"Authorization": f"Bearer {self.tokens[account]}"}
         return httpx.Client(base_url=f"{self.address}/api/v1", headers=headers, timeout=60)
 
-    def manifests(self, account: str, application: str) -> list[dict[str, Any]]:
+    def get_manifests(self, account: str, application: str) -> list[dict[str, Any]]:
         with self.api(account) as api:
-            answered = api.get(f"/applications/{application}/manifests")
-        assert answered.is_success, answered.text
-        return [json.loads(manifest) for manifest in answered.json()["manifests"]]
+            response = api.get(f"/applications/{application}/manifests")
+        assert response.is_success, response.text
+        return [json.loads(manifest) for manifest in response.json()["manifests"]]
 
-    def until(self, read_value: Callable[[], T]) -> T:
-        """Wait until a function returns something, and return that."""
-        ends_at = time.monotonic() + PATIENCE_SECONDS
-        while not (answer := read_value()):
-            assert time.monotonic() < ends_at, "timed out waiting for Argo CD"
+    def list_temporary_applications(self) -> set[str]:
+        return {name for name in self.kubernetes.list_names("Application") if "-plan-" in name}
+
+    def delete_applications(self) -> None:
+        for kind in ("ApplicationSet", "Application"):
+            for name in self.kubernetes.list_names(kind):
+                self.kubernetes.remove(kind, name)
+
+    def wait_until(self, read_value: Callable[[], T]) -> T:
+        """Poll until `read_value()` returns a truthy value, and return it."""
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while not (value := read_value()):
+            assert time.monotonic() < deadline, "timed out waiting for Argo CD"
             time.sleep(0.05)
-        return answer
+        return value
 
-    def until_application(self, name: str) -> dict[str, Any]:
+    def wait_for_application(self, name: str) -> dict[str, Any]:
         """Wait until the controller has compared the Application, and return it."""
-        return self.until(lambda: self._compared(name))
+        return self.wait_until(lambda: self._get_if_compared(name))
 
-    def _compared(self, name: str) -> dict[str, Any]:
+    def _get_if_compared(self, name: str) -> dict[str, Any]:
         application = self.kubernetes.get("Application", name) or {}
         return application if "sync" in application.get("status", {}) else {}
 
 
 @contextmanager
-def start_argo_cd(find: Find, folder: Path, accounts: Mapping[str, str]) -> Iterator[ArgoCd]:
+def start_argo_cd(find: FindProgram, folder: Path, accounts: Mapping[str, str]) -> Iterator[ArgoCd]:
     """Start Argo CD until the end of the block.
 
-    `accounts` has the lines of policy (`p, …`) for each account.
+    `accounts` has the RBAC policy lines (`p, …`) for each account.
     """
-    children = Children(folder)
+    processes = Processes(folder)
     with ExitStack() as stack:
-        stack.callback(children.stop)
-        started = _start(find, children, folder, accounts)
-        stack.callback(started.kubernetes.http.close)
-        yield started
+        stack.callback(processes.stop)
+        argo_cd = _start(find, processes, folder, accounts)
+        stack.callback(argo_cd.kubernetes.http.close)
+        yield argo_cd
 
 
-def _start(find: Find, children: Children, folder: Path, accounts: Mapping[str, str]) -> ArgoCd:
-    ports = dict(zip(PARTS + MORE_PARTS, free_ports(len(PARTS + MORE_PARTS)), strict=True))
-    env = _environment(find, folder)
-    _start_redis(find, children, ports)
-    _start_repository_server(find, children, ports, env)
-    kubernetes = start_kubernetes(find, children, folder)
+def _start(
+    find: FindProgram, processes: Processes, folder: Path, accounts: Mapping[str, str]
+) -> ArgoCd:
+    names = SERVER_PORTS + CONTROLLER_PORTS
+    ports = dict(zip(names, find_free_ports(len(names)), strict=True))
+    env = _prepare_environment(find, folder)
+    _start_redis(find, processes, ports)
+    _start_repository_server(find, processes, ports, env)
+    kubernetes = start_kubernetes(find, processes, folder)
     crds = find("argocd").parent / "crds"
     kubernetes.apply(
-        *(_read(path) for path in sorted(crds.glob("*-crd.yaml"))),
+        *(_read_yaml(path) for path in sorted(crds.glob("*-crd.yaml"))),
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "argocd"}},
-        *_configuration(accounts),
+        *_make_config_objects(accounts),
     )
-    _until_defined(children, kubernetes)
+    _wait_for_crds(processes, kubernetes)
     env = {**env, "KUBECONFIG": str(kubernetes.kubeconfig)}
-    _start_server(find, children, ports, env)
-    _start_controllers(find, children, ports, env)
+    _start_server(find, processes, ports, env)
+    _start_controllers(find, processes, ports, env)
     address = f"http://127.0.0.1:{ports['server']}"
-    children.until("argocd-server", lambda: _healthy(address))
-    tokens = _tokens(children, kubernetes, address, accounts)
-    children.until("argocd-repo-server", lambda: listens(ports["repo"]))
-    return ArgoCd(address, kubernetes, tokens, children)
+    processes.wait_until("argocd-server", lambda: _is_healthy(address))
+    tokens = _create_tokens(processes, kubernetes, address, accounts)
+    processes.wait_until("argocd-repo-server", lambda: is_listening(ports["repo"]))
+    return ArgoCd(address, kubernetes, tokens, processes)
 
 
-def _read(path: Path) -> Any:
+def _read_yaml(path: Path) -> Any:
     # Use the C loader: the Python one takes seconds for the largest file (1 MB).
     return yaml.load(path.read_text(), Loader=yaml.CSafeLoader)
 
 
-def _environment(find: Find, folder: Path) -> dict[str, str]:
+def _prepare_environment(find: FindProgram, folder: Path) -> dict[str, str]:
     folders = [folder / name for name in ("home", "tmp", "tls", "ssh")]
     for path in folders:
         path.mkdir()
@@ -126,17 +137,17 @@ def _environment(find: Find, folder: Path) -> dict[str, str]:
     }
 
 
-def _start_redis(find: Find, children: Children, ports: Mapping[str, int]) -> None:
+def _start_redis(find: FindProgram, processes: Processes, ports: Mapping[str, int]) -> None:
     program = str(find("redis-server"))
     options = ["--bind", "127.0.0.1", "--port", str(ports["redis"])]
     persistence = ["--save", "", "--appendonly", "no"]
-    children.start("redis-server", [program, *options, *persistence], {"PATH": os.defpath})
+    processes.start("redis-server", [program, *options, *persistence], {"PATH": os.defpath})
 
 
 def _start_repository_server(
-    find: Find, children: Children, ports: Mapping[str, int], env: Mapping[str, str]
+    find: FindProgram, processes: Processes, ports: Mapping[str, int], env: Mapping[str, str]
 ) -> None:
-    children.start(
+    processes.start(
         "argocd-repo-server",
         [
             str(find("argocd")),
@@ -152,13 +163,13 @@ def _start_repository_server(
 
 
 def _start_server(
-    find: Find, children: Children, ports: Mapping[str, int], env: Mapping[str, str]
+    find: FindProgram, processes: Processes, ports: Mapping[str, int], env: Mapping[str, str]
 ) -> None:
-    children.start(
+    processes.start(
         "argocd-server",
         [
             str(find("argocd")),
-            *_reaches(ports),
+            *_make_connection_flags(ports),
             "--insecure",  # plain HTTP, on loopback; callers still need a token
             "--address=127.0.0.1",
             f"--port={ports['server']}",
@@ -170,15 +181,15 @@ def _start_server(
 
 
 def _start_controllers(
-    find: Find, children: Children, ports: Mapping[str, int], env: Mapping[str, str]
+    find: FindProgram, processes: Processes, ports: Mapping[str, int], env: Mapping[str, str]
 ) -> None:
     program = str(find("argocd"))
-    children.start(
+    processes.start(
         "argocd-application-controller",
-        [program, *_reaches(ports), f"--metrics-port={ports['controller-metrics']}"],
+        [program, *_make_connection_flags(ports), f"--metrics-port={ports['controller-metrics']}"],
         {**env, "ARGOCD_BINARY_NAME": "argocd-application-controller"},
     )
-    children.start(
+    processes.start(
         "argocd-applicationset-controller",
         [
             program,
@@ -193,69 +204,67 @@ def _start_controllers(
     )
 
 
-def _reaches(ports: Mapping[str, int]) -> list[str]:
+def _make_connection_flags(ports: Mapping[str, int]) -> list[str]:
     repository = [f"--repo-server=127.0.0.1:{ports['repo']}", "--repo-server-plaintext"]
     return [*repository, f"--redis=127.0.0.1:{ports['redis']}", "--namespace=argocd"]
 
 
-def _configuration(accounts: Mapping[str, str]) -> list[dict[str, Any]]:
+def _make_config_objects(accounts: Mapping[str, str]) -> list[dict[str, Any]]:
     config = {f"accounts.{name}": "apiKey" for name in accounts}
     access = {"policy.default": "", "policy.csv": "\n".join(accounts.values())}
     return [
-        _configured("ConfigMap", "argocd-cm", {"data": config}),
-        _configured("ConfigMap", "argocd-rbac-cm", {"data": access}),
-        _configured("Secret", "argocd-secret", {"type": "Opaque"}),
+        _make_config_object("ConfigMap", "argocd-cm", {"data": config}),
+        _make_config_object("ConfigMap", "argocd-rbac-cm", {"data": access}),
+        _make_config_object("Secret", "argocd-secret", {"type": "Opaque"}),
         *(
-            _configured("ConfigMap", name, {})
+            _make_config_object("ConfigMap", name, {})
             for name in ("argocd-gpg-keys-cm", "argocd-ssh-known-hosts-cm", "argocd-tls-certs-cm")
         ),
     ]
 
 
-def _configured(kind: str, name: str, fields: Mapping[str, Any]) -> dict[str, Any]:
+def _make_config_object(kind: str, name: str, fields: Mapping[str, Any]) -> dict[str, Any]:
     # Argo CD ignores objects without this label.
     labels = {"app.kubernetes.io/part-of": "argocd"}
-    about = {"name": name, "namespace": "argocd", "labels": labels}
-    return {"apiVersion": "v1", "kind": kind, "metadata": about, **fields}
+    metadata = {"name": name, "namespace": "argocd", "labels": labels}
+    return {"apiVersion": "v1", "kind": kind, "metadata": metadata, **fields}
 
 
-def _until_defined(children: Children, kubernetes: Kubernetes) -> None:
-    """Wait until a new definition is served."""
-
-    def served() -> bool:
-        answered = kubernetes.http.get("/apis/argoproj.io/v1alpha1")
-        return answered.is_success and {
-            resource["name"] for resource in answered.json()["resources"]
+def _wait_for_crds(processes: Processes, kubernetes: Kubernetes) -> None:
+    def are_served() -> bool:
+        response = kubernetes.http.get("/apis/argoproj.io/v1alpha1")
+        return response.is_success and {
+            resource["name"] for resource in response.json()["resources"]
         } >= {
             "applications",
             "applicationsets",
             "appprojects",
         }
 
-    children.until("kube-apiserver", served)
+    processes.wait_until("kube-apiserver", are_served)
 
 
-def _healthy(address: str) -> bool:
+def _is_healthy(address: str) -> bool:
     try:
         return httpx.get(f"{address}/healthz").is_success
     except httpx.TransportError:
         return False
 
 
-def _tokens(
-    children: Children, kubernetes: Kubernetes, address: str, accounts: Mapping[str, str]
+def _create_tokens(
+    processes: Processes, kubernetes: Kubernetes, address: str, accounts: Mapping[str, str]
 ) -> dict[str, str]:
     """Create a token for each account with the API, as an administrator does."""
-    # The server writes the first password where administrators find it.
-    children.until(
+    # The server writes the initial admin password to this Secret.
+    processes.wait_until(
         "argocd-server",
         lambda: kubernetes.get("Secret", "argocd-initial-admin-secret") is not None,
     )
     secret = kubernetes.get("Secret", "argocd-initial-admin-secret") or {}
     password = base64.b64decode(secret["data"]["password"]).decode()
     with httpx.Client(base_url=f"{address}/api/v1", timeout=30) as api:
-        named = {"username": "admin", "password": password}
-        session = api.post("/session", json=named).raise_for_status().json()["token"]
+        credentials = {"username": "admin", "password": password}
+        session = api.post("/session", json=credentials).raise_for_status().json()["token"]
         api.headers["Authorization"] = f"Bearer {session}"
         return {
             name: api.post(f"/account/{name}/token", json={}).raise_for_status().json()["token"]

@@ -4,7 +4,6 @@ import os
 import pwd
 import secrets
 import shutil
-import socket
 import subprocess
 import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -17,17 +16,17 @@ import pytest
 from foretell.kit.http import HttpClient, HttpOptions
 from foretell.settings import make_settings
 from foretell.testing.agents import agent_tools
-from tests.real.argo_children import Children
-from tests.real.argo_kubernetes import Kubernetes, start_kubernetes
+from tests.real.api_server import Kubernetes, start_kubernetes
 from tests.real.argo_server import ArgoCd, start_argo_cd
 from tests.real.debian_root import build_debian_root
 from tests.real.gitops import CANARY, Planner
 from tests.real.image import Image, build_image
 from tests.real.operator_cluster import Cluster, start_cluster
 from tests.real.operator_scenario import KillableClient
-from tests.real.programs.build import Missing, find, version_of
+from tests.real.processes import Processes, find_free_ports
+from tests.real.programs.build import MissingProgram, find, read_version
 
-_USED = "real program"
+_PROGRAM_PROPERTY = "real program"
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -39,31 +38,31 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Print the versions of the programs that the tests used."""
-    used = {
+    versions = {
         str(value)
         for reports in terminalreporter.stats.values()
         for report in reports
         for name, value in getattr(report, "user_properties", ())
-        if name == _USED
+        if name == _PROGRAM_PROPERTY
     }
     terminalreporter.section("real programs used")
-    for line in sorted(used) or ["none"]:
+    for line in sorted(versions) or ["none"]:
         terminalreporter.write_line(line)
 
 
-def _skip_or_fail(missing: Missing) -> NoReturn:
+def _skip_or_fail(error: MissingProgram) -> NoReturn:
     if os.environ.get("CI") == "true":
-        pytest.fail(str(missing), pytrace=False)
-    pytest.skip(str(missing))
+        pytest.fail(str(error), pytrace=False)
+    pytest.skip(str(error))
 
 
 def _find(name: str, item: pytest.Item | None) -> Path:
     try:
         path = find(name)
-    except Missing as missing:
-        _skip_or_fail(missing)
+    except MissingProgram as error:
+        _skip_or_fail(error)
     if item is not None:
-        item.user_properties.append((_USED, f"{name}: {version_of(name)}, {path}"))
+        item.user_properties.append((_PROGRAM_PROPERTY, f"{name}: {read_version(name)}, {path}"))
     return path
 
 
@@ -85,8 +84,8 @@ def debian_root() -> Path:
     """
     try:
         return build_debian_root()
-    except Missing as missing:
-        _skip_or_fail(missing)
+    except MissingProgram as error:
+        _skip_or_fail(error)
 
 
 @pytest.fixture(scope="session")
@@ -96,19 +95,21 @@ def image(debian_root: Path) -> Iterator[Image]:
         yield built
 
 
+@pytest.fixture
+def data_folder() -> Iterator[str]:
+    """Return a folder that PostgreSQL's user can access, unlike `tmp_path`."""
+    with tempfile.TemporaryDirectory(prefix="foretell-test-") as folder:
+        Path(folder).chmod(0o755)
+        yield folder
+
+
 def _choose_account() -> str | None:
     """Return the account for the server, because PostgreSQL refuses to run as root."""
     return "nobody" if os.geteuid() == 0 else None
 
 
-def _find_free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
-class _Server:
-    """A cluster in its own folder, on a free port, with a password."""
+class _PostgresServer:
+    """A server in its own folder, on a free port, with a password."""
 
     def __init__(self, bin_folder: Path, folder: Path) -> None:
         self._bin = bin_folder
@@ -136,7 +137,7 @@ class _Server:
                 timeout=120,
             )
         if completed.returncode != 0:
-            pytest.fail(f"{program} ended with {completed.returncode}:\n{self._log.read_text()}")
+            pytest.fail(f"{program} exited with {completed.returncode}:\n{self._log.read_text()}")
 
     def start(self) -> str:
         self._password_file.write_text(self._password)
@@ -151,7 +152,7 @@ class _Server:
             "--encoding=UTF8",
         ]
         self._run("initdb", "--username=foretell", "--no-sync", *auth_options, str(self._data))
-        port = _find_free_port()
+        (port,) = find_free_ports(1)
         options = (
             f"-p {port} -c listen_addresses=127.0.0.1 -c unix_socket_directories= -c fsync=off"
         )
@@ -169,25 +170,25 @@ def server_postgres() -> Iterator[str]:
     """Start a PostgreSQL server for this session, and return its DSN."""
     bin_folder = _find("postgres", None).parent
     with tempfile.TemporaryDirectory(prefix="foretell-postgres-") as folder:
-        server = _Server(bin_folder, Path(folder))
+        server = _PostgresServer(bin_folder, Path(folder))
         try:
             yield server.start()
         finally:
             server.stop()
 
 
-MINIMAL = Path(__file__).parents[2] / "docs" / "agents" / "argo-cd-rbac.csv"
+DOCUMENTED_POLICY = Path(__file__).parents[2] / "docs" / "agents" / "argo-cd-rbac.csv"
 ACCOUNTS = {
-    "foretell": MINIMAL.read_text(encoding="utf-8"),
+    "foretell": DOCUMENTED_POLICY.read_text(encoding="utf-8"),
     # The documented permissions for temporary Applications in a separate project.
-    "planner": MINIMAL.read_text(encoding="utf-8")
+    "planner": DOCUMENTED_POLICY.read_text(encoding="utf-8")
     .replace("foretell", "planner")
     .replace("*/*-plan-????????", "plans/*"),
     "reader": "p, reader, applications, get, default/*, allow\n",
     "elsewhere": "p, elsewhere, applications, *, other/*, allow\n",
     "stranger": "",
 }
-"""Accounts of the real Argo CD, with their lines of its policy."""
+"""Accounts of the real Argo CD, with their RBAC policy lines."""
 
 
 @pytest.fixture(scope="session")
@@ -204,13 +205,13 @@ def argo_cd() -> Iterator[ArgoCd]:
 def kubernetes() -> Iterator[Kubernetes]:
     """Start a real API server without Argo CD for this session."""
     with tempfile.TemporaryDirectory(prefix="foretell-kubernetes-") as folder:
-        children = Children(Path(folder))
+        processes = Processes(Path(folder))
         try:
-            started = start_kubernetes(lambda name: _find(name, None), children, Path(folder))
+            started = start_kubernetes(lambda name: _find(name, None), processes, Path(folder))
             with closing(started.http):
                 yield started
         finally:
-            children.stop()
+            processes.stop()
 
 
 @pytest.fixture(scope="session")
@@ -221,7 +222,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="module")
-def operated_cluster() -> Iterator[Cluster]:
+def cluster_with_operator() -> Iterator[Cluster]:
     """Start an API server and `foretell operator`."""
     with start_cluster(lambda name: _find(name, None)) as started:
         started.start_operator()

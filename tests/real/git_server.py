@@ -11,7 +11,7 @@ from threading import Thread
 
 
 @contextmanager
-def git_server(root: Path, before_request: Callable[[], object] = lambda: None) -> Iterator[str]:
+def serve_git(root: Path, before_request: Callable[[], object] = lambda: None) -> Iterator[str]:
     """Serve every repository below `root`, and return the address."""
 
     class Handler(BaseHTTPRequestHandler):

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.real.programs.build import cache_folder
+from tests.real.programs.build import get_cache_folder
 
 ROOT = Path(__file__).parents[2]
 NAME = "localhost/foretell:test"
@@ -50,7 +50,7 @@ class Image:
 @contextmanager
 def build_image(find: Callable[[str], Path], debian_root: Path) -> Iterator[Image]:
     """Build and mount the image, with the programs that are already built. Layers are cached."""
-    storage = cache_folder() / "containers"
+    storage = get_cache_folder() / "containers"
     buildah = [str(find("buildah")), f"--root={storage}/images", f"--runroot={storage}/run"]
 
     def run(*arguments: str) -> str:

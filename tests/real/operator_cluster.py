@@ -23,9 +23,9 @@ from foretell.controller.scope import decode_secret_data, make_owner_reference
 from foretell.kit.clock import SystemClock
 from foretell.kit.kubernetes.client import API_VERSIONS, Object
 from foretell.kit.kubernetes.config import Context, load_context
-from tests.real.argo_children import Children, free_ports, listens
-from tests.real.argo_kubernetes import Find, Kubernetes, start_kubernetes
+from tests.real.api_server import FindProgram, Kubernetes, start_kubernetes
 from tests.real.operator_pod import run_container
+from tests.real.processes import Processes, find_free_ports, is_listening
 from tests.real.programs.build import find
 
 ROOT = Path(__file__).parents[2]
@@ -48,7 +48,7 @@ class Namespace:
         return f"{root}/namespaces/{self.name}/{kind.lower()}s/{name}".rstrip("/")
 
     def get(self, kind: str, name: str) -> Object:
-        return self.api.answer("GET", self.path(kind, name))
+        return self.api.request_json("GET", self.path(kind, name))
 
     def select(self, kind: str) -> dict[str, Object]:
         return {item["metadata"]["name"]: item for item in self.get(kind, "")["items"]}
@@ -56,14 +56,16 @@ class Namespace:
     def create(self, kind: str, name: str, metadata=None, **fields: Any) -> Object:
         header = {"apiVersion": API_VERSIONS[kind], "kind": kind}
         body = header | {"metadata": {"name": name, **(metadata or {})}} | fields
-        return self.api.answer("POST", self.path(kind), json=body)
+        return self.api.request_json("POST", self.path(kind), json=body)
 
     def patch(self, kind: str, name: str, **fields: Any) -> Object:
         path = self.path(kind, f"{name}/status" if "status" in fields else name)
-        return self.api.answer("PATCH", path, json=fields, headers=MERGE)
+        return self.api.request_json("PATCH", path, json=fields, headers=MERGE)
 
     def delete(self, kind: str, name: str, cascade: str = "Background") -> None:
-        self.api.answer("DELETE", self.path(kind, name), params={"propagationPolicy": cascade})
+        self.api.request_json(
+            "DELETE", self.path(kind, name), params={"propagationPolicy": cascade}
+        )
 
     def list_startable_jobs(self) -> list[Object]:
         """Return the unfinished Jobs whose Secret exists."""
@@ -98,20 +100,22 @@ class Namespace:
 
     def end_job(self, job: Object, now: datetime, failure: str = "") -> None:
         """Write the status that the Job controller would write."""
-        at = now.isoformat()
+        timestamp = now.isoformat()
         types = ("FailureTarget", "Failed") if failure else ("SuccessCriteriaMet", "Complete")
-        condition = {"status": "True", "reason": failure, "lastTransitionTime": at}
+        condition = {"status": "True", "reason": failure, "lastTransitionTime": timestamp}
         conditions = [condition | {"type": name} for name in types]
-        times = {"startTime": at, "completionTime": None if failure else at}
+        times = {"startTime": timestamp, "completionTime": None if failure else timestamp}
         self.patch("Job", job["metadata"]["name"], status={"conditions": conditions, **times})
 
 
 class Cluster:
     """An API server with the operator's CRDs and roles. Its administrator is alice."""
 
-    def __init__(self, api: Kubernetes, children: Children, folder: Path, find: Find) -> None:
-        self.api, self.children, self.folder = api, children, folder
-        self.port, self.metrics_port = free_ports(2)
+    def __init__(
+        self, api: Kubernetes, processes: Processes, folder: Path, find: FindProgram
+    ) -> None:
+        self.api, self.processes, self.folder = api, processes, folder
+        self.port, self.metrics_port = find_free_ports(2)
         self.path = os.pathsep.join([str(BIN), str(find("kubectl").parent), os.defpath])
         self.tofu = find("tofu")
         self.kubeconfig = self._write_kubeconfig("alice", api.http.headers["Authorization"][7:])
@@ -144,18 +148,18 @@ class Cluster:
     def log_in(self, namespace: str, account: str) -> Path:
         """Return a kubeconfig for a ServiceAccount."""
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
-        response = self.api.answer("POST", path, json={"spec": {"expirationSeconds": 86400}})
+        response = self.api.request_json("POST", path, json={"spec": {"expirationSeconds": 86400}})
         return self._write_kubeconfig(account, response["status"]["token"])
 
     def create_namespace(self) -> Namespace:
         """Create a namespace in which Jobs can run."""
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         body = {"metadata": {"generateName": "test-", "labels": labels}}
-        name = self.api.answer("POST", "/api/v1/namespaces", json=body)["metadata"]["name"]
+        name = self.api.request_json("POST", "/api/v1/namespaces", json=body)["metadata"]["name"]
         account, binding = yaml.safe_load_all((EXAMPLES / "access.yaml").read_text())
-        self.api.answer("POST", f"/api/v1/namespaces/{name}/serviceaccounts", json=account)
+        self.api.request_json("POST", f"/api/v1/namespaces/{name}/serviceaccounts", json=account)
         path = f"/apis/{binding['apiVersion']}/namespaces/{name}/rolebindings"
-        self.api.answer("POST", path, json=binding)
+        self.api.request_json("POST", path, json=binding)
         return Namespace(self.api, name)
 
     def start_operator(self) -> None:
@@ -165,8 +169,8 @@ class Cluster:
         ports = [f"--port={self.port}", f"--metrics-port={self.metrics_port}"]
         environment = {"KUBECONFIG": str(self.manager_kubeconfig), "HOME": str(self.folder)}
         command = [str(BIN / "foretell"), "operator", f"--runner-image={RUNNER_IMAGE}", *ports]
-        self.children.start("operator", command, environment)
-        self.children.until("operator", lambda: listens(self.metrics_port))
+        self.processes.start("operator", command, environment)
+        self.processes.wait_until("operator", lambda: is_listening(self.metrics_port))
 
     def run_jobs(self, namespace: Namespace) -> int:
         """Run each waiting Job with the example module that its image names. Return their count."""
@@ -246,15 +250,15 @@ def _simulate_cluster_api(namespace: Namespace) -> None:
 
 
 @contextmanager
-def start_cluster(find_program: Find = find) -> Iterator[Cluster]:
+def start_cluster(find_program: FindProgram = find) -> Iterator[Cluster]:
     with tempfile.TemporaryDirectory(prefix="foretell-operator-") as folder:
-        children = Children(Path(folder))
+        processes = Processes(Path(folder))
         try:
-            api = start_kubernetes(find_program, children, Path(folder))
+            api = start_kubernetes(find_program, processes, Path(folder))
             with closing(api.http):
-                yield Cluster(api, children, Path(folder), find_program)
+                yield Cluster(api, processes, Path(folder), find_program)
         finally:
-            children.stop()
+            processes.stop()
 
 
 def format_export(first: Cluster, second: Cluster, clusterctl: Path) -> str:

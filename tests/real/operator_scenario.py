@@ -44,7 +44,7 @@ def format_result(error: str = "", step: str | None = None, **fields: Any) -> st
 
 
 class Killed(BaseException):
-    """The operator's process ends."""
+    """Simulates a kill of the operator's process."""
 
 
 class KillableClient(Client):
@@ -112,11 +112,11 @@ class Scenario:
             self.namespace.patch("Secret", self.state, data=data)
             await self.fake_result()
         else:
-            await self.finish()
+            await self.run_job()
             self._first_states[self.target.kind] = self.namespace.get("Secret", self.state)["data"]
 
     async def reconcile(self) -> None:
-        """Reconcile with a new manager, which remembers nothing."""
+        """Reconcile with a new manager, which has no state in memory."""
         self.client.writes = []
         self.delay = await Manager(self.client, self.clock, RUNNER_IMAGE).reconcile(self.target)
         [self.job] = self.namespace.list_startable_jobs() or [{}]
@@ -143,17 +143,17 @@ class Scenario:
     async def pause(self, paused: bool = True) -> None:
         await self.patch("Cluster", spec={"paused": paused})
 
-    async def export(self, network: str) -> None:
+    async def export_network(self, network: str) -> None:
         await self.patch(CLUSTER, status={"exports": {"network": network}})
 
-    async def rotate(self, token: str = "second") -> None:
+    async def rotate_token(self, token: str = "second") -> None:
         await self.patch("Secret", "bootstrap", stringData={"value": token})
 
-    async def roll(self, version: str = "v2") -> None:
+    async def set_version(self, version: str = "v2") -> None:
         await self.patch("MachinePool", spec={"template": {"spec": {"version": version}}})
 
     async def approve(self, user: str = "alice", name: str = "") -> str:
-        name = name or self.pending
+        name = name or self.pending_plan
         await self.patch("TerraformPlan", name, spec={"approved": True, "approvedBy": user})
         return name
 
@@ -161,37 +161,37 @@ class Scenario:
         self.namespace.delete(kind, name)
         await self.reconcile()
 
-    async def end(self, failure: str = "") -> str:
+    async def end_job(self, failure: str = "") -> str:
         """End the running Job without touching its pod, and return its name."""
         name = self.job_name
         self.namespace.end_job(self.job, self.clock.now(), failure)
         await self.reconcile()
         return name
 
-    async def finish(self, error: str = "") -> str:
+    async def run_job(self, error: str = "") -> str:
         """Run the Job, check the kind of its error, and return its name."""
         self.result = self.cluster.run_pod(self.namespace, self.job, self.module, self.runtime)
         assert (get_field(self.result, "error", "kind") or "") == error, self.result
-        return await self.end("BackoffLimitExceeded" if error else "")
+        return await self.end_job("BackoffLimitExceeded" if error else "")
 
     async def fake_result(self, error: str = "", step: str | None = None, **fields: Any) -> str:
         """End the Job with a given result, without running it. Return its name."""
         self.namespace.end_pod(self.job, int(bool(error)), format_result(error, step, **fields))
-        return await self.end("BackoffLimitExceeded" if error else "")
+        return await self.end_job("BackoffLimitExceeded" if error else "")
 
-    async def block(self) -> str:
-        return await self.finish("blocked")
+    async def run_blocked_job(self) -> str:
+        return await self.run_job("blocked")
 
-    async def fail(self, outage: str = "apply") -> str:
+    async def run_failing_job(self, outage: str = "apply") -> str:
         """Run the Job during an outage at `init`, `plan`, `apply` or `apply-end`."""
         self.cloud["outage"] = outage
-        name = await self.finish("step")
+        name = await self.run_job("step")
         self.cloud["outage"] = ""
         assert self.result["error"]["step"] == outage.removesuffix("-end"), self.result
         return name
 
     async def run_drift_check(self, detected: bool = True) -> None:
-        await self.finish()
+        await self.run_job()
         assert self.result["drift"]["detected"] == detected
 
     async def move(self) -> None:
@@ -234,12 +234,12 @@ class Scenario:
         return self.namespace.get(self.target.kind, "demo")
 
     @property
-    def pending(self) -> str:
+    def pending_plan(self) -> str:
         return get_field(self.document, "status", "pendingPlanRef", "name") or ""
 
     @property
-    def command(self) -> str:
-        return format_approve_command(self.namespace.name, self.pending)
+    def approve_command(self) -> str:
+        return format_approve_command(self.namespace.name, self.pending_plan)
 
     @property
     def job_name(self) -> str:
@@ -288,7 +288,7 @@ class Scenario:
         return {key.removeprefix("captf.io/"): value for key, value in annotations.items()}
 
     def plan(self, name: str = "") -> Object:
-        return self.namespace.get("TerraformPlan", name or self.pending)
+        return self.namespace.get("TerraformPlan", name or self.pending_plan)
 
     def phase(self, name: str) -> str:
         """Return the phase of a plan, and the reason of its condition Approved."""

@@ -53,7 +53,7 @@ def foretell(request, real_program, tmp_path: Path, monkeypatch, capfd) -> Foret
     return run_command
 
 
-def shell(script: str, code: int = 0, **variables: str) -> str:
+def run_shell(script: str, code: int = 0, **variables: str) -> str:
     env = {**os.environ, "PATH": f"{FORETELL.parent}:{os.environ['PATH']}", **variables}
     process = subprocess.run(["sh", "-ec", script], env=env, capture_output=True, text=True)
     assert process.returncode == code, process.stdout + process.stderr
@@ -63,7 +63,9 @@ def shell(script: str, code: int = 0, **variables: str) -> str:
 
 def hash_plan(foretell: Foretell, options: str = "") -> str:
     terraform = '"$FORETELL_TERRAFORM" -chdir=infra'
-    shell(f"{terraform} plan -out=p {options} > /dev/null; {terraform} show -json p > plan.json")
+    run_shell(
+        f"{terraform} plan -out=p {options} > /dev/null; {terraform} show -json p > plan.json"
+    )
     return foretell("tfplan hash plan.json").strip()
 
 
@@ -83,7 +85,7 @@ async def plan_pull_request(head: str) -> str:
     write_event(event, head)
     async with serve_github(github) as address:
         variables = make_github_variables(address, event) | {"GITHUB_TOKEN": GITHUB_TOKEN}
-        await asyncio.to_thread(shell, find_command(PLAN_WORKFLOW), 0, **variables)
+        await asyncio.to_thread(run_shell, find_command(PLAN_WORKFLOW), 0, **variables)
     (comment,) = github.comments.values()
     assert_no_secret(comment.body)
     return comment.body
@@ -91,15 +93,17 @@ async def plan_pull_request(head: str) -> str:
 
 def test_the_hash_on_the_pull_request_approves_exactly_its_plan(foretell: Foretell) -> None:
     Path("inventory.yaml").write_text(INVENTORY)
-    shell("git init -q; git add .; git -c user.name=a -c user.email=a@example.com commit -qm infra")
-    shell("git update-ref refs/remotes/origin/main HEAD")
-    comment = asyncio.run(plan_pull_request(shell("git rev-parse HEAD").strip()))
+    run_shell(
+        "git init -q; git add .; git -c user.name=a -c user.email=a@example.com commit -qm infra"
+    )
+    run_shell("git update-ref refs/remotes/origin/main HEAD")
+    comment = asyncio.run(plan_pull_request(run_shell("git rev-parse HEAD").strip()))
     MODULE.write_text(MAIN.replace("small", "large"))
     assert DIFFERENCE in foretell(f"apply infra --expect-plan {find_hash(comment)}", 1)
     assert not STATE.exists()
     MODULE.write_text(MAIN)
     shutil.rmtree("cache/fingerprints")
-    assert "1 added" in shell(find_command(APPLY_WORKFLOW), HASH=find_hash(comment))
+    assert "1 added" in run_shell(find_command(APPLY_WORKFLOW), HASH=find_hash(comment))
     assert "small" in STATE.read_text()
 
 
@@ -150,7 +154,7 @@ def test_closing_the_terminal_keeps_the_state(foretell: Foretell) -> None:
     script = f"export APPLY_PID=$$; {find_command(APPLY_WORKFLOW)} --allow-provisioners 2>&1"
     previous = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
     try:
-        assert "Interrupted at step apply" in shell(script, 1, HASH=hash_plan(foretell))
+        assert "Interrupted at step apply" in run_shell(script, 1, HASH=hash_plan(foretell))
     finally:
         signal.signal(signal.SIGHUP, previous)
     assert "small" in STATE.read_text()
@@ -168,7 +172,7 @@ def test_a_provisioner_added_after_the_approval_does_not_run(foretell: Foretell)
     child = Path("child/main.tf")
     child.parent.mkdir()
     child.write_text("resource terraform_data a { count = 1 }")
-    shell('"$FORETELL_TERRAFORM" -chdir=infra init')
+    run_shell('"$FORETELL_TERRAFORM" -chdir=infra init')
     command = f"apply infra --expect-plan {hash_plan(foretell)}"
     touch = 'provisioner local-exec {\ncommand = "touch ../ran"\nwhen = create\n}'
     child.write_text(f"resource terraform_data a {{\ncount = 1\n{touch}\n}}")
@@ -210,7 +214,7 @@ def test_errors_do_not_quote_variables_files(foretell: Foretell) -> None:
         assert "canary" not in output
 
 
-def test_a_refusal_masks_what_the_options_name(foretell: Foretell, monkeypatch) -> None:
+def test_a_refusal_applies_the_masking_options(foretell: Foretell, monkeypatch) -> None:
     values = '["pear", "plum", { c = "lime", d = "fig-42" }, "kiwi"]'
     MODULE.write_text(f"resource terraform_data a {{ input = {values} }}")
     monkeypatch.setenv("FRUIT", "pear")

@@ -5,7 +5,6 @@ import os
 import signal
 import subprocess
 import sys
-import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -16,84 +15,70 @@ import structlog
 from foretell.agents.argocd.parents import PREVIEW_NAME
 from foretell.cli.app import run
 from foretell.inventory.load import load_inventory
-from tests.real.argo_children import PATIENCE_SECONDS
 from tests.real.argo_repository import (
-    CONFIG,
+    CONFIG_MAP,
     FILES,
-    SLOW,
+    SLOW_TEMPLATE,
     Repository,
-    a_repository,
     app_of_apps,
     application,
     application_set,
+    make_repository,
 )
 from tests.real.argo_server import ArgoCd
+from tests.real.processes import TIMEOUT_SECONDS
 
 REFRESH = {"argocd.argoproj.io/refresh": "hard"}
 """Makes Argo CD look up the branch again, whose commit it has cached."""
-Planned = Callable[..., list[dict[str, Any]]]
-
-
-def temporary(argo_cd: ArgoCd) -> set[str]:
-    return {name for name in argo_cd.kubernetes.names("Application") if "-plan-" in name}
+PlanRunner = Callable[..., list[dict[str, Any]]]
 
 
 @pytest.fixture
 def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Repository:
-    local = a_repository(tmp_path / "repository")
-    monkeypatch.chdir(local.folder)
-    return local
+    repository = make_repository(tmp_path / "repository")
+    monkeypatch.chdir(repository.folder)
+    return repository
 
 
 @pytest.fixture(autouse=True)
-def world(
+def applications(
     argo_cd: ArgoCd, repository: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[None]:
     """Deploy a plain folder, two sources, an ApplicationSet of two, and an app of apps."""
     kubernetes = argo_cd.kubernetes
     kubernetes.create(application("config", repository.source("plain")))
-    kubernetes.create(application("shop", *repository.chart_with_values()))
+    kubernetes.create(application("shop", *repository.make_chart_sources()))
     kubernetes.create(application_set("fleet", repository.source("chart"), "eu", "us"))
     child = application("child", repository.source("kustom/eu"))
     kubernetes.create(app_of_apps(repository, "parent", child))
     for name in ("config", "shop", "fleet-eu", "fleet-us", "parent", "child"):
-        argo_cd.until_application(name)
+        argo_cd.wait_for_application(name)
     monkeypatch.setenv("ARGOCD_AUTH_TOKEN", argo_cd.tokens["foretell"])
     yield
-    for kind in ("ApplicationSet", "Application"):
-        for name in kubernetes.names(kind):
-            kubernetes.remove(kind, name)
+    argo_cd.delete_applications()
 
 
 @pytest.fixture
-def data_folder() -> Iterator[str]:
-    """Return a data folder outside of pytest's, which the database's user can't enter."""
-    with tempfile.TemporaryDirectory(prefix="foretell-test-") as folder:
-        Path(folder).chmod(0o755)
-        yield folder
-
-
-@pytest.fixture
-def planned(
+def run_plan(
     argo_cd: ArgoCd,
     repository: Repository,
     data_folder: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
     tmp_path: Path,
-) -> Planned:
+) -> PlanRunner:
     """Run `foretell plan --argocd`, check that it leaves nothing behind, and return the targets."""
     structlog.reset_defaults()
     monkeypatch.setenv("FORETELL_DATA_DIR", data_folder)
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
 
     def plan(*options: str, code: int = 0) -> list[dict[str, Any]]:
-        where = ["--argocd", argo_cd.address, "--repo", repository.address]
+        flags = ["--argocd", argo_cd.address, "--repo", repository.address]
         capsys.readouterr()
-        ended = run(["plan", *where, "--output", "json", *options])
+        exit_code = run(["plan", *flags, "--output", "json", *options])
         output = capsys.readouterr()
-        assert ended == code, output.err
-        assert temporary(argo_cd) == set()
+        assert exit_code == code, output.err
+        assert argo_cd.list_temporary_applications() == set()
         plans = json.loads(output.out)
         plans = plans if isinstance(plans, list) else [plans]
         return [target for plan in plans for target in plan["targets"]]
@@ -105,8 +90,8 @@ def test_every_application_becomes_a_target(
     argo_cd: ArgoCd, repository: Repository, tmp_path: Path
 ) -> None:
     file = tmp_path / "inventory.yaml"
-    where = ["--server", argo_cd.address, "--repo", repository.address, "-o", str(file)]
-    assert run(["inventory", "import", "argo-cd", *where]) == 0
+    flags = ["--server", argo_cd.address, "--repo", repository.address, "-o", str(file)]
+    assert run(["inventory", "import", "argo-cd", *flags]) == 0
     assert run(["inventory", "validate", str(file)]) == 0
     inventory = load_inventory([file]).inventory
     assert [deployment.name for deployment in inventory.deployments] == [
@@ -115,10 +100,10 @@ def test_every_application_becomes_a_target(
         "kustom/eu",
         "plain",
     ]
-    creator = {
+    creators = {
         resource.name: resource.metadata.get("madeBy", "") for resource in inventory.resources
     }
-    assert creator == {
+    assert creators == {
         "child": "parent",
         "config": "",
         "fleet-eu": "fleet",
@@ -128,8 +113,8 @@ def test_every_application_becomes_a_target(
     }
 
 
-def test_an_empty_commit_changes_no_target(repository: Repository, planned: Planned) -> None:
-    targets = planned("--sha", repository.commit(), "--detailed-exitcode")
+def test_an_empty_commit_changes_no_target(repository: Repository, run_plan: PlanRunner) -> None:
+    targets = run_plan("--sha", repository.commit(), "--detailed-exitcode")
     assert {target["resourceName"] for target in targets} == {
         "child",
         "config",
@@ -141,11 +126,13 @@ def test_an_empty_commit_changes_no_target(repository: Repository, planned: Plan
     assert {target["hasChanges"] for target in targets} == {False}
 
 
-def test_only_affected_applications_are_planned(repository: Repository, planned: Planned) -> None:
+def test_only_affected_applications_are_planned(
+    repository: Repository, run_plan: PlanRunner
+) -> None:
     base = repository.commit()
     repository.write("envs/production.yaml", "replicas: 9\n")
     repository.write("README.md", "read me\n")
-    (target,) = planned("--sha", repository.commit(), "--base", base, "--into", "main")
+    (target,) = run_plan("--sha", repository.commit(), "--base", base, "--into", "main")
     assert target["resourceName"] == "shop"
     assert target["hasChanges"] is True
     assert "replicas: 9" in json.dumps(target)
@@ -173,27 +160,27 @@ def list_changes(targets: list[dict[str, Any]]) -> dict[str, set[str]]:
 
 
 def test_the_documented_permissions_show_changes_of_applicationsets(
-    argo_cd: ArgoCd, repository: Repository, planned: Planned, monkeypatch: pytest.MonkeyPatch
+    argo_cd: ArgoCd, repository: Repository, run_plan: PlanRunner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sets = {
         name: make_folder_set(repository, name, f"{name}/*") for name in ("team", "old", "move")
     }
     sets["team"]["spec"]["template"]["spec"]["project"] = '{{ "default" }}'
     for name in sets:
-        repository.write(f"{name}/a/config.yaml", CONFIG.format(name=name, color="blue"))
+        repository.write(f"{name}/a/config.yaml", CONFIG_MAP.format(name=name, color="blue"))
     top = app_of_apps(repository, "top", *sets.values())
     top["metadata"]["annotations"] = REFRESH
     argo_cd.kubernetes.create(top)
     for name in sets:
-        argo_cd.until_application(f"{name}-a")
+        argo_cd.wait_for_application(f"{name}-a")
 
     repository.switch("topic")
-    repository.write("team/b/config.yaml", CONFIG.format(name="new", color="blue"))
+    repository.write("team/b/config.yaml", CONFIG_MAP.format(name="new", color="blue"))
     (repository.folder / "team/a/config.yaml").unlink()
     (repository.folder / "apps/top/old.yaml").unlink()
     sets["move"]["spec"]["template"]["spec"]["destination"]["namespace"] = "other"
     app_of_apps(repository, "top", sets["move"])
-    assert list_changes(planned("--base", "main")) == {
+    assert list_changes(run_plan("--base", "main")) == {
         "top": set(),
         "team-a": {"delete default/team"},
         "team-b": {"add default/new"},
@@ -202,7 +189,7 @@ def test_the_documented_permissions_show_changes_of_applicationsets(
     }
 
     monkeypatch.setenv("ARGOCD_AUTH_TOKEN", argo_cd.tokens["reader"])
-    targets = {item["resourceName"]: item for item in planned("--sha", "main", "--base", "main")}
+    targets = {item["resourceName"]: item for item in run_plan("--sha", "main", "--base", "main")}
     assert targets["team-a"]["hasChanges"] is None
     assert "applicationsets, get" in targets["team-a"]["message"]
 
@@ -215,11 +202,11 @@ def test_the_documented_permissions_cannot_create_an_applicationset(
         for name, error in (("intruder", "denied"), ("", "denied"), (PREVIEW_NAME, "is invalid")):
             document["metadata"] = {"name": name, "generateName": "intruder-"}
             assert error in api.post("/applicationsets", json=document).text
-    assert argo_cd.kubernetes.names("ApplicationSet") == {"fleet"}
+    assert argo_cd.kubernetes.list_names("ApplicationSet") == {"fleet"}
 
 
 def test_nested_renamed_and_broken_applications_are_planned(
-    argo_cd: ArgoCd, repository: Repository, planned: Planned
+    argo_cd: ArgoCd, repository: Repository, run_plan: PlanRunner
 ) -> None:
     broken, repaired = (
         application(name, repository.source("kustom/base", targetRevision="deleted"))
@@ -231,7 +218,7 @@ def test_nested_renamed_and_broken_applications_are_planned(
     top["metadata"]["annotations"] = REFRESH
     argo_cd.kubernetes.create(top)
     for name in ("web", "broken", "repaired"):
-        argo_cd.until_application(name)
+        argo_cd.wait_for_application(name)
 
     repository.switch("topic")
     repaired["spec"]["source"]["targetRevision"] = "main"
@@ -239,7 +226,7 @@ def test_nested_renamed_and_broken_applications_are_planned(
     children = application("storefront", plain), inner, repaired
     teams["spec"] = app_of_apps(repository, "teams-v2", *children)["spec"]
     app_of_apps(repository, "top", teams)
-    assert list_changes(planned("--base", "main")) == {
+    assert list_changes(run_plan("--base", "main")) == {
         **{name: set() for name in ("top", "teams", "inner", "broken")},
         "web → storefront": set(),
         "leaf": {"add default/eu-kustom"},
@@ -248,16 +235,16 @@ def test_nested_renamed_and_broken_applications_are_planned(
 
 
 def test_applications_are_planned_as_the_commit_creates_them(
-    argo_cd: ArgoCd, repository: Repository, planned: Planned
+    argo_cd: ArgoCd, repository: Repository, run_plan: PlanRunner
 ) -> None:
     """A child of the app of apps has another source, and an ApplicationSet finds another folder."""
     argo_cd.kubernetes.create(make_folder_set(repository, "overlay", "kustom/*"))
-    argo_cd.until_application("overlay-eu")
+    argo_cd.wait_for_application("overlay-eu")
 
     repository.switch("topic")
     repository.write("kustom/us/kustomization.yaml", FILES["kustom/eu/kustomization.yaml"])
     app_of_apps(repository, "parent", application("child", repository.source("plain")))
-    targets = planned("--sha", "topic", "--base", "main")
+    targets = run_plan("--sha", "topic", "--base", "main")
     assert {target["resourceName"]: target["change"] for target in targets} == {
         "parent": None,
         "child": None,
@@ -269,37 +256,37 @@ def test_applications_are_planned_as_the_commit_creates_them(
 
 
 def test_without_affected_applications_nothing_is_planned(
-    repository: Repository, planned: Planned
+    repository: Repository, run_plan: PlanRunner
 ) -> None:
     base = repository.commit()
     repository.write("README.md", "read me\n")
-    assert planned("--sha", repository.commit(), "--base", base) == []
+    assert run_plan("--sha", repository.commit(), "--base", base) == []
 
 
-def test_with_a_missing_base_everything_is_planned_with_a_warning(
-    repository: Repository, planned: Planned
+def test_with_a_missing_base_everything_is_planned(
+    repository: Repository, run_plan: PlanRunner
 ) -> None:
-    assert len(planned("--sha", repository.commit(), "--base", "no-such-branch")) == 6
+    assert len(run_plan("--sha", repository.commit(), "--base", "no-such-branch")) == 6
 
 
 def test_an_interrupted_plan_leaves_nothing_on_the_server(
     argo_cd: ArgoCd, repository: Repository, data_folder: str
 ) -> None:
-    repository.write("chart/templates/slow.yaml", SLOW)
+    repository.write("chart/templates/slow.yaml", SLOW_TEMPLATE)
     foretell = Path(sys.executable).with_name("foretell")
     command = [str(foretell), "plan", "--argocd", argo_cd.address]
     environ = {"FORETELL_DATA_DIR": data_folder, "FORETELL_CACHE_DIR": data_folder}
-    planning = subprocess.Popen(
+    process = subprocess.Popen(
         [*command, "--repo", repository.address, "--sha", repository.commit()],
         env={**os.environ, **environ},
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
     )
     try:
-        argo_cd.until(lambda: temporary(argo_cd))
-        planning.send_signal(signal.SIGINT)
-        assert planning.wait(PATIENCE_SECONDS) != 0
+        argo_cd.wait_until(argo_cd.list_temporary_applications)
+        process.send_signal(signal.SIGINT)
+        assert process.wait(TIMEOUT_SECONDS) != 0
     finally:
-        planning.kill()
-        planning.wait()
-    assert temporary(argo_cd) == set()
+        process.kill()
+        process.wait()
+    assert argo_cd.list_temporary_applications() == set()

@@ -28,7 +28,7 @@ data: {color: {{ .Values.color | quote }}, namespace: {{ .Release.Namespace }}}
 """
 
 
-def a_chart(folder: Path, color: str) -> Path:
+def write_chart(folder: Path, color: str) -> Path:
     (folder / "templates").mkdir(parents=True)
     (folder / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 1.0.0\n")
     (folder / "values.yaml").write_text(f"color: {color}\n")
@@ -37,11 +37,11 @@ def a_chart(folder: Path, color: str) -> Path:
     return folder
 
 
-async def planned(helm: Path, folder: Path, name: str, *colors: str) -> KindResult:
+async def run_plan(helm: Path, folder: Path, name: str, *colors: str) -> KindResult:
     argocd = FakeArgoCD({"token": ADMIN})
     for branch, color in zip(("main", "head"), colors, strict=True):
         shutil.rmtree(folder / branch, ignore_errors=True)
-        content = HelmFolder(helm, a_chart(folder / branch, color))
+        content = HelmFolder(helm, write_chart(folder / branch, color))
         argocd.repository(URL).commit(branch, {"chart": content})
     source = {"repoURL": URL, "path": "chart", "targetRevision": "main"}
     await argocd.deploy(make_application(name, source))
@@ -61,7 +61,7 @@ async def planned(helm: Path, folder: Path, name: str, *colors: str) -> KindResu
 async def test_an_unchanged_chart_has_no_changes(
     real_program: Callable[[str], Path], tmp_path: Path, length: int
 ) -> None:
-    result = await planned(real_program("helm3"), tmp_path, "a" * length, "blue", "blue")
+    result = await run_plan(real_program("helm3"), tmp_path, "a" * length, "blue", "blue")
     assert result.has_changes is False
     assert "a" * length in result.proposed
 
@@ -69,7 +69,7 @@ async def test_an_unchanged_chart_has_no_changes(
 async def test_only_a_changed_value_shows(
     real_program: Callable[[str], Path], tmp_path: Path
 ) -> None:
-    result = await planned(real_program("helm3"), tmp_path, "web", "blue", "red")
+    result = await run_plan(real_program("helm3"), tmp_path, "web", "blue", "red")
     (change,) = result.resources
     assert (change.additions, change.deletions) == (1, 1)
     assert "+  color: red" in change.diff

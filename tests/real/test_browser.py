@@ -258,7 +258,7 @@ async def test_a_diff_of_forty_thousand_lines(fleet: Fleet, page: Page) -> None:
     await expect(page.locator('ins[data-new="19000"]')).to_be_in_viewport()
 
 
-async def test_hostile_text_stays_text(fleet: Fleet, page: Page) -> None:
+async def test_hostile_text_is_escaped(fleet: Fleet, page: Page) -> None:
     markup = """"'></title></select></hx-partial><img class=attack src=x>{{7*7}}&amp;#?"""
     hostile = f"{markup}\u202e\r\nevent: end\n\n{'w' * 300}"
     change = make_change(hostile, "a: 1\n", f"a: {hostile}\n")

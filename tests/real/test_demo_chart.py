@@ -19,7 +19,7 @@ from foretell.ports import AgentTools
 from foretell.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context
 
-MATCHES = CelSelectors().make_matcher()
+MATCHER = CelSelectors().make_matcher()
 
 
 @pytest.fixture
@@ -29,38 +29,38 @@ async def tools(real_program: Callable[[str], Path], tmp_path: Path) -> AsyncIte
         yield tools
 
 
-async def sides(repository: DemoRepository, revision: str, cache: Path) -> dict[str, Side]:
+async def build_sides(repository: DemoRepository, revision: str, cache: Path) -> dict[str, Side]:
     """Return every target's side at `revision` by the resource's identifier."""
     checkouts = Checkouts(cache)
     sha = await checkouts.resolve(repository.path, revision)
     folder = await checkouts.check_out(repository.path, sha)
     inventory: Inventory = load_inventory([folder / "inventory.yaml"]).inventory
     (deployment,) = inventory.deployments
-    scope = SideBuilder(deployment, MATCHES, Source(str(repository.path), revision))
+    builder = SideBuilder(deployment, MATCHER, Source(str(repository.path), revision))
     targets = select_targets(
-        deployment, inventory.environments, inventory.resources, PlanRequest(""), MATCHES
+        deployment, inventory.environments, inventory.resources, PlanRequest(""), MATCHER
     )
-    rendered = {}
+    sides = {}
     for target in targets:
-        (agent,) = select_agents(deployment, target, inventory.agents, MATCHES)
-        rendered[target.resource.identifier] = scope.build_side(target, agent, Version(revision))
-    return rendered
+        (agent,) = select_agents(deployment, target, inventory.agents, MATCHER)
+        sides[target.resource.identifier] = builder.build_side(target, agent, Version(revision))
+    return sides
 
 
 async def test_each_resource_changes_as_described(tools: AgentTools, tmp_path: Path) -> None:
     repository = await make_repository(tmp_path / "shop")
-    base = await sides(repository, BASE_TAG, tmp_path / "trees")
-    head = await sides(repository, HEAD_TAG, tmp_path / "trees")
+    base = await build_sides(repository, BASE_TAG, tmp_path / "trees")
+    head = await build_sides(repository, HEAD_TAG, tmp_path / "trees")
     agent = HelmAgent(tools)
-    rendered = {}
+    actions = {}
     for name, side in head.items():
         outcome = await agent.plan(make_context("helm", current=base[name], proposed=side), None)
         assert isinstance(outcome, Done)
         manifest = outcome.results[0]
-        rendered[name] = {change.kind: str(change.action) for change in manifest.resources}
+        actions[name] = {change.kind: str(change.action) for change in manifest.resources}
     image = {"Deployment": "modify"}
     scaled = {"HorizontalPodAutoscaler": "add", **image}
-    assert rendered == {
+    assert actions == {
         "dev-1": image,
         "dev-2": image,
         "dev-pinned": {},

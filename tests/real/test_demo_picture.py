@@ -1,37 +1,26 @@
 """The picture in README.md is what `foretell demo` prints.
 
-`FORETELL_WRITE_GOLDEN=1 pytest tests/real/test_demo_picture.py` draws it anew.
+`FORETELL_WRITE_GOLDEN=1 pytest tests/real/test_demo_picture.py` regenerates it.
 """
 
 import os
 import re
 import subprocess
 import sys
-import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from io import StringIO
 from pathlib import Path
 
-import pytest
 from rich.console import Console
 from rich.text import Text
 
 PICTURE = Path(__file__).parents[2] / "docs" / "demo.svg"
 FORETELL = Path(sys.executable).with_name("foretell")
-GROUP = re.compile(r"\S+ \w+  in \S+ / ")
-"""The heading of a diff: what changes, and where."""
+DIFF_HEADING = re.compile(r"\S+ \w+  in \S+ / ")
 
 
-@pytest.fixture
-def data_folder() -> Iterator[str]:
-    """Return a data folder outside of pytest's, which the database's user can't enter."""
-    with tempfile.TemporaryDirectory(prefix="foretell-test-") as folder:
-        Path(folder).chmod(0o755)
-        yield folder
-
-
-def printed(helm: Path, data_folder: str) -> list[Text]:
-    """Return the lines of a terminal."""
+def run_demo(helm: Path, data_folder: str) -> list[Text]:
+    """Return the colored lines that the demo prints."""
     process = subprocess.run(
         [FORETELL, "demo"],
         env={
@@ -50,27 +39,27 @@ def printed(helm: Path, data_folder: str) -> list[Text]:
     return [Text.from_ansi(line) for line in process.stdout.splitlines()]
 
 
-def screen(lines: Sequence[Text]) -> list[Text]:
+def select_excerpt(lines: Sequence[Text]) -> list[Text]:
     """Return everything up to the second diff, and the summary."""
-    groups = [at for at, line in enumerate(lines) if GROUP.match(line.plain)]
-    summary = next(at for at, line in enumerate(lines) if line.plain.startswith("Summary: "))
-    return [Text("$ make demo"), *lines[: groups[1]], Text("…"), lines[summary]]
+    headings = [index for index, line in enumerate(lines) if DIFF_HEADING.match(line.plain)]
+    summary = next(index for index, line in enumerate(lines) if line.plain.startswith("Summary: "))
+    return [Text("$ make demo"), *lines[: headings[1]], Text("…"), lines[summary]]
 
 
-def drawn(lines: Sequence[Text]) -> str:
+def render_svg(lines: Sequence[Text]) -> str:
     width = max(line.cell_len for line in lines) + 1
     console = Console(record=True, width=width, file=StringIO(), force_terminal=True)
     for line in lines:
         console.print(line, soft_wrap=True)
     svg = console.export_svg(title="foretell", unique_id="demo")
-    # Images load no fonts from other servers.
+    # An SVG image can't load fonts from other servers.
     return re.sub(r"<!--.*?-->\s*|@font-face \{.*?\}\s*", "", svg, flags=re.DOTALL) + "\n"
 
 
 def test_the_picture_is_what_the_demo_prints(
     real_program: Callable[[str], Path], data_folder: str
 ) -> None:
-    picture = drawn(screen(printed(real_program("helm4"), data_folder)))
+    picture = render_svg(select_excerpt(run_demo(real_program("helm4"), data_folder)))
     if os.environ.get("FORETELL_WRITE_GOLDEN"):
         PICTURE.write_text(picture)
     assert picture == PICTURE.read_text()

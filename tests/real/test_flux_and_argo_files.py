@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.real.git_server import git_server
+from tests.real.git_server import serve_git
 from tests.real.gitops import (
     CANARY,
     CHART,
@@ -18,11 +18,11 @@ from tests.real.gitops import (
     list_changes,
     manifest,
 )
-from tests.real.test_helm_elsewhere import Site, packed, publish_chart, site
+from tests.real.test_helm_remotes import FakeRemote, archive, publish_chart, remote
 
-__all__ = ["packed", "site"]
-OWN = {"kind": "GitRepository", "name": "flux-system"}
-OWN_CHART = {"spec": {"chart": "./charts/web", "sourceRef": OWN}}
+__all__ = ["archive", "remote"]
+OWN_SOURCE = {"kind": "GitRepository", "name": "flux-system"}
+OWN_CHART = {"spec": {"chart": "./charts/web", "sourceRef": OWN_SOURCE}}
 ROOT = "cluster/root.yaml"
 
 
@@ -41,12 +41,12 @@ def application_set(generator: Any, name: str = "x", path: str = "base", **spec:
 
 
 async def test_a_flux_kustomization_is_built_with_its_overrides(planner: Planner) -> None:
-    root = manifest("Kustomization", "self", sourceRef=OWN, path="./cluster")
-    root += manifest("Kustomization", "settings", sourceRef=OWN, path="settings")
+    root = manifest("Kustomization", "self", sourceRef=OWN_SOURCE, path="./cluster")
+    root += manifest("Kustomization", "settings", sourceRef=OWN_SOURCE, path="settings")
     root += manifest(
         "Kustomization",
         "apps",
-        sourceRef=OWN,
+        sourceRef=OWN_SOURCE,
         path="./overlays/production",
         targetNamespace="eu",
         images=[{"name": "web", "newTag": "${tag}-${flavor:=slim}"}],
@@ -63,7 +63,7 @@ async def test_a_flux_kustomization_is_built_with_its_overrides(planner: Planner
 
 async def test_an_artifact_that_copies_folders_is_followed(planner: Planner) -> None:
     artifact = {"name": "web", "copy": [{"from": "@git/base/**", "to": "@artifact/"}]}
-    sources = [{"alias": "git", **OWN}]
+    sources = [{"alias": "git", **OWN_SOURCE}]
     root = manifest("ArtifactGenerator", "all", sources=sources, artifacts=[artifact])
     root += manifest("Kustomization", "web", sourceRef={"kind": "ExternalArtifact", "name": "web"})
     done = await planner.manifests(OVERLAY | {ROOT: root}, SCALED)
@@ -89,34 +89,34 @@ async def test_a_helm_release_gets_its_values_and_post_renderers(planner: Planne
 
 
 async def test_a_server_pulls_only_from_allowed_sources(
-    planner: Planner, site: Site, packed: Path
+    planner: Planner, remote: FakeRemote, archive: Path
 ) -> None:
-    publish_chart(site, packed)
+    publish_chart(remote, archive)
     source = {"kind": "HelmRepository", "name": "charts"}
 
     async def plan(chart: str, *allowed: str) -> bool | None:
-        root = manifest("HelmRepository", "charts", url=site.url)
+        root = manifest("HelmRepository", "charts", url=remote.url)
         root += manifest("HelmRelease", "x", chart={"spec": {"chart": chart, "sourceRef": source}})
         done = await planner.manifests({ROOT: root}, {}, allowedSources=list(allowed))
         assert CANARY not in repr(done)
         return done.results[0].has_changes
 
     assert await plan("web") is None
-    assert await plan("web", f"{site.url}/other") is None
-    assert await plan("../web", site.url) is None
-    assert not site.paths
-    assert await plan("web", site.url) is False
-    assert await plan("missing", site.url.replace("//", f"//me:{CANARY}@")) is None
-    assert any(site.credentials)
+    assert await plan("web", f"{remote.url}/other") is None
+    assert await plan("../web", remote.url) is None
+    assert not remote.paths
+    assert await plan("web", remote.url) is False
+    assert await plan("missing", remote.url.replace("//", f"//me:{CANARY}@")) is None
+    assert any(remote.credentials)
 
 
 async def test_a_server_pulls_no_dependency_from_other_sources(
-    planner: Planner, site: Site
+    planner: Planner, remote: FakeRemote
 ) -> None:
-    dependencies = f"\ndependencies: [{{name: db, version: 1.0.0, repository: '{site.url}'}}]"
+    dependencies = f"\ndependencies: [{{name: db, version: 1.0.0, repository: '{remote.url}'}}]"
     edits = {"charts/web/Chart.yaml": CHART["charts/web/Chart.yaml"] + dependencies}
     done = await planner.manifests(CHART | {ROOT: application(path="charts/web")}, edits)
-    assert (done.results[0].has_changes, site.paths) == (None, [])
+    assert (done.results[0].has_changes, remote.paths) == (None, [])
 
 
 @pytest.mark.parametrize("key", ["repoAliases", "allowedSources"])
@@ -124,8 +124,8 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
     repository = planner.folder / "served" / "fleet"
     commit_files(repository, OVERLAY, tag="v1.0.0")
     commit_files(repository, SCALED, tag="v2.0.0")
-    with git_server(repository.parent) as server:
-        url = f"{server}/fleet"
+    with serve_git(repository.parent) as address:
+        url = f"{address}/fleet"
         old, new = (application(repoURL=url, targetRevision=tag) for tag in ("v1.0.0", "v2.0.0"))
         done = await planner.manifests({ROOT: old}, {ROOT: new}, **{key: [url]})
     assert list_changes(done) == ["modify Application/default/web", "modify Deployment/shop/web"]
@@ -145,7 +145,10 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
         (application(helm={"values": "a: $ARGOCD_APP_REVISION"}), "build environment"),
         (application_set({"clusters": {}}), "generator clusters"),
         (manifest("Kustomization", "x", sourceRef={"kind": "Bucket", "name": "x"}), "Bucket"),
-        (manifest("Kustomization", "x", sourceRef={**OWN, "name": "x"}), "GitRepository/default/x"),
+        (
+            manifest("Kustomization", "x", sourceRef={**OWN_SOURCE, "name": "x"}),
+            "GitRepository/default/x",
+        ),
         (
             manifest("Secret", "x", stringData={"values.yaml": "a: b"})
             + manifest(
@@ -156,7 +159,7 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
     ],
     ids=lambda text: "" if "\n" in text else text,
 )
-async def test_what_cannot_be_followed_is_unknown(planner: Planner, root, reason) -> None:
+async def test_an_unsupported_source_is_unknown(planner: Planner, root, reason) -> None:
     files = {ROOT: root, "jsonnet/main.jsonnet": "[]", "updated/.argocd-source-web.yaml": ""}
     done = await planner.manifests(files, {})
     assert (done.results[0].has_changes, done.results[0].content_hash) == (None, "")
@@ -165,7 +168,7 @@ async def test_what_cannot_be_followed_is_unknown(planner: Planner, root, reason
 
 
 async def test_a_changed_source_ignore_is_unknown(planner: Planner) -> None:
-    files = OVERLAY | {ROOT: manifest("Kustomization", "web", sourceRef=OWN, path="base")}
+    files = OVERLAY | {ROOT: manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="base")}
     assert (await planner.manifests(files, {".sourceignore": "web*"})).results[
         0
     ].has_changes is None

@@ -1,4 +1,4 @@
-"""What only one side can render neither invents a change nor hides one."""
+"""A gap, a source that can't be rendered, neither causes a false change nor hides a real one."""
 
 from typing import Any
 
@@ -15,8 +15,8 @@ from tests.real.gitops import (
     manifest,
 )
 from tests.real.test_flux_and_argo_files import (
-    OWN,
     OWN_CHART,
+    OWN_SOURCE,
     ROOT,
     SECRET,
     application,
@@ -27,7 +27,7 @@ REMOTE = "https://git.example.test/base"
 
 
 def flux_root(**spec: Any) -> str:
-    return manifest("Kustomization", "apps", sourceRef=OWN, path="apps", **spec)
+    return manifest("Kustomization", "apps", sourceRef=OWN_SOURCE, path="apps", **spec)
 
 
 @pytest.mark.parametrize("step", [1, -1], ids=["into", "out of"])
@@ -61,7 +61,7 @@ async def test_a_second_gap_with_the_same_reason_deletes_nothing(planner: Planne
     assert (list_changes(done), done.results[0].has_changes) == ([], None)
 
 
-async def test_objects_that_are_left_out_are_named_and_stay_secret(planner: Planner) -> None:
+async def test_omitted_objects_are_listed_and_their_secrets_masked(planner: Planner) -> None:
     edits = {
         KUSTOMIZATION: f"resources: [../../base, db.yaml]\ncommonAnnotations: {{note: {CANARY}}}",
         "overlays/production/db.yaml": SECRET,

@@ -15,7 +15,7 @@ from foretell.domain.errors import AgentRejected
 from foretell.kit.renders import MemoryCache
 from foretell.ports import AgentTools
 from foretell.testing.agents import plan_until_done
-from tests.real.git_server import git_server
+from tests.real.git_server import serve_git
 from tests.real.gitops import (
     CHART,
     DEPLOYMENT,
@@ -29,10 +29,10 @@ from tests.real.gitops import (
     manifest,
 )
 from tests.real.test_flux_and_argo_files import ROOT, application
-from tests.real.test_helm_elsewhere import CANARY, Site, packed, push_chart, site, tools
+from tests.real.test_helm_remotes import CANARY, FakeRemote, archive, push_chart, remote, tools
 
-__all__ = ["packed", "site", "tools"]
-TOP = "overlays/production/kustomization.yaml"
+__all__ = ["archive", "remote", "tools"]
+KUSTOMIZATION = "overlays/production/kustomization.yaml"
 BASE = "resources: ['https://git.example.test/acme/base?ref=refs/tags/v1.0.0']"
 PATCH = f"{BASE}\npatches: [{{path: patch.yaml}}]"
 HELM = "helmCharts: [{name: web, repo: 'https://charts.test', version: 1.0.0, valuesFile: a.yaml}]"
@@ -46,9 +46,9 @@ def trust(planner: Planner) -> Planner:
 async def test_a_remote_base_is_built_if_it_is_allowed(planner: Planner) -> None:
     commit_files(planner.folder / "acme/base", OVERLAY, "v1.0.0")
     commit_files(planner.folder / "acme/base", SCALED, "v2.0.0")
-    with git_server(planner.folder) as url:
+    with serve_git(planner.folder) as url:
         first, second, branch = (
-            {TOP: f"resources: ['{url}/acme/base//overlays/production?ref={ref}']"}
+            {KUSTOMIZATION: f"resources: ['{url}/acme/base//overlays/production?ref={ref}']"}
             for ref in ("v1.0.0", "v2.0.0", "HEAD")
         )
         for done in (
@@ -60,7 +60,9 @@ async def test_a_remote_base_is_built_if_it_is_allowed(planner: Planner) -> None
         assert "allowedSources" in (await planner.kustomize(first, second)).message
         assert "repoAliases" in (await trust(planner).kustomize(branch, {})).message
         with pytest.raises(AgentRejected, match="leads outside"):
-            await trust(planner).kustomize({TOP: first[TOP].replace("overlays", "../..")}, {})
+            await trust(planner).kustomize(
+                {KUSTOMIZATION: first[KUSTOMIZATION].replace("overlays", "../..")}, {}
+            )
 
 
 @pytest.fixture
@@ -75,20 +77,20 @@ def moving_repository(planner: Planner) -> Iterator[str]:
             edits = {"base/web.yaml": text, "charts/web/templates/web.yaml": text}
             commit_files(planner.folder / "acme/base", OVERLAY | CHART | edits, f"t{number}")
 
-    with git_server(planner.folder, commit) as url:
+    with serve_git(planner.folder, commit) as url:
         yield f"{url}/acme/base"
 
 
 @pytest.mark.parametrize(("query", "cache_size"), [("", 1), ("?ref=HEAD", 256)])
 async def test_both_sides_get_the_same_commit_of_a_remote_base(
-    planner: Planner, moving_repository: str, site: Site, query: str, cache_size: int
+    planner: Planner, moving_repository: str, remote: FakeRemote, query: str, cache_size: int
 ) -> None:
     planner = replace(planner, tools=replace(planner.tools, cache=MemoryCache(cache_size)))
-    site.pages["/a.yaml"] = manifest("Service", "a").encode()
-    base, file = f"{moving_repository}//base", f"{site.url}/a.yaml"
+    remote.pages["/a.yaml"] = manifest("Service", "a").encode()
+    base, file = f"{moving_repository}//base", f"{remote.url}/a.yaml"
     done = await planner.kustomize(
-        {TOP: f"resources: ['{base}', '{file}']"},
-        {TOP: f"resources: ['{file}', '{base}{query}']"},
+        {KUSTOMIZATION: f"resources: ['{base}', '{file}']"},
+        {KUSTOMIZATION: f"resources: ['{file}', '{base}{query}']"},
         allowedSources=[moving_repository, file],
     )
     assert (list_changes(done), done.results[0].has_changes) == ([], False)
@@ -110,19 +112,24 @@ async def test_both_sides_get_the_same_commit_of_a_chart(
 
 
 async def test_a_remote_base_in_the_planned_branch_has_the_change(planner: Planner) -> None:
-    files = OVERLAY | {TOP: f"resources: ['{URL}/base?ref=main']"}
+    files = OVERLAY | {KUSTOMIZATION: f"resources: ['{URL}/base?ref=main']"}
     done = await planner.kustomize(files, SCALED, repoAliases=[URL])
     assert list_changes(done) == ["modify Deployment/default/web"]
 
 
-async def test_a_remote_file_is_downloaded_if_it_is_allowed(planner: Planner, site: Site) -> None:
-    site.pages = {"/v1.0.0/web.yaml": DEPLOYMENT.encode(), "/new": SCALED["base/web.yaml"].encode()}
-    site.redirects["/v2.0.0/web.yaml"] = "/new"
+async def test_a_remote_file_is_downloaded_if_it_is_allowed(
+    planner: Planner, remote: FakeRemote
+) -> None:
+    remote.pages = {
+        "/v1.0.0/web.yaml": DEPLOYMENT.encode(),
+        "/new": SCALED["base/web.yaml"].encode(),
+    }
+    remote.redirects["/v2.0.0/web.yaml"] = "/new"
     first, second, missing = (
-        {TOP: f"resources: [{site.url}/v{major}.0.0/web.yaml]"} for major in "123"
+        {KUSTOMIZATION: f"resources: [{remote.url}/v{major}.0.0/web.yaml]"} for major in "123"
     )
     assert "allowedSources" in (await planner.kustomize(first, second)).message
-    assert site.paths == []
+    assert remote.paths == []
     assert "+  replicas: 2" in str((await trust(planner).kustomize(first, second)).results[0].diff)
     done = await trust(planner).kustomize(first, missing)
     assert (list_changes(done), done.results[0].has_changes) == ([], None)
@@ -130,11 +137,11 @@ async def test_a_remote_file_is_downloaded_if_it_is_allowed(planner: Planner, si
 
 
 async def test_a_chart_is_pulled_from_a_private_registry(
-    tools: AgentTools, site: Site, packed: Path, tmp_path: Path
+    tools: AgentTools, remote: FakeRemote, archive: Path, tmp_path: Path
 ) -> None:
-    url = push_chart(site, packed)
-    digest = next(path for path in site.pages if "manifests/sha256" in path).rpartition("/")[2]
-    site.login = f"Basic {b64encode(f'reader:{CANARY}'.encode()).decode()}"
+    url = push_chart(remote, archive)
+    digest = next(path for path in remote.pages if "manifests/sha256" in path).rpartition("/")[2]
+    remote.login = f"Basic {b64encode(f'reader:{CANARY}'.encode()).decode()}"
     unused = tools.settings.cache_dir / "charts/unused.tgz"
     unused.parent.mkdir(parents=True)
     unused.touch()
@@ -157,11 +164,11 @@ async def test_a_chart_is_pulled_from_a_private_registry(
         (BASE, {}, False),
         (PATCH, {}, False),
         (HELM, {}, False),
-        (BASE, {TOP: BASE.replace("v1", "v2")}, None),
-        (BASE, {TOP: f"{BASE}\nnamespace: shop"}, None),
+        (BASE, {KUSTOMIZATION: BASE.replace("v1", "v2")}, None),
+        (BASE, {KUSTOMIZATION: f"{BASE}\nnamespace: shop"}, None),
         (PATCH, {"overlays/production/patch.yaml": SCALED["base/web.yaml"]}, None),
         (HELM, {"overlays/production/a.yaml": "a: 2"}, None),
-        (HELM, {TOP: HELM.replace("1.0.0", "1.0.1")}, None),
+        (HELM, {KUSTOMIZATION: HELM.replace("1.0.0", "1.0.1")}, None),
         (BASE.replace("refs/tags/v1.0.0", "a" * 40), {}, False),
         (BASE.replace("refs/tags/v1.0.0", "main"), {}, None),
         (BASE.replace("refs/tags/v1.0.0", "20240101"), {}, None),
@@ -178,12 +185,12 @@ async def test_a_missing_source_is_unchanged_only_with_equal_pinned_inputs(
     planner: Planner, before: str, edits: dict[str, str], has_changes: bool | None
 ) -> None:
     files = {"overlays/production/patch.yaml": DEPLOYMENT, "overlays/production/a.yaml": "a: 1"}
-    done = await planner.kustomize(files | {TOP: before}, edits, independentRemotes=True)
+    done = await planner.kustomize(files | {KUSTOMIZATION: before}, edits, independentRemotes=True)
     assert [result.has_changes for result in done.results] == [has_changes] * 2
 
 
 async def test_a_missing_source_may_refer_to_any_file_by_default(planner: Planner) -> None:
-    done = await planner.kustomize({TOP: BASE}, {})
+    done = await planner.kustomize({KUSTOMIZATION: BASE}, {})
     assert done.results[0].has_changes is None
     reason, hint = done.message.splitlines()
     assert "acme/base" in reason
@@ -204,9 +211,9 @@ async def test_a_missing_source_may_refer_to_any_file_by_default(planner: Planne
 async def test_an_address_that_kustomize_reads_differently_is_unknown(
     planner: Planner, reference: str
 ) -> None:
-    files = OVERLAY | {TOP: "resources: [../../base]"}
+    files = OVERLAY | {KUSTOMIZATION: "resources: [../../base]"}
     edits: Files = {
-        TOP: f"resources: ['{reference}']",
+        KUSTOMIZATION: f"resources: ['{reference}']",
         "overlays/production/git@github.com/acme/other": Path("../../../../base"),
     }
     done = await planner.kustomize(files, edits, repoAliases=[URL])
@@ -215,16 +222,20 @@ async def test_an_address_that_kustomize_reads_differently_is_unknown(
 
 async def test_a_file_with_the_name_of_a_remote_base_replaces_it(planner: Planner) -> None:
     reference = "git@git.example.test:acme/fleet//base?ref=main"
-    files = OVERLAY | {TOP: f"resources: ['{reference}']"}
+    files = OVERLAY | {KUSTOMIZATION: f"resources: ['{reference}']"}
     edits = {f"overlays/production/{reference}": SCALED["base/web.yaml"]}
     done = await planner.kustomize(files, edits, repoAliases=[URL])
     assert list_changes(done) == ["modify Deployment/default/web"]
 
 
 @pytest.mark.parametrize("path", ["main/v1.0.0", "refs/heads/a/v1.0.0", "v1.0.0/../a"])
-async def test_a_file_on_a_branch_is_not_pinned(planner: Planner, site: Site, path: str) -> None:
-    done = await trust(planner).kustomize({TOP: f"resources: [{site.url}/{path}/web.yaml]"}, {})
-    assert (done.results[0].has_changes, site.paths) == (None, [])
+async def test_a_file_on_a_branch_is_not_pinned(
+    planner: Planner, remote: FakeRemote, path: str
+) -> None:
+    done = await trust(planner).kustomize(
+        {KUSTOMIZATION: f"resources: [{remote.url}/{path}/web.yaml]"}, {}
+    )
+    assert (done.results[0].has_changes, remote.paths) == (None, [])
 
 
 @pytest.mark.parametrize(
@@ -237,8 +248,8 @@ async def test_a_file_on_a_branch_is_not_pinned(planner: Planner, site: Site, pa
     ],
 )
 async def test_a_redirect_is_checked(
-    planner: Planner, site: Site, location: str, reason: str
+    planner: Planner, remote: FakeRemote, location: str, reason: str
 ) -> None:
-    site.redirects["/web.yaml"], url = location, f"{site.url}/web.yaml"
-    done = await planner.kustomize({TOP: f"resources: [{url}]"}, {}, allowedSources=[url])
+    remote.redirects["/web.yaml"], url = location, f"{remote.url}/web.yaml"
+    done = await planner.kustomize({KUSTOMIZATION: f"resources: [{url}]"}, {}, allowedSources=[url])
     assert reason in done.message

@@ -27,7 +27,7 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
-from tests.real.git_server import git_server
+from tests.real.git_server import serve_git
 
 CANARY = "canary-8d1f-secret"
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
@@ -90,15 +90,15 @@ def charts(tmp_path: Path) -> Charts:
     folder = tmp_path / "repository"
     folder.mkdir()
     subprocess.run(["git", "init", "-q", "-b", "main", str(folder)], check=True)
-    new_charts = Charts(folder)
-    new_charts.write("charts/web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n")
-    new_charts.write(
+    charts = Charts(folder)
+    charts.write("charts/web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n")
+    charts.write(
         "charts/web/values.yaml",
         "replicas: 1\ntag: v1\ngreeting: hello\npassword: from-the-chart\n",
     )
-    new_charts.write("charts/web/templates/deployment.yaml", DEPLOYMENT)
-    new_charts.write("charts/web/templates/secret.yaml", SECRET)
-    return new_charts
+    charts.write("charts/web/templates/deployment.yaml", DEPLOYMENT)
+    charts.write("charts/web/templates/secret.yaml", SECRET)
+    return charts
 
 
 @pytest.fixture(params=["helm4", "helm3"])
@@ -118,33 +118,33 @@ async def tools(
 CONFIG: JsonObject = {"chart": "charts/web", "values": {"tag": "{{ release.version.tag }}"}}
 
 
-async def planned(
+async def run_plan(
     tools: AgentTools,
     *,
     source: Source | None,
     config: JsonObject = CONFIG,
     current: Source | None = None,
-    **more: Any,
+    **overrides: Any,
 ) -> Done:
     context = make_context(
         "helm",
-        current=make_side(config, tag="v1", source=current, **more) if current else None,
-        proposed=make_side(config, tag="v2", source=source, **more),
+        current=make_side(config, tag="v1", source=current, **overrides) if current else None,
+        proposed=make_side(config, tag="v2", source=source, **overrides),
     )
     outcome = await HelmAgent(tools).plan(context, None)
     assert isinstance(outcome, Done)
     return outcome
 
 
-async def refused(
-    tools: AgentTools, source: Source | None, config: JsonObject, **more: Any
+async def get_plan_error(
+    tools: AgentTools, source: Source | None, config: JsonObject, **overrides: Any
 ) -> AgentError:
     with pytest.raises(AgentError) as caught:
-        await planned(tools, source=source, config=config, **more)
+        await run_plan(tools, source=source, config=config, **overrides)
     return caught.value
 
 
-def kinds(outcome: Done) -> dict[str, KindResult]:
+def index_by_kind(outcome: Done) -> dict[str, KindResult]:
     return {str(result.kind): result for result in outcome.results}
 
 
@@ -167,10 +167,10 @@ async def test_a_new_tag_changes_one_object_and_one_value(
     tools: AgentTools, charts: Charts
 ) -> None:
     source = charts.commit()
-    results = kinds(await planned(tools, source=source, current=source))
+    results = index_by_kind(await run_plan(tools, source=source, current=source))
     (change,) = results["manifest"].resources
     assert (change.kind, change.name, change.action) == ("Deployment", "web", Action.MODIFY)
-    assert "-          image: web:v1" in change.diff or "image: web:v1" in change.diff
+    assert "image: web:v1" in change.diff
     assert (results["manifest"].additions, results["manifest"].deletions) == (1, 1)
     assert results["values"].has_changes is True
     assert "+tag: v2" in (results["values"].diff or "")
@@ -196,7 +196,7 @@ async def test_ignored_differences_are_no_change_and_masked_values_are_in_no_res
         outcome = await HelmAgent(tools).plan(replace(context, compare=compare), None)
         assert isinstance(outcome, Done)
         assert "quietly" not in repr(outcome)
-        manifest = kinds(outcome)["manifest"]
+        manifest = index_by_kind(outcome)["manifest"]
         outcomes.append((manifest.has_changes, manifest.suppressed, outcome.message))
     masked, hidden = outcomes
     assert masked[:2] == (True, 0)
@@ -211,8 +211,10 @@ async def test_two_revisions_of_a_chart_are_compared(tools: AgentTools, charts: 
     )
     (charts.folder / "charts/web/templates/secret.yaml").unlink()
     head = charts.commit()
-    outcome = await planned(tools, source=head, current=base)
-    actions = {change.kind: change.action for change in kinds(outcome)["manifest"].resources}
+    outcome = await run_plan(tools, source=head, current=base)
+    actions = {
+        change.kind: change.action for change in index_by_kind(outcome)["manifest"].resources
+    }
     assert actions == {
         "Service": Action.ADD,
         "Secret": Action.DELETE,
@@ -221,8 +223,8 @@ async def test_two_revisions_of_a_chart_are_compared(tools: AgentTools, charts: 
 
 
 async def test_an_unknown_current_side_is_a_new_target(tools: AgentTools, charts: Charts) -> None:
-    outcome = await planned(tools, source=charts.commit())
-    changes = kinds(outcome)["manifest"].resources
+    outcome = await run_plan(tools, source=charts.commit())
+    changes = index_by_kind(outcome)["manifest"].resources
     assert {change.action for change in changes} == {Action.ADD}
     assert all("new target" in change.tags for change in changes)
     assert "unknown what is deployed" in outcome.message
@@ -232,7 +234,9 @@ async def test_a_removed_target_deletes_everything(tools: AgentTools, charts: Ch
     side = make_side(CONFIG, source=charts.commit())
     outcome = await HelmAgent(tools).plan(make_context("helm", current=side, proposed=None), None)
     assert isinstance(outcome, Done)
-    assert {change.action for change in kinds(outcome)["manifest"].resources} == {Action.DELETE}
+    assert {change.action for change in index_by_kind(outcome)["manifest"].resources} == {
+        Action.DELETE
+    }
 
 
 async def test_a_changed_secret_shows_without_its_value(tools: AgentTools, charts: Charts) -> None:
@@ -246,7 +250,7 @@ async def test_a_changed_secret_shows_without_its_value(tools: AgentTools, chart
         make_context("helm", current=sides[0], proposed=sides[1]), None
     )
     assert isinstance(outcome, Done)
-    results = kinds(outcome)
+    results = index_by_kind(outcome)
     (change,) = results["manifest"].resources
     assert (change.kind, change.action) == ("Secret", Action.MODIFY)
     assert results["values"].has_changes is True
@@ -257,7 +261,7 @@ async def test_a_changed_secret_shows_without_its_value(tools: AgentTools, chart
 async def test_a_secret_of_the_chart_is_masked_in_the_values(
     tools: AgentTools, charts: Charts
 ) -> None:
-    outcome = await planned(tools, source=charts.commit())
+    outcome = await run_plan(tools, source=charts.commit())
     assert "from-the-chart" not in repr(outcome)
 
 
@@ -265,11 +269,11 @@ async def test_a_referenced_secret_is_masked_outside_of_secrets(
     tools: AgentTools, charts: Charts
 ) -> None:
     config = {**CONFIG, "values": {"greeting": "hello {{ variables.name }}"}}
-    outcome = await planned(
+    outcome = await run_plan(
         tools, source=charts.commit(), config=config, variables={"name": {"env": "TOKEN"}}
     )
     assert CANARY not in repr(outcome)
-    assert "hello ***" in kinds(outcome)["manifest"].proposed
+    assert "hello ***" in index_by_kind(outcome)["manifest"].proposed
 
 
 async def test_a_chart_gets_placeholders_and_no_secret(tools: AgentTools, charts: Charts) -> None:
@@ -283,16 +287,16 @@ async def test_a_chart_gets_placeholders_and_no_secret(tools: AgentTools, charts
         "  guess: is it canary-8d1f-secret?\n",
     )
     source, config = charts.commit(), {**CONFIG, "values": {"password": "{{ variables.password }}"}}
-    more = {"config": config, "variables": {"password": {"env": "TOKEN"}}}
-    outcome = await planned(tools, source=source, current=source, **more)
+    overrides = {"config": config, "variables": {"password": {"env": "TOKEN"}}}
+    outcome = await run_plan(tools, source=source, current=source, **overrides)
     assert not any(result.has_changes for result in outcome.results)
-    text = kinds(outcome)["manifest"].proposed
+    text = index_by_kind(outcome)["manifest"].proposed
     assert "-".join(CANARY) not in text
     assert sha256(CANARY.encode()).hexdigest() not in text
     assert 'length: "32"' in text
     assert "guess: is it canary-8d1f-secret?" in text, "a mask would confirm the guess"
     charts.write("charts/web/templates/note.yaml", '{{ fail (print "x" .Values.password) }}')
-    error = await refused(tools, charts.commit(), **more)
+    error = await get_plan_error(tools, charts.commit(), **overrides)
     assert CANARY not in error.message
     assert "add `placeholder` to the secret's reference" in error.message
 
@@ -304,11 +308,11 @@ async def test_a_schema_cannot_read_files(
     (tmp_path / "secret.json").write_text(json.dumps({"const": CANARY}))
     schema = f'{{"properties": {{"tag": {{"{keyword}": "file://{tmp_path}/secret.json"}}}}}}'
     charts.write("charts/web/values.schema.json", schema)
-    outcome = await planned(tools, source=charts.commit())
+    outcome = await run_plan(tools, source=charts.commit())
     assert CANARY not in repr(outcome)
     assert "the values are not validated" in outcome.message
     charts.write("charts/web/values.schema.json", '{"properties": {"tag": {"const": "x"}}}')
-    assert "/tag" in (await refused(tools, charts.commit(), CONFIG)).message
+    assert "/tag" in (await get_plan_error(tools, charts.commit(), CONFIG)).message
 
 
 async def test_a_server_and_a_command_line_give_the_same_result(
@@ -324,7 +328,7 @@ async def test_a_server_and_a_command_line_give_the_same_result(
     source, variables = charts.commit(), {"password": {"env": "TOKEN"}}
     local = replace(tools, settings=replace(tools.settings, trusted=True), cache=MemoryCache())
     results = [
-        (await planned(agent_tools, source=source, config=config, variables=variables)).results
+        (await run_plan(agent_tools, source=source, config=config, variables=variables)).results
         for agent_tools in (tools, local)
     ]
     assert results[0] == results[1]
@@ -337,9 +341,9 @@ async def test_the_config_of_a_version_cannot_reference_a_secret(
     tools: AgentTools, charts: Charts
 ) -> None:
     config = {**CONFIG, "values": {"extra": "{{ release.version.config.extra }}"}}
-    asked_for = {"extra": {"env": "TOKEN"}}
-    outcome = await planned(tools, source=charts.commit(), config=config, version_config=asked_for)
-    assert "TOKEN" in kinds(outcome)["values"].proposed
+    reference = {"extra": {"env": "TOKEN"}}
+    outcome = await run_plan(tools, source=charts.commit(), config=config, version_config=reference)
+    assert "TOKEN" in index_by_kind(outcome)["values"].proposed
     assert CANARY not in repr(outcome)
 
 
@@ -351,7 +355,8 @@ async def test_values_override_values_files(tools: AgentTools, charts: Charts) -
         "valuesFiles": ["env/a.yaml", "env/b.yaml"],
         "values": {"tag": "x"},
     }
-    text = kinds(await planned(tools, source=charts.commit(), config=config))["manifest"].proposed
+    outcome = await run_plan(tools, source=charts.commit(), config=config)
+    text = index_by_kind(outcome)["manifest"].proposed
     assert "replicas: 5" in text
     assert "later file" in text
     assert "web:x" in text
@@ -374,11 +379,12 @@ async def test_the_chart_sees_release_namespace_version_and_apis(
         "kubeVersion": "1.31.2",
         "apiVersions": ["example.test/v1/Thing"],
     }
-    text = kinds(await planned(tools, source=charts.commit(), config=config))["manifest"].proposed
+    outcome = await run_plan(tools, source=charts.commit(), config=config)
+    text = index_by_kind(outcome)["manifest"].proposed
     assert "shop/prod/v1.31.2/true" in text
 
 
-async def test_questions_to_the_cluster_are_noted(tools: AgentTools, charts: Charts) -> None:
+async def test_cluster_lookups_are_noted(tools: AgentTools, charts: Charts) -> None:
     charts.write(
         "charts/web/templates/monitor.yaml",
         '{{ if .Capabilities.APIVersions.Has "acme.test/v1" }}{{ fail "is known" }}{{ end }}\n'
@@ -386,11 +392,11 @@ async def test_questions_to_the_cluster_are_noted(tools: AgentTools, charts: Cha
     )
     source = charts.commit()
     capabilities, lookup = "reads .Capabilities.APIVersions", "calls `lookup`"
-    message = (await planned(tools, source=source, current=source)).message
+    message = (await run_plan(tools, source=source, current=source)).message
     assert capabilities in message
     assert lookup in message
     config = {**CONFIG, "apiVersions": ["example.test/v1"]}
-    message = (await planned(tools, source=source, current=source, config=config)).message
+    message = (await run_plan(tools, source=source, current=source, config=config)).message
     assert capabilities not in message
     assert lookup in message
 
@@ -403,9 +409,10 @@ async def test_a_packed_chart_renders_the_same_as_its_folder(
         ["tar", "czf", str(packed), "-C", "charts", "web"], cwd=charts.folder, check=True
     )
     source = charts.commit()
-    folder = kinds(await planned(tools, source=source))["manifest"].proposed
+    folder = index_by_kind(await run_plan(tools, source=source))["manifest"].proposed
     config = {**CONFIG, "chart": "web-1.0.0.tgz"}
-    assert kinds(await planned(tools, source=source, config=config))["manifest"].proposed == folder
+    outcome = await run_plan(tools, source=source, config=config)
+    assert index_by_kind(outcome)["manifest"].proposed == folder
 
 
 async def test_a_dependency_next_to_the_chart_is_used(tools: AgentTools, charts: Charts) -> None:
@@ -418,11 +425,11 @@ async def test_a_dependency_next_to_the_chart_is_used(tools: AgentTools, charts:
         "apiVersion: v2\nname: web\nversion: 1.0.0\n"
         "dependencies: [{name: lib, version: 0.1.0, repository: 'file://../lib'}]\n",
     )
-    outcome = await planned(tools, source=charts.commit())
-    assert "Service" in {change.kind for change in kinds(outcome)["manifest"].resources}
+    outcome = await run_plan(tools, source=charts.commit())
+    assert "Service" in {change.kind for change in index_by_kind(outcome)["manifest"].resources}
 
 
-def write_queue(charts: Charts, folder: str, version: str) -> None:
+def write_queue_chart(charts: Charts, folder: str, version: str) -> None:
     charts.write(f"{folder}/Chart.yaml", f"apiVersion: v2\nname: queue\nversion: {version}\n")
     charts.write(
         f"{folder}/templates/x.yaml",
@@ -431,48 +438,48 @@ def write_queue(charts: Charts, folder: str, version: str) -> None:
     )
 
 
-def need_queues(charts: Charts, *dependencies: str) -> None:
-    listed = "".join(f"  - {{name: queue, {dependency}}}\n" for dependency in dependencies)
+def write_dependencies(charts: Charts, *dependencies: str) -> None:
+    entries = "".join(f"  - {{name: queue, {dependency}}}\n" for dependency in dependencies)
     charts.write(
         "charts/web/Chart.yaml",
-        f"apiVersion: v2\nname: web\nversion: 1.0.0\ndependencies:\n{listed}",
+        f"apiVersion: v2\nname: web\nversion: 1.0.0\ndependencies:\n{entries}",
     )
 
 
-async def config_maps(tools: AgentTools, charts: Charts) -> set[str]:
+async def list_config_maps(tools: AgentTools, charts: Charts) -> set[str]:
     """Return the names of the ConfigMaps: each queue renders one."""
-    outcome = await planned(tools, source=charts.commit())
-    return {c.name for c in kinds(outcome)["manifest"].resources if c.kind == "ConfigMap"}
+    outcome = await run_plan(tools, source=charts.commit())
+    return {c.name for c in index_by_kind(outcome)["manifest"].resources if c.kind == "ConfigMap"}
 
 
 async def test_a_local_chart_is_a_dependency_under_several_aliases(
     tools: AgentTools, charts: Charts
 ) -> None:
-    write_queue(charts, "charts/queue", "1.2.0")
+    write_queue_chart(charts, "charts/queue", "1.2.0")
     local = "version: 1.2.0, repository: 'file://../queue'"
-    need_queues(
+    write_dependencies(
         charts,
         f"alias: fast, {local}",
         f"alias: slow, {local}",
         f"{local}, condition: batch.enabled",
     )
     charts.write("charts/web/values.yaml", "{batch: {enabled: false}, replicas: 1, tag: v1}")
-    assert await config_maps(tools, charts) == {"fast-1.2.0", "slow-1.2.0"}
+    assert await list_config_maps(tools, charts) == {"fast-1.2.0", "slow-1.2.0"}
 
 
 async def test_a_chart_has_two_versions_of_one_dependency(
     tools: AgentTools, charts: Charts
 ) -> None:
-    write_queue(charts, "charts/queue-1", "1.2.0")
-    write_queue(charts, "charts/queue-2", "2.0.0")
-    need_queues(
+    write_queue_chart(charts, "charts/queue-1", "1.2.0")
+    write_queue_chart(charts, "charts/queue-2", "2.0.0")
+    write_dependencies(
         charts,
         "alias: old, version: 1.2.0, repository: 'file://../queue-1'",
         "alias: new, version: 2.0.0, repository: 'file://../queue-2'",
     )
-    assert await config_maps(tools, charts) == {"old-1.2.0", "new-2.0.0"}
-    write_queue(charts, "charts/web/charts/queue", "1.2.0")
-    assert await config_maps(tools, charts) == {"old-1.2.0", "new-2.0.0"}
+    assert await list_config_maps(tools, charts) == {"old-1.2.0", "new-2.0.0"}
+    write_queue_chart(charts, "charts/web/charts/queue", "1.2.0")
+    assert await list_config_maps(tools, charts) == {"old-1.2.0", "new-2.0.0"}
 
 
 async def test_a_missing_dependency_is_named(tools: AgentTools, charts: Charts) -> None:
@@ -481,19 +488,19 @@ async def test_a_missing_dependency_is_named(tools: AgentTools, charts: Charts) 
         "apiVersion: v2\nname: web\nversion: 1.0.0\n"
         "dependencies: [{name: db, version: 1.0.0, repository: 'https://charts.example.test'}]\n",
     )
-    error = await refused(tools, charts.commit(), CONFIG)
+    error = await get_plan_error(tools, charts.commit(), CONFIG)
     assert "needs db from https://charts.example.test" in error.message
     assert "helm dependency build" in error.message
 
 
-async def test_time_in_seconds_is_no_change(tools: AgentTools, charts: Charts) -> None:
+async def test_a_timestamp_is_non_deterministic(tools: AgentTools, charts: Charts) -> None:
     charts.write(
         "charts/web/templates/time.yaml",
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: t}\n"
         "data: {t: '{{ now | unixEpoch }}'}\n",
     )
     source = charts.commit()
-    outcome = await planned(tools, source=source, current=source)
+    outcome = await run_plan(tools, source=source, current=source)
     (change,) = (change for change in outcome.results[0].resources if change.name == "t")
     assert change.tags == ("non-deterministic: data.t",)
 
@@ -505,8 +512,8 @@ async def test_random_values_are_no_change(tools: AgentTools, charts: Charts) ->
     )
     source = charts.commit()
     config = {"chart": "charts/web"}
-    outcome = await planned(tools, source=source, current=source, config=config)
-    assert kinds(outcome)["manifest"].has_changes is False
+    outcome = await run_plan(tools, source=source, current=source, config=config)
+    assert index_by_kind(outcome)["manifest"].has_changes is False
 
 
 async def test_the_same_inputs_are_rendered_once_for_all_targets(
@@ -529,7 +536,7 @@ async def test_the_same_inputs_are_rendered_once_for_all_targets(
     assert agent.helm_renderer.runs == 3
 
 
-BAD: list[tuple[JsonObject, str]] = [
+INVALID_CONFIGS: list[tuple[JsonObject, str]] = [
     ({"chart": "charts/nowhere"}, "there is no chart charts/nowhere"),
     ({"chart": "../outside"}, "outside"),
     ({"chart": "/etc"}, "outside"),
@@ -547,18 +554,18 @@ BAD: list[tuple[JsonObject, str]] = [
 ]
 
 
-@pytest.mark.parametrize(("config", "message"), BAD)
-async def test_a_wrong_config_is_refused_with_its_key(
+@pytest.mark.parametrize(("config", "message"), INVALID_CONFIGS)
+async def test_the_error_for_an_invalid_config_names_the_key(
     tools: AgentTools, charts: Charts, config: JsonObject, message: str
 ) -> None:
-    error = await refused(tools, charts.commit(), config)
+    error = await get_plan_error(tools, charts.commit(), config)
     assert isinstance(error, AgentRejected)
     assert message in error.message
 
 
 async def test_a_missing_revision_is_named(tools: AgentTools, charts: Charts) -> None:
     charts.commit()
-    error = await refused(tools, Source(str(charts.folder), "no-such-branch"), CONFIG)
+    error = await get_plan_error(tools, Source(str(charts.folder), "no-such-branch"), CONFIG)
     assert "no-such-branch not found" in error.message
 
 
@@ -566,7 +573,7 @@ async def test_the_error_of_a_broken_chart_has_no_local_paths(
     tools: AgentTools, charts: Charts, tmp_path: Path
 ) -> None:
     charts.write("charts/web/templates/broken.yaml", "a: {{ .Values.tag | nosuchfunction }}\n")
-    error = await refused(tools, charts.commit(), CONFIG)
+    error = await get_plan_error(tools, charts.commit(), CONFIG)
     assert "nosuchfunction" in error.message
     assert "broken.yaml" in error.message
     assert str(tmp_path) not in error.message
@@ -575,7 +582,7 @@ async def test_the_error_of_a_broken_chart_has_no_local_paths(
 
 async def test_a_password_in_a_template_error_is_masked(tools: AgentTools, charts: Charts) -> None:
     charts.write("charts/web/templates/fail.yaml", '{{ fail (print "bad: " .Values.password) }}')
-    error = await refused(tools, charts.commit(), CONFIG)
+    error = await get_plan_error(tools, charts.commit(), CONFIG)
     assert "bad: ***" in error.message
     assert "from-the-chart" not in error.message
 
@@ -585,7 +592,7 @@ async def test_an_endless_template_is_a_timeout(tools: AgentTools, charts: Chart
         "charts/web/templates/endless.yaml",
         '{{ range until 1000000 }}{{ range until 1000000 }}{{ $x := "a" }}{{ end }}{{ end }}\n',
     )
-    error = await refused(tools, charts.commit(), {**CONFIG, "timeout": "2s"})
+    error = await get_plan_error(tools, charts.commit(), {**CONFIG, "timeout": "2s"})
     assert error.reason in ("timeout", "rejected")
     assert "did not finish within 2 s" in error.message or "memory" in error.message
 
@@ -594,7 +601,7 @@ async def test_more_than_20_megabytes_of_output_are_refused(
     tools: AgentTools, charts: Charts
 ) -> None:
     charts.write("charts/web/templates/big.yaml", '# {{ repeat 22000000 "x" }}\na: b\n')
-    error = await refused(tools, charts.commit(), CONFIG)
+    error = await get_plan_error(tools, charts.commit(), CONFIG)
     assert "printed more than" in error.message
 
 
@@ -603,7 +610,7 @@ async def test_a_link_out_of_the_repository_is_refused(
 ) -> None:
     (tmp_path / "secret").write_text(CANARY)
     (charts.folder / "charts/web/templates/link.yaml").symlink_to(tmp_path / "secret")
-    error = await refused(tools, charts.commit(), CONFIG)
+    error = await get_plan_error(tools, charts.commit(), CONFIG)
     assert "outside" in error.message
     assert CANARY not in error.message
 
@@ -619,19 +626,19 @@ async def test_a_server_reads_only_the_chart_roots(
         {"chart": "charts/web", "repoURL": str(charts.folder)},
         {"chart": "charts/web", "repoURL": f"file://{charts.folder}"},
     ):
-        error = await refused(tools, None, config)
+        error = await get_plan_error(tools, None, config)
         assert "FORETELL_CHART_ROOTS" in error.message
     roots = tmp_path / "roots"
     roots.mkdir()
     (roots / "way-out").symlink_to(charts.folder)
-    error = await refused(tools, None, {"chart": "way-out/charts/web"})
+    error = await get_plan_error(tools, None, {"chart": "way-out/charts/web"})
     assert "FORETELL_CHART_ROOTS" in error.message
     charts.folder.rename(roots / "repository")
     for config in (
         {"chart": "repository/charts/web"},
         {"chart": "charts/web", "repoURL": str(roots / "repository"), "revision": "main"},
     ):
-        assert (await planned(tools, source=None, config=config)).results
+        assert (await run_plan(tools, source=None, config=config)).results
 
 
 async def test_only_the_command_line_reads_paths_without_a_setting(
@@ -639,9 +646,9 @@ async def test_only_the_command_line_reads_paths_without_a_setting(
 ) -> None:
     config = {"chart": str(charts.folder / "charts/web")}
     server = replace(tools, settings=replace(tools.settings, chart_roots=()))
-    assert "FORETELL_CHART_ROOTS" in (await refused(server, None, config)).message
-    person = replace(server, settings=replace(server.settings, trusted=True))
-    assert (await planned(person, source=None, config=config)).results
+    assert "FORETELL_CHART_ROOTS" in (await get_plan_error(server, None, config)).message
+    local = replace(server, settings=replace(server.settings, trusted=True))
+    assert (await run_plan(local, source=None, config=config)).results
 
 
 async def test_a_chart_does_not_see_the_servers_environment(
@@ -650,13 +657,13 @@ async def test_a_chart_does_not_see_the_servers_environment(
     monkeypatch.setenv("HELM_NAMESPACE", CANARY)
     monkeypatch.setenv("KUBECONFIG", CANARY)
     monkeypatch.setenv("HELM_DEBUG", "true")
-    outcome = await planned(tools, source=charts.commit())
+    outcome = await run_plan(tools, source=charts.commit())
     assert CANARY not in repr(outcome)
 
 
-async def test_a_missing_helm_is_one_line(charts: Charts, tmp_path: Path) -> None:
+async def test_a_missing_helm_is_a_one_line_error(charts: Charts, tmp_path: Path) -> None:
     async with agent_tools(make_settings(helm=tmp_path / "no-helm")) as tools:
-        error = await refused(tools, charts.commit(), CONFIG)
+        error = await get_plan_error(tools, charts.commit(), CONFIG)
     assert "helm" in error.message
     assert "\n" not in error.message
 
@@ -668,7 +675,7 @@ async def test_a_change_names_its_template_in_the_pull_requests_repository(
     served = tmp_path / "served" / "acme"
     served.mkdir(parents=True)
     charts.folder.rename(served / "shop")
-    with git_server(served.parent) as address:
+    with serve_git(served.parent) as address:
         chart: JsonObject = {**CONFIG, "repoURL": f"{address}/acme/shop"}
         for repo, file in (("Shop", "charts/web/templates/deployment.yaml"), ("other", "")):
             side = make_side({**chart, "revision": source.revision}, tag="v2")
@@ -677,6 +684,7 @@ async def test_a_change_names_its_template_in_the_pull_requests_repository(
             outcome = await HelmAgent(tools).plan(context, None)
             assert isinstance(outcome, Done)
             files = {
-                resource.kind: resource.file for resource in kinds(outcome)["manifest"].resources
+                resource.kind: resource.file
+                for resource in index_by_kind(outcome)["manifest"].resources
             }
             assert files["Deployment"] == file

@@ -18,7 +18,7 @@ from foretell.domain.context import Source
 from foretell.domain.result import KEPT_TAG, Action, Done
 from foretell.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.real.argo_kubernetes import Kubernetes
+from tests.real.api_server import Kubernetes
 
 KEEP = {"helm.sh/resource-policy": "keep"}
 CRD, CONFIG_MAP = "CustomResourceDefinition", "ConfigMap"
@@ -84,7 +84,7 @@ class Release:
         return {
             item["metadata"]["name"]: item["metadata"]["uid"]
             for path in paths
-            for item in self.kubernetes.answer("GET", path)["items"]
+            for item in self.kubernetes.request_json("GET", path)["items"]
             if "deletionTimestamp" not in item["metadata"]
         }
 
@@ -125,7 +125,7 @@ def release(
     return Release(real_program(request.param), kubernetes, tmp_path, f"r{uuid4().hex[:8]}")
 
 
-LEAVING = [
+MOVES = [
     Move(CRD, [ORDINARY], [IN_CRDS]),
     Move(CRD, [PROTECTED], [IN_CRDS]),
     Move(CRD, [ORDINARY], [("crds", KEEP)]),
@@ -150,7 +150,7 @@ LEAVING = [
 
 
 def test_the_plan_deletes_exactly_what_the_upgrade_deletes(release: Release) -> None:
-    release.write_charts(LEAVING)
+    release.write_charts(MOVES)
     assert release.deploy("before", "--take-ownership") == ""
     before = release.read_uids()
     assert release.deploy("after") == ""
@@ -159,7 +159,7 @@ def test_the_plan_deletes_exactly_what_the_upgrade_deletes(release: Release) -> 
     changes = asyncio.run(release.plan()).results[0].resources
     planned = {(change.name, change.action) for change in changes if KEPT_TAG not in change.tags}
     mistakes = []
-    for number, move in enumerate(LEAVING):
+    for number, move in enumerate(MOVES):
         name = release.make_name(number)
         is_replaced = name in after and after[name] != before[name]
         # With `keep` on both sides, a new ConfigMap with the same content counts as an update.

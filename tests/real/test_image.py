@@ -112,5 +112,5 @@ async def test_a_job_needs_only_a_module_and_opentofu(image, cluster, manager_cl
     scenario.cloud["exports"] = {"zone": "a"}
     await scenario.create()
     scenario.namespace.end_pod(scenario.job, 0, run_unchanged_pod(scenario, image, tmp_path))
-    await scenario.end()
+    await scenario.end_job()
     assert scenario.document["status"]["exports"] == {"zone": "a"}

@@ -21,7 +21,7 @@ from tests.real.gitops import (
     write_files,
 )
 
-NAME = "{{ environment.name }}"
+ENVIRONMENT = "{{ environment.name }}"
 
 
 @pytest.fixture(autouse=True)
@@ -34,7 +34,7 @@ def repository(tmp_path: Path, real_program, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
 
 
-def init(files: Files) -> tuple[list[str], dict[str, Any]]:
+def run_init(files: Files) -> tuple[list[str], dict[str, Any]]:
     """Return the environments, and the config of each deployment."""
     commit_files(Path(), files, "first")
     assert run(["init", "--no-plan"]) == run(["inventory", "validate"]) == 0
@@ -50,31 +50,31 @@ def test_values_files_are_environments(pattern: str) -> None:
     files = CHART | {pattern % name: "a: b" for name in ("eu", "no")}
     files["charts/web/charts/db/Chart.yaml"] = "name: db"
     files["charts/common/Chart.yaml"] = "type: library"
-    config = {"chart": "charts/web", "valuesFiles": [pattern % NAME]}
-    assert init(files) == (["eu", "no"], {"web": config})
+    config = {"chart": "charts/web", "valuesFiles": [pattern % ENVIRONMENT]}
+    assert run_init(files) == (["eu", "no"], {"web": config})
 
 
 def test_shared_values_come_first_and_unused_ones_are_reported(capsys) -> None:
     names = ("common.yaml", "eu.yaml", "us.yaml", "dev.yml")
     files = {f"chart/values-{name}": "a: b" for name in names} | {"chart/Chart.yaml": "name: web"}
-    values = ["chart/values-common.yaml", f"chart/values-{NAME}.yaml"]
-    assert init(files) == (["eu", "us"], {"web": {"chart": "chart", "valuesFiles": values}})
+    values = ["chart/values-common.yaml", f"chart/values-{ENVIRONMENT}.yaml"]
+    assert run_init(files) == (["eu", "us"], {"web": {"chart": "chart", "valuesFiles": values}})
     assert "web is planned without chart/values-dev.yml" in capsys.readouterr().err
 
 
 def test_overlays_are_planned_and_their_bases_are_not() -> None:
     files = OVERLAY | {"overlays/qa/kustomization.yaml": "resources:\n- ../../base"}
     files["tools/debug.yaml"] = DEPLOYMENT
-    configs = {"shop": {"path": f"overlays/{NAME}"}, "tools": {"path": "tools"}}
-    assert init(files) == (["default", "production", "qa"], configs)
+    configs = {"shop": {"path": f"overlays/{ENVIRONMENT}"}, "tools": {"path": "tools"}}
+    assert run_init(files) == (["default", "production", "qa"], configs)
 
 
-def test_what_flux_deploys_is_planned_with_its_cluster() -> None:
+def test_folders_that_flux_deploys_are_planned_with_their_cluster() -> None:
     source = {"kind": "GitRepository", "name": "flux-system"}
     apps = manifest("Kustomization", "apps", sourceRef=source, path="./overlays")
     files = {"clusters/eu/flux-system/gotk-sync.yaml": "", "clusters/eu/apps.yaml": apps}
-    config = {"path": f"clusters/{NAME}", "repoAliases": []}
-    assert init(OVERLAY | files) == (["eu"], {"shop": config})
+    config = {"path": f"clusters/{ENVIRONMENT}", "repoAliases": []}
+    assert run_init(OVERLAY | files) == (["eu"], {"shop": config})
 
 
 def test_an_app_of_apps_is_planned_from_its_root() -> None:
@@ -85,15 +85,15 @@ def test_an_app_of_apps_is_planned_from_its_root() -> None:
     files = {"root.yaml": text % ("root", "apps"), "apps/web.yaml": text % ("web", "charts/web")}
     files["apps/custom.yaml"] = text % ("custom", "custom, plugin: {name: custom}")
     files["custom/kustomization.yaml"] = "resources: [generated.yaml]"
-    ((name, config),) = init(CHART | files)[1].items()
+    ((name, config),) = run_init(CHART | files)[1].items()
     assert (name, config["path"], config["repoAliases"]) == ("root", "root.yaml", [URL])
 
 
 def test_terraform_is_found_but_does_not_run(capsys) -> None:
     files = dict.fromkeys(("infra/main.tf", "modules/db/main.tf"), 'provider "aws" {}')
-    environments, configs = init(files | {"infra/prod.tfvars": ""})
+    environments, configs = run_init(files | {"infra/prod.tfvars": ""})
     assert (environments, list(configs)) == (["prod"], ["infra"])
-    assert configs["infra"]["varFiles"] == [f"{NAME}.tfvars"]
+    assert configs["infra"]["varFiles"] == [f"{ENVIRONMENT}.tfvars"]
     assert run(["init", "--force"]) == 0
     assert "Not supported" in capsys.readouterr().out
 
@@ -108,7 +108,7 @@ def test_the_first_plan_shows_the_latest_change_or_uncommitted_ones(capsys) -> N
     assert "-  replicas: 2" in capsys.readouterr().out
 
 
-def test_nothing_is_overwritten_or_invented(capsys) -> None:
+def test_init_fails_if_the_inventory_exists_or_nothing_is_found(capsys) -> None:
     commit_files(Path(), {"inventory.yaml": "hosts: []"}, "first")
     assert run(["init"]) == run(["init", "--force"]) == 1
     errors = capsys.readouterr().err
@@ -131,7 +131,7 @@ def test_nothing_is_overwritten_or_invented(capsys) -> None:
 )
 def test_a_changed_file_that_no_target_reads_is_a_warning(file: str, warning: str, capsys) -> None:
     names = ("eu.yaml", "us.yaml", "dev.yml")
-    init(CHART | OVERLAY | {f"charts/web/values-{name}": "a: b" for name in names})
+    run_init(CHART | OVERLAY | {f"charts/web/values-{name}": "a: b" for name in names})
     write_files(Path(), {file: "a: c"})
     assert run(["plan", "--local", "--output=markdown"]) == 0
     warnings = re.findall(r"not in the inventory: (.*)\. Add", capsys.readouterr().out)
@@ -139,7 +139,7 @@ def test_a_changed_file_that_no_target_reads_is_a_warning(file: str, warning: st
 
 
 def test_a_deleted_file_that_no_target_reads_is_a_warning(capsys) -> None:
-    init(CHART | {"charts/web/extra.yaml": "a: b"})
+    run_init(CHART | {"charts/web/extra.yaml": "a: b"})
     Path("charts/web/extra.yaml").unlink()
     assert run(["plan", "--local"]) == 0
     assert "not in the inventory: charts/web/extra.yaml." in capsys.readouterr().out
@@ -147,7 +147,7 @@ def test_a_deleted_file_that_no_target_reads_is_a_warning(capsys) -> None:
 
 def test_new_folders_that_argo_cd_deploys_are_no_warning(capsys) -> None:
     text = manifest("Application", "%s").replace("{}", f"{{source: {{repoURL: {URL}, path: %s}}}}")
-    init({"root.yaml": text % ("db", "db"), "db/a.yaml": manifest("Service", "db")})
+    run_init({"root.yaml": text % ("db", "db"), "db/a.yaml": manifest("Service", "db")})
     root = text % ("api", "charts/web") + text % ("web", "overlays/production")
     write_files(Path(), CHART | OVERLAY | {"root.yaml": root})
     assert run(["plan", "--local"]) == 0
@@ -164,7 +164,7 @@ def test_a_chart_of_applications_is_followed_with_one_row_for_each(capsys) -> No
         "apps/templates/all.yaml": text % ("api", "charts/web")
         + text % ("web", "overlays/{{ .Values.overlay }}"),
     }
-    assert list(init(CHART | OVERLAY | files)[1]) == ["apps"]
+    assert list(run_init(CHART | OVERLAY | files)[1]) == ["apps"]
     write_files(Path(), SCALED)
     assert run(["plan", "--local", "--output=markdown"]) == 0
     rows = dict(re.findall(r"\| prod \| (\w+) \| ([^|]+) \|", capsys.readouterr().out))
@@ -182,7 +182,9 @@ def test_editing_the_rows_neither_hides_nor_invents_a_change(capsys) -> None:
 
     text = manifest("Application", "%s").replace("{}", f"{{source: {{repoURL: {URL}, path: %s}}}}")
     root = text % ("web", "base") + text % ("db", "db")
-    init({"root.yaml": root, "base/web.yaml": DEPLOYMENT, "db/a.yaml": manifest("Service", "db")})
+    run_init(
+        {"root.yaml": root, "base/web.yaml": DEPLOYMENT, "db/a.yaml": manifest("Service", "db")}
+    )
     complete = Path("inventory.yaml").read_text()
     without_web, without_db, without_cluster = (
         re.sub(f".*name: {name},.*\n", "", complete) for name in ("web", "db", "cluster")

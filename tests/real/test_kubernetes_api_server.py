@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 
 from foretell.formats.kubernetes import compare
-from tests.real.argo_kubernetes import Kubernetes
+from tests.real.api_server import Kubernetes
 
 POD = {"restartPolicy": "Always", "containers": [{"name": "c", "image": "i:1"}]}
 JOB_POD = POD | {"restartPolicy": "Never"}
@@ -29,28 +29,31 @@ OBJECTS: dict[str, tuple[str, dict[str, Any]]] = {
     "ResourceQuota": ("v1", {"hard": {"pods": "1"}}),
 }
 PLURAL = {"NetworkPolicy": "networkpolicies"}
-NOTHING, CHANGE, REFUSED = "nothing", "a change", "refused"
+UNCHANGED, CHANGED, REFUSED = "unchanged", "changed", "refused"
 
 
-def put(holder: Any, path: str, value: Any) -> Any:
-    """Return a copy of `holder` with `value` at `path`, such as `containers.0.image`."""
+def replace_at(document: Any, path: str, value: Any) -> Any:
+    """Return a copy of `document` with `value` at `path`, such as `containers.0.image`."""
     if not path:
         return value
     step, _, inner_path = path.partition(".")
-    if isinstance(holder, list):
-        return [put(x, inner_path, value) if at == int(step) else x for at, x in enumerate(holder)]
-    return {**holder, step: put(holder.get(step, {}), inner_path, value)}
+    if isinstance(document, list):
+        return [
+            replace_at(x, inner_path, value) if i == int(step) else x
+            for i, x in enumerate(document)
+        ]
+    return {**document, step: replace_at(document.get(step, {}), inner_path, value)}
 
 
-def both(kind: str, path: str, value: Any) -> list[dict[str, Any]]:
+def make_sides(kind: str, path: str, value: Any) -> list[dict[str, Any]]:
     """Return an object of this kind, and the same one with `value` at `path` of its spec."""
     api_version, spec = OBJECTS[kind]
     name = f"{path.rpartition('.')[2].lower()}-{uuid4().hex[:8]}"
-    top = {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}}
-    return [top | {"spec": spec}, top | {"spec": put(spec, path, value)}]
+    header = {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}}
+    return [header | {"spec": spec}, header | {"spec": replace_at(spec, path, value)}]
 
 
-def effect(kubernetes: Kubernetes, *sides: dict[str, Any]) -> str:
+def apply_sides(kubernetes: Kubernetes, *sides: dict[str, Any]) -> str:
     """Apply both objects, and return how the stored spec changes."""
     kind, version = sides[0]["kind"], sides[0]["apiVersion"]
     group = f"apis/{version}" if "/" in version else f"api/{version}"
@@ -58,50 +61,50 @@ def effect(kubernetes: Kubernetes, *sides: dict[str, Any]) -> str:
     path = f"{group}/namespaces/default/{plural}/{sides[0]['metadata']['name']}"
     stored = []
     for side in sides:
-        answer = kubernetes.http.patch(
+        response = kubernetes.http.patch(
             path,
             params={"fieldManager": "tests", "force": "true"},
             headers={"Content-Type": "application/apply-patch+yaml"},
             content=json.dumps(side),
         )
-        if answer.status_code == 422 and stored:
+        if response.status_code == 422 and stored:
             return REFUSED
-        stored.append(answer.raise_for_status().json()["spec"])
-    return NOTHING if stored[0] == stored[1] else CHANGE
+        stored.append(response.raise_for_status().json()["spec"])
+    return UNCHANGED if stored[0] == stored[1] else CHANGED
 
 
 @pytest.mark.parametrize(
     ("kind", "path", "value", "expected"),
     [
-        ("StatefulSet", "template.spec.nodeSelector", None, NOTHING),
-        ("StatefulSet", "template.spec.tolerations", [], NOTHING),
-        ("StatefulSet", "template.spec.affinity", {}, CHANGE),
-        ("StatefulSet", "template.spec.containers.0.resources", {"limits": {}}, NOTHING),
-        ("StatefulSet", "template.spec.containers.0.securityContext", {}, CHANGE),
-        ("StatefulSet", "volumeClaimTemplates.0.status", {}, NOTHING),
+        ("StatefulSet", "template.spec.nodeSelector", None, UNCHANGED),
+        ("StatefulSet", "template.spec.tolerations", [], UNCHANGED),
+        ("StatefulSet", "template.spec.affinity", {}, CHANGED),
+        ("StatefulSet", "template.spec.containers.0.resources", {"limits": {}}, UNCHANGED),
+        ("StatefulSet", "template.spec.containers.0.securityContext", {}, CHANGED),
+        ("StatefulSet", "volumeClaimTemplates.0.status", {}, UNCHANGED),
         ("StatefulSet", "volumeClaimTemplates.0.metadata.labels", {"a": "b"}, REFUSED),
         ("StatefulSet", "volumeClaimTemplates.0.spec.resources.requests.storage", "2Gi", REFUSED),
-        ("Job", "template.spec.containers.0.resources", {}, NOTHING),
+        ("Job", "template.spec.containers.0.resources", {}, UNCHANGED),
         ("Job", "template.spec.containers.0.image", "i:2", REFUSED),
-        ("Job", "parallelism", 2, CHANGE),
-        ("Job", "manualSelector", True, CHANGE),
-        ("Service", "loadBalancerSourceRanges", [], NOTHING),
+        ("Job", "parallelism", 2, CHANGED),
+        ("Job", "manualSelector", True, CHANGED),
+        ("Service", "loadBalancerSourceRanges", [], UNCHANGED),
         ("Service", "loadBalancerClass", "a.test/b", REFUSED),
-        ("NetworkPolicy", "ingress", [], NOTHING),
+        ("NetworkPolicy", "ingress", [], UNCHANGED),
         ("ResourceQuota", "scopes", ["Terminating"], REFUSED),
-        ("Pod", "containers.0.image", "i:2", CHANGE),
+        ("Pod", "containers.0.image", "i:2", CHANGED),
         ("Pod", "terminationGracePeriodSeconds", 5, REFUSED),
     ],
 )
 def test_api_server_agrees_with_the_tags_of_a_change(
     kubernetes: Kubernetes, kind: str, path: str, value: Any, expected: str
 ) -> None:
-    sides = both(kind, path, value)
-    assert effect(kubernetes, *sides) == expected
+    sides = make_sides(kind, path, value)
+    assert apply_sides(kubernetes, *sides) == expected
     current, proposed = map(json.dumps, sides)
     (change,) = compare(current, proposed).changes
     is_refused = any(tag.startswith("recreate: ") for tag in change.tags)
-    result = NOTHING if str(change.action) == "no-op" else REFUSED if is_refused else CHANGE
+    result = UNCHANGED if str(change.action) == "no-op" else REFUSED if is_refused else CHANGED
     assert result == expected
 
 
@@ -114,11 +117,11 @@ def test_api_server_agrees_with_the_tags_of_a_change(
         ("Job", "template.spec.containers.0.imagePullPolicy", "IfNotPresent"),
     ],
 )
-def test_defaults_of_the_api_server_can_be_written(
+def test_spelling_out_a_default_needs_no_recreation(
     kubernetes: Kubernetes, kind: str, path: str, value: Any
 ) -> None:
-    sides = both(kind, path, value)
-    assert effect(kubernetes, *sides) == NOTHING
+    sides = make_sides(kind, path, value)
+    assert apply_sides(kubernetes, *sides) == UNCHANGED
     current, proposed = map(json.dumps, sides)
     (change,) = compare(current, proposed).changes
     assert change.tags == ()

@@ -59,7 +59,7 @@ def test_unchanged_chart_has_no_changes(render: Render) -> None:
     assert result.warnings == ("1 field differs on each render",)
 
 
-def test_other_values_of_a_chart(render: Render) -> None:
+def test_changed_values_show_renames_and_mask_the_secret(render: Render) -> None:
     values = ("given=hunter2", "replicaCount=3")
     options = CompareOptions(current_second_render=render(), proposed_second_render=render(*values))
     result = compare(render(), render(*values), options)

@@ -21,7 +21,7 @@ from foretell.testing.agents import (
     make_side,
     plan_until_done,
 )
-from tests.real.git_server import git_server
+from tests.real.git_server import serve_git
 from tests.real.gitops import (
     CANARY,
     CHART,
@@ -35,7 +35,7 @@ from tests.real.gitops import (
     write_files,
 )
 
-TOP = "overlays/production/kustomization.yaml"
+KUSTOMIZATION = "overlays/production/kustomization.yaml"
 PATCH = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {%s}}"
 PLUGIN = "{apiVersion: builtin, kind: %s, metadata: {name: x}, %s}"
 REFERENCES = [
@@ -61,8 +61,8 @@ REFERENCES = [
 """Every field that names a file or a folder, with `@` in its place."""
 
 
-def extend(text: str) -> dict[str, str]:
-    return {TOP: f"{OVERLAY[TOP]}\n{text}"}
+def extend_overlay(text: str) -> dict[str, str]:
+    return {KUSTOMIZATION: f"{OVERLAY[KUSTOMIZATION]}\n{text}"}
 
 
 class TestContract(AgentContract):
@@ -95,7 +95,7 @@ async def test_the_copy_builds_the_same_as_the_original(program, real_program, t
         "overlays/production/prefix.yaml": PLUGIN
         % ("PrefixTransformer", "prefix: eu-, fieldSpecs: [{path: metadata/name}]"),
     }
-    files |= extend(f"""
+    files |= extend_overlay(f"""
 components: [../../tls]
 patches: [{{path: patch.yaml}}]
 patchesStrategicMerge: ["{PATCH % "paused: true"}"]
@@ -114,7 +114,7 @@ configMapGenerator: [{{name: app, files: [config/app.ini, other=app.env], envs: 
 
 async def test_the_config_sets_values_for_each_target(planner: Planner) -> None:
     done = await planner.kustomize(
-        OVERLAY | extend("commonAnnotations: {note: '${stage} ${HOME}'}"),
+        OVERLAY | extend_overlay("commonAnnotations: {note: '${stage} ${HOME}'}"),
         {},
         images=["web=registry.test:5000/web:{{ version.tag }}"],
         kustomization={"nameSuffix": "-{{ resource.name }}"},
@@ -138,7 +138,7 @@ async def test_helm_charts_are_rendered_and_transformed_in_child_processes(
     files["charts/web/templates/random.yaml"] = manifest(
         "ConfigMap", "random", data={"id": "{{ uuidv4 }}"}
     )
-    files |= extend(
+    files |= extend_overlay(
         "helmGlobals: {chartHome: ../../charts}\nhelmCharts:\n"
         "- {name: web, releaseName: api, valuesFile: values.yaml, valuesInline: {c: inline}}"
     )
@@ -156,7 +156,7 @@ async def test_no_field_leads_out_of_the_repository(planner: Planner, field: str
     links = {"overlays/production/link": outside, "overlays/production/charts/link": outside}
     for path in (str(outside), "../../../../outside.yaml", "link"):
         with pytest.raises(AgentRejected, match="leads outside the repository"):
-            await planner.kustomize(OVERLAY, {**links, **extend(field.replace("@", path))})
+            await planner.kustomize(OVERLAY, {**links, **extend_overlay(field.replace("@", path))})
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ async def test_no_field_leads_out_of_the_repository(planner: Planner, field: str
     ],
 )
 async def test_addresses_and_plugins_are_unknown(planner: Planner, field: str) -> None:
-    done = await planner.kustomize(OVERLAY, extend(field))
+    done = await planner.kustomize(OVERLAY, extend_overlay(field))
     assert (done.results[0].has_changes, list_changes(done)) == (None, [])
     assert "changes are unknown" in done.message
     assert "everything is deleted" not in done.message
@@ -179,14 +179,16 @@ async def test_addresses_and_plugins_are_unknown(planner: Planner, field: str) -
 
 
 async def test_changes_next_to_a_remote_base_are_shown(planner: Planner) -> None:
-    files = OVERLAY | extend("bases: ['http://127.0.0.1:1/base']")
+    files = OVERLAY | extend_overlay("bases: ['http://127.0.0.1:1/base']")
     done = await planner.kustomize(files, {"base/web.yaml": manifest("Service", "web")})
     assert list_changes(done) == ["add Service/shop/web", "delete Deployment/shop/web"]
     assert [result.kind for result in done.results] == ["manifest", "unrendered"]
 
 
 async def test_a_patch_cannot_choose_the_file_of_a_change(planner: Planner) -> None:
-    edits = extend("commonAnnotations: {a: b, config.kubernetes.io/origin: 'path: files//etc/x'}")
+    edits = extend_overlay(
+        "commonAnnotations: {a: b, config.kubernetes.io/origin: 'path: files//etc/x'}"
+    )
     (change,) = (await planner.kustomize(OVERLAY, edits)).results[0].resources
     assert change.file == ""
 
@@ -206,7 +208,7 @@ async def test_a_patch_cannot_choose_the_file_of_a_change(planner: Planner) -> N
 )
 async def test_errors_have_a_reason_and_no_secret(planner: Planner, field, message) -> None:
     with pytest.raises(AgentRejected, match=message) as error:
-        await planner.kustomize(OVERLAY, extend(field))
+        await planner.kustomize(OVERLAY, extend_overlay(field))
     assert CANARY not in error.value.message
     assert "foretell-process" not in error.value.message
 
@@ -240,7 +242,7 @@ async def test_a_second_definition_does_not_hide_a_change(planner: Planner) -> N
 async def test_a_server_plans_two_versions_from_git(planner: Planner, repository, file) -> None:
     commit_files(planner.folder / "acme/fleet", OVERLAY, "v1")
     commit_files(planner.folder / "acme/fleet", SCALED, "v2")
-    with git_server(planner.folder) as url:
+    with serve_git(planner.folder) as url:
         config = {"path": "base", "repoURL": f"{url}/acme/fleet", "revision": "{{ version.tag }}"}
         current, proposed = (make_side(config, tag=tag) for tag in ("v1", "v2"))
         context = make_context("kustomize", current=current, proposed=proposed)

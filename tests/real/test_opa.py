@@ -28,7 +28,7 @@ class TestOpaProgram(OpaContract):
 async def test_schemas_of_annotations_are_not_downloaded(
     real_program: Callable[[str], Path],
 ) -> None:
-    """Also where the system can't take the network away from a child."""
+    """This holds even on systems that can't block the network of a child process."""
     connections = []
 
     def connect(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

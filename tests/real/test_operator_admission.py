@@ -34,7 +34,7 @@ WITHOUT_WEBHOOK: list[tuple[Any, Any, bool]] = [
 ]
 
 
-def write(
+def write_plan(
     cluster: Cluster, old, new, user: str, group="system:masters", namespace="default"
 ) -> httpx.Response:
     """Let the manager create `old`, if there is one, and `user` write `new`."""
@@ -42,7 +42,9 @@ def write(
     metadata = {"name": uuid4().hex}
     if old:
         body = old | {"metadata": old["metadata"] | metadata}
-        stored = cluster.api.answer("POST", path, json=body, headers={"Impersonate-User": MANAGER})
+        stored = cluster.api.request_json(
+            "POST", path, json=body, headers={"Impersonate-User": MANAGER}
+        )
         metadata["resourceVersion"] = stored["metadata"]["resourceVersion"]
         path += f"/{metadata['name']}"
     body = new | {"metadata": new["metadata"] | metadata}
@@ -52,29 +54,31 @@ def write(
 
 @pytest.mark.parametrize(("old", "new", "is_valid"), WITHOUT_WEBHOOK)
 def test_the_crd_alone_keeps_plans_and_approvals_unchanged(cluster, old, new, is_valid):
-    assert write(cluster, old, new, "mallory").status_code in ((200, 201) if is_valid else (422,))
+    assert write_plan(cluster, old, new, "mallory").status_code in (
+        (200, 201) if is_valid else (422,)
+    )
 
 
 @pytest.mark.parametrize(
     ("old", "new", "user", "fields"), WEBHOOK_CASES.values(), ids=WEBHOOK_CASES
 )
-def test_the_api_server_names_every_refused_field(operated_cluster, old, new, user, fields):
-    response = write(operated_cluster, old, new, user)
+def test_the_api_server_names_every_refused_field(cluster_with_operator, old, new, user, fields):
+    response = write_plan(cluster_with_operator, old, new, user)
     assert response.status_code in ((422,) if fields else (200, 201)), response.text
     causes = response.json().get("details", {}).get("causes", [])
     assert [cause["field"] for cause in causes] == fields
 
 
-def test_the_webhook_refuses_a_request_without_a_user(operated_cluster):
-    url = f"https://127.0.0.1:{operated_cluster.port}/validate"
+def test_the_webhook_refuses_a_request_without_a_user(cluster_with_operator):
+    url = f"https://127.0.0.1:{cluster_with_operator.port}/validate"
     review = httpx.post(url, json={"request": {"uid": "1", "object": plan()}}, verify=False).json()
     assert not review["response"]["allowed"]
     assert review["response"]["status"]["reason"] == "InternalError"
     assert httpx.post(url, json=[], verify=False).status_code == 400
 
 
-def test_rbac_and_the_example_policy_decide_who_approves(operated_cluster):
-    cluster = operated_cluster
+def test_rbac_and_the_example_policy_decide_who_approves(cluster_with_operator):
+    cluster = cluster_with_operator
     namespace = cluster.create_namespace().name
     cluster.shell(
         f"kubectl label namespace {namespace} captf.io/tiered-approval=true && "
@@ -84,13 +88,13 @@ def test_rbac_and_the_example_policy_decide_who_approves(operated_cluster):
 
     def approve(group: str, **summary: int) -> int:
         old, new = plan(summary=summary), plan(by="kim", summary=summary)
-        return write(cluster, old, new, "kim", group, namespace).status_code
+        return write_plan(cluster, old, new, "kim", group, namespace).status_code
 
-    cluster.children.until("kube-apiserver", lambda: approve("bots", update=1) == 200)
-    cluster.children.until("kube-apiserver", lambda: approve("bots", replace=1) == 403)
+    cluster.processes.wait_until("kube-apiserver", lambda: approve("bots", update=1) == 200)
+    cluster.processes.wait_until("kube-apiserver", lambda: approve("bots", replace=1) == 403)
     assert (approve("bots", delete=1), approve("captf-approvers", delete=1)) == (403, 200)
     assert approve("developers", update=1) == 403
-    assert write(cluster, None, plan(), "kim", "captf-approvers", namespace).status_code == 403
+    assert write_plan(cluster, None, plan(), "kim", "captf-approvers", namespace).status_code == 403
 
 
 def test_the_deployment_is_valid_under_restricted_pod_security(cluster):

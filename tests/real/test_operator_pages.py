@@ -18,7 +18,7 @@ from tests.admission_cases import plan
 from tests.fleet import Fleet, open_fleet
 from tests.real.operator_cluster import ROOT
 from tests.real.operator_scenario import Scenario
-from tests.real.terraform_world import World, only
+from tests.real.terraform_harness import TerraformHarness, get_result
 
 
 @pytest.fixture
@@ -67,7 +67,7 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
     namespace, tofu = pool.namespace, real_program("tofu")
     await pool.create(source={"image": "pool"}, variables={})
     cluster.run_jobs(namespace)
-    await pool.export("new")
+    await pool.export_network("new")
     files = decode_secret_data(namespace.get("Secret", f"captf-run-{pool.job_name}"))
     cluster.run_jobs(namespace)
     await pool.reconcile()
@@ -75,12 +75,12 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
     key = decode_secret_data(namespace.get("Secret", "captf-plankey-mp-demo"))["key"].decode()
     settings = make_settings(terraform=tofu, cache_dir=tmp_path / "cache")
     async with agent_tools(settings, trusted=True, environ={"PLAN_KEY": key}) as tools:
-        world = World(tofu, tmp_path, tools)
-        world.write((ROOT / "examples/operator/pool/main.tf").read_text(), "module/pool.tf")
+        harness = TerraformHarness(tofu, tmp_path, tools)
+        harness.write((ROOT / "examples/operator/pool/main.tf").read_text(), "module/pool.tf")
         for name, content in files.items():
-            world.write(content.decode(), f"live/pool/{name}")
-        fleet.outcome = outcome = await world.plan(
-            repository={"url": str(world.repository), "path": "live/pool"},
+            harness.write(content.decode(), f"live/pool/{name}")
+        fleet.outcome = outcome = await harness.plan(
+            repository={"url": str(harness.repository), "path": "live/pool"},
             planKey={"env": "PLAN_KEY"},
             backendConfig={
                 "secret_suffix": pool.target.state_suffix,
@@ -88,22 +88,22 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
                 "config_path": str(cluster.kubeconfig),
             },
         )
-    assert only(outcome).content_hash == pool.plan()["spec"]["planHash"]
+    assert get_result(outcome).content_hash == pool.plan()["spec"]["planHash"]
 
     fleet.site.app.state.approvals = Approvals(manager_client, {"shop": [namespace.name]})
     namespace.create("TerraformPlan", "unrelated", spec=plan()["spec"])
     browser, path = await fleet.sign_in(), await fleet.plan()
     links = re.findall('href="/approvals/shop#(.*?)"', (await browser.get(path)).text)
-    assert links == [f"{namespace.name}.{pool.pending}"]
+    assert links == [f"{namespace.name}.{pool.pending_plan}"]
     api = fleet.site.client("viewer")
     address = f"/v1/workspaces/shop/deployments/storefront/plan/{path.rpartition('/')[2]}"
     response = await api.get(address)
     assert response.json()["terraformPlans"] == [
         {
             "namespace": namespace.name,
-            "name": pool.pending,
+            "name": pool.pending_plan,
             "phase": "Pending",
-            "planHash": only(outcome).content_hash,
+            "planHash": get_result(outcome).content_hash,
             "url": f"/approvals/shop#{links[0]}",
         }
     ]
@@ -117,7 +117,7 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
     (await admin.put("/v1/workspaces/store", json={"slug": "shop"})).raise_for_status()
     fleet.site.app.state.approvals = approvals
 
-    await pool.export("old")
+    await pool.export_network("old")
     assert "/approvals/" not in (await browser.get(path)).text
     response = await api.get(address, headers={"If-None-Match": response.headers["ETag"]})
     assert response.json()["terraformPlans"] == []

@@ -62,12 +62,12 @@ async def test_a_new_certificate_is_trusted_before_it_is_served(cluster, manager
     [body] = [item for item in yaml.safe_load_all(render_manifests("x")) if item["kind"] == KIND]
     selector = {"matchLabels": {"kubernetes.io/metadata.name": namespace.name}}
     body["webhooks"][0]["namespaceSelector"] = selector
-    cluster.api.answer("POST", WEBHOOKS, json=body)
-    request.addfinalizer(lambda: cluster.api.answer("DELETE", f"{WEBHOOKS}/{NAME}"))
+    cluster.api.request_json("POST", WEBHOOKS, json=body)
+    request.addfinalizer(lambda: cluster.api.request_json("DELETE", f"{WEBHOOKS}/{NAME}"))
 
     async def refresh_and_connect(url: str) -> str:
         await asyncio.gather(first.refresh(), second.refresh())
-        [webhook] = cluster.api.answer("GET", f"{WEBHOOKS}/{NAME}")["webhooks"]
+        [webhook] = cluster.api.request_json("GET", f"{WEBHOOKS}/{NAME}")["webhooks"]
         trust = ssl.create_default_context(
             cadata=base64.b64decode(webhook["clientConfig"]["caBundle"]).decode()
         )

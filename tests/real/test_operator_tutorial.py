@@ -27,7 +27,7 @@ def run_step(cluster: Cluster, command: str, expected: str) -> str:
     """Run a command. For `kubectl get`, run Jobs and repeat it until the output is as expected."""
     namespace = Namespace(cluster.api, "default")
     if "\nkubectl wait" in command:
-        cluster.children.until("operator", lambda: cluster.run_jobs(namespace) > 0)
+        cluster.processes.wait_until("operator", lambda: cluster.run_jobs(namespace) > 0)
     if "\nkubectl get" not in command:
         return cluster.shell(command, check=False)
     output, idle_since = "", time.monotonic()
@@ -52,8 +52,8 @@ def check_destroy_with_a_terminating_state(cluster: Cluster) -> None:
         cluster.shell("kubectl delete secrets -l tfstate=true --wait=false").count("deleted") == 2
     )
     namespace.delete("TerraformMachinePool", "workers")
-    cluster.children.until("operator", lambda: cluster.run_jobs(namespace) > 0)
-    cluster.children.until("operator", lambda: not namespace.select("TerraformMachinePool"))
+    cluster.processes.wait_until("operator", lambda: cluster.run_jobs(namespace) > 0)
+    cluster.processes.wait_until("operator", lambda: not namespace.select("TerraformMachinePool"))
     [pod] = [pod for name, pod in namespace.select("Pod").items() if "-destroy-" in name]
     result = json.loads(pod["status"]["containerStatuses"][0]["state"]["terminated"]["message"])
     assert result["changes"]["destroy"] > 0
@@ -67,8 +67,8 @@ def new_cluster(real_program) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_the_tutorial_has_the_real_output(operated_cluster, new_cluster, real_program):
-    cluster, text = operated_cluster, TUTORIAL.read_text()
+def test_the_tutorial_has_the_real_output(cluster_with_operator, new_cluster, real_program):
+    cluster, text = cluster_with_operator, TUTORIAL.read_text()
     definitions = [format_export(cluster, new_cluster, real_program("clusterctl"))]
 
     def check(step: re.Match[str]) -> str:
@@ -77,7 +77,7 @@ def test_the_tutorial_has_the_real_output(operated_cluster, new_cluster, real_pr
         if "() {" in step[1] or step[1] == SWITCH_CLUSTER:
             definitions.append(step[1])
         print(f"$ {step[1]}\n{output}")
-        log = current.children.read_log_tail("operator")
+        log = current.processes.read_log_tail("operator")
         assert IS_WRITING or normalize(output) == normalize(step[2]), log
         return f"$ {step[1]}\n" + re.sub(r"(?m) +$", "", output)
 

@@ -10,7 +10,7 @@ import psycopg
 import pytest
 import yaml
 
-from tests.real.programs.build import HERE, PROGRAMS, FromGo, version_of
+from tests.real.programs.build import PROGRAMS, PROGRAMS_FOLDER, FromGo, read_version
 
 RealProgram = Callable[[str], Path]
 PINNED = ["helm3", "helm4", "kubectl", "kustomize", "kube-apiserver", "argocd"]
@@ -21,20 +21,20 @@ def test_pinned_programs_have_the_version_in_their_folders_name(
     real_program: RealProgram, name: str
 ) -> None:
     real_program(name)
-    assert f"v{PROGRAMS[name].version}" in version_of(name)
+    assert f"v{PROGRAMS[name].version}" in read_version(name)
 
 
 @pytest.mark.parametrize("name", [n for n, p in PROGRAMS.items() if isinstance(p.recipe, FromGo)])
-def test_the_table_has_the_versions_of_the_go_modules(name: str) -> None:
+def test_program_versions_match_their_go_modules(name: str) -> None:
     recipe = PROGRAMS[name].recipe
     assert isinstance(recipe, FromGo)
     required = re.findall(
-        r"^\t(\S+) v(\S+)", (HERE / recipe.folder / "go.mod").read_text(), re.MULTILINE
+        r"^\t(\S+) v(\S+)", (PROGRAMS_FOLDER / recipe.folder / "go.mod").read_text(), re.MULTILINE
     )
-    ours = [
+    versions = [
         version for module, version in required if f"{recipe.package}/".startswith(f"{module}/")
     ]
-    assert ours == [PROGRAMS[name].version]
+    assert versions == [PROGRAMS[name].version]
 
 
 @pytest.fixture
@@ -134,7 +134,7 @@ def test_git_prints_a_file_at_a_revision(real_program: RealProgram, tmp_path: Pa
     assert run("show", "HEAD:tag") == "1\n"
 
 
-def test_a_server_postgres_is_recent_enough_and_asks_for_a_password(
+def test_postgres_is_recent_enough_and_requires_a_password(
     real_program: RealProgram, server_postgres: str
 ) -> None:
     real_program("postgres")
@@ -142,6 +142,6 @@ def test_a_server_postgres_is_recent_enough_and_asks_for_a_password(
         assert connection.info.server_version >= 15_00_00
         assert connection.execute("SELECT current_user").fetchone() == ("foretell",)
         assert connection.execute("SHOW server_encoding").fetchone() == ("UTF8",)
-    without = re.sub(r":[^:@/]+@", "@", server_postgres)
+    passwordless_dsn = re.sub(r":[^:@/]+@", "@", server_postgres)
     with pytest.raises(psycopg.OperationalError, match="password"):
-        psycopg.connect(without)
+        psycopg.connect(passwordless_dsn)

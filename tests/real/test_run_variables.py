@@ -67,54 +67,52 @@ def read_back(
         assert process.returncode == 0, process.stderr.decode() + process.stdout.decode()
         return process.stdout
 
-    def values(given_values: dict[str, Any]) -> dict[str, Any]:
-        blocks = (
-            f'variable "{n}" {{}}\noutput "{n}" {{ value = var.{n} }}\n' for n in given_values
-        )
+    def round_trip(variables: dict[str, Any]) -> dict[str, Any]:
+        blocks = (f'variable "{n}" {{}}\noutput "{n}" {{ value = var.{n} }}\n' for n in variables)
         (folder / "main.tf").write_text("".join(blocks), encoding="utf-8")
-        assigned = "".join(
-            f"{name} = {format_literal(value, name)}\n" for name, value in given_values.items()
+        assignments = "".join(
+            f"{name} = {format_literal(value, name)}\n" for name, value in variables.items()
         )
-        (folder / "run.tfvars").write_text(assigned, encoding="utf-8")
+        (folder / "run.tfvars").write_text(assignments, encoding="utf-8")
         run("plan", "-input=false", "-out=p", "-var-file=run.tfvars")
         plan = loads(run("show", "-json", "p"))
         return {name: variable.get("value") for name, variable in plan["variables"].items()}
 
-    return values
+    return round_trip
 
 
-def normal(value: Any) -> Any:
+def normalize(value: Any) -> Any:
     """Return the value as Terraform stores it, with text in NFC."""
     match value:
         case str():
             return unicodedata.normalize("NFC", value)
         case dict():
-            return {normal(key): normal(item) for key, item in value.items()}
+            return {normalize(key): normalize(item) for key, item in value.items()}
         case list():
-            return [normal(item) for item in value]
+            return [normalize(item) for item in value]
         case _:
             return value
 
 
 def test_every_value_is_read_back_equal(read_back) -> None:
     received = read_back(HOSTILE)
-    wrong = {
+    mismatches = {
         name: (value, received.get(name))
         for name, value in HOSTILE.items()
-        if not same(normal(value), received.get(name))
+        if not is_equal(normalize(value), received.get(name))
     }
-    assert wrong == {}
+    assert mismatches == {}
 
 
-def same(sent: Any, received: Any) -> bool:
+def is_equal(sent: Any, received: Any) -> bool:
     if isinstance(sent, bool) or sent is None:
         return sent is received
     if isinstance(sent, int | float | Decimal):
         return Decimal(str(sent)) == Decimal(str(received))
     if isinstance(sent, dict):
-        return sent.keys() == received.keys() and all(same(sent[k], received[k]) for k in sent)
+        return sent.keys() == received.keys() and all(is_equal(sent[k], received[k]) for k in sent)
     if isinstance(sent, list):
-        return len(sent) == len(received) and all(map(same, sent, received))
+        return len(sent) == len(received) and all(map(is_equal, sent, received))
     return sent == received
 
 
@@ -129,22 +127,22 @@ JSON = st.recursive(
 @settings(max_examples=8, suppress_health_check=list(HealthCheck), derandomize=True)
 @given(values=st.lists(JSON, min_size=20, max_size=40))
 def test_any_json_value_is_read_back_equal(read_back, values: list[Any]) -> None:
-    given_values = {f"v{place}": value for place, value in enumerate(values)}
-    received = read_back(given_values)
-    for name, value in given_values.items():
-        if collides(value):
+    variables = {f"v{index}": value for index, value in enumerate(values)}
+    received = read_back(variables)
+    for name, value in variables.items():
+        if has_colliding_keys(value):
             continue
-        assert same(normal(value), received.get(name)), (
+        assert is_equal(normalize(value), received.get(name)), (
             name,
             json.dumps(value),
             received.get(name),
         )
 
 
-def collides(value: Any) -> bool:
+def has_colliding_keys(value: Any) -> bool:
     """Return whether two keys are equal in NFC."""
     if isinstance(value, dict):
-        return len({normal(key) for key in value}) < len(value) or any(
-            map(collides, value.values())
+        return len({normalize(key) for key in value}) < len(value) or any(
+            map(has_colliding_keys, value.values())
         )
-    return isinstance(value, list) and any(map(collides, value))
+    return isinstance(value, list) and any(map(has_colliding_keys, value))

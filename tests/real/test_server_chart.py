@@ -16,9 +16,9 @@ import psycopg
 import pytest
 import yaml
 
-from tests.real.argo_children import Children, free_ports
-from tests.real.argo_kubernetes import Kubernetes
+from tests.real.api_server import Kubernetes
 from tests.real.image import ROOT, Image
+from tests.real.processes import Processes, find_free_ports
 
 CHART = ROOT / "charts" / "foretell"
 IMAGE = {"repository": "registry.example/foretell"}
@@ -77,10 +77,10 @@ def helm(real_program: Callable[[str], Path], tmp_path: Path) -> Helm:
 
 
 @pytest.fixture
-def children(tmp_path: Path) -> Iterator[Children]:
-    children = Children(tmp_path)
-    yield children
-    children.stop()
+def processes(tmp_path: Path) -> Iterator[Processes]:
+    processes = Processes(tmp_path)
+    yield processes
+    processes.stop()
 
 
 def get_container(specs: Mapping[str, Any], component: str) -> dict[str, Any]:
@@ -112,11 +112,11 @@ def test_it_installs_and_upgrades_in_a_restricted_namespace(
     pods = f"/api/v1/namespaces/{namespace}/pods?dryRun=All"
     for component in ("server", "worker"):
         path = f"/apis/apps/v1/namespaces/{namespace}/deployments/foretell-{component}"
-        spec = kubernetes.answer("GET", path)["spec"]["template"]["spec"]
+        spec = kubernetes.request_json("GET", path)["spec"]["template"]["spec"]
         assert spec["tolerations"] == OPTIONAL_VALUES["tolerations"]
         assert spec["enableServiceLinks"] is False
         pod = {"metadata": {"name": component}, "spec": spec}
-        kubernetes.answer("POST", pods, json=pod)
+        kubernetes.request_json("POST", pods, json=pod)
         del spec["securityContext"]
         assert "violates PodSecurity" in kubernetes.http.post(pods, json=pod).text
 
@@ -211,20 +211,20 @@ def test_invalid_values_are_rejected(helm: Helm, values: dict[str, Any], message
 
 
 def start_container(
-    children: Children, image: Image, container: Mapping[str, Any], env: Mapping[str, str]
+    processes: Processes, image: Image, container: Mapping[str, Any], env: Mapping[str, str]
 ) -> None:
     command = image.make_command(*image.config["Entrypoint"], *container["args"], **env)
-    children.start(container["name"], command, os.environ)
+    processes.start(container["name"], command, os.environ)
 
 
 def start_server(
-    children: Children, image: Image, container: Mapping[str, Any], secret: Mapping[str, str]
+    processes: Processes, image: Image, container: Mapping[str, Any], secret: Mapping[str, str]
 ) -> str:
     """Start the container on a free port, check its probes, and return its URL."""
-    (port,) = free_ports(1)
+    (port,) = find_free_ports(1)
     address = {"FORETELL_HOST": "127.0.0.1", "FORETELL_PORT": str(port)}
-    start_container(children, image, container, resolve_env(container, secret) | address)
-    children.until("server", lambda: "Foretell listens" in children.read_log_tail("server"))
+    start_container(processes, image, container, resolve_env(container, secret) | address)
+    processes.wait_until("server", lambda: "Foretell listens" in processes.read_log_tail("server"))
     url = f"http://127.0.0.1:{port}"
     for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
         httpx.get(url + container[probe]["httpGet"]["path"], timeout=30).raise_for_status()
@@ -232,18 +232,20 @@ def start_server(
 
 
 def test_the_containers_run_in_the_image_and_log_no_secret(
-    helm: Helm, image: Image, server_postgres: str, children: Children
+    helm: Helm, image: Image, server_postgres: str, processes: Processes
 ) -> None:
     with psycopg.connect(server_postgres, autocommit=True) as connection:
         connection.execute("CREATE DATABASE chart")
     database_url = server_postgres.removesuffix("postgres") + "chart"
     secret = {"database-url": database_url, "secret-key": "canary" * 8}
     specs = helm.render(serviceMonitor={"enabled": True})
-    url = start_server(children, image, get_container(specs, "server"), secret)
+    url = start_server(processes, image, get_container(specs, "server"), secret)
     worker = get_container(specs, "worker")
     env = resolve_env(worker, secret)
-    start_container(children, image, worker, env)
-    children.until("worker", lambda: "The worker is running" in children.read_log_tail("worker"))
+    start_container(processes, image, worker, env)
+    processes.wait_until(
+        "worker", lambda: "The worker is running" in processes.read_log_tail("worker")
+    )
 
     create_token = image.make_command("foretell", "token", "create", "me", "--role=admin", **env)
     token = subprocess.check_output(create_token, text=True).strip()
@@ -252,20 +254,20 @@ def test_the_containers_run_in_the_image_and_log_no_secret(
     metrics = httpx.get(url + endpoint["path"], headers={"Authorization": f"Bearer {token}"})
     assert "# TYPE foretell_" in metrics.text
 
-    children.stop()
-    logs = children.read_log_tail("server") + children.read_log_tail("worker")
+    processes.stop()
+    logs = processes.read_log_tail("server") + processes.read_log_tail("worker")
     assert "Foretell has stopped" in logs
     assert [text for text in ("ft_", "canary", database_url) if text in logs] == []
 
 
 def test_an_embedded_database_runs_in_one_pod_without_secrets(
-    helm: Helm, image: Image, children: Children
+    helm: Helm, image: Image, processes: Processes
 ) -> None:
     specs = helm.render(database={"embedded": True})
     assert specs["Deployment/foretell-server"]["replicas"] == 1
     assert specs["Deployment/foretell-server"]["strategy"]["rollingUpdate"]["maxSurge"] == 0
     assert "Deployment/foretell-worker" not in specs
-    start_server(children, image, get_container(specs, "server"), secret={})
+    start_server(processes, image, get_container(specs, "server"), secret={})
 
 
 def test_foretell_plans_the_chart_and_its_example_rules_deny_only_a_bad_change(

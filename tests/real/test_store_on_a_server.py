@@ -14,7 +14,7 @@ from foretell.store.postgres import PostgresStore, open_store
 from tests.contract.store import QueueReader, StoreContract
 
 TEMPLATE = "foretell_server_template"
-WAITING = """
+SELECT_QUEUED_JOBS = """
 SELECT entrypoint, convert_from(payload, 'UTF8'),
     date_trunc('minute', GREATEST(execute_after - now(), '0 s') + '30 s')
 FROM pgqueuer WHERE status = 'queued'
@@ -22,11 +22,11 @@ FROM pgqueuer WHERE status = 'queued'
 _numbers = count(1)
 
 
-def named(dsn: str, database: str) -> str:
+def replace_database(dsn: str, database: str) -> str:
     return urlsplit(dsn)._replace(path=f"/{database}").geturl()
 
 
-def run(dsn: str, statement: str) -> None:
+def execute(dsn: str, statement: str) -> None:
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute(statement.encode())
 
@@ -34,19 +34,19 @@ def run(dsn: str, statement: str) -> None:
 @pytest.fixture(scope="module")
 def migrated_server(server_postgres: str) -> Iterator[str]:
     """Return the server's DSN, and create a template with all migrations."""
-    run(server_postgres, f"CREATE DATABASE {TEMPLATE}")
-    migrate(named(server_postgres, TEMPLATE))
+    execute(server_postgres, f"CREATE DATABASE {TEMPLATE}")
+    migrate(replace_database(server_postgres, TEMPLATE))
     yield server_postgres
-    run(server_postgres, f"DROP DATABASE {TEMPLATE} WITH (FORCE)")
+    execute(server_postgres, f"DROP DATABASE {TEMPLATE} WITH (FORCE)")
 
 
 class TestPostgresStoreOnAServer(StoreContract):
     @pytest.fixture
     def server_database(self, migrated_server: str) -> Iterator[str]:
         name = f"foretell_server_test_{next(_numbers)}"
-        run(migrated_server, f"CREATE DATABASE {name} TEMPLATE {TEMPLATE}")
-        yield named(migrated_server, name)
-        run(migrated_server, f"DROP DATABASE {name} WITH (FORCE)")
+        execute(migrated_server, f"CREATE DATABASE {name} TEMPLATE {TEMPLATE}")
+        yield replace_database(migrated_server, name)
+        execute(migrated_server, f"DROP DATABASE {name} WITH (FORCE)")
 
     @pytest.fixture
     async def store(self, server_database: str) -> AsyncIterator[PostgresStore]:
@@ -58,7 +58,7 @@ class TestPostgresStoreOnAServer(StoreContract):
     def read_queue(self, server_database: str) -> QueueReader:
         async def read() -> dict[tuple[Step, str], timedelta]:
             async with await psycopg.AsyncConnection.connect(server_database) as connection:
-                rows = await (await connection.execute(WAITING)).fetchall()
+                rows = await (await connection.execute(SELECT_QUEUED_JOBS)).fetchall()
             return {(Step(step), id): after for step, id, after in rows}
 
         return read

@@ -49,7 +49,7 @@ def repository(
     cache_with_opa: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> Iterator[Path]:
-    """Create the folder outside of pytest's, which the database's user can't enter."""
+    """Create a repository, and a data folder that PostgreSQL's user can access."""
     structlog.reset_defaults()
     folder = tmp_path / "shop"
     (folder / "infra" / "eu").mkdir(parents=True)
@@ -78,7 +78,7 @@ def commit(folder: Path, inventory: str, main: str) -> None:
         subprocess.run(["git", *arguments], cwd=folder, check=True)
 
 
-GUARD = """\
+POLICY = """\
 policies:
   - name: guard
     rules:
@@ -93,19 +93,19 @@ policies:
 """
 
 
-def planned(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, Any]:
+def run_plan(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, Any]:
     capsys.readouterr()
     code = run(["plan", "--local", "--output", "json", *arguments])
-    printed = capsys.readouterr()
-    assert SECRET not in printed.out + printed.err
-    return code, json.loads(printed.out)
+    output = capsys.readouterr()
+    assert SECRET not in output.out + output.err
+    return code, json.loads(output.out)
 
 
 def test_a_local_plan_shows_the_changes_of_the_program(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     commit(repository, INVENTORY, MAIN % "one")
-    code, plan = planned(capsys)
+    code, plan = run_plan(capsys)
     (target,) = plan["targets"]
     (result,) = target["agents"][0]["results"]
     assert code == 0
@@ -128,7 +128,7 @@ def test_applied_resources_are_no_changes(
     subprocess.run([program, "init"], cwd=infra, check=True, capture_output=True)
     subprocess.run([program, "apply", "-auto-approve"], cwd=infra, check=True, capture_output=True)
     commit(repository, INVENTORY, MAIN % "two")
-    code, plan = planned(capsys, "--base", "HEAD", "--head", "HEAD", "--detailed-exitcode")
+    code, plan = run_plan(capsys, "--base", "HEAD", "--head", "HEAD", "--detailed-exitcode")
     (target,) = plan["targets"]
     assert code == 2
     assert [(resource["name"], resource["action"]) for resource in target["diff"]["resources"]] == [
@@ -142,7 +142,7 @@ def test_a_failed_plan_is_an_errored_target(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     commit(repository, INVENTORY, MAIN % "one" + 'resource "terraform_data" "web" {}\n')
-    code, plan = planned(capsys)
+    code, plan = run_plan(capsys)
     (target,) = plan["targets"]
     assert code == 1
     assert target["status"] == "errored"
@@ -153,8 +153,8 @@ def test_a_failed_plan_is_an_errored_target(
 def test_a_rule_can_read_the_plan_without_its_secrets(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    commit(repository, INVENTORY + GUARD, MAIN % "one")
-    code, plan = planned(capsys)
+    commit(repository, INVENTORY + POLICY, MAIN % "one")
+    code, plan = run_plan(capsys)
     (target,) = plan["targets"]
     (validation,) = target["agents"][0]["validations"]
     assert code == 3

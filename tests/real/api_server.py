@@ -11,12 +11,12 @@ from typing import Any
 
 import httpx
 
-from tests.real.argo_children import Children, free_ports
+from tests.real.processes import Processes, find_free_ports
 
-Find = Callable[[str], Path]
+FindProgram = Callable[[str], Path]
 Object = Mapping[str, Any]
 
-KINDS = {
+PLURALS = {
     "Namespace": "namespaces",
     "Secret": "secrets",
     "ConfigMap": "configmaps",
@@ -39,100 +39,93 @@ class Kubernetes:
 
     def apply(self, *objects: Object) -> None:
         """Apply each object with server-side apply."""
-        for object in objects:
-            self.answer(
+        for item in objects:
+            self.request_json(
                 "PATCH",
-                self._path(object),
+                self._format_path(item),
                 params={"fieldManager": "tests", "force": "true"},
                 headers={"Content-Type": "application/apply-patch+yaml"},
-                content=json.dumps(object),
+                content=json.dumps(item),
             )
 
     def create(self, item: Object) -> None:
-        self.answer("POST", self._path(item).rpartition("/")[0], json=item)
+        self.request_json("POST", self._format_path(item).rpartition("/")[0], json=item)
 
     def get(self, kind: str, name: str) -> dict[str, Any] | None:
         """Return an object in Argo CD's namespace, or None."""
-        response = self.http.get(self._path(_argo(kind, name)))
+        response = self.http.get(self._format_path(_make_reference(kind, name)))
         return None if response.status_code == 404 else dict(response.raise_for_status().json())
 
-    def names(self, kind: str) -> set[str]:
-        path = self._path(_argo(kind, "x")).rpartition("/")[0]
-        return {item["metadata"]["name"] for item in self.answer("GET", path)["items"]}
+    def list_names(self, kind: str) -> set[str]:
+        path = self._format_path(_make_reference(kind, "x")).rpartition("/")[0]
+        return {item["metadata"]["name"] for item in self.request_json("GET", path)["items"]}
 
     def remove(self, kind: str, name: str, namespace: str = "argocd") -> None:
-        """Delete an object in spite of finalizers. A missing one is no error."""
-        resource = _argo(kind, name)
-        path = self._path(
+        """Delete an object if it exists, even if it has finalizers."""
+        resource = _make_reference(kind, name)
+        path = self._format_path(
             {**resource, "metadata": {**resource["metadata"], "namespace": namespace}}
         )
         merge = {"Content-Type": "application/merge-patch+json"}
         self.http.patch(path, headers=merge, content='{"metadata": {"finalizers": null}}')
         self.http.delete(path)
 
-    def patch(self, kind: str, name: str, change: Object) -> None:
-        """Apply a merge patch."""
-        self.answer(
-            "PATCH",
-            self._path(_argo(kind, name)),
-            headers={"Content-Type": "application/merge-patch+json"},
-            content=json.dumps(change),
-        )
+    def request_json(self, method: str, path: str, **options: Any) -> dict[str, Any]:
+        response = self.http.request(method, path, **options)
+        assert response.is_success, f"{method} {path}: {response.status_code} {response.text}"
+        return dict(response.json())
 
-    def answer(self, method: str, path: str, **how: Any) -> dict[str, Any]:
-        answered = self.http.request(method, path, **how)
-        assert answered.is_success, f"{method} {path}: {answered.status_code} {answered.text}"
-        return dict(answered.json())
-
-    def _path(self, item: Object) -> str:
-        version, kind, about = item["apiVersion"], item["kind"], item["metadata"]
+    def _format_path(self, item: Object) -> str:
+        version, kind, metadata = item["apiVersion"], item["kind"], item["metadata"]
         group = f"/apis/{version}" if "/" in version else f"/api/{version}"
-        where = "" if kind in CLUSTER_WIDE else f"/namespaces/{about.get('namespace', 'argocd')}"
-        return f"{group}{where}/{KINDS[kind]}/{about['name']}"
+        scope = "" if kind in CLUSTER_WIDE else f"/namespaces/{metadata.get('namespace', 'argocd')}"
+        return f"{group}{scope}/{PLURALS[kind]}/{metadata['name']}"
 
 
-def _argo(kind: str, name: str) -> dict[str, Any]:
-    core = kind in ("Secret", "ConfigMap", "Namespace")
-    version = "v1" if core else "argoproj.io/v1alpha1"
+def _make_reference(kind: str, name: str) -> dict[str, Any]:
+    is_core = kind in ("Secret", "ConfigMap", "Namespace")
+    version = "v1" if is_core else "argoproj.io/v1alpha1"
     return {"apiVersion": version, "kind": kind, "metadata": {"name": name}}
 
 
-def start_kubernetes(find: Find, children: Children, folder: Path) -> Kubernetes:
-    """Start both programs, and wait until the API server is ready."""
-    client, peer, port = free_ports(3)
-    _start_etcd(find("etcd"), children, folder, client, peer)
+def start_kubernetes(find: FindProgram, processes: Processes, folder: Path) -> Kubernetes:
+    """Start etcd and kube-apiserver, and wait until the API server is ready."""
+    client_port, peer_port, port = find_free_ports(3)
+    _start_etcd(find("etcd"), processes, folder, client_port, peer_port)
     token = secrets.token_urlsafe(16)
-    _start_api_server(find("kube-apiserver"), children, folder, (client, port), token)
+    _start_api_server(find("kube-apiserver"), processes, folder, (client_port, port), token)
     address = f"https://127.0.0.1:{port}"
     kubeconfig = folder / "kubeconfig"
-    kubeconfig.write_text(json.dumps(_kubeconfig(address, token)))
-    # The certificate is made at the start, for this run and this address alone.
+    kubeconfig.write_text(json.dumps(_make_kubeconfig(address, token)))
+    # The API server generates a self-signed certificate at startup.
     http = httpx.Client(
         base_url=address, headers={"Authorization": f"Bearer {token}"}, verify=False, timeout=30
     )
 
-    def ready() -> bool:
+    def is_ready() -> bool:
         try:
             return http.get("/readyz").text == "ok"
         except httpx.TransportError:
             return False
 
-    children.until("kube-apiserver", ready)
+    processes.wait_until("kube-apiserver", is_ready)
     return Kubernetes(address, kubeconfig, http)
 
 
-def _start_etcd(etcd: Path, children: Children, folder: Path, client: int, peer: int) -> None:
-    mine, others = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
-    children.start(
+def _start_etcd(
+    etcd: Path, processes: Processes, folder: Path, client_port: int, peer_port: int
+) -> None:
+    client_url, peer_url = f"http://127.0.0.1:{client_port}", f"http://127.0.0.1:{peer_port}"
+    processes.start(
         "etcd",
         [
             str(etcd),
             f"--data-dir={folder / 'etcd'}",
-            f"--listen-client-urls={mine}",
-            f"--advertise-client-urls={mine}",
-            f"--listen-peer-urls={others}",
-            f"--initial-advertise-peer-urls={others}",
-            f"--initial-cluster=default={others}",
+            f"--listen-client-urls={client_url}",
+            f"--advertise-client-urls={client_url}",
+            f"--listen-peer-urls={peer_url}",
+            f"--initial-advertise-peer-urls={peer_url}",
+            f"--initial-cluster=default={peer_url}",
             "--unsafe-no-fsync",
         ],
         GO_ENVIRONMENT,
@@ -140,23 +133,23 @@ def _start_etcd(etcd: Path, children: Children, folder: Path, client: int, peer:
 
 
 def _start_api_server(
-    program: Path, children: Children, folder: Path, ports: tuple[int, int], token: str
+    program: Path, processes: Processes, folder: Path, ports: tuple[int, int], token: str
 ) -> None:
-    etcd, port = ports
+    etcd_port, port = ports
     key = folder / "service-accounts.key"
     subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
     tokens = folder / "tokens.csv"
     tokens.write_text(f'{token},alice,alice,"system:masters"\n')
     tokens.chmod(0o600)
-    children.start(
+    processes.start(
         "kube-apiserver",
         [
             str(program),
-            f"--etcd-servers=http://127.0.0.1:{etcd}",
+            f"--etcd-servers=http://127.0.0.1:{etcd_port}",
             "--service-cluster-ip-range=10.0.0.0/24",
             "--bind-address=127.0.0.1",
             f"--secure-port={port}",
-            # Without it a loopback address is refused.
+            # The default reconciler rejects a loopback address.
             "--endpoint-reconciler-type=none",
             f"--cert-dir={folder / 'certificates'}",
             "--service-account-issuer=https://kubernetes.default.svc",
@@ -164,14 +157,14 @@ def _start_api_server(
             f"--service-account-signing-key-file={key}",
             f"--token-auth-file={tokens}",
             "--authorization-mode=RBAC",
-            # Service accounts are made by a controller that is not here.
+            # The controller that creates service accounts doesn't run here.
             "--disable-admission-plugins=ServiceAccount",
         ],
         GO_ENVIRONMENT,
     )
 
 
-def _kubeconfig(address: str, token: str) -> Object:
+def _make_kubeconfig(address: str, token: str) -> Object:
     return {
         "apiVersion": "v1",
         "kind": "Config",

@@ -7,12 +7,12 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-PATIENCE_SECONDS = 60.0
-"""Long beyond any start that was seen: a machine under load must not turn into a failure."""
+TIMEOUT_SECONDS = 60.0
+"""Much longer than a normal start, so that tests don't fail on a busy machine."""
 
 
-def free_ports(count: int) -> list[int]:
-    """Return different free ports of this machine."""
+def find_free_ports(count: int) -> list[int]:
+    """Return `count` distinct free ports."""
     probes = [socket.socket() for _ in range(count)]
     try:
         for probe in probes:
@@ -23,8 +23,8 @@ def free_ports(count: int) -> list[int]:
             probe.close()
 
 
-class Children:
-    """The running programs of a folder."""
+class Processes:
+    """Background processes that run in one folder and write their logs to it."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -33,10 +33,10 @@ class Children:
     def start(self, name: str, argv: list[str], env: Mapping[str, str]) -> None:
         # setpriv is optional. It stops the servers if the test run is killed.
         setpriv = shutil.which("setpriv")
-        tied = [setpriv, "--pdeathsig", "KILL", "--"] if setpriv else []
-        with self._log(name).open("ab") as log:
+        wrapper = [setpriv, "--pdeathsig", "KILL", "--"] if setpriv else []
+        with self._get_log_path(name).open("ab") as log:
             self._running[name] = subprocess.Popen(
-                [*tied, *argv],
+                [*wrapper, *argv],
                 cwd=self._folder,
                 env=dict(env),
                 stdin=subprocess.DEVNULL,
@@ -45,14 +45,14 @@ class Children:
                 start_new_session=True,
             )
 
-    def until(self, name: str, ready: Callable[[], bool]) -> None:
-        """Wait until `ready()` is true. Fails with the log of the program if it doesn't start."""
-        ends_at = time.monotonic() + PATIENCE_SECONDS
-        while not ready():
+    def wait_until(self, name: str, is_ready: Callable[[], bool]) -> None:
+        """Wait until `is_ready()` is true. On an exit or a timeout, fail with the log."""
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while not is_ready():
             code = self._running[name].poll()
             if code is not None:
-                raise AssertionError(f"{name} ended with {code}:\n{self.read_log_tail(name)}")
-            if time.monotonic() > ends_at:
+                raise AssertionError(f"{name} exited with {code}:\n{self.read_log_tail(name)}")
+            if time.monotonic() > deadline:
                 raise AssertionError(f"{name} is not ready:\n{self.read_log_tail(name)}")
             time.sleep(0.05)
 
@@ -67,16 +67,16 @@ class Children:
                 child.kill()
                 child.wait()
 
-    def pids(self) -> list[int]:
+    def list_pids(self) -> list[int]:
         return [child.pid for child in self._running.values()]
 
     def read_log_tail(self, name: str) -> str:
-        return self._log(name).read_text(errors="replace")[-4_000:]
+        return self._get_log_path(name).read_text(errors="replace")[-4_000:]
 
-    def _log(self, name: str) -> Path:
+    def _get_log_path(self, name: str) -> Path:
         return self._folder / f"{name}.log"
 
 
-def listens(port: int) -> bool:
+def is_listening(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0

@@ -9,7 +9,7 @@ from tests.real.programs import build
 
 @pytest.fixture
 def empty_machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Use an empty cache and an empty PATH, and tests that need one Go program."""
+    """Simulate an empty cache and an empty PATH, and require only one Go program."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setattr(build, "list_required", lambda: ["helm3"])
     monkeypatch.setattr("shutil.which", lambda name: None)
@@ -17,21 +17,25 @@ def empty_machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 @pytest.mark.usefixtures("empty_machine")
 def test_the_error_for_a_missing_program_names_the_build_command() -> None:
-    with pytest.raises(build.Missing, match=r"helm3 3\.18\.6 is not built: make real-programs"):
+    with pytest.raises(
+        build.MissingProgram, match=r"helm3 3\.18\.6 is not built: make real-programs"
+    ):
         build.find("helm3")
 
 
 @pytest.mark.usefixtures("empty_machine")
-@pytest.mark.parametrize(("ci", "ends_with"), [("true", 1), ("", 0)])
+@pytest.mark.parametrize(("ci", "exit_code"), [("true", 1), ("", 0)])
 def test_without_go_the_build_fails_only_in_ci(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], ci: str, ends_with: int
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], ci: str, exit_code: int
 ) -> None:
     monkeypatch.setenv("CI", ci)
-    assert build.main() == ends_with
-    assert "helm3: skipped, there is no Go" in capsys.readouterr().out
+    assert build.main() == exit_code
+    assert "helm3: skipped, Go is not installed" in capsys.readouterr().out
 
 
-def test_only_programs_that_a_test_needs_are_built() -> None:
+def test_only_programs_that_a_test_needs_are_built(monkeypatch, tmp_path: Path) -> None:
     required = build.list_required()
     assert {"git", "postgres", "helm3", "helm4"} <= set(required)
-    assert set(required) <= set(build.PROGRAMS)
+    (tmp_path / "test_a.py").write_text('real_program("git")')
+    monkeypatch.setattr(build, "TESTS_FOLDER", tmp_path)
+    assert build.list_required() == ["git"]

@@ -18,7 +18,7 @@ BACKEND = 'terraform {\n  backend "local" {}\n}\n'
 
 
 @dataclass
-class World:
+class TerraformHarness:
     """`apply` applies a configuration, and `plan` plans the current one with the agent."""
 
     program: Path
@@ -55,7 +55,7 @@ class World:
         )
         return process.stdout.decode().strip()
 
-    def call(self, *arguments: str, cwd: Path) -> int:
+    def run_program(self, *arguments: str, cwd: Path) -> int:
         return self._run(arguments, cwd).returncode
 
     def read_output(self, *arguments: str, cwd: Path) -> bytes:
@@ -70,46 +70,50 @@ class World:
             capture_output=True,
         )
 
-    def apply(self, text: str, *more: str) -> None:
+    def apply(self, text: str, *options: str) -> None:
         """Apply a configuration with the program in a separate folder."""
-        own = self.folder / "applied"
-        own.mkdir(exist_ok=True)
-        (own / "main.tf").write_text(BACKEND + text)
+        folder = self.folder / "applied"
+        folder.mkdir(exist_ok=True)
+        (folder / "main.tf").write_text(BACKEND + text)
         backend = (f"-backend-config={key}={v}" for key, v in self.config["backendConfig"].items())
-        assert self.call("init", "-input=false", "-reconfigure", *backend, cwd=own) == 0
-        assert self.call("apply", "-input=false", "-auto-approve", *more, cwd=own) == 0
+        assert self.run_program("init", "-input=false", "-reconfigure", *backend, cwd=folder) == 0
+        assert self.run_program("apply", "-input=false", "-auto-approve", *options, cwd=folder) == 0
 
     async def plan(self, text: str | None = None, **config: Any) -> Done:
         if text is not None:
             self.write(text)
-        return await self.planned(self.commit(), {**self.config, **config})
+        return await self.plan_commit(self.commit(), {**self.config, **config})
 
-    async def planned(self, commit: str, config: JsonObject, **more: Any) -> Done:
-        side = make_side(config, source=Source(str(self.repository), commit), **more)
+    async def plan_commit(self, commit: str, config: JsonObject, **options: Any) -> Done:
+        side = make_side(config, source=Source(str(self.repository), commit), **options)
         context = make_context("terraform", current=None, proposed=side)
         outcome = await TerraformAgent(self.tools).plan(context, None)
         assert isinstance(outcome, Done)
         return outcome
 
-    async def refused(self, text: str | None = None, **config: Any) -> AgentError:
+    async def get_plan_error(self, text: str | None = None, **config: Any) -> AgentError:
         try:
             outcome = await self.plan(text, **config)
         except AgentError as error:
             return error
-        raise AssertionError(f"it was planned: {outcome}")
+        raise AssertionError(f"expected an error, got {outcome}")
 
-    def leftovers(self) -> list[str]:
+    def list_leftovers(self) -> list[str]:
         work = self.folder / "cache" / "terraform" / "plans"
         return [path.name for path in work.glob("*")]
 
 
-def only(outcome: Done) -> KindResult:
+def get_result(outcome: Done) -> KindResult:
     (result,) = outcome.results
     return result
 
 
-def changed(outcome: Done) -> list[tuple[str, str, tuple[str, ...]]]:
+def list_changes(outcome: Done) -> list[tuple[str, str, tuple[str, ...]]]:
     return [
         (resource.name, resource.action.value, resource.tags)
-        for resource in only(outcome).resources
+        for resource in get_result(outcome).resources
     ]
+
+
+def resource_block(name: str = "a", body: str = "") -> str:
+    return f'resource "terraform_data" "{name}" {{\n{body}\n}}\n'
