@@ -27,5 +27,5 @@ async def test_the_api_answers_while_the_worker_uses_all_its_connections(
     ):
         for number in range(WORKER_CONNECTIONS):
             tx = await transactions.enter_async_context(backend.store.begin())
-            await tx.lock_subject(str(number))
+            await tx.lock_pr_or_commit(str(number))
         assert (await client.get("/readyz")).status_code == 200

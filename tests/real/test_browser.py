@@ -15,7 +15,7 @@ from foretell.domain.result import Action, Done, Kind, KindResult, ResourceChang
 from foretell.domain.summary import PlanReport
 from foretell.formats.comparison import make_target_report
 from foretell.formats.kubernetes import compare
-from foretell.formats.terraformplan import StoredPlan, parse_plan
+from foretell.formats.terraformplan_crd import StoredPlan, parse_plan
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.verdict import classify_plan
 from foretell.web.files import render_comparison_file, render_plan_file, render_terraform_file

@@ -30,7 +30,7 @@ checks needs `Authorization: Bearer ft_…`."""
 _REQUEST_MODELS: tuple[type[BaseModel], ...] = (
     requests.PlanBody,
     requests.NestedPlanBody,
-    requests.CurrentBody,
+    requests.DeployedVersionBody,
     requests.OverrideBody,
     requests.WorkspaceBody,
     InventoryModel,

@@ -15,7 +15,7 @@ from foretell.api.services import get_services
 from foretell.domain.errors import ForetellError, NotFound
 from foretell.domain.summary import PlanReport
 from foretell.formats.document import TerraformPlanDocument, add_terraform_plans
-from foretell.formats.terraformplan import StoredPlan, sort_for_review
+from foretell.formats.terraformplan_crd import StoredPlan, sort_for_review
 from foretell.kit.kubernetes.client import Client, connect
 from foretell.kit.kubernetes.config import load_context
 from foretell.kit.kubernetes.plans import list_plans

@@ -316,7 +316,7 @@ def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
         raise make_validation_error(problems) from error
 
 
-class CurrentBody(StrictModel):
+class DeployedVersionBody(StrictModel):
     """The version deployed on a target. If `variables` is null, the inventory's are used."""
 
     tag: Name

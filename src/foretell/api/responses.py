@@ -32,11 +32,11 @@ from foretell.domain.errors import (
 )
 from foretell.formats.document import (
     Document,
-    EndDocument,
     Id,
     PlanDocument,
+    PlanEndDocument,
     PlanPageDocument,
-    ResultTextsDocument,
+    ResultContentDocument,
     Time,
     encode,
 )
@@ -121,7 +121,7 @@ class PolicyInputDocument(msgspec.Struct, kw_only=True):
     current_version: dict[str, Any] | None
 
 
-class OverriddenDocument(Document, kw_only=True):
+class OverrideResultDocument(Document, kw_only=True):
     """An override as it was recorded: `given` of `needed` people have overridden the denial."""
 
     id: Id
@@ -280,11 +280,11 @@ async def _handle_invalid_parameters(request: Request, error: Exception) -> Resp
 
 _RESPONSE_MODELS = (
     PlanDocument,
-    EndDocument,
+    PlanEndDocument,
     PlanPageDocument,
-    ResultTextsDocument,
+    ResultContentDocument,
     PolicyInputDocument,
-    OverriddenDocument,
+    OverrideResultDocument,
     OverridePageDocument,
     Workspace,
     ItemDocument,

@@ -24,7 +24,7 @@ from foretell.formats.pull_request.event import (
     Event,
     PlanComment,
     PullRequestEvent,
-    get_subject,
+    get_pr_or_commit_key,
     parse_event,
 )
 from foretell.ports import Delivery, Job, Step
@@ -89,7 +89,7 @@ async def receive_event(
     async with services.store.begin() as tx:
         is_new = await tx.insert_delivery(received)
         if is_new:
-            await tx.enqueue([Job(Step.PULL_REQUEST, received.subject)])
+            await tx.enqueue([Job(Step.PULL_REQUEST, received.pr_or_commit)])
     return Response(status_code=202 if is_new else 204)
 
 
@@ -124,7 +124,7 @@ def _read_delivery(id: str, name: str, body: bytes, now: datetime) -> Delivery |
     event = parse_event(name, parse_json_object(body, max_values=MAX_BYTES))
     if event is None or _read_event_time(event, now) < now - DELIVERY_RETENTION:
         return None
-    return Delivery(id, hashlib.sha256(body).hexdigest(), get_subject(event), event, now)
+    return Delivery(id, hashlib.sha256(body).hexdigest(), get_pr_or_commit_key(event), event, now)
 
 
 def _read_event_time(event: Event, now: datetime) -> datetime:
@@ -132,6 +132,6 @@ def _read_event_time(event: Event, now: datetime) -> datetime:
         case PullRequestEvent():
             return event.pull_request.updated_at
         case PlanComment():
-            return event.asked_at
+            return event.created_at
         case _:
             return now

@@ -157,7 +157,7 @@ def _decide_automatic_apply(snapshot: Snapshot, reason: str) -> Decision:
         plan_reason, inputs_hash = Reason.DESTRUCTIVE, snapshot.next_inputs_hash
     if plan and plan.reason is plan_reason and plan.inputs_hash == inputs_hash:
         return _apply_if_approved(plan, reason, "DestructivePlanBlocked")
-    run = snapshot.history.stopped
+    run = snapshot.history.stopped_apply
     if run and is_blocked_without_plan(snapshot):
         remaining = run.finished_at + MAX_DELAY - snapshot.now
         if remaining > timedelta(0):
@@ -167,7 +167,7 @@ def _decide_automatic_apply(snapshot: Snapshot, reason: str) -> Decision:
 
 def is_blocked_without_plan(snapshot: Snapshot) -> bool:
     """Return whether an apply of the current inputs was blocked, and left nothing to approve."""
-    run = snapshot.history.stopped
+    run = snapshot.history.stopped_apply
     if run is None or run.outcome is not Outcome.BLOCKED or run.has_plan:
         return False
     if snapshot.exports_mode is ExportsMode.GUARDED_NO_FALLBACK and run.job.approval_hash:

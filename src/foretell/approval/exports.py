@@ -42,13 +42,13 @@ def choose_exports_mode(
 
     A guarded apply stops before it deletes anything. `plan` is the pool's pending or approved plan.
     """
-    if history.partial:
+    if history.partial_apply:
         return ExportsMode.GUARDED_NO_FALLBACK
     if history.applied is None:
         return ExportsMode.GUARDED_NO_FALLBACK if state_hash else ExportsMode.UNCHANGED
     if exports.hash == history.applied.exports_hash:
         return ExportsMode.UNCHANGED
-    if history.vanished or not exports.held_inputs_hash:
+    if history.vanished_apply or not exports.held_inputs_hash:
         return ExportsMode.GUARDED_NO_FALLBACK
     is_pending = plan and plan.phase is Phase.PENDING and plan.reason is Reason.EXPORTS_CHANGE
     if plan and is_pending and plan.inputs_hash == exports.approval_hash:

@@ -4,10 +4,13 @@ Decisions read the history and not the Jobs, which can be pruned and don't move 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 from typing import Any
+
+import msgspec
+from msgspec.structs import replace
 
 from foretell.approval.plan import EMPTY_HASH, Summary
 
@@ -84,14 +87,13 @@ class Failures:
     last_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class History:
+class History(msgspec.Struct, frozen=True):
     """The results of a target's Jobs that later decisions depend on."""
 
     attempt: int = 0
     active: Job | None = None
     last_run: Run | None = None
-    failures: Mapping[Operation, Failures] = field(default_factory=dict)
+    failures: Mapping[Operation, Failures] = msgspec.field(default_factory=dict)
     empty_plan: str = ""
     """The inputs hash of the newest plan, if that plan changes nothing."""
 
@@ -99,13 +101,13 @@ class History:
     """The newest successful apply."""
     failed: Run | None = None
     """The newest apply since then that failed, was interrupted or vanished."""
-    stopped: Run | None = None
+    stopped_apply: Run | None = msgspec.field(default=None, name="stopped")
     """The newest apply that wasn't held, if it was blocked or its plan changed."""
     needs_retry: bool = False
     """Whether an apply is due even if the inputs are reverted."""
-    vanished: Job | None = None
+    vanished_apply: Job | None = msgspec.field(default=None, name="vanished")
     """An apply that was deleted while it ran. The next successful apply clears it."""
-    partial: Job | None = None
+    partial_apply: Job | None = msgspec.field(default=None, name="partial")
     """A pool's guarded apply that may have applied a part of its changes."""
 
     refreshed_at: datetime | None = None
@@ -154,15 +156,15 @@ def _record_apply(history: History, run: Run) -> History:
     """Return the history after an apply. A success clears the record of earlier failed applies."""
     job = run.job
     if run.outcome in (Outcome.BLOCKED, Outcome.PLAN_CHANGED):
-        return replace(history, stopped=run)
-    stopped = history.stopped if job.is_held else None
+        return replace(history, stopped_apply=run)
+    stopped = history.stopped_apply if job.is_held else None
     if run.outcome is Outcome.SUCCEEDED:
         return History(
             attempt=history.attempt,
             last_run=run,
             failures=history.failures,
             applied=job,
-            stopped=stopped,
+            stopped_apply=stopped,
             refreshed_at=run.finished_at,
             drift_checked_at=history.drift_checked_at or run.finished_at,
         )
@@ -172,9 +174,9 @@ def _record_apply(history: History, run: Run) -> History:
     return replace(
         history,
         failed=run,
-        stopped=stopped,
+        stopped_apply=stopped,
         needs_retry=history.needs_retry or has_vanished or is_partial or not job.is_remediation,
-        vanished=job if has_vanished else history.vanished,
-        partial=history.partial or (job if is_partial else None),
+        vanished_apply=job if has_vanished else history.vanished_apply,
+        partial_apply=history.partial_apply or (job if is_partial else None),
         remediation_failures=history.remediation_failures + remediation_failed,
     )

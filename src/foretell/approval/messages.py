@@ -70,7 +70,7 @@ def describe_run(target: Target, run: Run, live: Plan | None) -> Event:
 def describe_apply(target: Target, snapshot: Snapshot, job_names: Container[str]) -> Condition:
     """Return the condition ApplyJobSucceeded. `job_names` are the Jobs that still exist."""
     plan, history = snapshot.plan, snapshot.history
-    last_run, stopped = history.last_run, history.stopped
+    last_run, stopped = history.last_run, history.stopped_apply
     held_apply_failed = snapshot.exports_mode is ExportsMode.HELD and last_run == history.failed
     if plan and plan.phase is Phase.PENDING:
         run = None
@@ -148,7 +148,7 @@ def _explain_exports_mode(snapshot: Snapshot) -> str:
     history, exports = snapshot.history, snapshot.exports
     if snapshot.exports_mode is not ExportsMode.GUARDED_NO_FALLBACK:
         return "Until it's approved, the pool is held at the previous exports"
-    unfinished = history.partial or history.vanished
+    unfinished = history.partial_apply or history.vanished_apply
     if unfinished is None:
         return "The pool can't fall back to the previous exports: only a hash is recorded"
     cause = f"Job {unfinished.name} may have applied some of its changes"
@@ -163,6 +163,8 @@ def _describe_last_apply(history: History, *, is_due: bool) -> Condition:
     if is_due or history.applied is None:
         return Condition(None, "ApplyPending")
     message = f"Job {history.applied.name} succeeded"
-    if history.stopped:
-        message += f". The change that stopped Job {history.stopped.job.name} is no longer needed"
+    if history.stopped_apply:
+        message += (
+            f". The change that stopped Job {history.stopped_apply.job.name} is no longer needed"
+        )
     return Condition(True, "ApplySucceeded", message)

@@ -22,7 +22,7 @@ from foretell.auth.tokens import Caller, includes_role
 from foretell.domain.errors import Forbidden, ForetellError, NotFound, Unavailable
 from foretell.domain.plan import WorkspaceId
 from foretell.domain.wording import shorten
-from foretell.formats.address import parse_url
+from foretell.formats.urls import parse_url
 from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.kit.network import UNRESTRICTED, Network
 from foretell.ports import Clock, Role, Workspace

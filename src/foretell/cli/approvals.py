@@ -12,7 +12,7 @@ from rich.text import Text
 from foretell.approval.plan import Phase, describe_counts
 from foretell.cli.output import make_console, write
 from foretell.formats.invisible import escape_invisible
-from foretell.formats.terraformplan import StoredPlan
+from foretell.formats.terraformplan_crd import StoredPlan
 from foretell.kit.kubernetes.client import Client, connect
 from foretell.kit.kubernetes.config import load_context
 from foretell.kit.kubernetes.plans import approve_plan, fetch_plan, list_plans

@@ -176,7 +176,7 @@ def _confirm_new_key(settings: Settings) -> None:
 
 
 async def _replace_secret_key(settings: Settings) -> None:
-    from foretell.kit.key import make_installation_key_id, read_installation_key
+    from foretell.kit.installation_key import make_installation_key_id, read_installation_key
     from foretell.store.postgres import open_database
 
     key = read_installation_key(settings)

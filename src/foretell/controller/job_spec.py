@@ -128,7 +128,7 @@ def _is_guarded(scope: Scope, job: Job) -> bool:
 
 
 def _make_job_annotations(job: Job, history: History) -> dict[str, str]:
-    is_apply, vanished = job.operation is Operation.APPLY, history.vanished
+    is_apply, vanished = job.operation is Operation.APPLY, history.vanished_apply
     return format_annotations(
         {
             "inputs-hash": job.inputs_hash,

@@ -25,8 +25,8 @@ async def acquire_leases(scope: Scope, job: Job) -> str:
         names.append(f"captf-cluster-{short_hash(cluster)}")
     leases = {name: await scope.get("Lease", name) for name in names}
     for lease in leases.values():
-        if lease and (holder := await _find_holder(scope, lease)) not in ("", job.name):
-            return holder
+        if lease and (job_name := await _find_holding_job(scope, lease)) not in ("", job.name):
+            return job_name
     spec = {
         "holderIdentity": job.name,
         "acquireTime": scope.now.isoformat(timespec="microseconds"),
@@ -43,13 +43,13 @@ async def acquire_leases(scope: Scope, job: Job) -> str:
     return ""
 
 
-async def _find_holder(scope: Scope, lease: Object) -> str:
+async def _find_holding_job(scope: Scope, lease: Object) -> str:
     """Return the name of the Job that holds a lease, or "" if the lease is free."""
-    if not (holder := get_field(lease, "spec", "holderIdentity")):
+    if not (job_name := get_field(lease, "spec", "holderIdentity")):
         return ""
     age = scope.now - datetime.fromisoformat(lease["spec"]["acquireTime"])
-    job = await scope.get("Job", holder)
+    job = await scope.get("Job", job_name)
     # A lease is acquired before its Job is created.
     is_running = (find_final_condition(job) is None) if job else (age <= MINUTE)
     is_expired = age.total_seconds() > lease["spec"]["leaseDurationSeconds"]
-    return str(holder) if is_running and not is_expired else ""
+    return str(job_name) if is_running and not is_expired else ""

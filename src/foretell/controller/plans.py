@@ -11,7 +11,7 @@ from foretell.approval.messages import describe_transition
 from foretell.approval.plan import PHASE_LABEL, Phase, Plan
 from foretell.controller import metrics
 from foretell.controller.scope import Scope, find_condition
-from foretell.formats.terraformplan import StoredPlan, parse_plan
+from foretell.formats.terraformplan_crd import StoredPlan, parse_plan
 from foretell.kit.kubernetes.client import Object
 
 KIND: Final = "TerraformPlan"

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Final
 
+import msgspec
 import structlog
 
 from foretell.approval.decision import Decision, Snapshot, decide
@@ -135,7 +136,7 @@ class _Reconciler:
             now=scope.now,
             inputs_hash="",
             state_hash=storage.get_inputs_hash(state) if state else None,
-            history=replace(history, active=active, attempt=attempt),
+            history=msgspec.structs.replace(history, active=active, attempt=attempt),
             plan=self.plans.live,
             is_manual=self.is_manual,
             is_paused=await scope.is_paused(),
@@ -207,9 +208,9 @@ class _Reconciler:
         if scope.is_deleting and "foregroundDeletion" in finalizers:
             message = "Waiting for the garbage collector, which would delete a new Job"
             return Condition(None, "JobNotCreated", message)
-        if holder := await acquire_leases(scope, job):
-            scope.subscribe("Job", holder)
-            return Condition(None, "WaitingForLease", f"Waiting for Job {holder}")
+        if job_name := await acquire_leases(scope, job):
+            scope.subscribe("Job", job_name)
+            return Condition(None, "WaitingForLease", f"Waiting for Job {job_name}")
         return None
 
     async def _emit_start_event(self, job: Job, snapshot: Snapshot, decision: Decision) -> None:

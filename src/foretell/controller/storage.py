@@ -76,14 +76,14 @@ class Record:
 
     def cancel_job(self, attempt: int) -> Self:
         """Return the record without the active Job, which never ran. `attempt` isn't reused."""
-        history = replace(self.history, active=None, attempt=attempt)
+        history = msgspec.structs.replace(self.history, active=None, attempt=attempt)
         inputs = self.previous_inputs or self.inputs
         return replace(self, history=history, inputs=inputs, previous_inputs=None)
 
     def make_annotations(self, live_plan: Plan | None) -> dict[str, str | None]:
         """Return the annotations that summarize the record for other tools. None removes one."""
         history = self.history
-        applied, partial, vanished = history.applied, history.partial, history.vanished
+        applied, partial, vanished = history.applied, history.partial_apply, history.vanished_apply
         image = self.inputs.image if self.inputs else ""
         values = {
             "applied": "true" if applied else "",
@@ -99,7 +99,7 @@ class Record:
 
     def _format_pending_exports(self) -> str:
         """Return a JSON annotation for new cluster exports that the pool couldn't apply, or ""."""
-        run, applied = self.history.stopped, self.history.applied
+        run, applied = self.history.stopped_apply, self.history.applied
         if run is None or run.job.exports_hash == (applied.exports_hash if applied else ""):
             return ""
         summary = run.error.get("summary", "")

@@ -30,7 +30,7 @@ from foretell.engine.submit import Submission, make_plan
 from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep_agents
 from foretell.engine.validate import evaluate_invocation, select_rules
 from foretell.formats.secrets.across_targets import PlanMasker
-from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
+from foretell.formats.secrets.hashes import SecretHashes, hash_secrets
 from foretell.inventory.identity import make_workspace_id
 from foretell.ports import (
     Agents,
@@ -147,14 +147,14 @@ class _PlanRun:
         self._finished_count = 0
         self._last_finished_at = runner.clock.now()
         self._hash_key = os.urandom(MIN_KEY_BYTES)
-        self._fingerprints: dict[InvocationId, bytes] = {}
+        self._secret_hashes: dict[InvocationId, bytes] = {}
         self._responses: dict[InvocationId, Done] = {}
         self._final_statuses: dict[InvocationId, FinalStatus] = {}
         self.invocations: dict[InvocationId, Invocation] = {}
         self.results: dict[ResultId, KindResult] = {}
 
     async def invoke(self, target: PlannedTarget, planned: PlannedInvocation) -> None:
-        """Run the agent, and keep its results, its status and the fingerprints of its secrets."""
+        """Run the agent, and keep its results, its status and the hashes of its secrets."""
         if planned.context is None:  # nothing to run, for example because no agent matches
             self._final_statuses[planned.id] = FinalStatus(
                 planned.status, planned.reason, planned.message
@@ -171,8 +171,8 @@ class _PlanRun:
             )
             invocation, response = await self._poll_agent(invocation)
             if secrets := await collect_secrets(self._runner.agents, invocation, response):
-                fingerprints = await asyncio.to_thread(make_fingerprints, secrets, self._hash_key)
-                self._fingerprints[planned.id] = fingerprints
+                hashes = await asyncio.to_thread(hash_secrets, secrets, self._hash_key)
+                self._secret_hashes[planned.id] = hashes
             if isinstance(response, Done):
                 results = tuple(replace(result, secrets=frozenset()) for result in response.results)
                 self._responses[planned.id] = replace(response, results=results)
@@ -185,10 +185,10 @@ class _PlanRun:
 
     async def mask_across_targets(self) -> None:
         """Mask the secrets of each invocation in the results and messages of all others."""
-        fingerprints = Fingerprints(self._fingerprints.values(), self._hash_key)
-        masker = PlanMasker(fingerprints)
+        hashes = SecretHashes(self._secret_hashes.values(), self._hash_key)
+        masker = PlanMasker(hashes)
         for id, outcome in self._final_statuses.items():
-            if fingerprints.has_secrets_not_in(self._fingerprints.get(id, b"")):
+            if hashes.has_secrets_not_in(self._secret_hashes.get(id, b"")):
                 done = self._responses.get(id)
                 results, message = masker.mask_results(
                     done.results if done else (), outcome.message

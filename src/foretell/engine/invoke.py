@@ -11,8 +11,8 @@ from foretell.domain.plan import InvocationId, PlanReason, PlanStatus
 from foretell.domain.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
 from foretell.domain.verdict import RESERVED_INPUT_KEYS
 from foretell.domain.wording import pluralize
-from foretell.engine.plan_secrets import derive_fingerprint_key
-from foretell.formats.secrets.fingerprints import make_fingerprints
+from foretell.engine.plan_secrets import derive_hash_key
+from foretell.formats.secrets.hashes import hash_secrets
 from foretell.formats.secrets.masking import Secrets
 from foretell.ports import Agent, Agents, Clock, FinalStatus, Job, Step, Store, Tx
 
@@ -48,9 +48,9 @@ async def invoke(
     async with store.begin() as tx:
         is_saved = await _save_response(tx, invocation, response, clock.now())
         if is_saved and secrets:
-            hash_key = await derive_fingerprint_key(tx, installation_key, invocation.plan_id)
-            fingerprints = await asyncio.to_thread(make_fingerprints, secrets, hash_key)
-            await tx.save_fingerprints(invocation.plan_id, invocation.id, fingerprints)
+            hash_key = await derive_hash_key(tx, installation_key, invocation.plan_id)
+            hashes = await asyncio.to_thread(hash_secrets, secrets, hash_key)
+            await tx.save_secret_hashes(invocation.plan_id, invocation.id, hashes)
     if not is_saved:
         # The plan was stopped during the call, so this call has to clean up.
         await abandon_invocation(agents, invocation)

@@ -14,7 +14,7 @@ from foretell.domain.rollup import ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import Denial, Verdict
 from foretell.formats.secrets.across_targets import PlanMasker
-from foretell.formats.secrets.fingerprints import Fingerprints
+from foretell.formats.secrets.hashes import SecretHashes
 from foretell.formats.secrets.masking import MASK
 from foretell.formats.secrets.randomness import find_random_words
 from foretell.ports import Tx
@@ -22,21 +22,21 @@ from foretell.ports import Tx
 WITHHELD: Final = "Details are shown only for a completed plan."
 
 
-async def derive_fingerprint_key(tx: Tx, installation_key: bytes, plan_id: PlanId) -> bytes:
+async def derive_hash_key(tx: Tx, installation_key: bytes, plan_id: PlanId) -> bytes:
     """Return the key for hashing a plan's secrets. Only a plan and its retries share a key."""
     return derive_key(installation_key, "secret-fingerprints", await tx.get_root_plan_id(plan_id))
 
 
 async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -> None:
     """Mask the plan's secrets in all its results and messages. All agents must have finished."""
-    by_invocation = await tx.list_fingerprints(plan_id)
+    by_invocation = await tx.list_secret_hashes(plan_id)
     if not by_invocation:
         return
-    hash_key = await derive_fingerprint_key(tx, installation_key, plan_id)
-    fingerprints = await asyncio.to_thread(Fingerprints, by_invocation.values(), hash_key)
-    masker = PlanMasker(fingerprints)
+    hash_key = await derive_hash_key(tx, installation_key, plan_id)
+    hashes = await asyncio.to_thread(SecretHashes, by_invocation.values(), hash_key)
+    masker = PlanMasker(hashes)
     for id, message in (await tx.list_messages(plan_id)).items():
-        if not fingerprints.has_secrets_not_in(by_invocation.get(id, b"")):
+        if not hashes.has_secrets_not_in(by_invocation.get(id, b"")):
             continue  # its agent has already masked all secrets
         results = await tx.list_results(id)
         masked, masked_message = await asyncio.to_thread(masker.mask_results, results, message)

@@ -34,7 +34,7 @@ async def reuse_results(
         return ()
     # Read these before the results, because the previous plan can expire at any time.
     await tx.set_root_plan_id(plan.id, await tx.get_root_plan_id(previous_plan_id))
-    fingerprints = await tx.list_fingerprints(previous_plan_id)
+    hashes_by_invocation = await tx.list_secret_hashes(previous_plan_id)
     contexts = {
         (*planned.target.key, invocation.agent): invocation.context
         for planned in targets
@@ -50,8 +50,8 @@ async def reuse_results(
         if context and await _copy_outcome(tx, previous, context, now, has_policies=has_policies):
             new_ids[previous.id] = context.invocation_id
     # Secrets stay secret, even if their target was removed or fails this time.
-    for previous_id, secret_hashes in fingerprints.items():
-        await tx.save_fingerprints(plan.id, new_ids.get(previous_id, previous_id), secret_hashes)
+    for previous_id, secret_hashes in hashes_by_invocation.items():
+        await tx.save_secret_hashes(plan.id, new_ids.get(previous_id, previous_id), secret_hashes)
     return set(new_ids.values())
 
 

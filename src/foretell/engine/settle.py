@@ -58,7 +58,7 @@ async def _finish_plan(tx: Tx, clock: Clock, installation_key: bytes, plan_id: P
 async def _clean_up_stopped_plan(tx: Tx, clock: Clock, installation_key: bytes, plan: Plan) -> None:
     """Mask the known secrets, but skip the rules: the secrets of unfinished targets are unknown."""
     await mask_saved_results(tx, installation_key, plan.id)
-    await tx.delete_fingerprints(plan.id)
+    await tx.delete_secret_hashes(plan.id)
     message = "the plan was stopped before the rules were evaluated"
     error = FinalStatus(Status.ERRORED, plan.reason or "", message)
     await tx.settle_open_invocations(plan.id, error, clock.now())
@@ -70,7 +70,7 @@ async def _save_completed_plan(tx: Tx, plan: Plan) -> None:
     assert report is not None, "the plan was read in this transaction"
     can_be_retried = any(rollup.status is Status.ERRORED for rollup in report.targets)
     if not can_be_retried:
-        await tx.delete_fingerprints(plan.id)
+        await tx.delete_secret_hashes(plan.id)
     changes = await _compare_with_previous_commit(tx, plan, report)
     report = replace(report, status=plan.status, completed_at=plan.completed_at, push=changes)
     document = await asyncio.to_thread(encode_report, report)

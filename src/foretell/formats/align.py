@@ -4,7 +4,7 @@ from collections import deque
 from typing import Any, Final
 
 from foretell.domain.diff.matching import measure_common_ends
-from foretell.formats.exact_json import dump_canonical, is_same_value, parse_embedded
+from foretell.formats.exact_json import dump_canonical, is_same_value, parse_json_container
 
 Pairing = list[tuple[int | None, int | None]]
 
@@ -180,7 +180,7 @@ def _measure_text_similarity(first: str, second: str) -> float:
         first_lines = set(first.split("\n", _MAX_LINES)) - {""}
         second_lines = set(second.split("\n", _MAX_LINES)) - {""}
         return len(first_lines & second_lines) / max(len(first_lines), len(second_lines), 1)
-    first_json, second_json = parse_embedded(first), parse_embedded(second)
+    first_json, second_json = parse_json_container(first), parse_json_container(second)
     if isinstance(first_json, dict) and isinstance(second_json, dict):
         return _measure_field_similarity(first_json, second_json)
     return 0

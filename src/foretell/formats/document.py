@@ -117,7 +117,7 @@ class TargetChangeDocument(ChangeDocument, kw_only=True):
     result_id: Id
 
 
-class ChangeTextsDocument(ChangeDocument, kw_only=True):
+class ChangeContentDocument(ChangeDocument, kw_only=True):
     """A change, with the masked object before and after."""
 
     before: str
@@ -217,7 +217,7 @@ class GithubDocument(Document, kw_only=True):
     pr_number: int | None = None
 
 
-class PushDocument(Document, kw_only=True):
+class PushChangesDocument(Document, kw_only=True):
     """The names of the targets that differ from the completed plan of the previous head, `sha`."""
 
     sha: str
@@ -286,14 +286,14 @@ class PlanDocument(Document, kw_only=True):
     completed_at: Time | None = None
     expires_at: Time
     summary: SummaryDocument | None
-    last_push: PushDocument | None = None
+    last_push: PushChangesDocument | None = None
     images: tuple[str, ...] = ()
     edits: tuple[EditDocument, ...] = ()
     targets: tuple[TargetDocument, ...]
     terraform_plans: tuple[TerraformPlanDocument, ...] | msgspec.UnsetType | None = msgspec.UNSET
 
 
-class EndDocument(Document, kw_only=True):
+class PlanEndDocument(Document, kw_only=True):
     """The last event of a plan's stream."""
 
     id: Id
@@ -325,7 +325,7 @@ class PlanPageDocument(Document, kw_only=True):
     next: str | None
 
 
-class ResultTextsDocument(Document, kw_only=True):
+class ResultContentDocument(Document, kw_only=True):
     """The result of one kind, with the masked current and proposed text."""
 
     id: Id
@@ -336,7 +336,7 @@ class ResultTextsDocument(Document, kw_only=True):
     current: str
     proposed: str
     diff: str | None
-    resources: tuple[ChangeTextsDocument, ...]
+    resources: tuple[ChangeContentDocument, ...]
 
 
 # Writing
@@ -407,9 +407,9 @@ def _make_edit_change_document(shared: SharedChange) -> EditChangeDocument:
     )
 
 
-def make_end_document(report: PlanReport) -> EndDocument:
+def make_end_document(report: PlanReport) -> PlanEndDocument:
     """Return the last event of a plan's stream."""
-    return EndDocument(
+    return PlanEndDocument(
         id=report.id,
         status=report.status,
         reason=report.reason,
@@ -437,11 +437,11 @@ def _make_github_document(ref: CommitRef | None) -> GithubDocument | None:
     return GithubDocument(owner=ref.owner, repo=ref.repo, sha=ref.sha, pr_number=ref.pr_number)
 
 
-def _make_push_document(push: PushChanges | None) -> PushDocument | None:
+def _make_push_document(push: PushChanges | None) -> PushChangesDocument | None:
     """Return the document that lists how the plan differs from that of the previous push."""
     if push is None:
         return None
-    return PushDocument(
+    return PushChangesDocument(
         sha=push.commit, new=push.new, gone=push.gone, altered=push.altered, same=push.same
     )
 
@@ -490,7 +490,7 @@ def make_change_document(change: ResourceChange, *, full: bool = False) -> Chang
     """Return one object's change; with `full` also the object before and after."""
     fields = _get_change_fields(change)
     if full:
-        return ChangeTextsDocument(before=change.before, after=change.after, **fields)
+        return ChangeContentDocument(before=change.before, after=change.after, **fields)
     return ChangeDocument(**fields)
 
 
@@ -544,9 +544,9 @@ def _make_result_document(result: ResultState, mode: DiffMode) -> ResultDocument
 
 def make_full_result_document(
     id: ResultId, status: Status, result: KindResult
-) -> ResultTextsDocument:
+) -> ResultContentDocument:
     """Return a result with its full current and proposed content."""
-    return ResultTextsDocument(
+    return ResultContentDocument(
         id=id,
         kind=result.kind,
         status=status,
@@ -556,7 +556,7 @@ def make_full_result_document(
         proposed=result.proposed,
         diff=result.diff,
         resources=tuple(
-            ChangeTextsDocument(
+            ChangeContentDocument(
                 before=change.before, after=change.after, **_get_change_fields(change)
             )
             for change in result.resources
@@ -639,7 +639,7 @@ def read_summary(body: Mapping[str, Any]) -> Summary:
 
 def read_changes(body: Mapping[str, Any]) -> tuple[ResourceChange, ...]:
     """Parse the changes of a result, including `before` and `after`. Raises InvalidRequest."""
-    document = _parse_response(body, ResultTextsDocument)
+    document = _parse_response(body, ResultContentDocument)
     return tuple(
         _read_change(change, before=change.before, after=change.after)
         for change in document.resources

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, unquote
 
-from foretell.formats.exact_json import parse_embedded
+from foretell.formats.exact_json import parse_json_container
 
 _BASE64 = re.compile(r"[A-Za-z0-9+/\n]{6,}+={0,2}\n*")
 _ENCODED_WORD = re.compile(r"[A-Za-z0-9]{8,}+")
@@ -119,7 +119,11 @@ def decode_for_display(masked: str) -> str | None:
     limit = min(len(masked) * _MAX_EXPANSION, _MAX_DECOMPRESSED_BYTES)
     if not 0 < len(text.encode()) < limit or "\ufffd" in text or _BINARY.search(text):
         return None
-    if text.startswith("data:") or _BASE64.fullmatch(text) or parse_embedded(text) is not None:
+    if (
+        text.startswith("data:")
+        or _BASE64.fullmatch(text)
+        or parse_json_container(text) is not None
+    ):
         return None
     # Only the first gzip stream was decoded. Reject trailing data, which a diff wouldn't show.
     decompressor = zlib.decompressobj(wbits=_GZIP_WBITS)

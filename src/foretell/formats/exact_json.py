@@ -64,7 +64,7 @@ def loads(document: str | bytes, *, source: str = "the document") -> Any:
     return replace_surrogates(value) if _SURROGATE_ESCAPE.search(text) else value
 
 
-def parse_embedded(text: str) -> Any:
+def parse_json_container(text: str) -> Any:
     """Return the object or list that a string contains as JSON, or None."""
     if text[:1] not in ("{", "[") or text.rstrip()[-1:] not in ("}", "]"):
         return None

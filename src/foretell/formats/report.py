@@ -55,7 +55,7 @@ class Style(StrEnum):
     ALERT = "alert"
 
 
-class Part(NamedTuple):
+class CellPart(NamedTuple):
     """A piece of a cell; `note` follows in parentheses."""
 
     text: str
@@ -69,7 +69,7 @@ class Part(NamedTuple):
 class Cell(NamedTuple):
     """A table cell of comma-separated parts. `status`, a category or action, sets its color."""
 
-    parts: Sequence[Part]
+    parts: Sequence[CellPart]
     status: str = ""
 
 
@@ -89,7 +89,7 @@ def _make_target_details_cell(rollup: TargetRollup) -> Cell:
     changes = list_notable_changes(rollup)
     # A no-op isn't counted, so its tags explain it: `moved from x`.
     parts = [
-        Part(
+        CellPart(
             change.short_title,
             Style.NAME,
             ", ".join(change.tags) if change.action is Action.NO_OP else change.hook_phases,
@@ -98,16 +98,16 @@ def _make_target_details_cell(rollup: TargetRollup) -> Cell:
     ]
     parts = [*_limit_parts(parts, MAX_NAMES_PER_ROW), *_format_violation_count(rollup)]
     if rollup.target.change:
-        parts.append(Part(f"{rollup.target.change} target"))
+        parts.append(CellPart(f"{rollup.target.change} target"))
     message = explain_missing_result(rollup).partition("\n")[0]
     if not parts and message:
-        parts = [Part(_shorten_message(message))]
+        parts = [CellPart(_shorten_message(message))]
     return Cell(parts)
 
 
-def _format_violation_count(rollup: TargetRollup) -> list[Part]:
+def _format_violation_count(rollup: TargetRollup) -> list[CellPart]:
     count = count_violations(rollup)
-    return [Part(format_count(count, "violation"), Style.ALERT)] if count else []
+    return [CellPart(format_count(count, "violation"), Style.ALERT)] if count else []
 
 
 def _shorten_message(message: str) -> str:
@@ -117,11 +117,13 @@ def _shorten_message(message: str) -> str:
 
 
 TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
-    Column("Environment", lambda rollup: Cell([Part(rollup.target.environment_name)])),
-    Column("Resource", lambda rollup: Cell([Part(rollup.target.resource_name)])),
+    Column("Environment", lambda rollup: Cell([CellPart(rollup.target.environment_name)])),
+    Column("Resource", lambda rollup: Cell([CellPart(rollup.target.resource_name)])),
     Column(
         "Changes",
-        lambda rollup: Cell([Part(describe_changes(rollup), Style.SAFE)], classify_target(rollup)),
+        lambda rollup: Cell(
+            [CellPart(describe_changes(rollup), Style.SAFE)], classify_target(rollup)
+        ),
     ),
     Column("Details", _make_target_details_cell),
 )
@@ -133,20 +135,22 @@ def _make_edit_details_cell(edit: Edit) -> Cell:
     note = "common edit" if edit.is_common and len(edit.targets) > 1 else ""
     # Any other title would repeat the Changes column.
     has_title = edit.category is TargetCategory.CHANGED or explain_missing_result(edit.targets[0])
-    title = [Part(_shorten_message(edit.title), note=note)] if has_title else []
+    title = [CellPart(_shorten_message(edit.title), note=note)] if has_title else []
     return Cell([*title, *_format_violation_count(edit.targets[0])])
 
 
 def _make_edit_targets_cell(edit: Edit) -> Cell:
     first, *others = edit.targets
-    return Cell([Part(format_target_name(first), note=f"and {len(others)} more" if others else "")])
+    return Cell(
+        [CellPart(format_target_name(first), note=f"and {len(others)} more" if others else "")]
+    )
 
 
 EDIT_COLUMNS: tuple[Column[Edit], ...] = (
     Column("Targets", _make_edit_targets_cell),
     Column(
         "Changes",
-        lambda edit: Cell([Part(describe_changes(edit.targets[0]), Style.SAFE)], edit.category),
+        lambda edit: Cell([CellPart(describe_changes(edit.targets[0]), Style.SAFE)], edit.category),
     ),
     Column("Details", _make_edit_details_cell),
 )
@@ -172,12 +176,12 @@ def _make_notes_cell(row: ChangeRow) -> Cell:
     change = row.change
     shown_elsewhere = (KEPT_TAG, "suppressed") if change.action is Action.NO_OP else (KEPT_TAG,)
     notes = [change.summary] if change.summary else []
-    return Cell([Part(note) for note in (*notes, *change.tags) if note not in shown_elsewhere])
+    return Cell([CellPart(note) for note in (*notes, *change.tags) if note not in shown_elsewhere])
 
 
 def _make_name_cell(row: ChangeRow) -> Cell:
     note = f"and {row.other_count} more" if row.other_count else ""
-    return Cell([Part(row.name, Style.NAME, note)])
+    return Cell([CellPart(row.name, Style.NAME, note)])
 
 
 CHANGE_COLUMNS: tuple[Column[ChangeRow], ...] = (
@@ -185,13 +189,15 @@ CHANGE_COLUMNS: tuple[Column[ChangeRow], ...] = (
     Column(
         "Change",
         lambda item: Cell(
-            [Part(item.action or describe_action(item.change))],
+            [CellPart(item.action or describe_action(item.change))],
             KEPT_TAG if KEPT_TAG in item.change.tags else item.change.action,
         ),
     ),
     Column(
         "Lines",
-        lambda item: Cell([Part(f"+{item.change.additions} -{item.change.deletions}", Style.SAFE)]),
+        lambda item: Cell(
+            [CellPart(f"+{item.change.additions} -{item.change.deletions}", Style.SAFE)]
+        ),
     ),
     Column("Notes", _make_notes_cell),
 )
@@ -292,25 +298,25 @@ def _merge_rows(rows: Sequence[ChangeRow]) -> ChangeRow:
 # Highlights
 
 
-def list_highlights(edits: Sequence[Edit]) -> dict[str, list[Part]]:
+def list_highlights(edits: Sequence[Edit]) -> dict[str, list[CellPart]]:
     """Return the short lists at the top of a report by their titles: replacements and images."""
     replaced = (
-        Part(change.title, Style.NAME, ", ".join(change.tags))
+        CellPart(change.title, Style.NAME, ", ".join(change.tags))
         for change in sorted((item.change for item in list_shared_changes(edits)), key=rank_by_risk)
         if change.action is Action.REPLACE
     )
     is_single = sum(len(edit.targets) for edit in edits) == 1
     images = [
-        Part(image, Style.NAME, "" if is_single else format_count(count, "target"))
+        CellPart(image, Style.NAME, "" if is_single else format_count(count, "target"))
         for image, count in count_images(edits).most_common()
     ]
     lists = {"Replaced": list(dict.fromkeys(replaced)), "Images": images}
     return {title: _limit_parts(parts, MAX_HIGHLIGHTS) for title, parts in lists.items() if parts}
 
 
-def _limit_parts(parts: list[Part], limit: int) -> list[Part]:
+def _limit_parts(parts: list[CellPart], limit: int) -> list[CellPart]:
     omitted = len(parts) - limit
-    return [*parts[:limit], Part(f"and {omitted} more", Style.SAFE)] if omitted > 0 else parts
+    return [*parts[:limit], CellPart(f"and {omitted} more", Style.SAFE)] if omitted > 0 else parts
 
 
 # Findings

@@ -19,8 +19,8 @@ from foretell.domain.digest import MIN_KEY_BYTES
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.plan import JsonObject, WorkspaceId
 from foretell.domain.secret_reference import read_secret_reference
-from foretell.formats.address import parse_address
 from foretell.formats.nested import get_field, map_strings
+from foretell.formats.urls import parse_url_or_path
 from foretell.inventory.placeholders import Placeholders
 from foretell.inventory.protected_fields import UNKNOWN_VERSION, check_protected_fields
 from foretell.inventory.validation import FieldError, describe_field_errors
@@ -306,7 +306,7 @@ def _check_key_length(key: str) -> str:
 
 def _check_url_or_path(value: str) -> str:
     try:
-        parse_address(value)
+        parse_url_or_path(value)
     except InvalidRequest as error:
         raise PydanticCustomError("address", "{problem}", {"problem": error.message}) from None
     return value
@@ -315,8 +315,8 @@ def _check_url_or_path(value: str) -> str:
 OneLine = Annotated[
     str, Field(min_length=1, max_length=2048), make_pattern_validator(r"[^\0\n]*", "one line")
 ]
-UrlOrPath = Annotated[OneLine, AfterValidator(_check_url_or_path)]
-"""The URL or path of a repository, for `formats.address.parse_address`."""
+UrlOrPathText = Annotated[OneLine, AfterValidator(_check_url_or_path)]
+"""The URL or path of a repository, for `formats.urls.parse_url_or_path`."""
 PlanKey = Annotated[str, AfterValidator(_check_key_length)]
 """`planKey`: the key that is used to hash a Terraform plan."""
 Token = Annotated[str, make_pattern_validator(r"[\x21-\x7e]+", "one word")]

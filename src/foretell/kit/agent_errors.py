@@ -40,7 +40,7 @@ class RendererError(AgentRejected):
 def reject_unreachable_hosts(enabled: bool) -> Iterator[None]:
     """Turn AgentUnavailable into AgentRejected if a host doesn't resolve or refuses connections.
 
-    Enable it for local plans, where the cause is usually a wrong address and somebody is waiting.
+    Enable it for local plans, where the cause is usually a wrong URL and somebody is waiting.
     A server retries, because it may be an outage.
     """
     try:

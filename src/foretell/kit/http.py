@@ -17,8 +17,8 @@ import httpx
 import orjson
 
 from foretell.domain.errors import InvalidRequest, Unavailable
-from foretell.formats.address import parse_base_url
 from foretell.formats.secrets.masking import MASK, mask_credentials
+from foretell.formats.urls import parse_base_url
 from foretell.kit.network import UNRESTRICTED, Network
 from foretell.kit.output import tail
 

@@ -24,7 +24,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from foretell.domain.errors import ForetellError
-from foretell.kit import session
+from foretell.kit import process_tree
 from foretell.kit.scratch import OWNER_ENV_VAR, get_scratch_folder
 
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
@@ -154,7 +154,7 @@ def _find_executable(name: str, path: str) -> str:
 def _add_limits(argv: list[str], limits: Limits) -> list[str]:
     """Wrap `argv` in the commands that set its resource limits and restrict its network."""
     resources = []
-    if not session.can_measure_memory():
+    if not process_tree.can_measure_memory():
         resources.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
     if limits.file_bytes is not None:
         resources.append(f"FSIZE={limits.file_bytes}")
@@ -286,12 +286,12 @@ class _Child:
         with suppress(ProcessLookupError):
             os.kill(process.pid, self.limits.stop_signal)
         await asyncio.sleep(self.limits.grace_period.total_seconds())
-        session.kill(process.pid)
+        process_tree.kill(process.pid)
 
     async def _wait(self, process: asyncio.subprocess.Process) -> int:
         """Wait for the exit code, kill leftover processes, and let the output pipes drain."""
         returncode = await process.wait()
-        session.kill(process.pid)
+        process_tree.kill(process.pid)
         await asyncio.wait([output.closed for output in self.outputs], timeout=_DRAIN_SECONDS)
         return returncode
 
@@ -300,11 +300,11 @@ class _Child:
         for poll in itertools.count(1):
             await asyncio.sleep(_MEMORY_POLL_SECONDS)
             if poll % _POLLS_PER_FULL_SCAN == 0:
-                memory_by_pid = session.measure_session_memory(leader)
+                memory_by_pid = process_tree.measure_session_memory(leader)
             else:
-                memory_by_pid = session.measure_tree_memory(leader)
+                memory_by_pid = process_tree.measure_tree_memory(leader)
             if sum(memory_by_pid.values()) > self.limits.memory_bytes:
-                session.kill(leader)
+                process_tree.kill(leader)
                 raise MemoryExceeded(
                     f"{self.name} used more than {self.limits.memory_bytes:,} bytes of memory and "
                     "was killed: reduce its input, or raise the memory limit"
@@ -324,14 +324,14 @@ class _Child:
 
     async def _terminate(self, process: asyncio.subprocess.Process) -> None:
         """Send the stop signal, then SIGKILL. A second cancellation kills at once."""
-        session.send_signal(process.pid, self.limits.stop_signal)
+        process_tree.send_signal(process.pid, self.limits.stop_signal)
         try:
             async with asyncio.timeout(self.limits.grace_period.total_seconds()):
                 await process.wait()
         except TimeoutError:
             pass
         finally:
-            session.kill(process.pid)
+            process_tree.kill(process.pid)
         await process.wait()
 
 

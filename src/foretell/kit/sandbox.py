@@ -24,7 +24,7 @@ from pathlib import PurePath
 from typing import Any, Final, NoReturn, Self, TypeVar
 
 from foretell.domain.errors import ForetellError, InvalidRequest, Unavailable
-from foretell.kit import session
+from foretell.kit import process_tree
 from foretell.kit.process import (
     Limits,
     MemoryExceeded,
@@ -224,14 +224,14 @@ class _Child:
         """Return whether it holds so much memory that it should be replaced."""
         if self._process is None:
             return False
-        used_bytes = sum(session.measure_tree_memory(self._process.pid).values())
+        used_bytes = sum(process_tree.measure_tree_memory(self._process.pid).values())
         return used_bytes > self._limits.memory_bytes * _MAX_IDLE_MEMORY_RATIO
 
     async def kill(self) -> None:
         """Kill the child at once: it has nothing to clean up."""
         if self._process is None:
             return
-        session.kill(self._process.pid)
+        process_tree.kill(self._process.pid)
         # Wait until it exits, and close both pipes even if they still have data.
         with suppress(BrokenPipeError, ConnectionResetError):
             await self._process.communicate()

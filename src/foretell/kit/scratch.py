@@ -15,7 +15,7 @@ from glob import glob
 from pathlib import Path
 from typing import Final
 
-from foretell.kit import session
+from foretell.kit import process_tree
 from foretell.kit.daemon import spawn
 
 OWNER_ENV_VAR: Final = "FORETELL_OWNER"
@@ -40,7 +40,7 @@ def get_scratch_folder() -> Path:
     read_end, write_end = os.pipe()
     _open_files.extend((lock_fd, write_end))
     # This script cleans up when the pipe closes, which happens when this process exits.
-    argv = [sys.executable, "-I", "-S", session.__file__, OWNER_ENV_VAR, str(folder)]
+    argv = [sys.executable, "-I", "-S", process_tree.__file__, OWNER_ENV_VAR, str(folder)]
     spawn(argv, cwd=Path("/"), log=Path(os.devnull), env={}, stdin=read_end)
     os.close(read_end)
     return folder
@@ -54,14 +54,14 @@ def make_staging_dir(parent: Path, prefix: str = ".") -> Iterator[Path]:
     cache.
     """
     parent.mkdir(parents=True, exist_ok=True)
-    staging_dir = Path(tempfile.mkdtemp(session.STAGING_SUFFIX, prefix, parent))
+    staging_dir = Path(tempfile.mkdtemp(process_tree.STAGING_SUFFIX, prefix, parent))
     link = get_scratch_folder() / staging_dir.name
     lock_fd = _lock_folder(staging_dir)
     try:
         link.symlink_to(staging_dir.absolute())
         yield staging_dir
     finally:
-        session.remove_folder(staging_dir)
+        process_tree.remove_folder(staging_dir)
         link.unlink(missing_ok=True)
         os.close(lock_fd)
 
@@ -71,7 +71,7 @@ def remove_leftovers(cache_dir: Path | None = None) -> None:
     _remove_unlocked(Path(tempfile.gettempdir()), f"{_PREFIX}*")
     if cache_dir is not None:
         for parent in _STAGING_PARENTS:
-            _remove_unlocked(cache_dir, f"{parent}/*{session.STAGING_SUFFIX}")
+            _remove_unlocked(cache_dir, f"{parent}/*{process_tree.STAGING_SUFFIX}")
 
 
 def _lock_folder(folder: Path) -> int:
@@ -89,6 +89,6 @@ def _remove_unlocked(root: Path, pattern: str) -> None:
         try:
             with open(lock_file) as file:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                session.remove_folder(lock_file.parent)
+                process_tree.remove_folder(lock_file.parent)
         except OSError:
             continue  # another user's, or still in use

@@ -11,7 +11,7 @@ from typing import Self
 
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected
-from foretell.formats.address import Address, Url, parse_address
+from foretell.formats.urls import Url, UrlOrPath, parse_url_or_path
 from foretell.kit.cache import CacheLimit
 from foretell.kit.git import Checkouts
 from foretell.kit.network import Network
@@ -48,16 +48,16 @@ class SourceTree:
 class AllowList:
     """The folders and URLs that an agent may read, with everything below them. None allows all."""
 
-    entries: Sequence[Address] | None
+    entries: Sequence[UrlOrPath] | None
 
     @classmethod
-    def from_settings(cls, settings: AgentSettings, entries: Iterable[Address]) -> Self:
+    def from_settings(cls, settings: AgentSettings, entries: Iterable[UrlOrPath]) -> Self:
         """Allow only `entries` on a server, and everything on a person's own machine."""
         return cls(None if settings.trusted else tuple(entries))
 
-    def allows(self, address: Address) -> bool:
-        """Return whether `address` is one of the entries, or below one."""
-        return self.entries is None or any(_is_within(address, entry) for entry in self.entries)
+    def allows(self, location: UrlOrPath) -> bool:
+        """Return whether `location` is one of the entries, or below one."""
+        return self.entries is None or any(_is_within(location, entry) for entry in self.entries)
 
     def make_checkouts(self, settings: AgentSettings) -> Checkouts:
         """Return checkouts that read only the listed folders. The listed hosts can be private."""
@@ -71,11 +71,11 @@ class AllowList:
         )
 
 
-def is_source(address: Address, source: Source | None) -> bool:
-    """Return whether `address` is the repository being planned locally."""
-    if source is None or not isinstance(address, Path):
+def is_source(location: UrlOrPath, source: Source | None) -> bool:
+    """Return whether `location` is the repository being planned locally."""
+    if source is None or not isinstance(location, Path):
         return False
-    return address.resolve() == Path(source.repository).resolve()
+    return location.resolve() == Path(source.repository).resolve()
 
 
 class Sources:
@@ -104,7 +104,7 @@ class Sources:
         """
         if repo_url is not None:
             revision = revision or "HEAD"
-            root = await self._check_out(parse_address(repo_url), revision, source)
+            root = await self._check_out(parse_url_or_path(repo_url), revision, source)
             return SourceTree(root, path, revision)
         if source is not None:
             root = await self.check_out_source(source)
@@ -121,7 +121,7 @@ class Sources:
             return Path(source.repository)
         return await self._check_out(Path(source.repository), source.revision, source)
 
-    async def _check_out(self, repository: Address, revision: str, source: Source | None) -> Path:
+    async def _check_out(self, repository: UrlOrPath, revision: str, source: Source | None) -> Path:
         checkouts = self._checkouts
         if isinstance(repository, Path):
             if is_source(repository, source):
@@ -153,20 +153,20 @@ class Sources:
         )
 
 
-def _is_within(address: Address, allowed: Address) -> bool:
-    """Return whether `address` is `allowed` or below it. `…/acme` doesn't allow `…/acme-evil`."""
-    if isinstance(address, Path) and isinstance(allowed, Path):
-        return address.is_absolute() and is_inside_any(address, [allowed])
-    if isinstance(address, Path) or isinstance(allowed, Path):
+def _is_within(location: UrlOrPath, allowed: UrlOrPath) -> bool:
+    """Return whether `location` is `allowed` or below it. `…/acme` doesn't allow `…/acme-evil`."""
+    if isinstance(location, Path) and isinstance(allowed, Path):
+        return location.is_absolute() and is_inside_any(location, [allowed])
+    if isinstance(location, Path) or isinstance(allowed, Path):
         return False
     if (
-        ".." in address.path
-        or "%" in address.path
-        or _get_origin_and_credentials(address) != _get_origin_and_credentials(allowed)
+        ".." in location.path
+        or "%" in location.path
+        or _get_origin_and_credentials(location) != _get_origin_and_credentials(allowed)
     ):
         return False
     path, allowed_path = (
-        url.path.removesuffix("/").removesuffix(".git") for url in (address, allowed)
+        url.path.removesuffix("/").removesuffix(".git") for url in (location, allowed)
     )
     return path == allowed_path or path.startswith(f"{allowed_path}/")
 

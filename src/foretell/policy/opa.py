@@ -24,7 +24,7 @@ _MAX_CACHED_RULES: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
-class Inspection:
+class ModuleCheck:
     """The result of checking a module. `module` is None if it doesn't compile."""
 
     module: Module | None
@@ -37,7 +37,7 @@ class Opa:
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
-        self._inspections: dict[str, Inspection] = {}
+        self._inspections: dict[str, ModuleCheck] = {}
         self._unbatchable: set[str] = set()
 
     async def __aenter__(self) -> Self:
@@ -57,7 +57,7 @@ class Opa:
             raise InvalidRequest("the rules have errors", errors)
         return warnings
 
-    async def inspect(self, rego: str) -> Inspection:
+    async def inspect(self, rego: str) -> ModuleCheck:
         """Compile a rule and find mistakes that would keep it from ever denying anything.
 
         Raises InvalidRequest if OPA is missing.
@@ -66,9 +66,9 @@ class Opa:
             try:
                 module = await self.compile(rego)
             except EvaluationFailed as error:
-                inspection = Inspection(None, error.errors)
+                inspection = ModuleCheck(None, error.errors)
             except ProcessError as error:  # not cached: the rule may not be the cause
-                return Inspection(None, [RegoError(0, _describe_error(error))])
+                return ModuleCheck(None, [RegoError(0, _describe_error(error))])
             else:
                 inspection = _inspect_module(module)
             if len(self._inspections) >= _MAX_CACHED_RULES:
@@ -173,7 +173,7 @@ class Opa:
         return await self._evaluate_batches([[module] for module in modules], document)
 
 
-def _inspect_module(module: Module) -> Inspection:
+def _inspect_module(module: Module) -> ModuleCheck:
     """Find a module's mistakes: no `deny` or `warn` rule, and references that are undefined."""
     errors = []
     if not module.deny_rules and not module.warn_rules:
@@ -187,7 +187,7 @@ def _inspect_module(module: Module) -> Inspection:
         RegoError(module.find_line(reference), reason)
         for reference, reason in find_undefined_paths(module)
     }
-    return Inspection(module, _sort_errors(errors), _sort_errors(warnings))
+    return ModuleCheck(module, _sort_errors(errors), _sort_errors(warnings))
 
 
 def _is_in_own_package(module: Module, reference: Reference) -> bool:

@@ -46,12 +46,12 @@ class Delivery:
     """One received event.
 
     GitHub's signature doesn't cover the `id`. The `digest` of the signed body detects an event that
-    is replayed with another id. `subject` is the pull request or commit.
+    is replayed with another id. `pr_or_commit` is a key: `HOST/OWNER/REPO#NUMBER` or `…@SHA`.
     """
 
     id: str
     digest: str
-    subject: str
+    pr_or_commit: str
     event: Event
     received_at: datetime
 
@@ -61,14 +61,14 @@ class PullRequestState:
     """The latest state of a pull request.
 
     `before` is the previous head, if an event contained it. `planned_sha` is the head that was
-    planned automatically. `asked_sha` is the head for which a person with write access requested a
-    plan, see `Forks.ASKED`.
+    planned automatically. `requested_sha` is the head for which a person with write access
+    requested a plan, see `Forks.ASKED`.
     """
 
     pull_request: PullRequest
     before: str = ""
     planned_sha: str = ""
-    asked_sha: str = ""
+    requested_sha: str = ""
 
 
 class Forks(StrEnum):
@@ -103,10 +103,10 @@ class PullRequestTx(Protocol):
     async def insert_delivery(self, delivery: Delivery) -> bool:
         """Save the event. Returns False if its id or its digest is already stored."""
 
-    async def lock_subject(self, subject: str) -> bool:
+    async def lock_pr_or_commit(self, pr_or_commit: str) -> bool:
         """Lock a pull request or commit for this transaction. False if it's already locked."""
 
-    async def list_pending_deliveries(self, subject: str) -> Sequence[Delivery]:
+    async def list_pending_deliveries(self, pr_or_commit: str) -> Sequence[Delivery]:
         """Return the unhandled webhook events of a pull request or commit, oldest first."""
 
     async def finish_deliveries(self, deliveries: Sequence[Delivery]) -> None:
@@ -115,10 +115,10 @@ class PullRequestTx(Protocol):
     async def prune_pull_requests(self, before: datetime) -> None:
         """Delete events and states that are older than `before`."""
 
-    async def get_pull_request_state(self, subject: str) -> PullRequestState | None: ...
+    async def get_pull_request_state(self, pr_key: str) -> PullRequestState | None: ...
 
     async def save_pull_request_state(
-        self, subject: str, state: PullRequestState, at: datetime
+        self, pr_key: str, state: PullRequestState, at: datetime
     ) -> None: ...
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:

@@ -73,7 +73,7 @@ class ReportTx(Protocol):
     """
 
     async def acquire_lease(
-        self, thread: ReportThread, plan: Plan, holder: str, ttl: timedelta
+        self, thread: ReportThread, plan: Plan, writer_id: str, ttl: timedelta
     ) -> Lease | None:
         """Acquire the lease to report `plan` on `thread`. None if another reporter holds it."""
 
@@ -84,11 +84,11 @@ class ReportTx(Protocol):
         """
 
     async def renew_lease(
-        self, thread: ReportThread, plan_id: PlanId, holder: str, ttl: timedelta
+        self, thread: ReportThread, plan_id: PlanId, writer_id: str, ttl: timedelta
     ) -> bool:
         """Extend the lease. Returns whether it still exists and the plan is still the newest."""
 
-    async def release_lease(self, thread: ReportThread, holder: str) -> None: ...
+    async def release_lease(self, thread: ReportThread, writer_id: str) -> None: ...
 
     async def save_comment(
         self, thread: ReportThread, comment_id: int | None, digest: str
@@ -102,11 +102,11 @@ class ReportTx(Protocol):
     async def save_check(self, thread: ReportThread, check: PublishedCheck) -> None: ...
 
     async def list_outdated_checks(
-        self, thread: ReportThread, plan: Plan, *, of_this_plan: bool
+        self, thread: ReportThread, plan: Plan, *, is_superseded: bool
     ) -> Sequence[PublishedCheck]:
         """Return the open checks of older plans for other commits, sorted by name.
 
-        If `of_this_plan`, return the open checks of this plan instead.
+        If `plan` itself `is_superseded`, return its own open checks instead.
         """
 
     async def list_dropped_checks(

@@ -134,14 +134,14 @@ class PlanTx(Protocol):
 
     async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None: ...
 
-    async def save_fingerprints(
-        self, plan_id: PlanId, invocation_id: InvocationId, fingerprints: bytes
+    async def save_secret_hashes(
+        self, plan_id: PlanId, invocation_id: InvocationId, hashes: bytes
     ) -> None:
-        """Add the fingerprints of an invocation's secrets to the plan."""
+        """Add the hashes of an invocation's secrets to the plan."""
 
-    async def list_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]: ...
+    async def list_secret_hashes(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]: ...
 
-    async def delete_fingerprints(self, plan_id: PlanId) -> None: ...
+    async def delete_secret_hashes(self, plan_id: PlanId) -> None: ...
 
     async def get_root_plan_id(self, plan_id: PlanId) -> PlanId:
         """Return the first plan of a chain of retries, or `plan_id` if it isn't a retry."""

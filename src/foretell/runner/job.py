@@ -17,7 +17,7 @@ from foretell.formats.runner_result import ErrorKind, Image, RunResult, make_res
 from foretell.formats.tfplan.redaction import MaskingRules, list_child_objects
 from foretell.kit.terraform.cli import AUTOMATION_ENV
 from foretell.kit.terraform.plan_key import read_key_file
-from foretell.runner.masking import Masker, find_marked_strings
+from foretell.runner.masking import Masker, find_sensitive_strings
 from foretell.runner.operations import Operation, Request, Runner
 from foretell.runner.provisioners import MODULE_SUFFIXES
 from foretell.runner.steps import RunControl, RunFailed, Terraform
@@ -110,7 +110,7 @@ def _find_sensitive_inputs(root: Path) -> Iterator[str]:
             with suppress(ValueError):
                 yield base64.b64decode(value).decode()
         elif name not in declarations or declarations[name].get("sensitive"):
-            yield from find_marked_strings(value, True)
+            yield from find_sensitive_strings(value, True)
 
 
 def _read_json_object(file: Path) -> Mapping[str, Any]:

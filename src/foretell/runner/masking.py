@@ -10,10 +10,10 @@ from dataclasses import replace
 from typing import Any, Final
 
 from foretell.formats.nested import get_map
-from foretell.formats.secrets.marks import Mark, get_child_mark, normalize_mark
 from foretell.formats.secrets.masking import MASK
 from foretell.formats.secrets.names import SecretNames
 from foretell.formats.secrets.readable import is_harmless
+from foretell.formats.secrets.sensitivity import SensitiveFlags, get_child_flags, normalize_flags
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import (
     DEFAULT_RULES,
@@ -93,13 +93,13 @@ class Masker:
         return read_diagnostics(masked, names=rules.names).replace(MASK, SENSITIVE)
 
 
-def find_marked_strings(value: Any, mark: Mark) -> Iterator[str]:
-    """Yield the strings of a JSON value that `mark` covers. True covers all."""
-    if isinstance(value, str) and mark is True:
+def find_sensitive_strings(value: Any, flags: SensitiveFlags) -> Iterator[str]:
+    """Yield the strings of a JSON value that `flags` covers. True covers all."""
+    if isinstance(value, str) and flags is True:
         yield value
-    elif isinstance(value, dict | list) and mark:
+    elif isinstance(value, dict | list) and flags:
         for key, child in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from find_marked_strings(child, mark is True or get_child_mark(mark, key))
+            yield from find_sensitive_strings(child, flags is True or get_child_flags(flags, key))
 
 
 def _find_strings(text: str) -> Iterator[str]:
@@ -114,11 +114,11 @@ def _find_strings(text: str) -> Iterator[str]:
 
 def _find_sensitive_values(plan: Plan) -> Iterator[str]:
     for change in plan.changes:
-        yield from find_marked_strings(change.before, normalize_mark(change.before_sensitive))
-        yield from find_marked_strings(change.after, normalize_mark(change.after_sensitive))
+        yield from find_sensitive_strings(change.before, normalize_flags(change.before_sensitive))
+        yield from find_sensitive_strings(change.after, normalize_flags(change.after_sensitive))
     for resource in list_resources(get_map(plan.document, "prior_state", "values", "root_module")):
-        mark = normalize_mark(resource.get("sensitive_values"))
-        yield from find_marked_strings(resource.get("values"), mark)
+        flags = normalize_flags(resource.get("sensitive_values"))
+        yield from find_sensitive_strings(resource.get("values"), flags)
 
 
 def _is_secret(name: str, value: str, names: SecretNames) -> bool:

@@ -97,11 +97,11 @@ class OidcGrant(BaseModel):
         return value
 
 
-class _Group(BaseModel):
+class _SettingsGroup(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
 
 
-class InstallationSettings(_Group):
+class InstallationSettings(_SettingsGroup):
     """Settings that all processes of an installation share."""
 
     database_url: SecretStr | None = None
@@ -115,8 +115,8 @@ class InstallationSettings(_Group):
     log_level: Literal["debug", "info", "warning", "error"] = "info"
 
 
-class ServerSettings(_Group):
-    """Addresses of a server, and access with OpenID Connect."""
+class ServerSettings(_SettingsGroup):
+    """The host, port and URL of a server, and access with OpenID Connect."""
 
     host: str = "127.0.0.1"
     port: int = Field(default=8080, ge=0, le=65535)
@@ -137,7 +137,7 @@ class ServerSettings(_Group):
         return value.rstrip("/").lower()
 
 
-class AccessSettings(_Group):
+class AccessSettings(_SettingsGroup):
     """The folders and hosts that a server may access, and the opa executable.
 
     Agents declare their own settings: see `foretell.settings.agents`.
@@ -156,7 +156,7 @@ class AccessSettings(_Group):
 _DEFAULT_LIMITS = PlanLimits()
 
 
-class PlanSettings(_Group):
+class PlanSettings(_SettingsGroup):
     """Limits, deadlines and retention of plans."""
 
     worker_concurrency: int = Field(default=16, ge=1, le=256)
@@ -185,7 +185,7 @@ class PlanSettings(_Group):
         )
 
 
-class GithubSettings(_Group):
+class GithubSettings(_SettingsGroup):
     """Access to GitHub, and the pull requests that are planned."""
 
     github_token: SecretStr | None = None
@@ -228,7 +228,7 @@ class GithubSettings(_Group):
         )
 
 
-class GitlabSettings(_Group):
+class GitlabSettings(_SettingsGroup):
     """Access to GitLab from a pipeline."""
 
     gitlab_token: SecretStr | None = None

@@ -125,18 +125,18 @@ class Invocations(Session):
         context = await self.fetch_value("dispatch_context", {"invocation_id": invocation_id})
         return decode(DispatchContext, context) if context else None
 
-    async def save_fingerprints(
-        self, plan_id: PlanId, invocation_id: InvocationId, fingerprints: bytes
+    async def save_secret_hashes(
+        self, plan_id: PlanId, invocation_id: InvocationId, hashes: bytes
     ) -> None:
-        params = {"plan_id": plan_id, "invocation_id": invocation_id, "fingerprints": fingerprints}
-        await self.execute("save_fingerprints", params)
+        params = {"plan_id": plan_id, "invocation_id": invocation_id, "fingerprints": hashes}
+        await self.execute("save_secret_hashes", params)
 
-    async def list_fingerprints(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]:
-        rows = await self.fetch_rows("fingerprints", {"plan_id": plan_id})
-        return {id: fingerprints for fingerprints, ids in rows for id in ids}
+    async def list_secret_hashes(self, plan_id: PlanId) -> Mapping[InvocationId, bytes]:
+        rows = await self.fetch_rows("secret_hashes", {"plan_id": plan_id})
+        return {id: hashes for hashes, ids in rows for id in ids}
 
-    async def delete_fingerprints(self, plan_id: PlanId) -> None:
-        await self.execute("delete_fingerprints", {"plan_id": plan_id})
+    async def delete_secret_hashes(self, plan_id: PlanId) -> None:
+        await self.execute("delete_secret_hashes", {"plan_id": plan_id})
 
     async def get_root_plan_id(self, plan_id: PlanId) -> PlanId:
         return PlanId(await self.fetch_value("root_plan_id", {"plan_id": plan_id}) or plan_id)

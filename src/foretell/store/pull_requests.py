@@ -39,12 +39,18 @@ def _make_stored_event(event: Event) -> _StoredEvent:
             return _StoredEvent(check_rerequested=event)
 
 
+def _rename_old_keys(body: str) -> str:
+    """Return a stored event or state with the keys that this version uses."""
+    body = body.replace('"asked_sha":', '"requested_sha":').replace('"asked_at":', '"created_at":')
+    return body.replace('"is_understood":', '"has_valid_options":')
+
+
 def _decode_delivery(row: Row) -> Delivery:
-    id, digest, subject, body, received_at = row
-    stored = decode(_StoredEvent, body)
+    id, digest, pr_or_commit, body, received_at = row
+    stored = decode(_StoredEvent, _rename_old_keys(body))
     event = stored.pull_request or stored.plan_comment or stored.check_rerequested
     assert event is not None, f"the delivery {id} has no event"
-    return Delivery(id, digest, subject, event, received_at)
+    return Delivery(id, digest, pr_or_commit, event, received_at)
 
 
 class PullRequests(Session):
@@ -56,21 +62,21 @@ class PullRequests(Session):
             {
                 "id": delivery.id,
                 "digest": delivery.digest,
-                "subject": delivery.subject,
+                "subject": delivery.pr_or_commit,
                 "event": Json(dump(_make_stored_event(delivery.event))),
                 "received_at": delivery.received_at,
             },
         )
 
-    async def lock_subject(self, subject: str) -> bool:
+    async def lock_pr_or_commit(self, pr_or_commit: str) -> bool:
         # Outside a transaction, the lock would be released at once.
         await self.begin_transaction()
-        return bool(await self.fetch_value("lock_subject", {"subject": subject}))
+        return bool(await self.fetch_value("lock_pr_or_commit", {"subject": pr_or_commit}))
 
-    async def list_pending_deliveries(self, subject: str) -> Sequence[Delivery]:
+    async def list_pending_deliveries(self, pr_or_commit: str) -> Sequence[Delivery]:
         return [
             _decode_delivery(row)
-            for row in await self.fetch_rows("pending_deliveries", {"subject": subject})
+            for row in await self.fetch_rows("pending_deliveries", {"subject": pr_or_commit})
         ]
 
     async def finish_deliveries(self, deliveries: Sequence[Delivery]) -> None:
@@ -80,14 +86,14 @@ class PullRequests(Session):
         await self.execute("delete_old_deliveries", {"before": before})
         await self.execute("delete_old_pull_requests", {"before": before})
 
-    async def get_pull_request_state(self, subject: str) -> PullRequestState | None:
-        body = await self.fetch_value("pull_request_state", {"subject": subject})
-        return decode(PullRequestState, body) if body else None
+    async def get_pull_request_state(self, pr_key: str) -> PullRequestState | None:
+        body = await self.fetch_value("pull_request_state", {"subject": pr_key})
+        return decode(PullRequestState, _rename_old_keys(body)) if body else None
 
     async def save_pull_request_state(
-        self, subject: str, state: PullRequestState, at: datetime
+        self, pr_key: str, state: PullRequestState, at: datetime
     ) -> None:
-        params = {"subject": subject, "body": Json(dump(state)), "at": at}
+        params = {"subject": pr_key, "body": Json(dump(state)), "at": at}
         await self.execute("save_pull_request_state", params)
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
@@ -115,14 +121,14 @@ class Reports(Session):
     """Database operations on published comments and checks."""
 
     async def acquire_lease(
-        self, thread: ReportThread, plan: Plan, holder: str, ttl: timedelta
+        self, thread: ReportThread, plan: Plan, writer_id: str, ttl: timedelta
     ) -> Lease | None:
         await self.execute("delete_old_threads", {"retention": THREAD_RETENTION})
         await self.execute("delete_old_checks", {"retention": THREAD_RETENTION})
         params = {**_make_thread_params(thread), **_make_plan_params(plan), "commit": thread.commit}
         row = await self.fetch_first("find_thread", params)
         assert row is not None, "the statement inserts the thread if it is missing"
-        lease_params = _make_lease_params(thread, holder, ttl)
+        lease_params = _make_lease_params(thread, writer_id, ttl)
         if not await self.returns_row("acquire_thread_lease", lease_params):
             return None
         newest_plan_id, *columns = row
@@ -138,15 +144,17 @@ class Reports(Session):
         return str(head or "")
 
     async def renew_lease(
-        self, thread: ReportThread, plan_id: PlanId, holder: str, ttl: timedelta
+        self, thread: ReportThread, plan_id: PlanId, writer_id: str, ttl: timedelta
     ) -> bool:
         newest_plan_id = await self.fetch_value(
-            "acquire_thread_lease", _make_lease_params(thread, holder, ttl)
+            "acquire_thread_lease", _make_lease_params(thread, writer_id, ttl)
         )
         return bool(newest_plan_id == plan_id)
 
-    async def release_lease(self, thread: ReportThread, holder: str) -> None:
-        await self.execute("release_thread", {**_make_thread_params(thread), "holder": holder})
+    async def release_lease(self, thread: ReportThread, writer_id: str) -> None:
+        await self.execute(
+            "release_thread", {**_make_thread_params(thread), "writer_id": writer_id}
+        )
 
     async def save_comment(self, thread: ReportThread, comment_id: int | None, digest: str) -> None:
         params = {**_make_thread_params(thread), "comment_id": comment_id, "digest": digest}
@@ -168,13 +176,13 @@ class Reports(Session):
         await self.execute("save_check", {**_make_thread_params(thread), **asdict(check)})
 
     async def list_outdated_checks(
-        self, thread: ReportThread, plan: Plan, *, of_this_plan: bool
+        self, thread: ReportThread, plan: Plan, *, is_superseded: bool
     ) -> Sequence[PublishedCheck]:
         params = {
             **_make_thread_params(thread),
             **_make_plan_params(plan),
             "commit": thread.commit,
-            "of_this_plan": of_this_plan,
+            "is_superseded": is_superseded,
         }
         return [PublishedCheck(*row) for row in await self.fetch_rows("outdated_checks", params)]
 
@@ -195,8 +203,8 @@ def _make_thread_params(thread: ReportThread) -> Mapping[str, Any]:
     }
 
 
-def _make_lease_params(thread: ReportThread, holder: str, ttl: timedelta) -> Mapping[str, Any]:
-    return {**_make_thread_params(thread), "holder": holder, "ttl": ttl}
+def _make_lease_params(thread: ReportThread, writer_id: str, ttl: timedelta) -> Mapping[str, Any]:
+    return {**_make_thread_params(thread), "writer_id": writer_id, "ttl": ttl}
 
 
 def _make_plan_params(plan: Plan) -> Mapping[str, Any]:

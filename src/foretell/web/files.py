@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from foretell.domain.summary import PlanReport
 from foretell.formats.comparison import TargetReport
-from foretell.formats.report import CHANGE_COLUMNS, Part, list_highlights
+from foretell.formats.report import CHANGE_COLUMNS, CellPart, list_highlights
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.plan_text import format_counts, list_replacements
 from foretell.formats.tfplan.report import list_linked_lines, list_linked_rows
@@ -55,7 +55,7 @@ def render_comparison_file(report: TargetReport, before: str, after: str) -> str
 
 def render_terraform_file(plan: Plan, verdict: PlanVerdict) -> str:
     """Return a masked Terraform plan as an HTML document."""
-    replaced = [Part(address, note=reason) for address, reason in list_replacements(plan)]
+    replaced = [CellPart(address, note=reason) for address, reason in list_replacements(plan)]
     return _render_file(
         "terraform.html",
         highlights={"Replaced": replaced} if replaced else {},

@@ -12,7 +12,7 @@ from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.template import Templates
 from foretell.kit.clock import RandomIds, SystemClock
-from foretell.kit.key import read_installation_key
+from foretell.kit.installation_key import read_installation_key
 from foretell.kit.rate_limit import InMemoryRateLimiter
 from foretell.kit.renders import MemoryCache
 from foretell.kit.sandbox import ThreadIsolation

@@ -8,7 +8,7 @@ from foretell.agents.registry import Registry
 from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.template import Templates
 from foretell.kit.clock import RandomIds
-from foretell.kit.key import check_shared_key, read_installation_key
+from foretell.kit.installation_key import check_shared_key, read_installation_key
 from foretell.kit.sandbox import FunctionSandbox
 from foretell.kit.scratch import remove_leftovers
 from foretell.kit.tree import make_private
@@ -85,7 +85,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 secrets=tools.secrets,
                 clock=store.clock,
                 ids=RandomIds(),
-                key=key,
+                installation_key=key,
                 forge=GithubForge(github) if github else None,
                 limits=settings.make_plan_limits(),
                 pull_requests=settings.make_pull_request_filters(),
@@ -110,7 +110,7 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
     from foretell.web.app import add_pages
 
     secret = backend.settings.github_webhook_secret
-    store = await open_store(backend.dsn, backend.tasks.key, size=API_CONNECTIONS)
+    store = await open_store(backend.dsn, backend.tasks.installation_key, size=API_CONNECTIONS)
     services = Services(
         store=store,
         selectors=backend.tasks.selectors,

@@ -54,7 +54,7 @@ class Tasks:
     secrets: Secrets
     clock: Clock
     ids: IdGenerator
-    key: bytes = field(repr=False)
+    installation_key: bytes = field(repr=False)
     forge: Forge | None = None
     limits: PlanLimits = field(default_factory=PlanLimits)
     pull_requests: PullRequestFilters = field(default_factory=PullRequestFilters)
@@ -91,7 +91,7 @@ class Tasks:
 
     async def invoke(self, id: str) -> None:
         """Call the agent of an invocation."""
-        await invoke(self.store, self.agents, self.clock, self.key, InvocationId(id))
+        await invoke(self.store, self.agents, self.clock, self.installation_key, InvocationId(id))
 
     async def validate(self, id: str) -> None:
         """Evaluate the policy rules on an invocation's results."""
@@ -101,7 +101,7 @@ class Tasks:
 
     async def settle(self, id: str) -> None:
         """Complete a plan if all its invocations are settled."""
-        await settle(self.store, self.clock, self.key, PlanId(id))
+        await settle(self.store, self.clock, self.installation_key, PlanId(id))
 
     async def report(self, id: str) -> None:
         """Publish the current state of a plan."""

@@ -50,7 +50,7 @@ class PullRequestTests(StoreTests):
             assert list(await tx.list_pending_deliveries(SUBJECT)) == deliveries
             await tx.finish_deliveries(deliveries[:2])
             assert list(await tx.list_pending_deliveries(SUBJECT)) == deliveries[2:]
-            assert list(await tx.list_pending_deliveries(other.subject)) == [other]
+            assert list(await tx.list_pending_deliveries(other.pr_or_commit)) == [other]
 
     async def test_a_delivery_with_a_known_id_or_body_is_ignored(
         self, harness: StoreHarness
@@ -122,13 +122,13 @@ class PullRequestTests(StoreTests):
         self, harness: StoreHarness
     ) -> None:
         async with harness.store.begin() as first:
-            assert await first.lock_subject(SUBJECT)
-            assert await first.lock_subject(SUBJECT)
+            assert await first.lock_pr_or_commit(SUBJECT)
+            assert await first.lock_pr_or_commit(SUBJECT)
             async with harness.store.begin() as second:
-                assert not await second.lock_subject(SUBJECT)
-                assert await second.lock_subject("github.com/org/app#8")
+                assert not await second.lock_pr_or_commit(SUBJECT)
+                assert await second.lock_pr_or_commit("github.com/org/app#8")
         async with harness.store.begin() as third:
-            assert await third.lock_subject(SUBJECT)
+            assert await third.lock_pr_or_commit(SUBJECT)
 
     async def test_items_are_found_by_a_text_that_they_contain(self, harness: StoreHarness) -> None:
         url = {"repoURL": "https://github.com/Org/Special-App"}

@@ -169,11 +169,11 @@ class ReportTests(StoreTests):
                 )
             await tx.claim_check(second, newer, "a")
             await tx.save_check(second, PublishedCheck("a", "c2", "a", 2, "d", is_open=True))
-            outdated = await tx.list_outdated_checks(second, newer, of_this_plan=False)
+            outdated = await tx.list_outdated_checks(second, newer, is_superseded=False)
             assert [(check.name, check.commit) for check in outdated] == [("a", "c1"), ("b", "c1")]
-            assert await tx.list_outdated_checks(first, older, of_this_plan=False) == []
-            own = await tx.list_outdated_checks(first, older, of_this_plan=True)
+            assert await tx.list_outdated_checks(first, older, is_superseded=False) == []
+            own = await tx.list_outdated_checks(first, older, is_superseded=True)
             assert [check.name for check in own] == ["a", "b"]
             for check in own:
                 await tx.save_check(first, replace(check, is_open=False))
-            assert await tx.list_outdated_checks(second, newer, of_this_plan=False) == []
+            assert await tx.list_outdated_checks(second, newer, is_superseded=False) == []

@@ -20,7 +20,7 @@ from foretell.agents.charts.render import (
     read_values_file,
 )
 from foretell.domain.errors import AgentRejected, AgentUnavailable
-from foretell.formats.address import parse_url
+from foretell.formats.urls import parse_url
 from foretell.kit.network import UNRESTRICTED
 from foretell.kit.sources import Sources
 from foretell.ports import AgentSettings
@@ -229,7 +229,7 @@ def test_files_in_a_linked_folder_belong_to_the_chart(tmp_path: Path) -> None:
     (tmp_path / "web/templates").symlink_to("../common")
     before = read_chart(tmp_path / "web")
     (tmp_path / "common/a.yaml").write_text("replicas: 2")
-    assert read_chart(tmp_path / "web").fingerprint != before.fingerprint
+    assert read_chart(tmp_path / "web").content_digest != before.content_digest
 
 
 @pytest.mark.parametrize(

@@ -246,7 +246,7 @@ async def working(site: ApiHarness, **ports: Any) -> AsyncIterator[None]:
         SecretResolver({}, []),
         site.clock,
         site.ids,
-        key=bytes(32),
+        installation_key=bytes(32),
         **ports,
     )
     queue = Queue(QueueDatabase(site.dsn), tasks.get_handlers(), QueueOptions())

@@ -13,7 +13,7 @@ from foretell.cli.plan.remote import fetch_report
 from foretell.domain.errors import InvalidRequest, NotFound
 from foretell.domain.plan import PlanId, PlanStatus
 from foretell.domain.summary import choose_exit_code
-from foretell.formats.document import EndDocument, ResultTextsDocument, TargetDocument
+from foretell.formats.document import PlanEndDocument, ResultContentDocument, TargetDocument
 from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
 from tests.integration.api.harness import NOW, PLAN, REST, TIMEOUT, ApiHarness, serve_locally
 
@@ -41,7 +41,7 @@ async def test_each_target_is_sent_once_and_then_the_summary(site: ApiHarness) -
     assert events[-1].data["status"] == "completed"
     for event in events[:3]:
         assert msgspec.convert(event.data, TargetDocument)
-    assert msgspec.convert(events[-1].data, EndDocument)
+    assert msgspec.convert(events[-1].data, PlanEndDocument)
 
 
 @pytest.mark.parametrize("position", [1, 2, 3])
@@ -182,5 +182,5 @@ async def test_a_result_has_both_texts(site: ApiHarness) -> None:
         f"image: v2\n{REST}",
     )
     assert document["resources"][0]["before"] == f"image: v1\n{REST}"
-    assert msgspec.convert(document, ResultTextsDocument)
+    assert msgspec.convert(document, ResultContentDocument)
     assert (other.status_code, odd.status_code) == (404, 404)

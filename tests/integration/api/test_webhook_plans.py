@@ -574,7 +574,7 @@ async def test_rerunning_all_checks_plans_only_the_current_head(
 async def test_a_rerun_check_waits_while_its_pull_request_is_processed(desk: Desk) -> None:
     await desk.process(desk.pull.event("opened"))
     async with desk.site.store.begin() as tx:
-        assert await tx.lock_subject("github.com/acme/shop#7")
+        assert await tx.lock_pr_or_commit("github.com/acme/shop#7")
         await desk.process(desk.pull.check(FRONT), "check_run")
     assert len(await desk.plan_states()) == 1
     await desk.run_step(f"github.com/acme/shop@{desk.pull.sha}")
@@ -626,7 +626,7 @@ async def test_refused_plans_are_dropped_after_an_hour(desk: Desk) -> None:
 async def test_a_pull_request_is_processed_by_one_worker_at_a_time(desk: Desk) -> None:
     await desk.deliver(desk.pull.event("opened"))
     async with desk.site.store.begin() as tx:
-        assert await tx.lock_subject("github.com/acme/shop#7")
+        assert await tx.lock_pr_or_commit("github.com/acme/shop#7")
         await desk.run_step()
         assert await desk.plan_states() == []
     await asyncio.gather(*(desk.run_step() for _ in range(4)))

@@ -12,7 +12,7 @@ from foretell.domain.plan import DeploymentId, Plan, PlanRequest, WorkspaceId
 from foretell.engine.pull_request import Services, pull_request
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.engine.submit import Submission, submit
-from foretell.formats.pull_request.event import make_pull_request_subject
+from foretell.formats.pull_request.event import make_pr_key
 from foretell.ports import InventoryItem, PlanLimits, PullRequestFilters, Templates
 from foretell.store.postgres import PostgresStore
 from tests.integration.api.github_events import SECRET, FakeForge, Pull, send
@@ -44,7 +44,7 @@ class Desk:
     async def run_step(self, subject: str = "") -> None:
         """Run the worker's step for the pull request once."""
         pull = self.pull
-        own = make_pull_request_subject(pull.host, pull.owner, pull.repo, pull.number)
+        own = make_pr_key(pull.host, pull.owner, pull.repo, pull.number)
         await pull_request(self.services(), subject or own)
 
     async def process(self, event: Mapping[str, Any], name: str = "pull_request") -> None:

@@ -123,7 +123,7 @@ class World:
             SecretResolver({}, None),
             self.clock,
             RandomIds(),
-            key=KEY,
+            installation_key=KEY,
         )
 
     async def submit(self, request: PlanRequest | None = None, *, key: str | None = None) -> Plan:

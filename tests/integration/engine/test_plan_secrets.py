@@ -197,7 +197,7 @@ async def test_a_chain_of_retries_inherits_the_secrets(world: World, plan: Plan)
     assert rotated not in f"{report} {list_rule_inputs(world)[-3:]}"
     assert "-  run: (sensitive value 1)\n+  run: (sensitive value 2)" in str(report.targets[1].diff)
     async with world.store.begin() as tx:
-        assert await tx.list_fingerprints(last_retry.id) == {}
+        assert await tx.list_secret_hashes(last_retry.id) == {}
 
 
 async def test_a_new_installation_key_deletes_the_plans(world: World, plan: Plan) -> None:

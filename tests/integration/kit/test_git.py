@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from foretell.domain.errors import AgentRejected, AgentUnavailable
-from foretell.formats.address import Address, Url, parse_address
+from foretell.formats.urls import Url, UrlOrPath, parse_url_or_path
 from foretell.kit.git import Checkouts
 from foretell.kit.git import checkouts as checkouts_module
 from foretell.kit.git.command import list_candidate_refs, parse_refs
@@ -65,7 +65,7 @@ def checkouts(tmp_path: Path) -> Checkouts:
 
 
 @pytest.fixture(params=["local", "remote"])
-def address(request: pytest.FixtureRequest, repository: Repository) -> Address:
+def address(request: pytest.FixtureRequest, repository: Repository) -> UrlOrPath:
     """Return the address of the repository: a path, or a URL that needs a mirror."""
     return repository.path if request.param == "local" else Url("file", "", str(repository.path))
 
@@ -76,7 +76,7 @@ def content(folder: Path) -> dict[str, str]:
 
 
 async def test_every_name_of_a_commit_resolves_to_its_full_id(
-    repository: Repository, checkouts: Checkouts, address: Address
+    repository: Repository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     first = repository.commit({"a": "1"})
     repository.git("tag", "--annotate", "--message=x", "v1.0")
@@ -89,7 +89,7 @@ async def test_every_name_of_a_commit_resolves_to_its_full_id(
 
 
 async def test_a_moved_branch_resolves_to_its_new_commit(
-    repository: Repository, checkouts: Checkouts, address: Address
+    repository: Repository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     old = repository.commit({"a": "1"})
     assert await checkouts.resolve(address, "main") == old
@@ -100,7 +100,7 @@ async def test_a_moved_branch_resolves_to_its_new_commit(
 
 
 async def test_a_commit_of_a_fork_is_on_no_branch(
-    repository: Repository, checkouts: Checkouts, address: Address
+    repository: Repository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     old = repository.commit({"a": "1"})
     tagged = repository.commit({"a": "2"})
@@ -115,7 +115,7 @@ async def test_a_commit_of_a_fork_is_on_no_branch(
 
 
 async def test_the_error_for_an_unknown_revision_names_it_and_the_repository(
-    repository: Repository, checkouts: Checkouts, address: Address
+    repository: Repository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     repository.commit({"a": "1"})
     for unknown in ("nosuch", "f" * 40):
@@ -134,7 +134,7 @@ async def test_a_revision_cannot_be_an_option(
 
 
 async def test_a_checkout_has_exactly_the_files_of_its_commit(
-    repository: Repository, checkouts: Checkouts, address: Address
+    repository: Repository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     # `git archive` would leave out files with export-ignore.
     files = {"a": "1", "dir/ü b": "2", "hidden": "3", "id": "$Id$\n", "lines": "1\n2\n"}
@@ -156,7 +156,7 @@ async def test_a_checkout_is_read_only(repository: Repository, checkouts: Checko
 
 
 async def test_parallel_checkouts_of_one_commit_share_the_work(
-    repository: Repository, checkouts: Checkouts, address: Address, tmp_path: Path
+    repository: Repository, checkouts: Checkouts, address: UrlOrPath, tmp_path: Path
 ) -> None:
     sha = repository.commit({f"f{n}": "x" for n in range(50)})
     impatient = asyncio.ensure_future(checkouts.check_out(address, sha))
@@ -402,7 +402,7 @@ async def test_an_unreachable_remote_is_retryable_and_its_error_has_no_credentia
     checkouts: Checkouts,
 ) -> None:
     with pytest.raises(AgentUnavailable) as caught:
-        await checkouts.resolve(parse_address("https://u:ghp_canary@127.0.0.1:1/r.git"), "main")
+        await checkouts.resolve(parse_url_or_path("https://u:ghp_canary@127.0.0.1:1/r.git"), "main")
     assert "https://127.0.0.1:1/r.git" in str(caught.value)
     assert "canary" not in f"{caught.value!r} {caught.value.__cause__!r}"
 
@@ -425,7 +425,7 @@ async def test_credentials_are_sent_in_a_header_and_not_stored(
 
     server = await asyncio.start_server(answer, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    url = parse_address(f"http://u:c%40nary-word@127.0.0.1:{port}/r.git")
+    url = parse_url_or_path(f"http://u:c%40nary-word@127.0.0.1:{port}/r.git")
     async with server:
         with pytest.raises(AgentRejected, match="check the address and the credentials") as caught:
             await checkouts.resolve(url, "main")
@@ -444,7 +444,7 @@ def test_an_annotated_tag_counts_as_the_commit_it_points_at() -> None:
 
 
 async def test_only_folders_unused_for_long_are_pruned(
-    repository: Repository, checkouts: Checkouts, address: Address
+    repository: Repository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     old = await checkouts.check_out(address, repository.commit({"dir/a": "1"}))
     new = await checkouts.check_out(address, repository.commit({"dir/a": "2"}))

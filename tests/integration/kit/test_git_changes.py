@@ -104,7 +104,7 @@ async def test_only_requested_files_are_read(repository: Path) -> None:
     commit(repository, a__Chart="name: é\n", b="no", c__Chart="", large__Chart=large)
     tree = await read_commit_files(repository, "HEAD", lambda path: path.endswith("Chart"))
     assert tree.files == ("a/Chart", "b", "c/Chart", "large/Chart")
-    assert tree.texts == {"a/Chart": "name: é\n", "c/Chart": ""}
+    assert tree.contents_by_path == {"a/Chart": "name: é\n", "c/Chart": ""}
 
 
 async def test_links_have_their_targets(repository: Path) -> None:
@@ -112,13 +112,13 @@ async def test_links_have_their_targets(repository: Path) -> None:
     commit(repository, a="1")
     tree = await read_commit_files(repository, "HEAD", lambda _: True)
     assert tree.links == {"link": "../elsewhere"}
-    assert tree.texts == {"a": "1"}
+    assert tree.contents_by_path == {"a": "1"}
 
 
 async def test_no_file_is_read_without_a_request(repository: Path) -> None:
     commit(repository, a="1")
     tree = await read_commit_files(repository, "HEAD", lambda _: False)
-    assert (tree.files, tree.texts, tree.links) == (("a",), {}, {})
+    assert (tree.files, tree.contents_by_path, tree.links) == (("a",), {}, {})
 
 
 async def test_a_branch_is_recognized_locally_and_on_a_remote(repository: Path) -> None:

@@ -7,7 +7,7 @@ import pytest
 from pydantic import SecretStr
 
 from foretell.domain.errors import Conflict, InvalidRequest
-from foretell.kit.key import (
+from foretell.kit.installation_key import (
     FILE_NAME,
     check_shared_key,
     make_installation_key_id,

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from foretell.domain.errors import AgentRejected, InvalidRequest, Unavailable
-from foretell.formats.address import parse_address
+from foretell.formats.urls import parse_url_or_path
 from foretell.kit.git import Checkouts
 from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.kit.network import UNRESTRICTED, Network
@@ -134,7 +134,7 @@ async def test_a_program_reaches_only_allowed_servers(server: Server, tmp_path: 
         b"HTTP/1.1 302 Found\r\nLocation: http://169.254.169.254/r.git/info/refs?service="
         b"git-upload-pack\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
     )
-    url = parse_address(f"http://localhost:{server.port}/r.git")
+    url = parse_url_or_path(f"http://localhost:{server.port}/r.git")
     with pytest.raises(AgentRejected, match="localhost is not a public server"):
         await Checkouts(tmp_path, network=CLOSED).resolve(url, "main")
     assert server.requests == []
@@ -148,7 +148,7 @@ async def test_git_sends_credentials_to_no_other_server(server: Server, tmp_path
         b"HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:%d/evil/info/refs?service="
         b"git-upload-pack\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
     ) % server.port
-    url = parse_address(f"http://user:word@localhost:{server.port}/r.git")
+    url = parse_url_or_path(f"http://user:word@localhost:{server.port}/r.git")
     with pytest.raises(AgentRejected, match="302"):
         await Checkouts(tmp_path).resolve(url, "main")
     assert len(server.requests) == 1
@@ -160,7 +160,7 @@ async def test_ssh_connects_to_the_address_that_was_checked(tmp_path: Path, name
     ssh.chmod(0o755)
     env = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
     checkouts = Checkouts(tmp_path / "cache", env=env, network=CLOSED)
-    url = parse_address(f"ssh://git@{name}:2222/acme/shop")
+    url = parse_url_or_path(f"ssh://git@{name}:2222/acme/shop")
     with pytest.raises(Exception, match="could not read"):
         await checkouts.resolve(url, "main")
     arguments = (tmp_path / "arguments").read_text().split()

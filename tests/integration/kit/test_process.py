@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.kit import process, session
+from foretell.kit import process, process_tree
 from foretell.kit.process import Limits, run
 from foretell.kit.scratch import OWNER_ENV_VAR
 
@@ -111,7 +111,7 @@ async def test_a_timeout_kills_grandchildren_too(fifo: Path) -> None:
 async def test_a_cancellation_kills_grandchildren_too(fifo: Path) -> None:
     running = asyncio.ensure_future(run(python(FAMILY, str(fifo)), limits=LIMITS))
     parent, child = map(int, (await read_fifo(fifo)).split())
-    assert session.measure_session_memory(parent).keys() == {parent, child}
+    assert process_tree.measure_session_memory(parent).keys() == {parent, child}
     running.cancel()
     with pytest.raises(asyncio.CancelledError):
         await running
@@ -148,7 +148,9 @@ async def test_background_processes_are_killed_when_the_program_ends() -> None:
         await gone(int(process.stdout))
 
 
-@pytest.mark.skipif(not session.can_measure_memory(), reason="no /proc: memory is capped instead")
+@pytest.mark.skipif(
+    not process_tree.can_measure_memory(), reason="no /proc: memory is capped instead"
+)
 async def test_the_memory_limit_includes_descendants() -> None:
     halves = """
 import os, time
@@ -161,7 +163,7 @@ while True: time.sleep(100)
 
 
 async def test_without_proc_the_address_space_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(session, "can_measure_memory", lambda: False)
+    monkeypatch.setattr(process_tree, "can_measure_memory", lambda: False)
     process = await run(python("b'x' * (3 * 1024 ** 3)"), limits=LIMITS)
     assert process.returncode == 1
     assert b"MemoryError" in process.stderr

@@ -132,7 +132,7 @@ class Gate:
             SecretResolver({}, []),
             self.clock,
             self.ids,
-            key=bytes(32),
+            installation_key=bytes(32),
         )
 
     async def computing(self, plan: Plan) -> list[str]:

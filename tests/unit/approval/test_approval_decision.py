@@ -1,8 +1,9 @@
-from dataclasses import fields, replace
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from foretell.approval.decision import MINUTE, Decision, Snapshot, compute_retry_delay, decide
 from foretell.approval.exports import Exports
@@ -19,8 +20,8 @@ FAILURE = Failures(1, NOW - timedelta(seconds=20))
 
 def change(snapshot: Snapshot, **changes: Any) -> Snapshot:
     """Change fields of a snapshot or of its history."""
-    names = {field.name for field in fields(History)} & set(changes)
-    history = replace(snapshot.history, **{name: changes.pop(name) for name in names})
+    names = {field.name for field in structs.fields(History)} & set(changes)
+    history = structs.replace(snapshot.history, **{name: changes.pop(name) for name in names})
     return replace(snapshot, history=history, **changes)
 
 
@@ -43,7 +44,7 @@ DRIFTED = change(AUTOMATIC, state_hash="new", should_remediate=True, has_drift=T
 MANUAL_DRIFTED = change(DRIFTED, is_manual=True)
 DELETING = change(DRIFTED, inputs_hash="newer", is_deleting=True)
 POOL = change(AUTOMATIC, applied=JOB, exports=Exports("changed", "approval", "held"))
-NO_FALLBACK = change(POOL, partial=JOB, stopped=blocked(0))
+NO_FALLBACK = change(POOL, partial_apply=JOB, stopped_apply=blocked(0))
 REFRESHING = change(DRIFTED, plan=pending("Destructive"), refresh_interval=MINUTE)
 CHECKED_AT = NOW - 26 * MINUTE
 
@@ -68,7 +69,10 @@ DECISIONS = {
     "empty plan of other inputs": (change(MANUAL, empty_plan="other"), PLANS),
     "first apply": (change(MANUAL, state_hash=None), Decision("NoState", APPLY)),
     "state without hash": (change(MANUAL, state_hash=""), Decision("StateWithoutInputsHash", PLAN)),
-    "approved after block": (change(MANUAL, plan=approved("Manual"), stopped=blocked(1)), EXPECTS),
+    "approved after block": (
+        change(MANUAL, plan=approved("Manual"), stopped_apply=blocked(1)),
+        EXPECTS,
+    ),
     "apply failed": (
         change(MANUAL, plan=approved("Manual"), failures={APPLY: FAILURE}),
         replace(BACKS_OFF, plan="p"),
@@ -84,15 +88,15 @@ DECISIONS = {
         change(MANUAL, state_hash="new", plan=pending("Manual"), drift_checked_at=NOW),
         Decision("UpToDate", requeue_after=10 * MINUTE),
     ),
-    "blocked": (change(AUTOMATIC, plan=pending("Destructive"), stopped=blocked(1)), BLOCKS),
+    "blocked": (change(AUTOMATIC, plan=pending("Destructive"), stopped_apply=blocked(1)), BLOCKS),
     "blocked, moved": (change(AUTOMATIC, plan=pending("Destructive")), BLOCKS),
     "blocked, approved": (change(AUTOMATIC, plan=approved("Destructive")), EXPECTS),
     "blocked, other inputs": (change(AUTOMATIC, plan=approved("Destructive", "other")), APPLIES),
     "blocked, no plan": (
-        change(AUTOMATIC, stopped=blocked(4)),
+        change(AUTOMATIC, stopped_apply=blocked(4)),
         replace(BLOCKS, plan="", requeue_after=6 * MINUTE),
     ),
-    "blocked long ago": (change(AUTOMATIC, stopped=blocked(10)), APPLIES),
+    "blocked long ago": (change(AUTOMATIC, stopped_apply=blocked(10)), APPLIES),
     "blocked, no state": (change(AUTOMATIC, state_hash=None, plan=pending("Destructive")), BLOCKS),
     "blocked drift, check due": (change(DRIFTED, plan=pending("Destructive")), CHECKS),
     "blocked drift, check soon": (
@@ -106,7 +110,7 @@ DECISIONS = {
     "cluster with a pool's plan": (change(AUTOMATIC, plan=approved("ExportsChange")), APPLIES),
     "pool, approved": (change(POOL, plan=approved("ExportsChange", "approval")), ALLOWS),
     "pool, held": (change(POOL, plan=pending("ExportsChange", "approval")), APPLIES),
-    "pool, rotated": (change(POOL, inputs_hash="rotated", stopped=blocked(0)), APPLIES),
+    "pool, rotated": (change(POOL, inputs_hash="rotated", stopped_apply=blocked(0)), APPLIES),
     "no fallback": (change(NO_FALLBACK, plan=pending("ExportsChange", "approval")), BLOCKS),
     "no fallback, rotated": (change(NO_FALLBACK, inputs_hash="rotated"), replace(BLOCKS, plan="")),
     "no fallback, edited": (change(NO_FALLBACK, exports=Exports("changed", "other")), APPLIES),

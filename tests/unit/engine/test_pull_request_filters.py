@@ -101,7 +101,7 @@ def state_of(**more: Any) -> PullRequestState:
 
 def test_forks_are_planned_only_if_the_setting_allows_it() -> None:
     fork = state_of(is_fork=True)
-    approved = replace(fork, asked_sha=PULL.sha)
+    approved = replace(fork, requested_sha=PULL.sha)
     assert [may_plan_automatically(PullRequestFilters(forks=forks), fork) for forks in Forks] == [
         False,
         False,

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.address import Url, parse_address, parse_url
+from foretell.formats.urls import Url, parse_url, parse_url_or_path
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ from foretell.formats.address import Url, parse_address, parse_url
     ],
 )
 def test_paths_are_recognized_by_their_text(text: str, path: str) -> None:
-    assert parse_address(text) == Path(path)
+    assert parse_url_or_path(text) == Path(path)
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_paths_are_recognized_by_their_text(text: str, path: str) -> None:
     ],
 )
 def test_every_other_address_is_a_url(text: str, url: Url) -> None:
-    assert parse_address(text) == url
+    assert parse_url_or_path(text) == url
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_every_other_address_is_a_url(text: str, url: Url) -> None:
 )
 def test_ambiguous_and_dangerous_addresses_are_refused(text: str) -> None:
     with pytest.raises(InvalidRequest, match="expected a path, or an address such as"):
-        parse_address(text)
+        parse_url_or_path(text)
 
 
 @pytest.mark.parametrize("text", ["", "/srv", "file:///srv", "git@git.test:a", "oci://r.test/a"])
@@ -99,7 +99,7 @@ def test_an_address_is_printed_without_credentials() -> None:
         "git@git.test:a": "git@git.test:a",
         "oci://canary@registry.test/a": "oci://registry.test/a",
     }.items():
-        address = parse_address(text)
+        address = parse_url_or_path(text)
         assert str(address) == expected
-        assert str(parse_address(expected)) == expected
+        assert str(parse_url_or_path(expected)) == expected
         assert "canary" not in repr(address)

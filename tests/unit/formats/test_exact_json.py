@@ -3,7 +3,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.exact_json import dump_canonical, dumps, is_same_value, loads, parse_embedded
+from foretell.formats.exact_json import (
+    dump_canonical,
+    dumps,
+    is_same_value,
+    loads,
+    parse_json_container,
+)
 
 
 @pytest.mark.parametrize(
@@ -54,10 +60,10 @@ def test_bytes_can_have_a_byte_order_mark_or_be_utf_16() -> None:
 
 
 def test_only_objects_and_lists_are_embedded_json() -> None:
-    assert parse_embedded('{"a": 1}\n') == {"a": 1}
-    assert parse_embedded("{not json}") is None
-    assert parse_embedded("1") is None
-    assert parse_embedded("") is None
+    assert parse_json_container('{"a": 1}\n') == {"a": 1}
+    assert parse_json_container("{not json}") is None
+    assert parse_json_container("1") is None
+    assert parse_json_container("") is None
 
 
 @given(st.recursive(st.none() | st.booleans() | st.integers() | st.text(), st.lists))

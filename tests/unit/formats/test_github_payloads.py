@@ -14,7 +14,7 @@ from foretell.formats.pull_request.event import (
     PlanComment,
     PullRequest,
     PullRequestEvent,
-    get_subject,
+    get_pr_or_commit_key,
     parse_event,
 )
 
@@ -35,7 +35,7 @@ def event(name: str) -> Event | None:
 def moved(name: str) -> PullRequestEvent:
     opened = event(f"pull_request.{name}")
     assert isinstance(opened, PullRequestEvent)
-    assert get_subject(opened) == SUBJECT
+    assert get_pr_or_commit_key(opened) == SUBJECT
     return opened
 
 
@@ -79,7 +79,7 @@ def test_only_check_runs_with_our_id_can_be_rerun() -> None:
 def test_a_check_suite_reruns_all_checks_of_its_commit() -> None:
     requested = event("check_suite.rerequested")
     assert requested == CheckRerequested("github.com", "Codertocat", "Hello-World", HEAD)
-    assert get_subject(requested) == f"github.com/codertocat/hello-world@{HEAD}"
+    assert get_pr_or_commit_key(requested) == f"github.com/codertocat/hello-world@{HEAD}"
 
 
 def test_only_a_command_in_a_pull_request_comment_counts() -> None:

@@ -10,10 +10,14 @@ from hypothesis import strategies as st
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.encoded_text import decode_text
 from foretell.formats.secrets.change_notes import annotate_changes
-from foretell.formats.secrets.marks import parse_path_rule, read_schema_marks, share_marks
 from foretell.formats.secrets.masking import Secrets, mask_credentials
 from foretell.formats.secrets.names import DEFAULT_NAMES
 from foretell.formats.secrets.readable import is_common_value
+from foretell.formats.secrets.sensitivity import (
+    parse_path_rule,
+    read_schema_flags,
+    share_flags,
+)
 from foretell.formats.tfplan.redaction import MaskingRules
 
 SECRET = "Canary-77-of-the-mine"
@@ -29,7 +33,7 @@ def decode(text: str) -> str:
 
 def mask_pair(secrets: Secrets, before, after, old=None, new=None):
     """Mask both sides of a change."""
-    old, new = share_marks(before, after, old, new)
+    old, new = share_flags(before, after, old, new)
     was, now = secrets.mask_value(before, old), secrets.mask_value(after, new)
     return was, annotate_changes(secrets, before, after, was, now)
 
@@ -365,7 +369,7 @@ def test_marks_of_a_schema_apply_to_nested_blocks() -> None:
         },
     }
     value = {"id": "i", "pin": 1234, "cfg": [{"k": "v"}], "auth": [{"pw": "v", "u": "n"}]}
-    masked = Secrets().mask_value(value, read_schema_marks(block))
+    masked = Secrets().mask_value(value, read_schema_flags(block))
     hidden = "(sensitive value)"
     assert masked == {
         "id": "i",

@@ -16,8 +16,8 @@ from foretell.domain.plan import (
 from foretell.domain.result import Kind, ResourceChange, Status
 from foretell.domain.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport
+from foretell.formats.diff_context import find_results_to_fetch, with_context_lines
 from foretell.formats.kubernetes import CompareOptions, compare
-from foretell.formats.recontext import find_results_to_fetch, with_context_lines
 from tests.apply_diff import apply_diff
 from tests.random_reports import RandomValues
 

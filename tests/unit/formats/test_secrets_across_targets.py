@@ -18,7 +18,7 @@ from foretell.domain.inventory import CompareSettings
 from foretell.domain.result import KindResult, PolicySides
 from foretell.formats.policy_input import parse_manifests
 from foretell.formats.secrets.across_targets import PlanMasker
-from foretell.formats.secrets.fingerprints import Fingerprints, make_fingerprints
+from foretell.formats.secrets.hashes import SecretHashes, hash_secrets
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from tests.unit.formats.manifests import config_map, stream
@@ -41,7 +41,7 @@ def make_terraform_result(*changes: Any) -> KindResult:
 
 
 def mask(result: KindResult, *secrets: str) -> KindResult:
-    fingerprints = Fingerprints([make_fingerprints(secrets, KEY)], KEY)
+    fingerprints = SecretHashes([hash_secrets(secrets, KEY)], KEY)
     return PlanMasker(fingerprints).mask_results((result,), "")[0][0]
 
 

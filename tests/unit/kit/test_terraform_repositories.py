@@ -8,7 +8,7 @@ import pytest
 from foretell.domain.context import Side, Source
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import CommitRef, PlanId
-from foretell.formats.address import Address, parse_address
+from foretell.formats.urls import UrlOrPath, parse_url_or_path
 from foretell.kit.git import Checkouts
 from foretell.kit.renders import MemoryCache
 from foretell.kit.sources import AllowList
@@ -22,7 +22,7 @@ def _repositories(
     cache: Path, allowed: list[str] | None = None, checkouts: Checkouts | None = None
 ) -> Repositories:
     """Return the repositories that a server may plan, or any for a command line (None)."""
-    addresses = None if allowed is None else [parse_address(address) for address in allowed]
+    addresses = None if allowed is None else [parse_url_or_path(address) for address in allowed]
     return Repositories(checkouts or Checkouts(cache), AllowList(addresses), MemoryCache())
 
 
@@ -30,7 +30,7 @@ async def _refused(
     allowed: list[str] | None, url: str, side: Side, cache: Path, head: CommitRef | None = None
 ) -> str:
     with pytest.raises(AgentRejected) as caught:
-        await _repositories(cache, allowed).find(RepositoryLocation(url), PLAN, side, head)
+        await _repositories(cache, allowed).find_commit(RepositoryLocation(url), PLAN, side, head)
     return caught.value.message
 
 
@@ -79,7 +79,7 @@ async def test_a_missing_commit_is_an_error(tmp_path: Path) -> None:
 async def test_a_local_plan_reads_its_own_folder(tmp_path: Path) -> None:
     repositories = _repositories(tmp_path / "cache")
     side = make_side({}, source=Source(str(tmp_path), ""))
-    commit = await repositories.find(RepositoryLocation("."), PLAN, side, None)
+    commit = await repositories.find_commit(RepositoryLocation("."), PLAN, side, None)
     assert commit.name == "uncommitted"
     assert await repositories.check_out(commit) == tmp_path
 
@@ -109,7 +109,7 @@ async def test_the_head_counts_only_for_its_own_repository(
     side = make_side({}, tag=deployed)
     for name, sha in (("infra", proposed), ("web", deployed)):
         head = CommitRef("acme", name, proposed, 7)
-        commit = await _repositories(tmp_path).find(
+        commit = await _repositories(tmp_path).find_commit(
             RepositoryLocation(str(repository)), PLAN, side, head
         )
         assert commit.sha == sha
@@ -119,16 +119,16 @@ async def test_all_targets_of_a_plan_use_the_same_commit_of_a_branch(
     tmp_path: Path, repository: Path
 ) -> None:
     repositories, url = _repositories(tmp_path), f"{repository}?ref=main"
-    first = await repositories.find(
+    first = await repositories.find_commit(
         RepositoryLocation(url), PLAN, make_side({}, resource={"id": "1"}), None
     )
     newer = commit_again(repository)
-    second = await repositories.find(
+    second = await repositories.find_commit(
         RepositoryLocation(url), PLAN, make_side({}, resource={"id": "2"}), None
     )
     assert second == first
     assert (
-        await repositories.find(RepositoryLocation(url), PlanId("p-2"), make_side({}), None)
+        await repositories.find_commit(RepositoryLocation(url), PlanId("p-2"), make_side({}), None)
     ).sha == newer
 
 
@@ -137,7 +137,9 @@ async def test_a_revision_in_the_config_takes_precedence(tmp_path: Path, reposit
     side = make_side({}, source=Source(str(repository), older))
     repositories = _repositories(tmp_path)
     for url, sha in ((".", older), (".?ref=main", newer), (str(repository), older)):
-        assert (await repositories.find(RepositoryLocation(url), PLAN, side, None)).sha == sha
+        assert (
+            await repositories.find_commit(RepositoryLocation(url), PLAN, side, None)
+        ).sha == sha
 
 
 class Asked(Checkouts):
@@ -145,13 +147,13 @@ class Asked(Checkouts):
 
     def __init__(self, cache: Path) -> None:
         super().__init__(cache)
-        self.asked: list[Address] = []
+        self.asked: list[UrlOrPath] = []
 
-    async def resolve(self, repository: Address, revision: str) -> str:
+    async def resolve(self, repository: UrlOrPath, revision: str) -> str:
         self.asked.append(repository)
         return "a" * 40
 
-    async def is_on_a_branch(self, repository: Address, sha: str) -> bool:
+    async def is_on_a_branch(self, repository: UrlOrPath, sha: str) -> bool:
         return True
 
 
@@ -169,8 +171,8 @@ async def test_a_token_needs_https_and_is_in_no_repr(
     checkouts = Asked(tmp_path)
     place = RepositoryLocation(f"{url}?ref=main", "t/k")
     repositories = _repositories(tmp_path, checkouts=checkouts)
-    commit = await repositories.find(place, PLAN, make_side({}), None)
-    assert checkouts.asked.pop() == parse_address(expected)
+    commit = await repositories.find_commit(place, PLAN, make_side({}), None)
+    assert checkouts.asked.pop() == parse_url_or_path(expected)
     assert "t%2Fk" not in repr((place, commit))
 
 
@@ -178,7 +180,7 @@ async def test_a_token_is_sent_only_to_allowed_addresses(tmp_path: Path) -> None
     checkouts = Asked(tmp_path)
     repositories = _repositories(tmp_path, ["https://git.test/acme"], checkouts)
     with pytest.raises(AgentRejected, match="is not allowed"):
-        await repositories.find(
+        await repositories.find_commit(
             RepositoryLocation("https://evil.test/acme", "t"), PLAN, make_side({}), None
         )
     assert checkouts.asked == []

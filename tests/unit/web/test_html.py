@@ -17,7 +17,7 @@ from foretell.formats import report
 from foretell.formats.comparison import make_target_report
 from foretell.formats.invisible import INVISIBLE
 from foretell.formats.kubernetes import Comparison
-from foretell.formats.report import Cell, Column, Part
+from foretell.formats.report import Cell, CellPart, Column
 from foretell.web.diff import render_diff
 from foretell.web.files import render_plan_file
 from foretell.web.headline import build_headline
@@ -100,7 +100,7 @@ def test_the_headline_names_the_risk(action: Action, tags: tuple[str, ...], text
 def test_a_new_report_column_appears_in_the_html_table(
     monkeypatch: pytest.MonkeyPatch, view: str, columns: str, read_name: Callable[[Any], str]
 ) -> None:
-    column: Column[Any] = Column("Owner", lambda row: Cell([Part(f"<team {read_name(row)}>")]))
+    column: Column[Any] = Column("Owner", lambda row: Cell([CellPart(f"<team {read_name(row)}>")]))
     monkeypatch.setattr(report, columns, (*getattr(report, columns), column))
     changes = (ResourceChange("Ingress", "web", Action.ADD),)
     target = make_target_report(Comparison("", "", changes)).target

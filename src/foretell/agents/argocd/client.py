@@ -27,7 +27,7 @@ from foretell.agents.argocd.connection import (
 from foretell.agents.argocd.settings import ArgoCdSettings
 from foretell.domain.errors import InvalidRequest, NotFound
 from foretell.domain.plan import JsonObject
-from foretell.formats.address import parse_url
+from foretell.formats.urls import parse_url
 from foretell.kit.http import HttpClient, HttpOptions
 from foretell.kit.network import UNRESTRICTED, Network
 from foretell.ports import AgentTools, RateLimiter

@@ -13,10 +13,10 @@ from foretell.agents.argocd.injection import has_same_structure, remove_yaml_syn
 from foretell.domain.context import Side
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.plan import CommitRef, JsonObject, WorkspaceId
-from foretell.formats.address import parse_base_url
 from foretell.formats.argo_inventory.application import is_hydrated, list_sources
 from foretell.formats.argo_inventory.inventory import BASE_BRANCH
 from foretell.formats.argo_inventory.repository import is_same_repository, tracks_branch
+from foretell.formats.urls import parse_base_url
 from foretell.formats.yaml import load_documents
 from foretell.inventory.agent_config import ConfigReader, make_pattern_validator
 from foretell.inventory.protected_fields import check_protected_fields

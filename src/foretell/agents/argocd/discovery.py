@@ -28,7 +28,7 @@ from foretell.formats.argo_inventory.application import (
     read_application,
 )
 from foretell.formats.argo_inventory.definitions import (
-    Definitions,
+    ChildDefinitions,
     Documents,
     apply_definitions,
     index_documents,
@@ -94,7 +94,7 @@ class _ApplicationFinder:
         self._rendered: dict[NamespacedName, Application] = {}
         self._generated: dict[NamespacedName, tuple[JsonObject | None, JsonObject | None]] = {}
         # By the kind and key of the parent:
-        self._definitions: dict[str, dict[tuple[str, NamespacedName], Definitions]] = {
+        self._definitions: dict[str, dict[tuple[str, NamespacedName], ChildDefinitions]] = {
             kind: {} for kind in _KINDS
         }
         self._errors: dict[tuple[str, NamespacedName], str] = {}
@@ -168,7 +168,7 @@ class _ApplicationFinder:
                 with suppress(InvalidRequest):
                     before = await self._render_children(self._existing[key])
             for kind in _KINDS:
-                definitions = Definitions(parent.name, before[kind], after.get(kind, {}))
+                definitions = ChildDefinitions(parent.name, before[kind], after.get(kind, {}))
                 self._definitions[kind][APPLICATION, key] = definitions
 
     async def _render_children(
@@ -233,7 +233,9 @@ class _ApplicationFinder:
                 with suppress(InvalidRequest):  # the commit may repair it
                     before = await generate_applications(self._client, current)
             _, name = key
-            self._definitions[APPLICATION][APPLICATION_SET, key] = Definitions(name, before, after)
+            self._definitions[APPLICATION][APPLICATION_SET, key] = ChildDefinitions(
+                name, before, after
+            )
 
     @contextmanager
     def _record_errors(self, kind: str, key: NamespacedName, document: object) -> Iterator[None]:

@@ -19,8 +19,8 @@ from typing import Any
 from foretell.agents.charts.config import ChartReference, HelmConfig, make_chart_reference
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected, InvalidRequest
-from foretell.formats.address import HTTP_SCHEMES, Address, parse_address
 from foretell.formats.nested import get_maps
+from foretell.formats.urls import HTTP_SCHEMES, UrlOrPath, parse_url_or_path
 from foretell.formats.yaml import load_documents
 from foretell.kit.scratch import make_staging_dir
 from foretell.kit.sources import Sources, SourceTree
@@ -90,10 +90,10 @@ class Dependency:
     version: str = ""
 
     @property
-    def location(self) -> Address | None:
+    def location(self) -> UrlOrPath | None:
         """Return the parsed `repository`, None if it's an alias such as `@stable`."""
         with suppress(InvalidRequest):
-            return parse_address(self.repository) if "://" in self.repository else None
+            return parse_url_or_path(self.repository) if "://" in self.repository else None
         return None
 
 
@@ -101,13 +101,13 @@ class Dependency:
 class ChartInfo:
     """The properties of a chart that Foretell reads from its files.
 
-    `fingerprint` is a digest of all files. `vendored` has `NAME` and `NAME-VERSION` of everything
+    `content_digest` covers all files. `vendored` has `NAME` and `NAME-VERSION` of everything
     in `charts/`. `has_low_entropy` means that two random renders may be equal by chance.
     `uses_capabilities` ignores the APIs of Kubernetes itself. An external schema refers to a URL or
     a file, which Helm would open.
     """
 
-    fingerprint: str
+    content_digest: str
     values: dict[str, Any]
     is_random: bool
     dependencies: tuple[Dependency, ...]
@@ -233,7 +233,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
     return ChartInfo(
-        fingerprint=digest.hexdigest(),
+        content_digest=digest.hexdigest(),
         values=_parse_yaml_map(metadata.get("values.yaml", b""), "values.yaml"),
         is_random=_RANDOM_FUNCTION in matched or LOW_ENTROPY_FUNCTION in matched,
         dependencies=_read_dependencies(metadata),
@@ -417,7 +417,7 @@ def add_dependencies(
         copy = staging_dir / "chart"
         _copy_with_dependencies(chart, root, copy, pulled, (), _ChartReader())
         info = read_chart(copy)
-        cached = cache / info.fingerprint
+        cached = cache / info.content_digest
         if not cached.is_dir():
             _move_into_cache(copy, cached)
     os.utime(cached)

@@ -19,7 +19,7 @@ from foretell.agents.charts.config import ChartReference
 from foretell.agents.charts.settings import HelmSettings
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
-from foretell.formats.address import Url
+from foretell.formats.urls import Url
 from foretell.kit.cache import NO_CACHE_LIMIT, CacheLimit
 from foretell.kit.network import Network
 from foretell.kit.output import tail

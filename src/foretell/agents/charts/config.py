@@ -6,11 +6,11 @@ from typing import Annotated, Any, Final
 
 from pydantic import BaseModel, Field
 
-from foretell.formats.address import HTTP_SCHEMES, Address, Url, parse_address
+from foretell.formats.urls import HTTP_SCHEMES, Url, UrlOrPath, parse_url_or_path
 from foretell.inventory.agent_config import (
     ConfigReader,
     OneLine,
-    UrlOrPath,
+    UrlOrPathText,
     make_pattern_validator,
 )
 from foretell.inventory.validation import STRICT, Duration
@@ -43,7 +43,7 @@ class HelmConfig(BaseModel):
     model_config = STRICT
 
     chart: OneLine
-    repo_url: UrlOrPath | None = Field(default=None, alias="repoURL")
+    repo_url: UrlOrPathText | None = Field(default=None, alias="repoURL")
     revision: Revision | None = None
     release_name: ReleaseName | None = None
     namespace: Namespace = "default"
@@ -55,9 +55,9 @@ class HelmConfig(BaseModel):
     timeout: Duration = timedelta(seconds=60)
 
     @property
-    def repository(self) -> Address | None:
+    def repository(self) -> UrlOrPath | None:
         """Return the parsed `repoURL`."""
-        return None if self.repo_url is None else parse_address(self.repo_url)
+        return None if self.repo_url is None else parse_url_or_path(self.repo_url)
 
 
 CONFIG: Final = ConfigReader(
@@ -95,7 +95,7 @@ def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     in .git. `./name` is the folder of that name in a git repository.
     """
     version, chart, url = config.revision or "", config.chart, config.repository
-    registry = parse_address(chart) if "://" in chart else None
+    registry = parse_url_or_path(chart) if "://" in chart else None
     if isinstance(registry, Url) and registry.scheme == "oci":
         return ChartReference(registry, "", version)
     if not isinstance(url, Url):

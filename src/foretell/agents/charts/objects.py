@@ -11,11 +11,11 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.impact import assess_change
 from foretell.domain.result import KEPT_TAG, Action, KindResult, ResourceChange, format_object_title
-from foretell.formats.address import Url
 from foretell.formats.kubernetes import Comparison
 from foretell.formats.kubernetes.comparison import deletes_from_cluster
 from foretell.formats.kubernetes.manifests import RawRender, parse_renders
 from foretell.formats.nested import get_map
+from foretell.formats.urls import Url
 from foretell.formats.yaml import load_documents
 from foretell.kit.tree import safe_join
 

@@ -71,7 +71,7 @@ class HelmInputs:
         return digest(
             "helm-render",
             binary.version,
-            self.chart.info.fingerprint,
+            self.chart.info.content_digest,
             self.release_name,
             self.namespace,
             self.kube_version,

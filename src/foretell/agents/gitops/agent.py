@@ -11,7 +11,7 @@ from foretell.agents.gitops.applications import TargetScope, select_scope
 from foretell.agents.gitops.config import FolderConfig, make_config_reader
 from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.folders import RepositoryReader
-from foretell.agents.gitops.follow import ObjectTree, RenderGap, render_tree
+from foretell.agents.gitops.follow import ObjectTree, render_tree
 from foretell.agents.gitops.gaps import (
     align_references,
     describe_gaps,
@@ -22,12 +22,13 @@ from foretell.agents.gitops.gaps import (
 )
 from foretell.agents.gitops.kustomization import parse_image
 from foretell.agents.gitops.objects import RenderedObject, join_documents
-from foretell.agents.gitops.render import SharedState, SourceRenderer
+from foretell.agents.gitops.render import SharedRenderState, SourceRenderer
 from foretell.agents.gitops.specs import (
     DeploySpec,
     Folder,
     GitPath,
     Release,
+    RenderGap,
     SourceSpec,
     Variables,
 )
@@ -36,8 +37,8 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import Kind, KindResult
-from foretell.formats.address import Url, parse_address
 from foretell.formats.secrets.masking import Secrets
+from foretell.formats.urls import Url, parse_url_or_path
 from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.agent_errors import mask_errors
 from foretell.kit.renders import await_both_sides
@@ -80,7 +81,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
-        self._shared = SharedState()
+        self._shared = SharedRenderState()
 
     async def render(self, side: ConfiguredSide[FolderConfig]) -> Manifests:
         """Render the path, once for all targets of a plan with the same config."""
@@ -258,7 +259,7 @@ def _changes_version(context: DispatchContext) -> bool:
 def _is_from_pull_request(side: ConfiguredSide[FolderConfig]) -> bool:
     if side.config.repo_url is None:
         return side.raw.source is not None
-    url, head = parse_address(side.config.repo_url), side.context.head
+    url, head = parse_url_or_path(side.config.repo_url), side.context.head
     name = f"{head.owner}/{head.repo}".lower() if head else None
     return isinstance(url, Url) and url.repository == name
 
@@ -321,7 +322,7 @@ def _list_gaps(sides: Sequence[TreeRender]) -> Iterator[RenderGap]:
     for side in sides:
         yield from side.tree.gaps
     if len({side.source_ignore_digest for side in sides}) > 1:
-        yield RenderGap("", ".sourceignore changes, and only Flux applies it")
+        yield RenderGap(".sourceignore changes, and only Flux applies it")
     trees = [side.tree for side in sides]
     yield from list_duplicate_gaps(trees)
     if len(trees) == 2:

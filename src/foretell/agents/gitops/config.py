@@ -6,7 +6,7 @@ from typing import Any
 from pydantic import BaseModel, Field
 
 from foretell.agents.charts.config import ApiVersion, KubeVersion, Namespace, ReleaseName, Revision
-from foretell.inventory.agent_config import ConfigReader, OneLine, UrlOrPath
+from foretell.inventory.agent_config import ConfigReader, OneLine, UrlOrPathText
 from foretell.inventory.validation import STRICT, Duration
 
 
@@ -26,7 +26,7 @@ class FolderConfig(BaseModel):
     model_config = STRICT
 
     path: OneLine
-    repo_url: UrlOrPath | None = Field(default=None, alias="repoURL")
+    repo_url: UrlOrPathText | None = Field(default=None, alias="repoURL")
     revision: Revision | None = None
     namespace: Namespace = "default"
     exclude: list[OneLine] = []
@@ -36,9 +36,9 @@ class FolderConfig(BaseModel):
     helm: ReleaseConfig | None = None
     follow: bool = True
     independent_remotes: bool = False
-    repo_aliases: list[UrlOrPath] = []
+    repo_aliases: list[UrlOrPathText] = []
     branch: Revision | None = None
-    allowed_sources: list[UrlOrPath] = []
+    allowed_sources: list[UrlOrPathText] = []
     kube_version: KubeVersion | None = None
     api_versions: list[ApiVersion] = []
     timeout: Duration = timedelta(seconds=60)

@@ -5,7 +5,7 @@ from urllib.parse import urljoin
 
 from foretell.agents.charts.client import MAX_OUTPUT_BYTES
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
-from foretell.formats.address import Url, parse_url
+from foretell.formats.urls import Url, parse_url
 from foretell.kit.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.kit.network import Network
 

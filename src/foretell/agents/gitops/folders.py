@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.agents.charts.chart import MAX_CHART_BYTES
-from foretell.agents.gitops.specs import Folder, NotRenderable, Omission
+from foretell.agents.gitops.specs import Folder, NotRenderable, RenderGap
 from foretell.domain.errors import AgentRejected
 from foretell.formats.yaml import load_documents
 from foretell.kit.tree import safe_join
@@ -22,13 +22,13 @@ class RepositoryReader:
     """Reads files of the repository at `root`, a real path, up to the limits of a chart."""
 
     root: Path
-    omissions: list[Omission] = field(default_factory=list)
+    gaps: list[RenderGap] = field(default_factory=list)
     usage: Counter[str] = field(default_factory=Counter)
     """The `bytes` and `files` read so far. A copy for a remote base shares it."""
 
-    def record_omission(self, reason: str) -> None:
+    def record_gap(self, reason: str) -> None:
         """Record why some objects are missing."""
-        self.omissions.append(Omission(reason))
+        self.gaps.append(RenderGap(reason))
 
     def relative_path(self, path: Path) -> str:
         """Return the path from the top of the repository."""
@@ -64,7 +64,7 @@ class RepositoryReader:
         """Yield the files with manifests and the folders with a kustomization, as Flux does."""
         paths = sorted((base / subfolder).iterdir())
         if not paths:
-            self.record_omission(
+            self.record_gap(
                 f"{self.relative_path(base / subfolder)} is empty: submodules aren't read"
             )
         for path in paths:
@@ -85,15 +85,13 @@ class RepositoryReader:
         if not folder.is_directory and find_kustomization(path):
             yield path
         elif path.is_symlink() or is_chart(path):
-            self.record_omission(
-                f"{self.relative_path(path)} is a chart or a link: plan it separately"
-            )
+            self.record_gap(f"{self.relative_path(path)} is a chart or a link: plan it separately")
         else:
             yield from self.list_resources(base, folder, name)
 
     def _has_manifests(self, path: Path, folder: Folder) -> bool:
         if path.suffix == ".jsonnet":
-            self.record_omission(f"{self.relative_path(path)} needs Jsonnet")
+            self.record_gap(f"{self.relative_path(path)} needs Jsonnet")
         if path.suffix not in (".yaml", ".yml", ".json"):
             return False
         content = self.read(path)

@@ -17,7 +17,7 @@ from foretell.agents.gitops.render import SourceRenderer, check_size
 from foretell.agents.gitops.specs import (
     DeploySpec,
     NotRenderable,
-    Omission,
+    RenderGap,
     Variables,
     extend_input_digests,
 )
@@ -32,22 +32,6 @@ SPEC_READERS = {
 _BATCH_SIZE = 8
 """How many objects are followed at the same time."""
 _MAX_DEPTH = 20
-
-
-@dataclass(frozen=True, slots=True)
-class RenderGap:
-    """Why a render is incomplete. `owner` deploys the missing objects, and is "" for the root.
-
-    `is_error`: the deployment would fail too. Without `lacks_objects`, only values are missing.
-    For the digests, see `Omission`.
-    """
-
-    owner: str
-    reason: str
-    is_error: bool = False
-    lacks_objects: bool = True
-    input_digest: str = field(default="", compare=False, repr=False)
-    plugin_digest: str = field(default="", compare=False, repr=False)
 
 
 @dataclass(slots=True)
@@ -86,7 +70,7 @@ async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> Obje
     try:
         tree = await _render_spec(renderer, deploy_spec, None)
     except NotRenderable as error:
-        return ObjectTree(gaps=[RenderGap("", error.message)])
+        return ObjectTree(gaps=[RenderGap(error.message)])
     visited: set[tuple[str, str]] = set()
     while renderer.config.follow and (owners := _list_unvisited_owners(tree, visited)):
         referable = list(filter(flux.can_be_referenced, tree.objects))
@@ -141,7 +125,7 @@ def _make_gap(owner: RenderedObject, error: ForetellError) -> RenderGap:
     """Record why the sources of a Flux or Argo CD object couldn't be rendered."""
     # With a variable that only the cluster knows, the object may be valid there.
     is_error = not isinstance(error, NotRenderable) and "${" not in owner.text
-    return RenderGap(owner.title, str(error), is_error=is_error)
+    return RenderGap(str(error), owner.title, is_error=is_error)
 
 
 async def _render_deployed_objects(
@@ -184,7 +168,7 @@ async def _render_spec(
             for item in await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
         ]
 
-    gaps = [RenderGap(title, reason, lacks_objects=False) for reason in deploy_spec.variable_errors]
+    gaps = [RenderGap(reason, title, lacks_objects=False) for reason in deploy_spec.variable_errors]
     tree = ObjectTree(gaps=gaps)
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
@@ -192,12 +176,12 @@ async def _render_spec(
         try:
             output = await renderer.render(source)
         except NotRenderable as error:
-            output = RenderResult(omissions=(Omission(error.message),))
+            output = RenderResult(gaps=(RenderGap(error.message),))
         objects = second_render = await read(output.documents, output.name_affixes)
         if output.second_render is not None:
             second_render = await read(output.second_render, output.name_affixes)
-        omissions = extend_input_digests(
-            output.omissions,
+        source_gaps = extend_input_digests(
+            output.gaps,
             title,
             cluster,
             position,
@@ -205,15 +189,7 @@ async def _render_spec(
             config.kube_version,
             config.api_versions,
         )
-        gaps = [
-            RenderGap(
-                title,
-                entry.reason,
-                input_digest=entry.input_digest,
-                plugin_digest=entry.plugin_digest,
-            )
-            for entry in omissions
-        ]
+        gaps = [replace(gap, owner=title) for gap in source_gaps]
         values = [(title, chart_values) for chart_values in output.values]
         generators = [(title, name) for name in output.generators]
         tree.extend(ObjectTree(objects, second_render, gaps, values, generators))

@@ -5,8 +5,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from foretell.agents.gitops.follow import ObjectTree, RenderGap
+from foretell.agents.gitops.follow import ObjectTree
 from foretell.agents.gitops.objects import RenderedObject
+from foretell.agents.gitops.specs import RenderGap
 from foretell.domain.result import KUSTOMIZE_HASH
 from foretell.domain.wording import join_names
 from foretell.formats.yaml import dump
@@ -70,7 +71,7 @@ def align_references(
         text = dump(_revert_names(before.parse().value, item.parse().value, siblings))
         if text != item.text:
             reason = "references to objects that only one side can render aren't compared"
-            gaps.append(RenderGap(item.title, reason, lacks_objects=False))
+            gaps.append(RenderGap(reason, item.title, lacks_objects=False))
         return replace(item, text=text)
 
     objects = [align(item) for item in proposed.objects]
@@ -121,7 +122,7 @@ def list_incomparable_gaps(current: ObjectTree, proposed: ObjectTree) -> Iterato
         keys = {item.key for item in other.objects}
         for item in find_incomparable(tree, other):
             change = "modified" if item.key in keys else action
-            yield RenderGap(item.title, f"may be {change}, but one side is incomplete")
+            yield RenderGap(f"may be {change}, but one side is incomplete", item.title)
 
 
 def list_duplicate_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
@@ -132,7 +133,7 @@ def list_duplicate_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
             has_changed = any(other.get((key, title)) != manifests for other in definitions)
             if len(manifests) > 1 and has_changed:
                 yield RenderGap(
-                    title, "it has several definitions. Plan each cluster as its own target"
+                    "it has several definitions. Plan each cluster as its own target", title
                 )
 
 

@@ -25,10 +25,10 @@ from foretell.agents.gitops.specs import (
     Folder,
     GitPath,
     NotRenderable,
-    Omission,
     Release,
     RemoteChart,
     RemoteFile,
+    RenderGap,
     extend_input_digests,
 )
 from foretell.domain.digest import digest
@@ -65,12 +65,12 @@ class KustomizeBuild:
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     charts: dict[str, Release] = field(default_factory=dict)
     folders: list[str] = field(default_factory=list)
-    omissions: list[Omission] = field(default_factory=list)
+    gaps: list[RenderGap] = field(default_factory=list)
     generators: list[str] = field(default_factory=list)
     name_affixes: list[str] = field(default_factory=list)
 
 
-Fetched = Mapping[Remote, Path | bytes | Omission]
+Fetched = Mapping[Remote, Path | bytes | RenderGap]
 """The checkout of each remote base and the content of each remote file, or why it's missing."""
 
 
@@ -103,10 +103,10 @@ def prepare_folder(
         resources = list(reader.list_resources(path, folder)) if path.is_dir() else [path]
         if not resources or (not folder.overrides and all(map(Path.is_file, resources))):
             documents = tuple(_read_document(reader, file) for file in resources)
-            return RenderResult(documents, omissions=tuple(reader.omissions))
+            return RenderResult(documents, gaps=tuple(reader.gaps))
         path = path if path.is_dir() else path.parent
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
-    build = KustomizeBuild(omissions=reader.omissions)
+    build = KustomizeBuild(gaps=reader.gaps)
     kustomization = _apply_overrides(kustomization, Fields(folder.overrides))
     kustomization = _track_origins(kustomization, reader)
     try:
@@ -125,7 +125,7 @@ def _track_origins(kustomization: Fields, reader: RepositoryReader) -> Fields:
     options = ["originAnnotations"]
     for option in kustomization.get_strs("buildMetadata"):
         if option.endswith("Annotations"):
-            reader.record_omission(f"{kustomization.prefix}buildMetadata {option} isn't supported")
+            reader.record_gap(f"{kustomization.prefix}buildMetadata {option} isn't supported")
         else:
             options.append(option)
     return replace(kustomization, value={**kustomization.value, "buildMetadata": options})
@@ -304,8 +304,8 @@ class _KustomizationCopier:
         may_be_file = remote and not reference.lower().startswith(("http://", "https://"))
         if may_be_file and safe_join(self._reader.root, f"{self._path}/{reference}").is_file():
             return self.copy_file(f"./{reference}")
-        if remote and isinstance(omission := self._fetched.get(remote), Omission):
-            self._build.omissions += extend_input_digests([omission], self._destination)
+        if remote and isinstance(gap := self._fetched.get(remote), RenderGap):
+            self._build.gaps += extend_input_digests([gap], self._destination)
             return ""
         is_folder = (
             isinstance(remote, GitPath) if remote else self._resolve_local(reference).is_dir()
@@ -315,12 +315,12 @@ class _KustomizationCopier:
     def _require_fetched(self, remote: Remote) -> Path | bytes:
         if remote not in self._fetched:
             raise _NeedsFetch(remote)
-        if isinstance(content := self._fetched[remote], Omission):
+        if isinstance(content := self._fetched[remote], RenderGap):
             raise NotRenderable(content.reason)
         return content
 
     def copy_generator(self, entry: str) -> str:
-        """Copy a generator plug-in. If it isn't built in, record an omission and return ""."""
+        """Copy a generator plug-in. If it isn't built in, record a gap and return ""."""
         try:
             return self.copy_plugin(entry)
         except NotRenderable as error:
@@ -328,8 +328,8 @@ class _KustomizationCopier:
             is_local_path = not (_is_inline(entry) or parse_remote(entry))
             if is_local_path and (path := self._resolve_local(entry)).is_file():
                 config = self._reader.read(path)
-            omission = Omission(error.message, plugin_digest=digest("plugin", config))
-            self._build.omissions.append(omission)
+            gap = RenderGap(error.message, plugin_digest=digest("plugin", config))
+            self._build.gaps.append(gap)
             return ""
 
     def copy_plugin(self, entry: str) -> str:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.agents.gitops.fields import Fields
-from foretell.agents.gitops.specs import DeploySpec, NotRenderable, Omission, Variables
+from foretell.agents.gitops.specs import DeploySpec, NotRenderable, RenderGap, Variables
 from foretell.domain.context import merge_config
 from foretell.formats.kubernetes.identity import read_hook_phases
 from foretell.formats.kubernetes.manifests import RawRender, parse_renders
@@ -34,7 +34,7 @@ class RenderResult:
 
     documents: tuple[YamlDocument, ...] = ()
     second_render: tuple[YamlDocument, ...] | None = None
-    omissions: tuple[Omission, ...] = ()
+    gaps: tuple[RenderGap, ...] = ()
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     generators: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()

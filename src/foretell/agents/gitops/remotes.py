@@ -14,7 +14,7 @@ from foretell.agents.gitops.specs import (
     RemoteFile,
 )
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.address import HTTP_SCHEMES, Url, parse_address
+from foretell.formats.urls import HTTP_SCHEMES, Url, parse_url_or_path
 
 _PINNED = re.compile(r"[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
 _COMMIT_OR_TAG = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}|refs/tags/[\w./+-]+")
@@ -124,7 +124,7 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
 
 def is_same_repository(url: Url, other_url: str) -> bool:
     """Return whether both name one repository, over any protocol."""
-    other = parse_address(other_url)
+    other = parse_url_or_path(other_url)
     if not isinstance(other, Url) or url.repository != other.repository:
         return False
     # Another port is another server, but SSH and HTTPS never share one.
@@ -153,7 +153,7 @@ def authorize_chart(
         url = replace(url, path=path)
     elif url.scheme not in HTTP_SCHEMES or not re.fullmatch(_NAME, name):
         raise NotRenderable(f"{chart.name} isn't a chart in a chart repository or an OCI registry")
-    for allowed in map(parse_address, config.allowed_sources):
+    for allowed in map(parse_url_or_path, config.allowed_sources):
         if isinstance(allowed, Url) and str(allowed).rstrip("/") == str(url).rstrip("/"):
             return replace(chart, url=allowed if chart.chart else allowed.add_path(name))
     if not trusted:
@@ -163,6 +163,6 @@ def authorize_chart(
 
 def _require_url(text: str) -> Url:
     with suppress(InvalidRequest):
-        if isinstance(url := parse_address(text), Url):
+        if isinstance(url := parse_url_or_path(text), Url):
             return url
     raise NotRenderable("its source isn't the URL of a server")

@@ -39,17 +39,17 @@ from foretell.agents.gitops.specs import (
     Folder,
     GitPath,
     NotRenderable,
-    Omission,
     Release,
     RemoteChart,
     RemoteFile,
+    RenderGap,
     SourceSpec,
     extend_input_digests,
 )
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.domain.inventory import COMPARE_ALL, CompareSettings
-from foretell.formats.address import parse_address
+from foretell.formats.urls import parse_url_or_path
 from foretell.kit.agent_errors import RendererError
 from foretell.kit.network import Network
 from foretell.kit.renders import MemoryCache
@@ -64,7 +64,7 @@ T = TypeVar("T", Path, bytes)
 
 
 @dataclass(frozen=True, slots=True)
-class SharedState:
+class SharedRenderState:
     """The concurrency limits and the fetch cache that all targets share.
 
     Fetches have their own cache. If renders evicted one, the other side of the plan would resolve
@@ -88,7 +88,7 @@ class SourceRenderer:
 
     tools: AgentTools
     checkouts: Sources
-    shared: SharedState
+    shared: SharedRenderState
     config: FolderConfig
     root: Path
     plan_id: str = ""
@@ -108,8 +108,8 @@ class SourceRenderer:
         if isinstance(source, ApplicationSet):
             return await self._render_application_set(Fields(source.spec, "spec."))
         origin = source.location if isinstance(source, Folder) else source.chart
-        if isinstance(omission := await self._fetch_source(origin), Omission):
-            return await self._make_unavailable_result(source, origin, omission)
+        if isinstance(gap := await self._fetch_source(origin), RenderGap):
+            return await self._make_unavailable_result(source, origin, gap)
         if isinstance(source, Folder):
             output = await self._render_folder(source)
         else:
@@ -128,7 +128,7 @@ class SourceRenderer:
     def _choose_repository(self, location: GitPath) -> str | None:
         return choose_repository(location, self.config, trusted=self.tools.settings.trusted)
 
-    async def _fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | Omission:
+    async def _fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
         """Return a checkout, a packed chart or the content of a file, or else why it's missing."""
         try:
             match source:
@@ -140,26 +140,26 @@ class SourceRenderer:
                     return await self._download(source)
         except NotRenderable as error:
             input_digest = digest("source", astuple(source)) if is_immutable(source) else ""
-            return Omission(error.message, input_digest)
+            return RenderGap(error.message, input_digest=input_digest)
 
     async def _make_unavailable_result(
-        self, source: Folder | Release, origin: GitPath | RemoteChart, omission: Omission
+        self, source: Folder | Release, origin: GitPath | RemoteChart, gap: RenderGap
     ) -> RenderResult:
         """Return an empty result for an unavailable source, with a digest of its inputs."""
         release = source.release if isinstance(source, Folder) else source
         # Hash the values files too, except those inside the unavailable repository.
         checkouts = {}
-        if release and omission.input_digest:
+        if release and gap.input_digest:
             files = [layer for layer in release.values if isinstance(layer, GitPath)]
             if isinstance(origin, GitPath):
                 files = [file for file in files if replace(file, path=origin.path) != origin]
             checkouts = {file: await self._check_out(file) for file in files}
         values = await self.tools.isolation.run(read_values_bytes, checkouts)
-        return RenderResult(omissions=extend_input_digests([omission], astuple(source), values))
+        return RenderResult(gaps=extend_input_digests([gap], astuple(source), values))
 
     async def _render_folder(self, folder: Folder) -> RenderResult:
         root = await self._check_out(folder.location)
-        fetched: dict[Remote, Path | bytes | Omission] = {}
+        fetched: dict[Remote, Path | bytes | RenderGap] = {}
         while len(fetched) <= _MAX_REMOTES:
             match await self.tools.isolation.run(prepare_folder, root, folder, fetched):
                 case RenderResult() as output:
@@ -180,29 +180,29 @@ class SourceRenderer:
             try:
                 charts[file] = await self.render(release)
             except NotRenderable as error:
-                charts[file] = RenderResult(omissions=(Omission(error.message),))
+                charts[file] = RenderResult(gaps=(RenderGap(error.message),))
             manifests += (document.text for document in charts[file].documents)
             check_size(sum(map(len, manifests)))
-        omissions = tuple(build.omissions)
+        gaps = tuple(build.gaps)
         for file, chart in charts.items():
-            omissions += extend_input_digests(chart.omissions, file)
-        omissions = extend_input_digests(omissions, build.files, manifests)
+            gaps += extend_input_digests(chart.gaps, file)
+        gaps = extend_input_digests(gaps, build.files, manifests)
         first = {file: chart.documents for file, chart in charts.items()}
         second = {file: chart.second_render or chart.documents for file, chart in charts.items()}
         try:
             documents = await self._run_kustomize(build, first)
             second_render = None if first == second else await self._run_kustomize(build, second)
         except RendererError:
-            if not omissions:
+            if not gaps:
                 raise
             # A patch fails if its object is among the missing ones.
-            reason = f"{omissions[0].reason}. The kustomization doesn't build without it"
-            return RenderResult(omissions=(replace(omissions[0], reason=reason), *omissions[1:]))
+            reason = f"{gaps[0].reason}. The kustomization doesn't build without it"
+            return RenderResult(gaps=(replace(gaps[0], reason=reason), *gaps[1:]))
         values = tuple(values for chart in charts.values() for values in chart.values)
         return RenderResult(
             documents,
             second_render,
-            omissions,
+            gaps,
             values,
             tuple(build.generators),
             tuple(build.name_affixes),
@@ -281,14 +281,14 @@ class SourceRenderer:
 
     async def _render_application_set(self, spec: Fields) -> RenderResult:
         applications: list[YamlDocument] = []
-        omissions = []
+        gaps = []
         for generator in spec.get_maps("generators"):
             try:
                 applications += await self._run_generator(spec, generator)
             except NotRenderable as error:
-                omissions.append(Omission(error.message))
+                gaps.append(RenderGap(error.message))
             check_size(sum(len(application.text) for application in applications))
-        return RenderResult(tuple(applications), omissions=tuple(omissions))
+        return RenderResult(tuple(applications), gaps=tuple(gaps))
 
     async def _run_generator(self, spec: Fields, generator: Fields) -> list[YamlDocument]:
         run_isolated = self.tools.isolation.run
@@ -323,7 +323,7 @@ class SourceRenderer:
             tree = await self.checkouts.find(".", repo_url=url, revision=revision, source=None)
             return tree.root
 
-        return await self.fetch_once(str(parse_address(url)), [url, revision], check_out)
+        return await self.fetch_once(str(parse_url_or_path(url)), [url, revision], check_out)
 
     async def _pull(self, reference: ChartReference) -> Path:
         settings = self.tools.settings

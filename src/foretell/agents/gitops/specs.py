@@ -13,35 +13,39 @@ class NotRenderable(AgentRejected):
 
 
 @dataclass(frozen=True, slots=True)
-class Omission:
-    """Why some objects are missing from a render.
+class RenderGap:
+    """Why a render is incomplete. `owner` deploys the missing objects, and is "" for the root.
 
-    If they come from an immutable remote source, `input_digest` covers everything that they depend
-    on. If they come from a generator plug-in, `plugin_digest` covers its configuration.
+    `is_error`: the deployment would fail too. Without `lacks_objects`, only values are missing.
+    If the objects come from an immutable remote source, `input_digest` covers everything that they
+    depend on. If they come from a generator plug-in, `plugin_digest` covers its configuration.
     """
 
     reason: str
-    input_digest: str = field(default="", repr=False)
-    plugin_digest: str = field(default="", repr=False)
+    owner: str = ""
+    is_error: bool = False
+    lacks_objects: bool = True
+    input_digest: str = field(default="", compare=False, repr=False)
+    plugin_digest: str = field(default="", compare=False, repr=False)
 
 
-def extend_input_digests(omissions: Sequence[Omission], *data: object) -> tuple[Omission, ...]:
+def extend_input_digests(gaps: Sequence[RenderGap], *data: object) -> tuple[RenderGap, ...]:
     """Hash `data` into the input digest of each source that couldn't be rendered.
 
     Equal digests on both sides show that such a source is unchanged. Empty digests stay empty.
     """
-    if not any(omission.input_digest for omission in omissions):
-        return tuple(omissions)
+    if not any(gap.input_digest for gap in gaps):
+        return tuple(gaps)
     text = repr(data)
     if any(key in text for key in ("repoURL", "sourceRef", "chartRef")):
         # Through a Flux or Argo CD source, any file may be an input.
-        return tuple(replace(omission, input_digest="") for omission in omissions)
+        return tuple(replace(gap, input_digest="") for gap in gaps)
     data_digest = digest("inputs", text)
     return tuple(
-        replace(omission, input_digest=digest("inputs", omission.input_digest, data_digest))
-        if omission.input_digest
-        else omission
-        for omission in omissions
+        replace(gap, input_digest=digest("inputs", gap.input_digest, data_digest))
+        if gap.input_digest
+        else gap
+        for gap in gaps
     )
 
 

@@ -139,7 +139,7 @@ class TerraformAgent(Agent):
             repository = prepared.config.repository
             location = RepositoryLocation(repository.url, repository.token or "")
             head = context.head if context.proposed else None
-            commit = await self._repositories.find(location, context.plan_id, side, head)
+            commit = await self._repositories.find_commit(location, context.plan_id, side, head)
             tree = await self._repositories.check_out(commit)
             phases.begin("queue")
             async with self._slots.acquire():

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import InvocationId
-from foretell.kit import session
+from foretell.kit import process_tree
 from foretell.kit.scratch import OWNER_LOCK_FILE, make_staging_dir
 from foretell.kit.terraform.repositories import CONFIGURATION_SUFFIXES
 from foretell.kit.tree import link, safe_join
@@ -205,8 +205,8 @@ def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:
         return False
     except FileNotFoundError:
         return False
-    session.kill_by_env_var(DATA_DIR_VARIABLE, str(root / _DATA_DIR))
-    session.remove_folder(root)
+    process_tree.kill_by_env_var(DATA_DIR_VARIABLE, str(root / _DATA_DIR))
+    process_tree.remove_folder(root)
     return not root.exists()
 
 

@@ -31,8 +31,8 @@ from foretell.domain.digest import digest, digest_with_key
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Leftovers, Outcome, Unsupported
-from foretell.formats.address import parse_url
 from foretell.formats.tfplan.hash import choose_plan_key
+from foretell.formats.urls import parse_url
 from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import mask_errors, reject_unreachable_hosts
 from foretell.kit.network import Network

@@ -24,7 +24,7 @@ from foretell.agents.terraform_cloud.json_api import (
 )
 from foretell.agents.terraform_cloud.run import ACTIVE_STATUSES, Run, RunPlan, parse_plan, parse_run
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
-from foretell.formats.address import parse_url
+from foretell.formats.urls import parse_url
 from foretell.kit.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.kit.network import Network
 from foretell.ports import RateLimiter

@@ -8,7 +8,7 @@ from pydantic import AfterValidator, BaseModel, Field
 from pydantic_core import PydanticCustomError
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.address import parse_base_url
+from foretell.formats.urls import parse_base_url
 from foretell.inventory.agent_config import (
     ConfigReader,
     OneLine,

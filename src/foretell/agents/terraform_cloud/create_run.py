@@ -69,7 +69,7 @@ async def upload_configuration(
     """Pack the commit's files, and upload them as a configuration version."""
     repository, context = invocation.config.repository, invocation.context
     location = RepositoryLocation(repository.url, repository.token or "")
-    commit = await invocation.repositories.find(
+    commit = await invocation.repositories.find_commit(
         location, context.plan_id, invocation.side, context.head
     )
     archive = await invocation.archives.pack(commit, repository.path, workspace.working_directory)

@@ -33,6 +33,7 @@ _SLOT_TTL: Final = timedelta(minutes=2)
 """Slots expire, because another process may be the one that sees the run leave the queue."""
 
 
+_UNKNOWN_RUN_ID: Final = ""
 _MAX_CREATED_RUNS: Final = 10_000
 POLLS_AT_MAX_DELAY: Final = 9
 
@@ -138,7 +139,7 @@ class CreatedRuns:
 
     def record_attempt(self, invocation_id: InvocationId) -> None:
         """Record that a run is about to be created, in case the API's response is lost."""
-        self.add(invocation_id, "")
+        self.add(invocation_id, _UNKNOWN_RUN_ID)
 
     def add(self, invocation_id: InvocationId, run_id: str) -> None:
         self._runs[invocation_id] = run_id

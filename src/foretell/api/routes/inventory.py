@@ -7,7 +7,7 @@ from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 from foretell.api.approvals import get_approvals
 from foretell.api.items import MODELS, ItemLookup, make_item_document, save_inventory, save_item
 from foretell.api.requests import (
-    CurrentBody,
+    DeployedVersionBody,
     WorkspaceBody,
     decode_text,
     read_body,
@@ -170,7 +170,7 @@ async def delete_inventory(request: Request, access: Admin) -> Response:
     status_code=204,
     response_class=Response,
     responses={**describe_problems(*WRITE_ERRORS)},
-    openapi_extra=describe_body(CurrentBody),
+    openapi_extra=describe_body(DeployedVersionBody),
     tags=["inventory"],
 )
 async def put_current(
@@ -181,7 +181,7 @@ async def put_current(
 ) -> Response:
     """Call this after each deploy. The next plans compare with it."""
     services = get_services(request)
-    body = await read_model(request, CurrentBody)
+    body = await read_model(request, DeployedVersionBody)
     reject_secret_references({"config": body.config, "variables": body.variables})
     async with services.store.begin() as tx:
         deployment = await find_deployment(tx, access)
@@ -199,7 +199,7 @@ async def put_current(
     return Response(status_code=204)
 
 
-def _check_deployed_version_size(body: CurrentBody, possible_targets: int) -> None:
+def _check_deployed_version_size(body: DeployedVersionBody, possible_targets: int) -> None:
     limit = max(MAX_DEPLOYED_VERSIONS_BYTES // possible_targets, _MIN_BYTES_PER_TARGET)
     if len(body.model_dump_json().encode()) > limit:
         raise HTTPException(

@@ -8,9 +8,9 @@ from foretell.api.requests import OverrideBody, read_model
 from foretell.api.responses import (
     READ_ERRORS,
     WRITE_ERRORS,
-    OverriddenDocument,
     OverrideEntryDocument,
     OverridePageDocument,
+    OverrideResultDocument,
     describe_body,
     describe_problems,
     describe_success,
@@ -37,7 +37,7 @@ router = APIRouter(prefix="/v1/workspaces/{workspaceId}", tags=["plans"])
     operation_id="overrideRule",
     summary="Override a rule's denial",
     responses={
-        201: describe_success(OverriddenDocument, "The override."),
+        201: describe_success(OverrideResultDocument, "The override."),
         **describe_problems(*WRITE_ERRORS),
     },
     openapi_extra=describe_body(OverrideBody),
@@ -71,8 +71,8 @@ def require_person(caller: Caller) -> Person:
     return Person(caller.name, caller.token_id, has_role)
 
 
-def _make_override_response(result: OverrideResult) -> OverriddenDocument:
-    return OverriddenDocument(
+def _make_override_response(result: OverrideResult) -> OverrideResultDocument:
+    return OverrideResultDocument(
         id=result.record.id,
         **_serialize_override(result.record),
         given=result.override_count,

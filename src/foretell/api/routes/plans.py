@@ -60,7 +60,7 @@ from foretell.formats.document import (
     DiffMode,
     PlanDocument,
     PlanPageDocument,
-    ResultTextsDocument,
+    ResultContentDocument,
     encode,
     encode_report,
     make_entry_document,
@@ -297,7 +297,7 @@ async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
     responses={
         200: {
             "description": "`event: target` (a TargetDocument) for each settled target, then "
-            "`event: summary` (an EndDocument), and the stream ends.",
+            "`event: summary` (an PlanEndDocument), and the stream ends.",
             "content": {EVENT_STREAM: {"schema": {"type": "string"}}},
         },
         204: {"description": "`Last-Event-ID` is that of the summary, so nothing is left."},
@@ -362,7 +362,7 @@ async def get_policy_input(
     operation_id="getResult",
     summary="Get one result of a target with its full texts",
     responses={
-        200: describe_success(ResultTextsDocument, "The result.", "ETag"),
+        200: describe_success(ResultContentDocument, "The result.", "ETag"),
         304: _NOT_MODIFIED,
         **describe_problems(*READ_ERRORS, 409),
     },

@@ -15,7 +15,7 @@ from foretell.agents.gitops.follow import SPEC_READERS, ObjectTree, render_tree
 from foretell.agents.gitops.kustomization import KustomizeBuild
 from foretell.agents.gitops.objects import RenderResult
 from foretell.agents.gitops.remotes import is_same_repository
-from foretell.agents.gitops.render import SharedState, SourceRenderer
+from foretell.agents.gitops.render import SharedRenderState, SourceRenderer
 from foretell.agents.gitops.specs import (
     DeploySpec,
     Folder,
@@ -28,7 +28,7 @@ from foretell.agents.gitops.specs import (
 from foretell.cli.init.inventory import make_slug
 from foretell.cli.layout import DetectedTarget, RepositoryLayout
 from foretell.domain.errors import ForetellError, InvalidRequest
-from foretell.formats.address import Url, parse_address
+from foretell.formats.urls import Url, parse_url_or_path
 from foretell.kit.sources import Sources
 from foretell.ports import AgentTools
 
@@ -65,7 +65,7 @@ def _list_gitops_files(layout: RepositoryLayout) -> list[Path]:
 
 def _parse_url(text: str) -> Url | None:
     with suppress(InvalidRequest):
-        if isinstance(parsed := parse_address(text), Url):
+        if isinstance(parsed := parse_url_or_path(text), Url):
             return parsed
     return None
 
@@ -115,7 +115,7 @@ async def select_roots(
     for target in sorted(folders, key=lambda target: target.path not in gitops_paths):
         if target not in targets:
             continue
-        recorder = _PathRecorder(tools, Sources(tools.settings), SharedState(), config, root)
+        recorder = _PathRecorder(tools, Sources(tools.settings), SharedRenderState(), config, root)
         has_gitops_objects = target.path in gitops_paths
         tree = ObjectTree()
         with suppress(ForetellError):  # the first plan shows the error

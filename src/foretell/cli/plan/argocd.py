@@ -218,7 +218,9 @@ async def _read_change(options: ArgoPlanOptions) -> Change:
     except ForetellError as error:
         typer.echo(f"{error}. Planning all Applications", err=True)
         return Change(branch=options.branch)
-    return Change(paths, FileTree(files.files, files.texts.get, files.links), options.branch)
+    return Change(
+        paths, FileTree(files.files, files.contents_by_path.get, files.links), options.branch
+    )
 
 
 def _print_affected(all_affected: Sequence[AffectedApplication], total: int) -> None:

@@ -28,7 +28,7 @@ from foretell.domain.plan import CommitRef, PlanRequest
 from foretell.domain.summary import PlanReport
 from foretell.domain.verdict import list_rules
 from foretell.engine.in_memory import FinishedPlan, PlanRunner
-from foretell.formats.recontext import find_results_to_fetch, with_context_lines
+from foretell.formats.diff_context import find_results_to_fetch, with_context_lines
 from foretell.inventory.load import LoadedInventory, load_inventory
 from foretell.kit.git import Checkouts
 from foretell.kit.git.changes import get_outdated_branch_warning

@@ -105,7 +105,7 @@ def may_plan_fork(filters: PullRequestFilters, state: PullRequestState) -> bool:
         case Forks.OFF:
             return not pull_request.is_fork
         case Forks.ASKED:
-            return not pull_request.is_fork or state.asked_sha == pull_request.sha
+            return not pull_request.is_fork or state.requested_sha == pull_request.sha
         case Forks.ON:
             return True
 

@@ -64,7 +64,7 @@ async def _apply_label(
     allows_fork = pull.is_fork and filters.forks is Forks.ASKED and has_label(filters, event.label)
     if not allows_fork or not await has_write_access(services, pull.owner, pull.repo, event.sender):
         return state
-    return replace(state, asked_sha=pull.sha)
+    return replace(state, requested_sha=pull.sha)
 
 
 async def _apply_comment(
@@ -74,7 +74,7 @@ async def _apply_comment(
     if not await has_write_access(services, comment.owner, comment.repo, comment.author):
         _log.info("comment.ignored", comment=comment.comment_id)
         return update
-    if not comment.is_understood:
+    if not comment.has_valid_options:
         await add_reaction(services, comment, Reaction.CONFUSED)
         return update
     state = await _authorize_commented_commit(services, update.state, comment)
@@ -93,7 +93,7 @@ async def _authorize_commented_commit(
     seen_sha = _find_commit_seen_by_commenter(stored, comment) if stored else ""
     if current and (state is None or current.updated_at >= state.pull_request.updated_at):
         state = update_state(state, PullRequestEvent(current))
-    return replace(state, asked_sha=seen_sha) if state else None
+    return replace(state, requested_sha=seen_sha) if state else None
 
 
 def _find_commit_seen_by_commenter(state: PullRequestState, comment: PlanComment) -> str:
@@ -102,8 +102,8 @@ def _find_commit_seen_by_commenter(state: PullRequestState, comment: PlanComment
     The author of a fork can push as soon as the comment appears, and that event can arrive first.
     """
     updated_at = state.pull_request.updated_at
-    is_older = updated_at < comment.asked_at if state.before else updated_at <= comment.asked_at
-    return state.pull_request.sha if is_older else state.asked_sha
+    is_older = updated_at < comment.created_at if state.before else updated_at <= comment.created_at
+    return state.pull_request.sha if is_older else state.requested_sha
 
 
 def is_newer(state: PullRequestState, event: PullRequestEvent) -> bool | None:

@@ -36,7 +36,7 @@ from foretell.formats.pull_request.event import (
     PlanComment,
     PullRequest,
     PullRequestEvent,
-    make_pull_request_subject,
+    make_pr_key,
 )
 from foretell.formats.pull_request.repository import PATHS_LABEL, READS_LABEL, make_repository
 from foretell.ports import Delivery, Job, PullRequestFilters, PullRequestState, Reaction, Step, Tx
@@ -57,41 +57,41 @@ class _PlanToSubmit:
     request: PlanRequest
 
 
-async def pull_request(services: Services, subject: str) -> None:
-    """Handle all pending deliveries for `subject` in order, in one worker at a time.
+async def pull_request(services: Services, pr_or_commit: str) -> None:
+    """Handle all pending deliveries for `pr_or_commit` in order, in one worker at a time.
 
     Idempotent: a retry submits the same plans. Raises Unavailable if the queue has to retry.
     """
     now = services.clock.now()
     async with services.store.begin() as tx:
-        if not await tx.lock_subject(subject):
-            await tx.enqueue([Job(Step.PULL_REQUEST, subject, _RETRY_DELAY)])
+        if not await tx.lock_pr_or_commit(pr_or_commit):
+            await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit, _RETRY_DELAY)])
             return
-        deliveries = await tx.list_pending_deliveries(subject)
+        deliveries = await tx.list_pending_deliveries(pr_or_commit)
         if not deliveries:
             return
         if delay := _compute_debounce_delay(services, deliveries, now):
-            await tx.enqueue([Job(Step.PULL_REQUEST, subject, delay)])
+            await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit, delay)])
             return
         try:
-            if not await _handle_deliveries(services, tx, subject, deliveries):
-                await tx.enqueue([Job(Step.PULL_REQUEST, subject, _RETRY_DELAY)])
+            if not await _handle_deliveries(services, tx, pr_or_commit, deliveries):
+                await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit, _RETRY_DELAY)])
                 return
         except (RateLimited, Unavailable) as error:
             if now - deliveries[0].received_at < RETRY_TIMEOUT:
-                await _schedule_retry(tx, subject, error)
+                await _schedule_retry(tx, pr_or_commit, error)
                 return
-            _log.error("webhook.given_up", subject=subject, error=error.message)
+            _log.error("webhook.given_up", pr_or_commit=pr_or_commit, error=error.message)
         await tx.finish_deliveries(deliveries)
         await tx.prune_pull_requests(now - DELIVERY_RETENTION)
 
 
-async def _schedule_retry(tx: Tx, subject: str, error: RateLimited | Unavailable) -> None:
+async def _schedule_retry(tx: Tx, pr_or_commit: str, error: RateLimited | Unavailable) -> None:
     """Requeue the job for when the rate limit ends. Reraise Unavailable: the queue retries it."""
     if isinstance(error, Unavailable):
         raise error
     delay = max(error.retry_after, _RETRY_DELAY)
-    await tx.enqueue([Job(Step.PULL_REQUEST, subject, delay)])
+    await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit, delay)])
 
 
 def _compute_debounce_delay(
@@ -112,12 +112,12 @@ def _compute_debounce_delay(
 
 
 async def _handle_deliveries(
-    services: Services, tx: Tx, subject: str, deliveries: Sequence[Delivery]
+    services: Services, tx: Tx, pr_or_commit: str, deliveries: Sequence[Delivery]
 ) -> bool:
     """Handle the events of one pull request or commit. Returns False if a retry is needed."""
     checks = [item.event for item in deliveries if isinstance(item.event, CheckRerequested)]
     if len(checks) < len(deliveries):
-        await _update_pull_request(services, tx, subject, deliveries)
+        await _update_pull_request(services, tx, pr_or_commit, deliveries)
     for event in checks:
         # All events get the same delivery id, so that several clicks make one plan.
         if not await _rerun_plans(services, tx, event, deliveries[0].id):
@@ -126,10 +126,10 @@ async def _handle_deliveries(
 
 
 async def _update_pull_request(
-    services: Services, tx: Tx, subject: str, deliveries: Sequence[Delivery]
+    services: Services, tx: Tx, pr_key: str, deliveries: Sequence[Delivery]
 ) -> None:
     """Update the stored state, plan a new head, and end the plans that it replaces."""
-    update = PullRequestUpdate(await tx.get_pull_request_state(subject))
+    update = PullRequestUpdate(await tx.get_pull_request_state(pr_key))
     for delivery in deliveries:
         if not isinstance(delivery.event, CheckRerequested):
             update = await apply_event(services, update, delivery.event)
@@ -140,10 +140,10 @@ async def _update_pull_request(
         state = await _plan_head(services, tx, update.state, update.comments, delivery_id)
         await _supersede_older_heads(services, tx, state.pull_request)
     else:
-        state = replace(update.state, planned_sha="", asked_sha="")
+        state = replace(update.state, planned_sha="", requested_sha="")
         for plan in await _list_current_plans(tx, state.pull_request):
             await _end_plan(services, tx, plan, PlanReason.CANCELED, "the pull request was closed")
-    await tx.save_pull_request_state(subject, state, services.clock.now())
+    await tx.save_pull_request_state(pr_key, state, services.clock.now())
 
 
 async def _plan_head(
@@ -305,15 +305,15 @@ async def _rerun_plans(
     """
     plans = await _list_check_plans(tx, event)
     numbers = {plan.request.github.pr_number for plan in plans if plan.request.github}
-    subjects = {
-        number: make_pull_request_subject(event.host, event.owner, event.repo, number)
+    pr_keys = {
+        number: make_pr_key(event.host, event.owner, event.repo, number)
         for number in numbers
         if number is not None
     }
-    for subject in sorted(subjects.values()):
-        if not await tx.lock_subject(subject):
+    for pr_key in sorted(pr_keys.values()):
+        if not await tx.lock_pr_or_commit(pr_key):
             return False
-    closed = {number for number, subject in subjects.items() if await _is_closed(tx, subject)}
+    closed = {number for number, pr_key in pr_keys.items() if await _is_closed(tx, pr_key)}
     repository = make_repository(event.host, event.owner, event.repo)
     owner_workspaces = {
         workspace for workspace, _ in await services.repositories.find(tx, repository)
@@ -350,8 +350,8 @@ async def _list_check_plans(tx: Tx, event: CheckRerequested) -> Sequence[Plan]:
     ]
 
 
-async def _is_closed(tx: Tx, subject: str) -> bool:
-    state = await tx.get_pull_request_state(subject)
+async def _is_closed(tx: Tx, pr_key: str) -> bool:
+    state = await tx.get_pull_request_state(pr_key)
     return state is not None and not state.pull_request.is_open
 
 

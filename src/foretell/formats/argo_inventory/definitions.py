@@ -19,7 +19,7 @@ Documents = Mapping[NamespacedName, JsonObject]
 
 
 @dataclass(frozen=True, slots=True)
-class Definitions:
+class ChildDefinitions:
     """The Applications or ApplicationSets that a parent defines before and after the commit."""
 
     parent: str
@@ -38,7 +38,9 @@ def index_documents(documents: Iterable[JsonObject], namespace: str = "") -> Doc
 
 
 def apply_definitions(
-    existing: Mapping[NamespacedName, Application], parents: Sequence[Definitions], repository: str
+    existing: Mapping[NamespacedName, Application],
+    parents: Sequence[ChildDefinitions],
+    repository: str,
 ) -> list[Application]:
     """Return all Applications as the commit defines them, including the removed ones.
 

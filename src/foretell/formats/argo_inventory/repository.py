@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.address import Url, parse_address
+from foretell.formats.urls import Url, parse_url_or_path
 
 _OWNER_AND_NAME = re.compile(r"[\w.-]+(?:/[\w.-]+)+")
 # Argo CD treats names that look like a version, and version constraints, as tags.
@@ -33,7 +33,7 @@ def is_same_repository(repository: str, url: str) -> bool:
 def _split_repo_url(url: str) -> tuple[str, str]:
     """Return the host ("" if there is none) and the normalized repository path."""
     try:
-        parsed = parse_address(url.strip())
+        parsed = parse_url_or_path(url.strip())
     except InvalidRequest:
         return "", _normalize_path(url)
     if isinstance(parsed, Url):

@@ -28,7 +28,7 @@ from foretell.formats.kubernetes.sides import Sides
 from foretell.formats.line_endings import unify_line_endings
 from foretell.formats.nested import get_map, is_equal
 from foretell.formats.secrets.change_notes import annotate_changes
-from foretell.formats.secrets.marks import is_secret_manifest
+from foretell.formats.secrets.sensitivity import is_secret_manifest
 from foretell.formats.yaml import Writer
 
 SUPPRESSED_TAG = "suppressed"

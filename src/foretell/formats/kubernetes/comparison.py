@@ -13,8 +13,8 @@ from foretell.formats.kubernetes.options import CompareOptions, ManifestInput
 from foretell.formats.kubernetes.pairing import Pair, pair_objects
 from foretell.formats.kubernetes.secret_values import is_redacted_by_server
 from foretell.formats.kubernetes.sides import Sides, read_sides
-from foretell.formats.secrets.marks import is_secret_manifest
 from foretell.formats.secrets.masking import Secrets
+from foretell.formats.secrets.sensitivity import is_secret_manifest
 
 SCHEME = "k1"
 """The scheme of the content hash: an HMAC over the proposed objects, sorted by identity."""

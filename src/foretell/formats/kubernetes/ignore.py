@@ -16,7 +16,7 @@ from foretell.formats.nested import (
     is_equal,
     replace_at,
 )
-from foretell.formats.secrets.marks import is_secret_manifest
+from foretell.formats.secrets.sensitivity import is_secret_manifest
 
 SUPPRESSED = "<suppressed>"
 

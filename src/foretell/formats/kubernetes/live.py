@@ -12,7 +12,7 @@ from foretell.formats.kubernetes.identity import KubeObject
 from foretell.formats.kubernetes.normalize import remove_empty_metadata
 from foretell.formats.kubernetes.secret_values import normalize_secret
 from foretell.formats.nested import get_map, get_maps
-from foretell.formats.secrets.marks import is_secret_manifest
+from foretell.formats.secrets.sensitivity import is_secret_manifest
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _SERVER_METADATA = (

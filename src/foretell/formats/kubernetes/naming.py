@@ -106,8 +106,8 @@ def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hasha
     old = _group_by_scope(first, exclude=second.identities)
     new = _group_by_scope(second, exclude=first.identities)
     for scope in old.keys() & new.keys():
-        old_signatures = dict(enumerate(map(_compute_signature, old[scope])))
-        new_signatures = dict(enumerate(map(_compute_signature, new[scope])))
+        old_signatures = dict(enumerate(map(_extract_content, old[scope])))
+        new_signatures = dict(enumerate(map(_extract_content, new[scope])))
         for old_index, new_index in _match_by_content(old_signatures, new_signatures).items():
             names = old[scope][old_index].identity.name, new[scope][new_index].identity.name
             if pattern := _make_name_pattern(*names):
@@ -184,46 +184,48 @@ def _replace_random_groups(match: re.Match[str]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class _Signature:
+class _ObjectContent:
     text: str
     lines: frozenset[str]
     phases: frozenset[str]
 
 
-def _compute_signature(manifest: Manifest) -> _Signature:
+def _extract_content(manifest: Manifest) -> _ObjectContent:
     """Return what is compared to match objects: the text without the name, and hook phases."""
     name = manifest.value["metadata"].get("name")
     text = dump_without_name(manifest.value)
     text = text.replace(name, RANDOM) if name else text
     annotations = read_hook_phases(manifest.value)
     phases = (phase.strip() for annotation in annotations for phase in annotation.split(","))
-    return _Signature(text, collect_nested_lines(text), frozenset(phases))
+    return _ObjectContent(text, collect_nested_lines(text), frozenset(phases))
 
 
-def _match_by_content(old: dict[int, _Signature], new: dict[int, _Signature]) -> dict[int, int]:
+def _match_by_content(
+    old: dict[int, _ObjectContent], new: dict[int, _ObjectContent]
+) -> dict[int, int]:
     """Return {old key: new key}, pairing identical objects first, then the most similar ones."""
     keys_by_text: dict[str, list[int]] = defaultdict(list)
     for key in reversed(new):
         keys_by_text[new[key].text].append(key)
     matches = {
-        key: keys_by_text[signature.text].pop()
-        for key, signature in old.items()
-        if keys_by_text[signature.text]
+        key: keys_by_text[content.text].pop()
+        for key, content in old.items()
+        if keys_by_text[content.text]
     }
     # Hooks of the same phases belong together, even if hooks of other phases are more similar.
-    for phases in dict.fromkeys(signature.phases for signature in old.values()):
-        old_hooks = {key: signature for key, signature in old.items() if signature.phases == phases}
-        new_hooks = {key: signature for key, signature in new.items() if signature.phases == phases}
+    for phases in dict.fromkeys(content.phases for content in old.values()):
+        old_hooks = {key: content for key, content in old.items() if content.phases == phases}
+        new_hooks = {key: content for key, content in new.items() if content.phases == phases}
         matches |= _match_remaining(old_hooks, new_hooks, matches)
     return matches | _match_remaining(old, new, matches)
 
 
 def _match_remaining(
-    old: dict[int, _Signature], new: dict[int, _Signature], matches: dict[int, int]
+    old: dict[int, _ObjectContent], new: dict[int, _ObjectContent], matches: dict[int, int]
 ) -> dict[int, int]:
     """Pair the objects that aren't in `matches` yet: by similarity, and the rest in order."""
-    old_lines = {key: signature.lines for key, signature in old.items()}
-    new_lines = {key: signature.lines for key, signature in new.items()}
+    old_lines = {key: content.lines for key, content in old.items()}
+    new_lines = {key: content.lines for key, content in new.items()}
     old_lines, new_lines = remove_matched(old_lines, new_lines, matches)
     similar = match_similar(old_lines, new_lines, min_similarity=0)
     old_unmatched, new_unmatched = remove_matched(old_lines, new_lines, similar)
@@ -234,16 +236,16 @@ def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[Render]]:
     """Number the objects that share an identity, so that similar objects have the same number."""
     numbers: dict[int, int] = {}
     for manifests_by_render in _find_duplicates([render for side in sides for render in side]):
-        signature_by_number: dict[int, _Signature] = {}
+        content_by_number: dict[int, _ObjectContent] = {}
         for manifests in manifests_by_render:
-            signatures = {id(manifest): _compute_signature(manifest) for manifest in manifests}
-            signatures = dict(sorted(signatures.items(), key=lambda item: item[1].text))
-            matches = _match_by_content(signature_by_number, signatures)
+            contents = {id(manifest): _extract_content(manifest) for manifest in manifests}
+            contents = dict(sorted(contents.items(), key=lambda item: item[1].text))
+            matches = _match_by_content(content_by_number, contents)
             matched_numbers = {manifest_id: number for number, manifest_id in matches.items()}
-            for manifest_id, signature in signatures.items():
-                number = matched_numbers.get(manifest_id, len(signature_by_number) + 1)
+            for manifest_id, content in contents.items():
+                number = matched_numbers.get(manifest_id, len(content_by_number) + 1)
                 numbers[manifest_id] = number
-                signature_by_number[number] = signature
+                content_by_number[number] = content
 
     def add_number(manifest: Manifest) -> Identity:
         identity, number = manifest.identity, numbers.get(id(manifest), 1)

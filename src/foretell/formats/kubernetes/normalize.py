@@ -10,7 +10,7 @@ from typing import Any
 from foretell.formats.kubernetes.identity import Identity, KubeObject
 from foretell.formats.kubernetes.manifests import Manifest, Render
 from foretell.formats.kubernetes.secret_values import normalize_secret
-from foretell.formats.secrets.marks import is_secret_manifest
+from foretell.formats.secrets.sensitivity import is_secret_manifest
 
 _TRACKING_ID = "argocd.argoproj.io/tracking-id"
 _TRACKING_ID_FORMAT = re.compile(r"[^:]+:[^:/]*/[^:/]+:[^:/]*/.*")

@@ -23,8 +23,8 @@ from foretell.formats.nested import (
     is_equal,
     replace_at,
 )
-from foretell.formats.secrets.marks import is_secret_manifest
 from foretell.formats.secrets.masking import Secrets
+from foretell.formats.secrets.sensitivity import is_secret_manifest
 
 Objects = dict[Identity, dict[str, Any]]
 

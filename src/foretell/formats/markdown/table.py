@@ -16,10 +16,10 @@ from foretell.formats.report import (
     DESTRUCTIVE_ACTIONS,
     EDIT_COLUMNS,
     TARGET_COLUMNS,
+    CellPart,
     ChangeRow,
     Column,
     Finding,
-    Part,
     Section,
     Style,
     count_violations,
@@ -58,7 +58,7 @@ def format_table_row(columns: Sequence[Column[R]], row: R) -> str:
     return f"| {' | '.join(cells)} |"
 
 
-def _format_part(part: Part) -> str:
+def _format_part(part: CellPart) -> str:
     """Return one part of a table cell as Markdown."""
     match part.style:
         case Style.NAME:

@@ -12,8 +12,8 @@ from datetime import datetime
 from typing import Any, TypeAlias
 
 from foretell.domain.errors import InvalidRequest, Problem
-from foretell.formats.address import parse_url
 from foretell.formats.nested import get_dotted
+from foretell.formats.urls import parse_url
 
 _HANDLED_ACTIONS = frozenset(
     {
@@ -77,7 +77,7 @@ class PullRequestEvent:
 class PlanComment:
     """A comment that requests plans. The author's permission hasn't been checked yet.
 
-    Empty `deployments` means all. `is_understood` is false if the command's options are invalid.
+    Empty `deployments` means all.
     """
 
     host: str
@@ -86,9 +86,9 @@ class PlanComment:
     number: int
     comment_id: int
     author: str
-    asked_at: datetime
+    created_at: datetime
     deployments: tuple[str, ...] = ()
-    is_understood: bool = True
+    has_valid_options: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,18 +116,18 @@ class Command:
     has_valid_options: bool = True
 
 
-def get_subject(event: Event) -> str:
+def get_pr_or_commit_key(event: Event) -> str:
     """Return the key of an event's pull request or commit. Events with one key run serially."""
     match event:
         case PullRequestEvent(pull_request=pull):
-            return make_pull_request_subject(pull.host, pull.owner, pull.repo, pull.number)
+            return make_pr_key(pull.host, pull.owner, pull.repo, pull.number)
         case PlanComment():
-            return make_pull_request_subject(event.host, event.owner, event.repo, event.number)
+            return make_pr_key(event.host, event.owner, event.repo, event.number)
         case CheckRerequested():
             return f"{_make_repository_path(event.host, event.owner, event.repo)}@{event.sha}"
 
 
-def make_pull_request_subject(host: str, owner: str, repo: str, number: int) -> str:
+def make_pr_key(host: str, owner: str, repo: str, number: int) -> str:
     """Return the key under which a pull request's events are queued and locked."""
     return f"{_make_repository_path(host, owner, repo)}#{number}"
 
@@ -187,9 +187,9 @@ def _parse_comment(payload: Mapping[str, Any]) -> PlanComment | None:
         number=_read_positive_int(payload, "issue.number"),
         comment_id=_read_positive_int(payload, "comment.id"),
         author=_read_string(payload, "comment.user.login"),
-        asked_at=_read_time(payload, "comment.created_at"),
+        created_at=_read_time(payload, "comment.created_at"),
         deployments=command.deployments,
-        is_understood=command.has_valid_options,
+        has_valid_options=command.has_valid_options,
     )
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.address import Url, parse_address
+from foretell.formats.urls import Url, parse_url_or_path
 
 OWNER_LABEL: Final = "github/owner"
 REPO_LABEL: Final = "github/repo"
@@ -62,14 +62,14 @@ def parse_repository_url(url: str) -> Repository | None:
     """Return the repository that a URL points into, or None."""
     text = url.strip().removeprefix("git::")
     try:
-        address = parse_address(text if ":" in text else f"https://{text}")
+        parsed = parse_url_or_path(text if ":" in text else f"https://{text}")
     except InvalidRequest:
         return None
-    if not isinstance(address, Url) or address.scheme == "oci" or "." not in address.host:
+    if not isinstance(parsed, Url) or parsed.scheme == "oci" or "." not in parsed.host:
         return None
-    owner, _, remainder = address.path.lstrip("/").partition("/")
+    owner, _, remainder = parsed.path.lstrip("/").partition("/")
     name = _END_OF_NAME.split(remainder, maxsplit=1)[0].removesuffix(".git")
-    return make_repository(address.host, owner, name) if owner and name else None
+    return make_repository(parsed.host, owner, name) if owner and name else None
 
 
 def refers_to(config: Any, repository: Repository) -> bool:

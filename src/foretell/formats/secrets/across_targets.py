@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from foretell.domain.result import KindResult, PolicySides, ResourceChange
 from foretell.formats.encoded_text import find_encoded_texts
-from foretell.formats.secrets.fingerprints import Fingerprints
+from foretell.formats.secrets.hashes import SecretHashes
 from foretell.formats.secrets.names import NAMING_ATTRIBUTE
 from foretell.formats.secrets.readable import (
     MIN_SECRET_LENGTH,
@@ -39,10 +39,10 @@ Mask = Callable[[str], str]
 
 
 class PlanMasker:
-    """Masks the secrets of a plan, which it knows only by their fingerprints."""
+    """Masks the secrets of a plan, which it knows only by their hashes."""
 
-    def __init__(self, fingerprints: Fingerprints) -> None:
-        self._fingerprints = fingerprints
+    def __init__(self, hashes: SecretHashes) -> None:
+        self._secret_hashes = hashes
         # Targets have most lines in common, so each line is searched once.
         self._clean_lines: set[str] = set()
         self._cached_characters = 0
@@ -78,7 +78,7 @@ class PlanMasker:
 
     def _find_spans(self, text: str, max_depth: int) -> Iterator[Span]:
         """Yield where secrets are, even inside `max_depth` layers of encodings such as base64."""
-        yield from self._fingerprints.find_spans(text)
+        yield from self._secret_hashes.find_spans(text)
         for span, decoded in find_encoded_texts(text) if max_depth else ():
             if any(self._find_spans(decoded, max_depth - 1)):
                 yield span

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from foretell.formats.align import align
 from foretell.formats.encoded_text import decode_text
-from foretell.formats.exact_json import dumps, is_same_value, parse_embedded
+from foretell.formats.exact_json import dumps, is_same_value, parse_json_container
 from foretell.formats.secrets.masking import MASK, MASKED_VALUE, Secrets
 
 _CHANGED_VALUE: Final = "(sensitive value, changed)"
@@ -65,7 +65,7 @@ def _annotate_string(
     secrets: Secrets, before: str, after: str, masked_before: str, masked_after: str
 ) -> str:
     strings = before, after, masked_before, masked_after
-    documents = [parse_embedded(text) for text in strings]
+    documents = [parse_json_container(text) for text in strings]
     if None not in documents:
         return dumps(annotate_changes(secrets, *documents))
     encoded = list(filter(None, map(decode_text, strings)))

@@ -7,13 +7,13 @@ from typing import Any, Final
 from urllib.parse import unquote
 
 from foretell.formats.encoded_text import decode_text, find_base64_blocks
-from foretell.formats.exact_json import parse_embedded
+from foretell.formats.exact_json import parse_json_container
 from foretell.formats.secrets import readable
 from foretell.formats.secrets.documents import parse_fields
-from foretell.formats.secrets.marks import SECRET_FIELDS
 from foretell.formats.secrets.names import SecretNames, is_descriptive
 from foretell.formats.secrets.randomness import find_random_words, find_tokens
 from foretell.formats.secrets.scanner import scan_string
+from foretell.formats.secrets.sensitivity import SECRET_FIELDS
 from foretell.formats.secrets.walker import Walker, list_descendants
 
 _USER_KEYS: Final = ("user", "username", "user_name", "login")
@@ -84,7 +84,7 @@ class Collector(Walker):
         if len(text) < readable.MIN_SECRET_LENGTH or text in self._seen_strings:
             return text
         self._seen_strings.add(text)
-        if (document := parse_embedded(text)) is not None:
+        if (document := parse_json_container(text)) is not None:
             self.walk(document)
         elif (encoded := decode_text(text)) is not None:
             self.visit_string(encoded.text)

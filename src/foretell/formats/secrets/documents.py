@@ -6,7 +6,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.encoded_text import decode_text
-from foretell.formats.exact_json import parse_embedded
+from foretell.formats.exact_json import parse_json_container
 from foretell.formats.yaml import Limits, load_documents
 
 YAML_LIMITS: Final = Limits(characters=4 * 1024 * 1024, alias_nodes=10_000)
@@ -21,7 +21,7 @@ _YAML_KEY = re.compile(r"""^[ \t-]*+["']?[\w./-]++["']?:(?:[ \t]|$)""", re.MULTI
 
 def parse_fields(text: str) -> Any:
     """Return the fields as an object or list, or None if the text has none."""
-    if (value := parse_embedded(text)) is not None:
+    if (value := parse_json_container(text)) is not None:
         return value
     if (encoded := decode_text(text)) is not None:
         return parse_fields(encoded.text)

@@ -7,10 +7,9 @@ from typing import Any, Final
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.encoded_text import decode_text, find_base64_blocks, gunzip_text
-from foretell.formats.exact_json import dumps, format_number, parse_embedded
+from foretell.formats.exact_json import dumps, format_number, parse_json_container
 from foretell.formats.secrets.collector import Collector
 from foretell.formats.secrets.credentials import find_credentials
-from foretell.formats.secrets.marks import Mark
 from foretell.formats.secrets.names import DEFAULT_NAMES, SecretNames
 from foretell.formats.secrets.readable import (
     MIN_SECRET_LENGTH,
@@ -20,6 +19,7 @@ from foretell.formats.secrets.readable import (
     may_name_object,
 )
 from foretell.formats.secrets.search import SecretIndex, Span, merge_spans
+from foretell.formats.secrets.sensitivity import SensitiveFlags
 from foretell.formats.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker
 
 MASK: Final = "***"
@@ -53,18 +53,18 @@ class Secrets:
         """Keep the names of objects readable, unless they look random. Call it before `collect`."""
         self._collector.add_object_names(name for name in names if isinstance(name, str))
 
-    def collect(self, value: Any, mark: Mark = None) -> None:
+    def collect(self, value: Any, flags: SensitiveFlags = None) -> None:
         """Remember the secrets in a document."""
-        self._collector.walk(value, mark)
+        self._collector.walk(value, flags)
         self._masker = None
 
     def list_values(self) -> frozenset[str]:
         """Return the values that are masked everywhere."""
         return frozenset(self._collector.secrets)
 
-    def mask_value(self, value: Any, mark: Mark = None) -> Any:
+    def mask_value(self, value: Any, flags: SensitiveFlags = None) -> Any:
         """Return a document with all secrets masked. It's the same object if it has none."""
-        return self._get_masker().walk(value, mark)
+        return self._get_masker().walk(value, flags)
 
     def mask_text(self, text: str) -> str:
         """Return a message with `***` in place of known secrets, tokens and passwords in URLs.
@@ -174,7 +174,7 @@ class _Masker(Walker):
         return text if masked == text else masked
 
     def _mask_uncached(self, text: str) -> str:
-        if (document := parse_embedded(text)) is not None:
+        if (document := parse_json_container(text)) is not None:
             masked = self.walk(document)
             return text if masked is document else dumps(masked)
         if (encoded := decode_text(text)) is not None:
@@ -234,7 +234,7 @@ def _number_duplicates(keys: Iterable[str]) -> Iterator[str]:
 
 
 def _is_json_manifest(text: str) -> bool:
-    document = parse_embedded(text)
+    document = parse_json_container(text)
     return isinstance(document, dict) and "kind" in document
 
 

@@ -1,4 +1,4 @@
-"""Classify each value of a document: it's marked, it has a secret name, or neither."""
+"""Classify each value of a document: it's sensitive, it has a secret name, or neither."""
 
 import operator
 import re
@@ -7,17 +7,6 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from foretell.formats.exact_json import format_number
-from foretell.formats.secrets.marks import (
-    ADDRESS,
-    CACHEABLE,
-    PUBLIC,
-    SECRET_FIELDS,
-    Mark,
-    get_child_mark,
-    get_field_marks,
-    mark_manifest,
-    merge_marks,
-)
 from foretell.formats.secrets.names import (
     SecretNames,
     has_secret_word,
@@ -26,6 +15,17 @@ from foretell.formats.secrets.names import (
 )
 from foretell.formats.secrets.randomness import resembles_name
 from foretell.formats.secrets.readable import is_name, is_reference
+from foretell.formats.secrets.sensitivity import (
+    ADDRESS,
+    CACHEABLE,
+    PUBLIC,
+    SECRET_FIELDS,
+    SensitiveFlags,
+    get_child_flags,
+    get_field_flags,
+    mark_manifest,
+    merge_flags,
+)
 
 LAST_APPLIED_ANNOTATIONS: Final = {
     "kubectl.kubernetes.io/last-applied-configuration",
@@ -82,14 +82,14 @@ class Walker(ABC):
 
     @abstractmethod
     def visit_string(self, text: str, key: str) -> Any:
-        """Visit a string without a mark or a secret name. It can still contain secrets."""
+        """Visit a nonsensitive string without a secret name. It can still contain secrets."""
 
     def visit_address(self, address: str) -> Any:
         """Visit the address of a Terraform resource."""
         return self.visit_string(address, "")
 
     def visit_number(self, number: Any) -> Any:
-        """Visit a number or boolean without a mark or a secret name."""
+        """Visit a nonsensitive number or boolean without a secret name."""
         return number
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
@@ -97,43 +97,45 @@ class Walker(ABC):
         return keys
 
     def walk(
-        self, value: Any, mark: Mark = None, key: str = "", has_secret_name: bool = False
+        self, value: Any, flags: SensitiveFlags = None, key: str = "", has_secret_name: bool = False
     ) -> Any:
         """Return the value with the replacements. It's the same object if there are none."""
-        if mark is True:
+        if flags is True:
             return self.visit_marked(value, key)
-        if value is None or mark is PUBLIC:
+        if value is None or flags is PUBLIC:
             return value
         if type(value) is dict:
-            if mark is CACHEABLE:
+            if flags is CACHEABLE:
                 return self._walk_repeated(value)
-            return self._walk_object(value, mark, key, has_secret_name)
+            return self._walk_object(value, flags, key, has_secret_name)
         if type(value) is list:
-            return self._walk_list(value, mark, key, has_secret_name)
-        return self._visit_scalar(value, mark, key, has_secret_name)
+            return self._walk_list(value, flags, key, has_secret_name)
+        return self._visit_scalar(value, flags, key, has_secret_name)
 
-    def _visit_scalar(self, value: Any, mark: Mark, key: str, has_secret_name: bool) -> Any:
-        if mark is SECRET_FIELDS:
+    def _visit_scalar(
+        self, value: Any, flags: SensitiveFlags, key: str, has_secret_name: bool
+    ) -> Any:
+        if flags is SECRET_FIELDS:
             return self.visit_secret_field(value, key)
         if has_secret_name and not _is_reference_or_setting(value):
             return self.visit_named(value, key)
         if not isinstance(value, str):
             return self.visit_number(value)
-        return self.visit_address(value) if mark is ADDRESS else self.visit_string(value, key)
+        return self.visit_address(value) if flags is ADDRESS else self.visit_string(value, key)
 
     def _walk_object(
-        self, fields: dict[str, Any], mark: Mark, parent_key: str, has_secret_name: bool
+        self, fields: dict[str, Any], flags: SensitiveFlags, parent_key: str, has_secret_name: bool
     ) -> dict[str, Any]:
-        if "kind" in fields and (secret_mark := mark_manifest(fields)):
-            mark, has_secret_name = merge_marks(mark, secret_mark), False
-        keys, marks = tuple(fields), get_field_marks(mark, fields)
+        if "kind" in fields and (secret_fields := mark_manifest(fields)):
+            flags, has_secret_name = merge_flags(flags, secret_fields), False
+        keys, field_flags = tuple(fields), get_field_flags(flags, fields)
         secret_keys = self._find_secret_keys(fields, parent_key, has_secret_name)
         replacements = {}
         for key, value in fields.items():
-            if type(value) is str and key not in marks and key not in secret_keys:
+            if type(value) is str and key not in field_flags and key not in secret_keys:
                 replacement = self.visit_string(value, key)  # a shortcut for most fields
             else:
-                replacement = self.walk(value, marks.get(key), key, key in secret_keys)
+                replacement = self.walk(value, field_flags.get(key), key, key in secret_keys)
             if replacement is not value:
                 replacements[key] = replacement
         if replacements:
@@ -142,13 +144,13 @@ class Walker(ABC):
         return fields if new_keys == keys else dict(zip(new_keys, fields.values(), strict=True))
 
     def _walk_list(
-        self, items: list[Any], mark: Mark, key: str, has_secret_name: bool
+        self, items: list[Any], flags: SensitiveFlags, key: str, has_secret_name: bool
     ) -> list[Any]:
         new_items, previous = [], None
         for index, item in enumerate(items):
             is_secret = has_secret_name or self._is_secret_argument(previous, item)
             item_key = "" if type(item) is dict else key
-            new_items.append(self.walk(item, get_child_mark(mark, index), item_key, is_secret))
+            new_items.append(self.walk(item, get_child_flags(flags, index), item_key, is_secret))
             previous = item
         return items if all(map(operator.is_, new_items, items)) else new_items
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from foretell.domain.impact import TAG_ATTRIBUTES, is_metadata
 from foretell.domain.wording import join_names
 from foretell.formats.align import align
-from foretell.formats.secrets.marks import Mark, get_child_mark, normalize_mark
+from foretell.formats.secrets.sensitivity import SensitiveFlags, get_child_flags, normalize_flags
 from foretell.formats.tfplan.plan import Change
 from foretell.formats.tfplan.value_changes import (
     FORMATTING_NOTE,
@@ -101,7 +101,7 @@ def add_unknowns(after: Any, after_unknown: Any) -> Any:
         return UNKNOWN
     match after, after_unknown:
         case ((dict() | None), dict()) if any(
-            normalize_mark(flags) for flags in after_unknown.values()
+            normalize_flags(flags) for flags in after_unknown.values()
         ):
             fields = after or {}
             merged = {
@@ -127,23 +127,25 @@ def _list_notes(change: Change, name: str, before: Any, after: Any) -> Iterator[
         yield REPLACEMENT_NOTE
     before_sensitive, after_sensitive = change.before_sensitive, change.after_sensitive
     if name:
-        before_sensitive = get_child_mark(before_sensitive, name)
-        after_sensitive = get_child_mark(after_sensitive, name)
+        before_sensitive = get_child_flags(before_sensitive, name)
+        after_sensitive = get_child_flags(after_sensitive, name)
     if changes_sensitivity(before, after, before_sensitive, after_sensitive):
         yield SENSITIVITY_NOTE
     if is_reformatted(before, after):
         yield FORMATTING_NOTE
 
 
-def changes_sensitivity(before: Any, after: Any, old_mark: Mark, new_mark: Mark) -> bool:
+def changes_sensitivity(
+    before: Any, after: Any, old_flags: SensitiveFlags, new_flags: SensitiveFlags
+) -> bool:
     """Return whether a value becomes sensitive, or stops being sensitive, at any depth.
 
-    The marks are Terraform's `before_sensitive` and `after_sensitive` for the value.
+    The flags are Terraform's `before_sensitive` and `after_sensitive` for the value.
     """
-    old_mark, new_mark = normalize_mark(old_mark), normalize_mark(new_mark)
-    if old_mark == new_mark or is_unset(before) or is_unset(after):
+    old_flags, new_flags = normalize_flags(old_flags), normalize_flags(new_flags)
+    if old_flags == new_flags or is_unset(before) or is_unset(after):
         return False
-    if True in (old_mark, new_mark):  # only one side is sensitive as a whole
+    if True in (old_flags, new_flags):  # only one side is sensitive as a whole
         return True
     match before, after:
         case dict(), dict():
@@ -153,8 +155,8 @@ def changes_sensitivity(before: Any, after: Any, old_mark: Mark, new_mark: Mark)
         case _:
             return True
     for old_key, new_key in key_pairs:
-        child_marks = get_child_mark(old_mark, old_key), get_child_mark(new_mark, new_key)
-        if changes_sensitivity(before[old_key], after[new_key], *child_marks):
+        child_flags = get_child_flags(old_flags, old_key), get_child_flags(new_flags, new_key)
+        if changes_sensitivity(before[old_key], after[new_key], *child_flags):
             return True
     return False
 
@@ -170,7 +172,7 @@ def is_metadata_only(change: Change, paths: tuple[str, ...]) -> bool:
     return (
         bool(paths)
         and all(map(is_metadata, paths))
-        and normalize_mark(change.before_sensitive) == normalize_mark(change.after_sensitive)
+        and normalize_flags(change.before_sensitive) == normalize_flags(change.after_sensitive)
     )
 
 

@@ -7,7 +7,11 @@ from typing import Any, Final
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.exact_json import dump_canonical
-from foretell.formats.secrets.marks import merge_marks, normalize_mark, truncate_path_at_mark
+from foretell.formats.secrets.sensitivity import (
+    merge_flags,
+    normalize_flags,
+    truncate_sensitive_path,
+)
 from foretell.formats.tfplan.hash import (
     Path,
     find_changed_leaves,
@@ -96,13 +100,13 @@ def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
         yield "(import)"
     if old.previous_address != new.previous_address:
         yield "(previous address)"
-    marks = [
-        normalize_mark(side)
+    all_flags = [
+        normalize_flags(side)
         for change in (old, new)
         for side in (change.before_sensitive, change.after_sensitive)
     ]
-    mark = reduce(merge_marks, marks)
-    paths = {tuple(truncate_path_at_mark(path, mark)) for path in _find_leaf_paths(old, new)}
+    flags = reduce(merge_flags, all_flags)
+    paths = {tuple(truncate_sensitive_path(path, flags)) for path in _find_leaf_paths(old, new)}
     yield from map(format_path, sorted(paths, key=_make_path_sort_key))
 
 
@@ -113,10 +117,10 @@ def _find_leaf_paths(first: Change, second: Change) -> set[Path]:
         return {
             *_find_differences(first.after, second.after),
             *_find_differences(
-                normalize_mark(first.after_unknown), normalize_mark(second.after_unknown)
+                normalize_flags(first.after_unknown), normalize_flags(second.after_unknown)
             ),
             *_find_differences(
-                normalize_mark(first.after_sensitive), normalize_mark(second.after_sensitive)
+                normalize_flags(first.after_sensitive), normalize_flags(second.after_sensitive)
             ),
         }
     old, new = dict(find_changed_leaves(first)), dict(find_changed_leaves(second))

@@ -5,7 +5,11 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from foretell.domain.digest import digest_with_key, make_key_with_id
-from foretell.formats.secrets.marks import merge_marks, normalize_mark, truncate_path_at_mark
+from foretell.formats.secrets.sensitivity import (
+    merge_flags,
+    normalize_flags,
+    truncate_sensitive_path,
+)
 from foretell.formats.tfplan.compare import VALUES_DIFFER, Difference, format_path
 from foretell.formats.tfplan.hash import (
     find_changed_leaves,
@@ -86,13 +90,13 @@ def _make_change_fingerprint(
 
     Nested keys are left out, because they're user data and may be secret.
     """
-    sensitive = merge_marks(
-        normalize_mark(change.before_sensitive), normalize_mark(change.after_sensitive)
+    sensitive = merge_flags(
+        normalize_flags(change.before_sensitive), normalize_flags(change.after_sensitive)
     )
     leaves: dict[str, list[str]] = {}
     if change.mode != "output" and change.after is not None:
         for path, leaf in find_changed_leaves(replace(change, before=change.before or {})):
-            attribute = format_path(tuple(truncate_path_at_mark(path[:1], sensitive)))
+            attribute = format_path(tuple(truncate_sensitive_path(path[:1], sensitive)))
             leaves.setdefault(attribute, []).append(leaf)
     # With the address in each digest, equal values of two resources can't be recognized.
     return ChangeFingerprint(

@@ -14,7 +14,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.digest import MIN_KEY_BYTES, Key, derive_key_with_id, make_key_with_id
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.exact_json import dump_canonical
-from foretell.formats.secrets.marks import normalize_mark
+from foretell.formats.secrets.sensitivity import normalize_flags
 from foretell.formats.tfplan.plan import Change, Plan
 
 Path = tuple[str | int, ...]
@@ -41,8 +41,8 @@ def _dump_created_fields(change: Change) -> list[str]:
     """Return the JSON fields that are hashed for a new object."""
     return [
         *_dump_optional_field("after", change.after),
-        *_dump_optional_field("after_unknown", normalize_mark(change.after_unknown)),
-        *_dump_optional_field("after_sensitive", normalize_mark(change.after_sensitive)),
+        *_dump_optional_field("after_unknown", normalize_flags(change.after_unknown)),
+        *_dump_optional_field("after_sensitive", normalize_flags(change.after_sensitive)),
     ]
 
 
@@ -53,8 +53,8 @@ def _dump_optional_field(name: str, value: Any) -> list[str]:
 
 def find_changed_leaves(change: Change) -> Iterator[tuple[Path, str]]:
     """Yield (path, JSON to hash) for each innermost value that the change modifies."""
-    marks = change.before_sensitive, change.after_sensitive
-    yield from _find_leaves((), change.before, change.after, change.after_unknown, marks)
+    sensitive = change.before_sensitive, change.after_sensitive
+    yield from _find_leaves((), change.before, change.after, change.after_unknown, sensitive)
 
 
 def _find_leaves(
@@ -78,8 +78,8 @@ def _find_leaves(
             (*path, key),
             _get_child(before, key),
             _get_child(after, key),
-            _get_mark(unknown, key),
-            (_get_mark(sensitive[0], key), _get_mark(sensitive[1], key)),
+            _get_flags_at(unknown, key),
+            (_get_flags_at(sensitive[0], key), _get_flags_at(sensitive[1], key)),
         )
 
 
@@ -103,13 +103,13 @@ def _dump_leaf_if_changed(
     path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
 ) -> Iterator[tuple[Path, str]]:
     """Yield (path, JSON to hash) if the value is unknown, or it or its sensitivity changes."""
-    unknown = normalize_mark(unknown)
+    unknown = normalize_flags(unknown)
     presence_differs = (before is _MISSING) != (after is _MISSING)
     if (
         unknown is not None
         or presence_differs
         or _are_different(before, after)
-        or normalize_mark(sensitive[0]) != normalize_mark(sensitive[1])
+        or normalize_flags(sensitive[0]) != normalize_flags(sensitive[1])
     ):
         yield path, _dump_leaf(path, before, after, unknown, sensitive)
 
@@ -136,8 +136,8 @@ def _dump_leaf(
         *(['"before_absent":true'] if before is _MISSING else []),
         *(['"after_absent":true'] if after is _MISSING else []),
         *_dump_optional_field("unknown", unknown),
-        *_dump_optional_field("before_sensitive", normalize_mark(sensitive[0])),
-        *_dump_optional_field("after_sensitive", normalize_mark(sensitive[1])),
+        *_dump_optional_field("before_sensitive", normalize_flags(sensitive[0])),
+        *_dump_optional_field("after_sensitive", normalize_flags(sensitive[1])),
     ]
     return "{" + ",".join(fields) + "}"
 
@@ -150,11 +150,11 @@ def _get_child(value: Any, key: str | int) -> Any:
     return _MISSING
 
 
-def _get_mark(mark: Any, key: str | int) -> Any:
+def _get_flags_at(flags: Any, key: str | int) -> Any:
     """Return a child's sensitive or unknown flags. A boolean applies to all nested values."""
-    if isinstance(mark, bool):
-        return mark
-    value = _get_child(mark, key)
+    if isinstance(flags, bool):
+        return flags
+    value = _get_child(flags, key)
     return None if value is _MISSING else value
 
 

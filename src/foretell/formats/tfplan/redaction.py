@@ -8,22 +8,22 @@ from typing import Any, Final
 
 from foretell.formats.nested import get_map, get_maps
 from foretell.formats.secrets.change_notes import annotate_changes
-from foretell.formats.secrets.marks import (
+from foretell.formats.secrets.masking import Secrets
+from foretell.formats.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
+from foretell.formats.secrets.sensitivity import (
     ADDRESS,
     CACHEABLE,
     PUBLIC,
-    Mark,
-    get_child_mark,
-    merge_marks,
-    normalize_mark,
+    SensitiveFlags,
+    get_child_flags,
+    merge_flags,
+    normalize_flags,
     parse_path_rule,
-    read_schema_marks,
-    remove_marked_keys,
-    share_marks,
-    truncate_path_at_mark,
+    read_schema_flags,
+    remove_sensitive_keys,
+    share_flags,
+    truncate_sensitive_path,
 )
-from foretell.formats.secrets.masking import Secrets
-from foretell.formats.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
 from foretell.formats.tfplan.parse import parse_document
 from foretell.formats.tfplan.plan import Plan
 
@@ -52,7 +52,7 @@ _SECRET_RESOURCE_TYPE: Final = re.compile(
     r"(?:^|_)(?:password|credentials?|secret(?:_v\d+|_version)?|ssm_parameter|sensitive_file|token"
     r"|(?:api|access)_key)\Z"
 )
-"""Types of resources that store a secret. Plans of format 0.1 have no marks at all."""
+"""Types of resources that store a secret. Plans of format 0.1 mark nothing as sensitive."""
 _SECRET_ATTRIBUTES: Final = dict.fromkeys(
     (
         *("binary_data", "bcrypt_hash", "content", "data", "data_json", "plaintext_value"),
@@ -97,13 +97,13 @@ def redact_and_list_secrets(
     """Return the plan with all secrets masked, and the secret values. See `redact`."""
     if plan.redacted:
         return plan, frozenset()
-    sensitivity = _DocumentMarks(plan.document, rules).mark_document()
-    secrets = _collect_from_documents([(plan.document, sensitivity)], rules)
+    flags = _SensitivityMarker(plan.document, rules).mark_document()
+    secrets = _collect_from_documents([(plan.document, flags)], rules)
     omitted = _OMITTED_SECTIONS if for_policies else _OMITTED_SECTIONS | _POLICY_SECTIONS
     document = {name: section for name, section in plan.document.items() if name not in omitted}
-    masked = secrets.mask_value(document, sensitivity)
+    masked = secrets.mask_value(document, flags)
     changes: dict[str, Any] = {
-        name: _annotate_changes(secrets, document[name], masked[name], sensitivity[name])
+        name: _annotate_changes(secrets, document[name], masked[name], flags[name])
         for name in _CHANGE_SECTIONS
         if name in document
     }
@@ -114,31 +114,31 @@ def collect_secrets(*plans: Plan, rules: MaskingRules = DEFAULT_RULES) -> Secret
     """Return the secrets of the plans, to mask them in messages and logs too."""
     documents = [plan.document for plan in plans]
     return _collect_from_documents(
-        [(document, _DocumentMarks(document, rules).mark_document()) for document in documents],
+        [(document, _SensitivityMarker(document, rules).mark_document()) for document in documents],
         rules,
     )
 
 
 def _collect_from_documents(
-    documents: Sequence[tuple[dict[str, Any], dict[str, Mark]]], rules: MaskingRules
+    documents: Sequence[tuple[dict[str, Any], dict[str, SensitiveFlags]]], rules: MaskingRules
 ) -> Secrets:
     """Return the secrets of plans, each given as its JSON and its tree of sensitive flags."""
     secrets = Secrets(rules.names, rules.secrets, rules.patterns)
-    for document, sensitivity in documents:
-        secrets.add_object_names(_find_object_names(document, sensitivity))
-    for document, sensitivity in documents:
-        for value, value_sensitivity in _list_change_sides(document, sensitivity):
+    for document, flags in documents:
+        secrets.add_object_names(_find_object_names(document, flags))
+    for document, flags in documents:
+        for value, value_sensitivity in _list_change_sides(document, flags):
             secrets.collect(value, value_sensitivity)
-        secrets.collect(_omit_resource_changes(document), sensitivity)
+        secrets.collect(_omit_resource_changes(document), flags)
     return secrets
 
 
 def _list_change_sides(
-    document: Mapping[str, Any], sensitivity: Mark
-) -> Iterator[tuple[Any, Mark]]:
+    document: Mapping[str, Any], flags: SensitiveFlags
+) -> Iterator[tuple[Any, SensitiveFlags]]:
     """Yield (value, its sensitive flags) for `before` and `after` of each resource change."""
     entries = document.get("resource_changes") or ()
-    for entry, entry_sensitivity in zip(entries, sensitivity["resource_changes"], strict=True):
+    for entry, entry_sensitivity in zip(entries, flags["resource_changes"], strict=True):
         for side in ("before", "after"):
             yield entry["change"].get(side), entry_sensitivity["change"][side]
 
@@ -161,38 +161,38 @@ def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
     return {name: part for name, part in document.items() if name not in omitted}
 
 
-def _find_object_names(document: Mapping[str, Any], sensitivity: Mark) -> Iterator[Any]:
+def _find_object_names(document: Mapping[str, Any], flags: SensitiveFlags) -> Iterator[Any]:
     """Yield the names of changed objects that nothing marks as sensitive."""
     for entry in document.get("resource_changes") or ():
         yield entry.get("name")
         if isinstance(key := entry.get("index"), str):
             yield f"{entry.get('name')}.{key}"  # as only part of a name, a password stays masked
-    for value, value_sensitivity in _list_change_sides(document, sensitivity):
+    for value, value_sensitivity in _list_change_sides(document, flags):
         # The ID of a `random_string` is its result, which may be used as a password.
         if isinstance(value, dict) and "result" not in value:
             yield from _list_nonsensitive_names(value, value_sensitivity)
 
 
-def _list_nonsensitive_names(attributes: Mapping[str, Any], sensitivity: Mark) -> Iterator[Any]:
+def _list_nonsensitive_names(attributes: Mapping[str, Any], flags: SensitiveFlags) -> Iterator[Any]:
     """Yield a resource's naming attributes, its `Name` tag and its Kubernetes name.
 
     The last two get a prefix, so that a password with the same value stays masked.
     """
     keys = filter(_NAMING_ATTRIBUTE.fullmatch, attributes)
-    yield from (attributes[key] for key in keys if not get_child_mark(sensitivity, key))
+    yield from (attributes[key] for key in keys if not get_child_flags(flags, key))
     name_tag = get_map(attributes, "tags").get("Name")
-    if name_tag and not get_child_mark(sensitivity, "tags"):
+    if name_tag and not get_child_flags(flags, "tags"):
         yield f"tags.{name_tag}"
     for metadata in _list_items(attributes, "metadata"):
-        if isinstance(metadata, dict) and not get_child_mark(sensitivity, "metadata"):
+        if isinstance(metadata, dict) and not get_child_flags(flags, "metadata"):
             yield from (f"metadata.{metadata.get(key)}" for key in ("name", "namespace"))
 
 
-def _annotate_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> Any:
+def _annotate_changes(secrets: Secrets, value: Any, masked: Any, flags: SensitiveFlags) -> Any:
     """Return `masked`, the masked copy of `value`, with a note at each secret that changes."""
     if isinstance(value, list) and isinstance(masked, list):
         return [
-            _annotate_changes(secrets, item, masked_item, get_child_mark(mark, index))
+            _annotate_changes(secrets, item, masked_item, get_child_flags(flags, index))
             for index, (item, masked_item) in enumerate(zip(value, masked, strict=True))
         ]
     if not (isinstance(value, dict) and isinstance(masked, dict)):
@@ -202,25 +202,25 @@ def _annotate_changes(secrets: Secrets, value: Any, masked: Any, mark: Mark) -> 
         for key, masked_key in zip(value, masked, strict=True):
             if masked[masked_key] is not value[key]:
                 annotated[masked_key] = _annotate_changes(
-                    secrets, value[key], masked[masked_key], get_child_mark(mark, key)
+                    secrets, value[key], masked[masked_key], get_child_flags(flags, key)
                 )
         return annotated
-    sensitive = merge_marks(get_child_mark(mark, "before"), get_child_mark(mark, "after"))
+    sensitive = merge_flags(get_child_flags(flags, "before"), get_child_flags(flags, "after"))
     paths = value.get("replace_paths") or ()
     sides = value.get("before"), value.get("after"), masked.get("before"), masked.get("after")
     return {
         **masked,
         "after": annotate_changes(secrets, *sides),
         "after_unknown": secrets.mask_value(
-            remove_marked_keys(value.get("after_unknown"), sensitive), CACHEABLE
+            remove_sensitive_keys(value.get("after_unknown"), sensitive), CACHEABLE
         ),
         "replace_paths": [
-            secrets.mask_value(truncate_path_at_mark(path, sensitive)) for path in paths
+            secrets.mask_value(truncate_sensitive_path(path, sensitive)) for path in paths
         ],
     }
 
 
-class _DocumentMarks:
+class _SensitivityMarker:
     """What a plan's JSON marks as sensitive, in the shape of the JSON.
 
     Sections may have any content, because only those with changes are checked before.
@@ -231,10 +231,10 @@ class _DocumentMarks:
         self._names = rules.names
         self._paths = [parse_path_rule(path) for path in rules.paths]
         self._schemas = rules.schemas or {}
-        self._by_type: dict[tuple[str, str, str], Mark] = {}
+        self._by_type: dict[tuple[str, str, str], SensitiveFlags] = {}
         self._outputs = frozenset(_find_sensitive_outputs(document))
 
-    def mark_document(self) -> dict[str, Mark]:
+    def mark_document(self) -> dict[str, SensitiveFlags]:
         """Return a tree in the shape of the plan JSON that says which values are sensitive."""
         get = self._document.get
         configuration = get_map(self._document, "configuration", "root_module")
@@ -266,45 +266,45 @@ class _DocumentMarks:
             "deferred_action_invocations": _mark_invocations(get("deferred_action_invocations")),
         }
 
-    def _mark_entry(self, entry: Mapping[str, Any]) -> Mark:
+    def _mark_entry(self, entry: Mapping[str, Any]) -> SensitiveFlags:
         """Return which fields of one resource change are sensitive, and which are public."""
-        change, type_mark = entry["change"], self._mark_by_type(entry)
-        old_mark, new_mark = (
-            normalize_mark(change.get(f"{side}_sensitive")) for side in ("before", "after")
+        change, type_flags = entry["change"], self._mark_by_type(entry)
+        old_flags, new_flags = (
+            normalize_flags(change.get(f"{side}_sensitive")) for side in ("before", "after")
         )
-        if old_mark != new_mark:
-            old_mark, new_mark = share_marks(
-                change.get("before"), change.get("after"), old_mark, new_mark
+        if old_flags != new_flags:
+            old_flags, new_flags = share_flags(
+                change.get("before"), change.get("after"), old_flags, new_flags
             )
         sides = {
-            "before": merge_marks(old_mark, type_mark),
-            "after": merge_marks(new_mark, type_mark),
+            "before": merge_flags(old_flags, type_flags),
+            "after": merge_flags(new_flags, type_flags),
             "actions": PUBLIC,
         }
         return {**_PUBLIC_FIELDS, "change": sides | _FLAG_TREES}
 
-    def _mark_by_type(self, entry: Mapping[str, Any]) -> Mark:
+    def _mark_by_type(self, entry: Mapping[str, Any]) -> SensitiveFlags:
         """Return which attributes are sensitive for every resource of the entry's type. Cached."""
         key = str(entry.get("provider_name")), str(entry.get("mode")), str(entry.get("type"))
         if key not in self._by_type:
-            self._by_type[key] = reduce(merge_marks, self._find_marks(*key))
+            self._by_type[key] = reduce(merge_flags, self._find_flags(*key))
         return self._by_type[key]
 
-    def _find_marks(self, provider: str, mode: str, resource_type: str) -> Iterator[Mark]:
+    def _find_flags(self, provider: str, mode: str, resource_type: str) -> Iterator[SensitiveFlags]:
         """Yield a type's sensitive attributes from its schema, built-in rules and path rules."""
         schemas = get_map(self._schemas, "provider_schemas", provider, _SCHEMAS.get(mode, ""))
-        yield read_schema_marks(get_map(schemas, resource_type, "block"))
+        yield read_schema_flags(get_map(schemas, resource_type, "block"))
         yield _SECRET_ATTRIBUTES if _SECRET_RESOURCE_TYPE.search(resource_type) else None
-        yield from (mark for name, mark in self._paths if name in (resource_type, "*"))
+        yield from (flags for name, flags in self._paths if name in (resource_type, "*"))
 
-    def _mark_state(self, state: Any) -> Mark:
+    def _mark_state(self, state: Any) -> SensitiveFlags:
         """Return which outputs and resource attributes of a state are sensitive."""
         return {
             "outputs": {name: {"value": True} for name in self._outputs},
             "root_module": self._mark_module(get_map(state, "root_module")),
         }
 
-    def _mark_module(self, module: Any) -> Mark:
+    def _mark_module(self, module: Any) -> SensitiveFlags:
         """Return which resource attributes of a module and its child modules are sensitive."""
         return {
             "resources": [
@@ -315,17 +315,17 @@ class _DocumentMarks:
             ],
         }
 
-    def _mark_resource(self, resource: Any) -> Mark:
+    def _mark_resource(self, resource: Any) -> SensitiveFlags:
         """Return which fields of a resource in a state are sensitive, and which are public."""
         if not isinstance(resource, dict):
             return None
-        sensitive = merge_marks(
-            normalize_mark(resource.get("sensitive_values")), self._mark_by_type(resource)
+        sensitive = merge_flags(
+            normalize_flags(resource.get("sensitive_values")), self._mark_by_type(resource)
         )
         return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": CACHEABLE}
 
 
-def _mark_configured_module(module: Mapping[str, Any]) -> Mark:
+def _mark_configured_module(module: Mapping[str, Any]) -> SensitiveFlags:
     """Return the sensitive parts of a module's configuration.
 
     These are the defaults of sensitive variables, and the constants that are passed to them.
@@ -342,14 +342,14 @@ def _mark_configured_module(module: Mapping[str, Any]) -> Mark:
     return {"variables": {name: {"default": True} for name in variables}, "module_calls": calls}
 
 
-def _mark_invocations(node: Any) -> Mark:
+def _mark_invocations(node: Any) -> SensitiveFlags:
     """Return which `config_values` of provider actions are sensitive, per `config_sensitive`."""
     if isinstance(node, list):
         return [_mark_invocations(item) for item in node]
     if not isinstance(node, dict):
         return None
-    marks = {key: _mark_invocations(value) for key, value in node.items()}
-    return {**marks, "config_values": normalize_mark(node.get("config_sensitive"))}
+    field_flags = {key: _mark_invocations(value) for key, value in node.items()}
+    return {**field_flags, "config_values": normalize_flags(node.get("config_sensitive"))}
 
 
 def _list_sensitive_names(declarations: Any) -> list[str]:

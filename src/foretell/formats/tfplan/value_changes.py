@@ -9,7 +9,7 @@ from foretell.domain.wording import pluralize
 from foretell.formats.align import NAME_FIELDS, align
 from foretell.formats.diff_lines import find_changed_ranges
 from foretell.formats.encoded_text import describe_encoding
-from foretell.formats.exact_json import is_same_value, parse_embedded
+from foretell.formats.exact_json import is_same_value, parse_json_container
 from foretell.formats.line_endings import describe_line_endings
 from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 from foretell.formats.tfplan.elements import Element, Siblings, find_moved_elements, format_field
@@ -50,7 +50,7 @@ def _expand_json_strings(value: Any) -> Any:
     """Parse JSON strings recursively. Wrap each result so that it never equals a plain object."""
     match value:
         case str() if value is not UNKNOWN:
-            inner = parse_embedded(value)
+            inner = parse_json_container(value)
             return value if inner is None else {"": _expand_json_strings(inner)}
         case dict():
             return {key: _expand_json_strings(item) for key, item in value.items()}
@@ -154,7 +154,7 @@ def _diff_decoded_strings(prefix: str, before: str, after: str) -> list[Line]:
     """Return the diff lines of two strings: as JSON, line by line, or as `old -> new`."""
     if before == after:
         return []
-    old_json, new_json = parse_embedded(before), parse_embedded(after)
+    old_json, new_json = parse_json_container(before), parse_json_container(after)
     if type(old_json) is not type(new_json):
         return [*format_lines(before, prefix, "-"), *format_lines(after, prefix, "+")]
     if old_json is not None:

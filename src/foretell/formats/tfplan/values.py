@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from foretell.domain.wording import pluralize
 from foretell.formats.encoded_text import decode_for_display, describe_encoding
-from foretell.formats.exact_json import dumps, format_number, parse_embedded
+from foretell.formats.exact_json import dumps, format_number, parse_json_container
 from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 
 ABSENT: Final = object()
@@ -139,7 +139,7 @@ def _format_text(text: str, prefix: str, sign: str, depth: int) -> Iterator[Line
         first, *others = _format_text(decoded.text, prefix, sign, depth)
         yield add_notes(first, [decoded.note])
         yield from others
-    elif (inner := parse_embedded(text)) is not None:
+    elif (inner := parse_json_container(text)) is not None:
         yield from append_to_last_line(
             format_lines(inner, f"{prefix}jsonencode(", sign, depth), ")"
         )
@@ -159,7 +159,7 @@ def format_scalar_or_size(value: Any) -> str:
             return f"{{ {pluralize(len(value), 'member')} }}"
         case list() if value:
             return f"[ {pluralize(len(value), 'element')} ]"
-        case str() if value is not UNKNOWN and (inner := parse_embedded(value)) is not None:
+        case str() if value is not UNKNOWN and (inner := parse_json_container(value)) is not None:
             return f"jsonencode({format_scalar_or_size(inner)})"
         case str() if is_multiline(value):
             return f"({pluralize(len(value.splitlines()), 'line')})"

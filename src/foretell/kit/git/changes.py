@@ -20,11 +20,11 @@ MAX_TEXT_BYTES = 1024**2
 
 @dataclass(frozen=True, slots=True)
 class CommitFiles:
-    """The files of a commit. `links` and the requested `texts` are keyed by path."""
+    """The files of a commit. `links` maps symlinks to targets. Only requested files are read."""
 
     files: tuple[str, ...]
     links: Mapping[str, str]
-    texts: Mapping[str, str]
+    contents_by_path: Mapping[str, str]
 
 
 async def list_changed_files(repository: Path, base: str, head: str) -> tuple[str, ...]:
@@ -51,9 +51,9 @@ async def read_commit_files(
         entry for entry in entries if entry.is_link or (entry.is_text and should_read(entry.path))
     ]
     contents = await _read_blobs(repository, to_read)
-    texts = dict(zip((entry.path for entry in to_read), contents, strict=True))
-    links = {entry.path: texts.pop(entry.path) for entry in to_read if entry.is_link}
-    return CommitFiles(tuple(entry.path for entry in entries), links, texts)
+    contents_by_path = dict(zip((entry.path for entry in to_read), contents, strict=True))
+    links = {entry.path: contents_by_path.pop(entry.path) for entry in to_read if entry.is_link}
+    return CommitFiles(tuple(entry.path for entry in entries), links, contents_by_path)
 
 
 async def find_branch(repository: Path, revision: str) -> str:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from foretell.domain.errors import AgentRejected
-from foretell.formats.address import Address, Url
+from foretell.formats.urls import Url, UrlOrPath
 from foretell.kit import tree
 from foretell.kit.cache import MIN_EVICTION_AGE, NO_CACHE_LIMIT, CacheLimit
 from foretell.kit.git.command import (
@@ -79,10 +79,10 @@ class Checkouts:
         self._mirrors = cache_root / "mirrors"
         self._trees = cache_root / "trees"
         self._env = env
-        self._extractions: dict[tuple[Address, str], asyncio.Task[Path]] = {}
+        self._extractions: dict[tuple[UrlOrPath, str], asyncio.Task[Path]] = {}
         self._next_prune_at = 0.0
 
-    async def resolve(self, repository: Address, revision: str) -> str:
+    async def resolve(self, repository: UrlOrPath, revision: str) -> str:
         """Return the full id of the commit that `revision` names now.
 
         `repository` is a URL, or a path in a local repository. Raises AgentRejected if either
@@ -101,7 +101,7 @@ class Checkouts:
             raise AgentRejected(f"revision {revision} not found in {repository}")
         return sha
 
-    async def check_out(self, repository: Address, sha: str) -> Path:
+    async def check_out(self, repository: UrlOrPath, sha: str) -> Path:
         """Return a read-only folder with the files of commit `sha`, a full id.
 
         Its links may lead anywhere: open files only through `safe_join` or
@@ -116,7 +116,7 @@ class Checkouts:
             await self._extract_once(repository, sha, folder)
         return folder
 
-    async def is_on_a_branch(self, repository: Address, sha: str) -> bool:
+    async def is_on_a_branch(self, repository: UrlOrPath, sha: str) -> bool:
         """Return whether a branch or tag contains the commit. Forks' commits aren't on any."""
         if isinstance(repository, Path):
             return await self._is_on_branch_or_tag(("-C", str(repository)), sha)
@@ -240,7 +240,7 @@ class Checkouts:
             os.utime(mirror)
             yield mirror
 
-    async def _extract_once(self, repository: Address, sha: str, folder: Path) -> None:
+    async def _extract_once(self, repository: UrlOrPath, sha: str, folder: Path) -> None:
         """Share one extraction between all callers. Canceling a caller doesn't cancel it."""
         key = (repository, sha)
         task = self._extractions.get(key)
@@ -250,12 +250,12 @@ class Checkouts:
             self._extractions[key] = task
         await asyncio.shield(task)
 
-    def _finish_extraction(self, key: tuple[Address, str], task: asyncio.Task[Path]) -> None:
+    def _finish_extraction(self, key: tuple[UrlOrPath, str], task: asyncio.Task[Path]) -> None:
         del self._extractions[key]
         if not task.cancelled():
             task.exception()  # otherwise asyncio logs an unretrieved exception
 
-    async def _extract(self, repository: Address, sha: str, folder: Path) -> Path:
+    async def _extract(self, repository: UrlOrPath, sha: str, folder: Path) -> Path:
         """Write a commit's files to `folder`. Fetch the commit first if the mirror lacks it."""
         if isinstance(repository, Path):
             return await self._write_tree(
@@ -285,7 +285,7 @@ class Checkouts:
         return objects_dir
 
     async def _write_tree(
-        self, objects_dir: Path, repository: Address, sha: str, folder: Path
+        self, objects_dir: Path, repository: UrlOrPath, sha: str, folder: Path
     ) -> Path:
         """Check out `sha` from an empty repository that only borrows the objects.
 
@@ -307,7 +307,7 @@ class Checkouts:
                     )
             return await asyncio.to_thread(tree.publish_read_only, content, folder)
 
-    async def _check_size(self, git_dir: Path, repository: Address, sha: str) -> None:
+    async def _check_size(self, git_dir: Path, repository: UrlOrPath, sha: str) -> None:
         completed = await self._run_git(f"--git-dir={git_dir}", "ls-tree", "-r", "-l", "-z", sha)
         if completed.returncode != 0:
             raise AgentRejected(f"revision {sha} not found in {repository}")
@@ -365,7 +365,7 @@ def _check_within_roots(folder: Path, roots: Sequence[Path]) -> None:
     raise AgentRejected(f"{folder} is not in a folder that the server may read")
 
 
-def _make_folder_name(repository: Address) -> str:
+def _make_folder_name(repository: UrlOrPath) -> str:
     """Return a folder name for a repository.
 
     Credentials are part of it, so that a caller only gets what its own credentials can fetch.

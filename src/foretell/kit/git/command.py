@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Final
 
 from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
-from foretell.formats.address import HTTP_SCHEMES, Url
+from foretell.formats.urls import HTTP_SCHEMES, Url
 from foretell.kit.network import UNRESTRICTED, Network
 from foretell.kit.output import tail
 from foretell.kit.process import CompletedProcess, Limits, ProcessError, TimedOut, run

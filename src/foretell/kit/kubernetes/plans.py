@@ -4,7 +4,7 @@ from typing import Final
 
 from foretell.approval.plan import PHASE_LABEL, TERMINAL, Phase
 from foretell.domain.errors import Conflict, NotFound
-from foretell.formats.terraformplan import StoredPlan, parse_plan, sort_for_review
+from foretell.formats.terraformplan_crd import StoredPlan, parse_plan, sort_for_review
 from foretell.kit.kubernetes.client import Client
 
 _KIND: Final = "TerraformPlan"

@@ -8,7 +8,7 @@ from foretell.domain.context import Side, Source, Version
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import CommitRef, PlanId
-from foretell.formats.address import Address, Url, parse_address
+from foretell.formats.urls import Url, UrlOrPath, parse_url_or_path
 from foretell.kit.git.checkouts import FULL_SHA, Checkouts
 from foretell.kit.sources import AllowList, is_source
 from foretell.kit.terraform.settings import TerraformRepositorySettings
@@ -35,7 +35,7 @@ class RepositoryLocation:
 class Commit:
     """A commit of a repository. An empty `sha` means a folder outside of git."""
 
-    repository: Address = field(repr=False)
+    repository: UrlOrPath = field(repr=False)
     sha: str
 
     @property
@@ -59,10 +59,10 @@ class Repositories:
     def from_tools(cls, tools: AgentTools) -> "Repositories":
         """Return the repositories that the settings allow, including those on private servers."""
         names = tools.settings.get(TerraformRepositorySettings).terraform_repositories
-        allowed = AllowList.from_settings(tools.settings, map(parse_address, names))
+        allowed = AllowList.from_settings(tools.settings, map(parse_url_or_path, names))
         return cls(allowed.make_checkouts(tools.settings), allowed, tools.cache)
 
-    async def find(
+    async def find_commit(
         self, location: RepositoryLocation, plan: PlanId, side: Side, head: CommitRef | None
     ) -> Commit:
         """Return the commit to plan for `side`. `head` is the head of the plan's pull request.
@@ -98,7 +98,7 @@ class Repositories:
                 f"repository.url {LOCAL_REPOSITORY!r} works only with `foretell plan --local`. "
                 "Set the repository's URL"
             )
-        repository = Path(source.repository) if source else parse_address(url)
+        repository = Path(source.repository) if source else parse_url_or_path(url)
         self._check_repository(repository)
         if not revision:
             revision = (
@@ -111,7 +111,7 @@ class Repositories:
         await self._check_commit(repository, sha)
         return Commit(repository, sha)
 
-    def _check_repository(self, repository: Address) -> None:
+    def _check_repository(self, repository: UrlOrPath) -> None:
         if self.allowed.allows(repository):
             return
         raise AgentRejected(
@@ -119,7 +119,7 @@ class Repositories:
             "plans only the repositories in FORETELL_TERRAFORM_REPOSITORIES"
         )
 
-    async def _check_commit(self, repository: Address, sha: str) -> None:
+    async def _check_commit(self, repository: UrlOrPath, sha: str) -> None:
         """Reject commits of forks, which a forge also serves under the parent repository."""
         if self.allowed.entries is None or await self.checkouts.is_on_a_branch(repository, sha):
             return
@@ -129,7 +129,7 @@ class Repositories:
         )
 
 
-def _add_token(repository: Address, token: str) -> Address:
+def _add_token(repository: UrlOrPath, token: str) -> UrlOrPath:
     """Add the token to the URL. `kit.git.command` sends it as a header."""
     if not token or isinstance(repository, Path) or repository.scheme != "https":
         return repository
@@ -138,10 +138,10 @@ def _add_token(repository: Address, token: str) -> Address:
 
 def _match_source(url: str, source: Source | None) -> Source | None:
     """Return `source` if `url` refers to it."""
-    return source if url == LOCAL_REPOSITORY or is_source(parse_address(url), source) else None
+    return source if url == LOCAL_REPOSITORY or is_source(parse_url_or_path(url), source) else None
 
 
-def _choose_revision(repository: Address, version: Version, head: CommitRef | None) -> str:
+def _choose_revision(repository: UrlOrPath, version: Version, head: CommitRef | None) -> str:
     """Return the commit to plan. There is no fallback to a branch, which may be the wrong one."""
     revision = _find_head(repository, head) or version.metadata.get(SHA_KEY)
     if isinstance(revision, str) and revision:
@@ -155,7 +155,7 @@ def _choose_revision(repository: Address, version: Version, head: CommitRef | No
     )
 
 
-def _find_head(repository: Address, head: CommitRef | None) -> str:
+def _find_head(repository: UrlOrPath, head: CommitRef | None) -> str:
     """Return the head commit if the pull request belongs to this repository."""
     if head is None:
         return ""

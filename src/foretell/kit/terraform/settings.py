@@ -3,7 +3,7 @@
 from pydantic import BaseModel, field_validator
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.address import parse_address
+from foretell.formats.urls import parse_url_or_path
 
 
 class TerraformRepositorySettings(BaseModel):
@@ -13,10 +13,10 @@ class TerraformRepositorySettings(BaseModel):
 
     @field_validator("terraform_repositories")
     @classmethod
-    def _check_addresses(cls, value: tuple[str, ...]) -> tuple[str, ...]:
+    def _check_repositories(cls, value: tuple[str, ...]) -> tuple[str, ...]:
         try:
-            for address in value:
-                parse_address(address)
+            for location in value:
+                parse_url_or_path(location)
         except InvalidRequest as error:
             raise ValueError(error.message) from None
         return value

@@ -6,7 +6,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from foretell.domain.errors import InvalidRequest
-from foretell.formats.address import parse_url
+from foretell.formats.urls import parse_url
 from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.ports import Clock, RateLimiter
 from foretell.reporters.github.auth import AppAuth, Auth, TokenAuth, validate_private_keys

@@ -58,7 +58,7 @@ class GithubForge:
 
 
 @dataclass(frozen=True, slots=True)
-class Head:
+class HeadCommit:
     """The commit and pull request that a plan is shown on.
 
     `pr_number` is None for a commit without a pull request. `has_moved` is true if the pull request
@@ -71,7 +71,7 @@ class Head:
     has_moved: bool = False
 
 
-async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> Head:
+async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> HeadCommit:
     """Return the head commit and pull request that a plan belongs to.
 
     Without a number, the newest open pull request with this head is used. Nothing is shown on other
@@ -84,8 +84,8 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
         sha, merge_sha = pull["head"]["sha"], pull.get("merge_commit_sha") or ""
         is_head = any(commit.startswith(ref.sha.lower()) for commit in (sha, merge_sha))
         if is_head or reported_sha == sha:
-            return Head(repository, ref.pr_number, sha)
-        return Head(repository, ref.pr_number, ref.sha.lower(), has_moved=True)
+            return HeadCommit(repository, ref.pr_number, sha)
+        return HeadCommit(repository, ref.pr_number, ref.sha.lower(), has_moved=True)
     try:
         pulls = [pull async for pull in github.paginate(repository, f"commits/{ref.sha}/pulls")]
     except NotFound:  # the commit isn't pushed yet
@@ -94,6 +94,6 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
     if not candidates:
         # A fork's commit has pull requests too, but isn't in the repository until it's merged.
         is_open = any(pull["state"] == "open" for pull in pulls)
-        return Head(repository, None, ref.sha.lower(), has_moved=is_open)
+        return HeadCommit(repository, None, ref.sha.lower(), has_moved=is_open)
     newest = max(candidates, key=lambda pull: (pull["state"] == "open", pull["number"]))
-    return Head(repository, newest["number"], newest["head"]["sha"])
+    return HeadCommit(repository, newest["number"], newest["head"]["sha"])

@@ -34,7 +34,7 @@ from foretell.reporters.github.checks import (
 )
 from foretell.reporters.github.client import Github
 from foretell.reporters.github.comment import GithubComments
-from foretell.reporters.github.forge import Head, find_head
+from foretell.reporters.github.forge import HeadCommit, find_head
 
 LEASE_TIMEOUT = timedelta(minutes=3)
 """How long a plan can write before its lease ends. One call with its retries takes less."""
@@ -103,21 +103,21 @@ class GithubReporter:
             if head is not None:
                 await self._publish(plan, report, head)
 
-    async def _publish(self, plan: Plan, report: PlanReport, head: Head) -> None:
+    async def _publish(self, plan: Plan, report: PlanReport, head: HeadCommit) -> None:
         """Write the plan's comment and checks, or cancel its checks if the plan is outdated."""
         repository = head.repository
         thread = ReportThread(
             plan.deployment_id, repository.owner, repository.name, head.pr_number, head.commit
         )
-        async with self._hold_lease(thread, plan) as (lease, holder_id):
+        async with self._hold_lease(thread, plan) as (lease, writer_id):
             writer = _PlanWriter(
-                self._store, self._github, self._options, plan, head, thread, holder_id
+                self._store, self._github, self._options, plan, head, thread, writer_id
             )
             superseded = plan.reason is PlanReason.SUPERSEDED
             if superseded or head.has_moved:
-                await writer.cancel_checks(of_this_plan=True)
+                await writer.cancel_checks(is_superseded=True)
                 return
-            await writer.cancel_checks(of_this_plan=False)
+            await writer.cancel_checks(is_superseded=False)
             if head.pr_number is not None and lease.is_newest:
                 await writer.write_comment(report, lease, head.pr_number)
             await writer.write_checks(report, lease)
@@ -127,18 +127,18 @@ class GithubReporter:
         self, thread: ReportThread, plan: Plan
     ) -> AsyncIterator[tuple[Lease, str]]:
         """Keep other workers from reporting on `thread`. Raises RateLimited if one already is."""
-        holder_id = self._ids.new()
+        writer_id = self._ids.new()
         async with self._store.begin() as tx:
-            lease = await tx.acquire_lease(thread, plan, holder_id, LEASE_TIMEOUT)
+            lease = await tx.acquire_lease(thread, plan, writer_id, LEASE_TIMEOUT)
         if lease is None:
             raise RateLimited(
                 "another plan of this pull request is being shown", _LEASE_RETRY_DELAY
             )
         try:
-            yield lease, holder_id
+            yield lease, writer_id
         finally:
             async with self._store.begin() as tx:
-                await tx.release_lease(thread, holder_id)
+                await tx.release_lease(thread, writer_id)
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,9 +149,9 @@ class _PlanWriter:
     github: Github
     options: ReporterOptions
     plan: Plan
-    head: Head
+    head: HeadCommit
     thread: ReportThread
-    holder_id: str
+    writer_id: str
 
     async def write_comment(self, report: PlanReport, lease: Lease, pr_number: int) -> None:
         """Write the comment of this deployment and pull request.
@@ -195,7 +195,7 @@ class _PlanWriter:
         for external_id, name, check in self._make_checks(report, lease):
             async with self.store.begin() as tx:
                 previous = await tx.claim_check(self.thread, self.plan, external_id)
-                await tx.renew_lease(self.thread, self.plan.id, self.holder_id, LEASE_TIMEOUT)
+                await tx.renew_lease(self.thread, self.plan.id, self.writer_id, LEASE_TIMEOUT)
                 if previous is not None and not previous.name:
                     # If the response to its creation is lost, later plans must look for the check.
                     await tx.save_check(self.thread, replace(previous, name=name))
@@ -217,11 +217,11 @@ class _PlanWriter:
         for previous in dropped:
             await self._write_check(previous, previous.name, REMOVED_TARGET_CHECK)
 
-    async def cancel_checks(self, *, of_this_plan: bool) -> None:
-        """Cancel the open checks of older plans, or those of this plan if `of_this_plan`."""
+    async def cancel_checks(self, *, is_superseded: bool) -> None:
+        """Cancel the open checks of older plans, or those of this plan if it `is_superseded`."""
         async with self.store.begin() as tx:
             outdated = await tx.list_outdated_checks(
-                self.thread, self.plan, of_this_plan=of_this_plan
+                self.thread, self.plan, is_superseded=is_superseded
             )
         for previous in outdated:
             await self._write_check(previous, previous.name, SUPERSEDED_CHECK)
@@ -253,7 +253,7 @@ class _PlanWriter:
     async def _renew_lease(self) -> bool:
         """Renew the lease, and return whether this plan is still the newest one to report."""
         async with self.store.begin() as tx:
-            return await tx.renew_lease(self.thread, self.plan.id, self.holder_id, LEASE_TIMEOUT)
+            return await tx.renew_lease(self.thread, self.plan.id, self.writer_id, LEASE_TIMEOUT)
 
 
 async def _suppress_permanent_errors(request: Awaitable[T], name: str) -> T | None:

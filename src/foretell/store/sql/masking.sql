@@ -1,17 +1,17 @@
 -- Mask the secrets of one target in the saved results of the others (ADR 16).
 
--- name: save_fingerprints
+-- name: save_secret_hashes
 INSERT INTO secret_fingerprint (plan_id, invocation_id, fingerprints)
 VALUES (%(plan_id)s, %(invocation_id)s, %(fingerprints)s)
 
 -- Grouped, because many targets have the same secrets.
--- name: fingerprints
+-- name: secret_hashes
 SELECT fingerprints, array_agg(invocation_id::text)
 FROM secret_fingerprint
 WHERE plan_id = %(plan_id)s
 GROUP BY fingerprints
 
--- name: delete_fingerprints
+-- name: delete_secret_hashes
 DELETE FROM secret_fingerprint WHERE plan_id = %(plan_id)s
 
 -- name: root_plan_id

@@ -7,7 +7,7 @@ ON CONFLICT DO NOTHING
 RETURNING id
 
 -- Don't wait for the lock: that would occupy a connection, and the caller can retry.
--- name: lock_subject
+-- name: lock_pr_or_commit
 SELECT pg_try_advisory_xact_lock(hashtextextended(%(subject)s, 1))
 
 -- name: pending_deliveries

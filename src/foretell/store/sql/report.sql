@@ -39,16 +39,16 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
 
 -- name: acquire_thread_lease
 UPDATE github_thread
-SET held_by = %(holder)s, held_until = clock_timestamp() + %(ttl)s::interval
+SET held_by = %(writer_id)s, held_until = clock_timestamp() + %(ttl)s::interval
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND pr_number = %(pr_number)s AND at_commit = %(at_commit)s
-    AND (held_by = %(holder)s OR held_until <= clock_timestamp())
+    AND (held_by = %(writer_id)s OR held_until <= clock_timestamp())
 RETURNING plan_id
 
 -- name: release_thread
 UPDATE github_thread SET held_by = '', held_until = '-infinity'
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
-    AND pr_number = %(pr_number)s AND at_commit = %(at_commit)s AND held_by = %(holder)s
+    AND pr_number = %(pr_number)s AND at_commit = %(at_commit)s AND held_by = %(writer_id)s
 
 -- name: save_comment
 UPDATE github_thread SET comment_id = %(comment_id)s, comment_digest = %(digest)s
@@ -84,7 +84,7 @@ FROM github_check
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND pr_number = %(pr_number)s AND is_open
     AND CASE
-        WHEN %(of_this_plan)s THEN plan_id = %(plan_id)s
+        WHEN %(is_superseded)s THEN plan_id = %(plan_id)s
         ELSE commit <> %(commit)s AND plan_created_at <= %(plan_created_at)s
     END
 ORDER BY name, external_id

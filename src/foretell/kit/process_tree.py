@@ -3,7 +3,7 @@
 A child is the leader of its own session. The processes that it starts are in that session, or are
 its descendants. A daemon in a new session whose parent has ended isn't found.
 
-As a script, `python session.py VARIABLE FOLDER` waits until standard input closes. Then it kills
+The script `process_tree.py VARIABLE FOLDER` waits until standard input closes. Then it kills
 all processes with the value FOLDER in this environment variable, and removes the folder and the
 staging folders that it links to. It only imports the standard library, to start fast.
 """

@@ -1,6 +1,6 @@
-"""Parse the addresses of repositories, charts, registries and servers.
+"""Parse the URLs and paths of repositories, charts, registries and servers.
 
-Addresses are parsed only here. Code that validates an address and code that connects to it use the
+URLs are parsed only here. Code that validates a URL and code that connects to it use the
 same parsed value, so they can't interpret it differently.
 """
 
@@ -18,7 +18,7 @@ DEFAULT_PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 
 """The supported schemes and their default ports. A `file://` URL is parsed as a path."""
 _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{0,20}")
 _REMOTE_HELPER: Final = re.compile(r"[\w+.-]{1,100}::")
-"""Addresses such as `ext::COMMAND` start a program (gitremote-helpers(7))."""
+"""Remotes such as `ext::COMMAND` start a program (gitremote-helpers(7))."""
 _INVALID_IN_PATH: Final = re.compile(r"[\0-\x1f\x7f]")
 _INVALID_IN_URL: Final = re.compile(r"[^!-~]|[\\\"<>^`{|}]")
 """Characters that different URL parsers handle differently."""
@@ -27,8 +27,8 @@ _HOST_AND_PORT: Final = re.compile(
     r"(?::(?P<port>\d{1,5})?)?"
 )
 _INVALID_URL_MESSAGE: Final = "expected a URL such as https://foretell.example.com"
-_INVALID_ADDRESS_MESSAGE: Final = (
-    "expected a path, or an address such as https://HOST/PATH or git@HOST:PATH"
+_INVALID_URL_OR_PATH_MESSAGE: Final = (
+    "expected a path, or a URL such as https://HOST/PATH or git@HOST:PATH"
 )
 
 
@@ -71,10 +71,10 @@ class Url:
         return replace(self, path=f"{self.path.rstrip('/')}/{name}")
 
 
-Address = Url | Path
+UrlOrPath = Url | Path
 
 
-def parse_address(text: str) -> Address:
+def parse_url_or_path(text: str) -> UrlOrPath:
     """Parse a path or a URL by the rules of git-clone(1), "GIT URLS".
 
     `scheme://…` is a URL, and so is `host:path` if no slash comes before the colon. Everything else
@@ -87,7 +87,7 @@ def parse_address(text: str) -> Address:
         or _INVALID_IN_PATH.search(text)
         or _REMOTE_HELPER.match(text)
     ):
-        raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
+        raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
     scheme, separator, remainder = text.partition("://")
     if separator and _SCHEME.fullmatch(scheme):
         return _parse_with_scheme(scheme.lower(), remainder)
@@ -97,9 +97,9 @@ def parse_address(text: str) -> Address:
 def parse_url(text: str) -> Url:
     """Parse an http(s) URL. Raises InvalidRequest."""
     with suppress(InvalidRequest):
-        address = parse_address(text)
-        if isinstance(address, Url) and address.scheme in HTTP_SCHEMES:
-            return address
+        location = parse_url_or_path(text)
+        if isinstance(location, Url) and location.scheme in HTTP_SCHEMES:
+            return location
     raise InvalidRequest(_INVALID_URL_MESSAGE)
 
 
@@ -111,16 +111,16 @@ def parse_base_url(text: str) -> Url:
     return replace(url, path=url.path.rstrip("/"))
 
 
-def _parse_with_scheme(scheme: str, remainder: str) -> Address:
+def _parse_with_scheme(scheme: str, remainder: str) -> UrlOrPath:
     """Parse a URL that was split at `://`. A `file` URL becomes a path."""
     if scheme == "file":
         path = unquote(remainder)
         if not path or _INVALID_IN_PATH.search(path):
-            raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
+            raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
         return Path(path)
     scheme = scheme.removeprefix("git+")
     if scheme not in DEFAULT_PORTS:
-        raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
+        raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
     authority, slash, path = remainder.partition("/")
     return _make_url(scheme, authority, slash + path)
 
@@ -131,7 +131,7 @@ def _parse_scp_syntax(text: str) -> Url:
     end = server.find("]:") + 1 if "]:" in server else server.find(":")  # IPv6 has brackets
     host, path = server[:end], text[len(user) + len(at) + end + 1 :]
     if len(host) < 2 or not path or ":" in user:
-        raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
+        raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
     return _make_url("ssh", f"{user}{at}{host}", path)
 
 
@@ -148,7 +148,7 @@ def _make_url(scheme: str, authority: str, path: str) -> Url:
         or not 0 < int(match["port"] or 1) < 65_536
         or (scheme not in HTTP_SCHEMES and not re.fullmatch(r"(?:\w[\w.-]*)?", user, re.ASCII))
     ):
-        raise InvalidRequest(_INVALID_ADDRESS_MESSAGE)
+        raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
     return Url(
         scheme=scheme,
         host=(match["ipv6"] or match["host"]).lower().rstrip("."),

@@ -1,4 +1,4 @@
-"""Find secrets in a text by their keyed fingerprints, without knowing the secrets (ADR 16)."""
+"""Find secrets in a text by their keyed hashes, without knowing the secrets (ADR 16)."""
 
 import struct
 from collections.abc import Iterable, Iterator
@@ -10,7 +10,7 @@ from foretell.formats.secrets.search import Span, list_line_forms
 
 _PREFIX_HASH_BYTES: Final = 3
 _HASH_BYTES: Final = 13
-_FINGERPRINT: Final = struct.Struct(f">{_PREFIX_HASH_BYTES}sI{_HASH_BYTES}s")
+_PACKED_ENTRY: Final = struct.Struct(f">{_PREFIX_HASH_BYTES}sI{_HASH_BYTES}s")
 """A short hash of the first characters, the number of all characters, and their hash.
 
 The first two say which parts of a text are worth hashing.
@@ -19,34 +19,34 @@ _MAX_HASHED_PER_CHARACTER: Final = 2_000
 """Limits the time for a line that was made to resemble many long secrets."""
 
 
-def make_fingerprints(secrets: Iterable[str], hash_key: bytes) -> bytes:
-    """Return the fingerprints of the secrets, sorted and packed. `hash_key` has 32 bytes."""
+def hash_secrets(secrets: Iterable[str], hash_key: bytes) -> bytes:
+    """Return the hashes of the secrets, sorted and packed. `hash_key` has 32 bytes."""
     hasher = blake2s(key=hash_key, digest_size=_HASH_BYTES)
     forms = {form for secret in secrets for form in list_line_forms(secret)}
-    fingerprints = (
-        _FINGERPRINT.pack(_hash(hasher, form[:MIN_SECRET_LENGTH]), len(form), _hash(hasher, form))
+    hashes = (
+        _PACKED_ENTRY.pack(_hash(hasher, form[:MIN_SECRET_LENGTH]), len(form), _hash(hasher, form))
         for form in forms
         if len(form) >= MIN_SECRET_LENGTH
     )
-    return b"".join(sorted(fingerprints))
+    return b"".join(sorted(hashes))
 
 
-class Fingerprints:
-    """The union of several results of `make_fingerprints` with the same key."""
+class SecretHashes:
+    """The union of several results of `hash_secrets` with the same key."""
 
     def __init__(self, packed_sets: Iterable[bytes], hash_key: bytes) -> None:
         self._hasher = blake2s(key=hash_key, digest_size=_HASH_BYTES)
         self._lengths_by_prefix: dict[bytes, tuple[int, ...]] = {}
         self._hashes: set[bytes] = set()
         for packed in set(packed_sets):
-            for prefix_hash, length, full_hash in _FINGERPRINT.iter_unpack(packed):
+            for prefix_hash, length, full_hash in _PACKED_ENTRY.iter_unpack(packed):
                 self._hashes.add(full_hash)
                 if length not in (lengths := self._lengths_by_prefix.get(prefix_hash, ())):
                     self._lengths_by_prefix[prefix_hash] = tuple(sorted((*lengths, length)))
 
     def has_secrets_not_in(self, packed: bytes) -> bool:
         """Return whether the union has more secrets than `packed`, which is one of its subsets."""
-        return len(self._hashes) > len(packed) // _FINGERPRINT.size
+        return len(self._hashes) > len(packed) // _PACKED_ENTRY.size
 
     def find_spans(self, line: str) -> Iterator[Span]:
         """Yield where secrets are, or the whole line if that takes too long. Spans may overlap."""
