@@ -117,7 +117,7 @@ def make_results(variant: str) -> tuple[KindResult, ...]:
     )
 
 
-class _Rules(ScriptedValidator):
+class _MemoryLimitValidator(ScriptedValidator):
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
         passed = await ScriptedValidator().evaluate(rules, document)
         if document["resource"]["metadata"]["variant"] != "no limit":
@@ -177,7 +177,7 @@ class Fleet:
     async def advance(self, plan: Plan, count: int | None = None) -> None:
         """Select the targets, and plan the first `count` of them, or all."""
         store, clock, selectors = self.site.store, self.site.clock, CelSelectors()
-        agents = SingleAgentRegistry(ScriptedAgent(self._answer))
+        agents = SingleAgentRegistry(ScriptedAgent(self._plan_target))
         await fan_out(store, agents, selectors, clock, self.site.ids, plan.id)
         async with store.begin() as tx:
             ids = [row.invocations[0].id for row in await tx.get_targets(plan.id)][:count]
@@ -186,7 +186,7 @@ class Fleet:
         await settle(store, clock, bytes(32), plan.id)
         isolation = self.site.app.state.services.isolation
         for id in ids:
-            await validate(store, _Rules(), selectors, clock, id, isolation)
+            await validate(store, _MemoryLimitValidator(), selectors, clock, id, isolation)
         await settle(store, clock, bytes(32), plan.id)
 
     async def plan(self, **request: Any) -> str:
@@ -202,7 +202,7 @@ class Fleet:
         assert response.status_code == 303, response.text
         return client
 
-    async def _answer(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
+    async def _plan_target(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         variant = context.side.resource["metadata"]["variant"]
         self.planned.append(context.side.resource["name"])
         if variant in self.errors:

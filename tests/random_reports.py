@@ -126,7 +126,7 @@ class RandomValues:
             result_kind=self.word(),
         )
 
-    def kind(self) -> ResultState:
+    def result(self) -> ResultState:
         return ResultState(
             id=ResultId(self.uuid()),
             kind=Kind(self.word()),
@@ -162,7 +162,7 @@ class RandomValues:
             reason=self.choose(("", "timeout", "rejected")),
             message=self.text(),
             phases=self.repeat(lambda: Phase(self.word(), self._random.random() * 1e4), 2),
-            results=self.repeat(self.kind, 3),
+            results=self.repeat(self.result, 3),
             verdicts=self.repeat(self.verdict, 2),
         )
 

@@ -12,20 +12,20 @@ ROOT = Path(__file__).parents[2]
 @pytest.fixture(scope="session")
 def documents() -> dict[Path, str]:
     """Return the text of every Markdown file by its path."""
-    listed = subprocess.run(
+    output = subprocess.run(
         ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.md"],
         cwd=ROOT,
         capture_output=True,
         text=True,
         check=True,
     ).stdout
-    paths = [Path(name) for name in listed.split("\0") if name]
+    paths = [Path(name) for name in output.split("\0") if name]
     return {path: (ROOT / path).read_text(encoding="utf-8") for path in sorted(paths)}
 
 
 @pytest.fixture(scope="session")
 def undocumented(documents: dict[Path, str]) -> Callable[..., list[str]]:
-    """Return the names that no document below a folder contains as code.
+    """Return a function that lists the names that no document in a folder contains as code.
 
     A name counts in a code span or a fenced block. In a sentence, the same letters may be an
     English word.

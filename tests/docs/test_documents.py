@@ -14,34 +14,34 @@ COMMENT = re.compile(r"^(?:.*\s)?#(?:\s.*)?$", re.MULTILINE)
 TARGET = re.compile(r"^([a-z-]+):", re.MULTILINE)
 
 
-def anchors(text: str) -> set[str]:
+def list_anchors(text: str) -> set[str]:
     """Return the anchors that GitHub gives to the headings."""
     titles = (re.sub(r"[^\w\- ]", "", title.lower()) for title in HEADING.findall(text))
     return {title.replace(" ", "-") for title in titles}
 
 
-def broken_links(path: Path, text: str, root: Path) -> list[str]:
+def find_broken_links(path: Path, text: str, root: Path) -> list[str]:
     """Return the relative links without a target."""
     broken = []
     for link in LINK.findall(FENCED.sub("", text)):
         if re.match(r"[a-z]+:", link):
             continue
-        place, _, anchor = link.partition("#")
-        goal = (root / path).parent / place if place else root / path
-        if not goal.exists() or (anchor and anchor not in anchors(goal.read_text())):
+        file, _, anchor = link.partition("#")
+        target = (root / path).parent / file if file else root / path
+        if not target.exists() or (anchor and anchor not in list_anchors(target.read_text())):
             broken.append(link)
     return broken
 
 
 def test_every_relative_link_has_a_target(documents: dict[Path, str]) -> None:
-    broken = {path: broken_links(path, text, ROOT) for path, text in documents.items()}
+    broken = {path: find_broken_links(path, text, ROOT) for path, text in documents.items()}
     assert {path: links for path, links in broken.items() if links} == {}
 
 
 def test_a_broken_link_is_found(tmp_path: Path) -> None:
     (tmp_path / "b.md").write_text("# One thing, done\n")
     text = "[x](b.md#one-thing-done) [y](c.md) [z](b.md#two) [w](https://example.invalid/)\n"
-    assert broken_links(Path("a.md"), text, tmp_path) == ["c.md", "b.md#two"]
+    assert find_broken_links(Path("a.md"), text, tmp_path) == ["c.md", "b.md#two"]
 
 
 def test_commands_can_be_pasted_into_any_shell(documents: dict[Path, str]) -> None:
@@ -55,26 +55,26 @@ def test_commands_can_be_pasted_into_any_shell(documents: dict[Path, str]) -> No
 
 def test_every_documented_make_target_exists(documents: dict[Path, str]) -> None:
     targets = set(TARGET.findall((ROOT / "Makefile").read_text()))
-    named = {
+    documented = {
         (str(path), target)
         for path, text in documents.items()
         for target in re.findall(r"`make ([a-z-]+)`", text)
     }
-    assert len(named) > 5
-    assert {(path, target) for path, target in named if target not in targets} == set()
+    assert len(documented) > 5
+    assert {(path, target) for path, target in documented if target not in targets} == set()
 
 
-def decisions() -> list[Path]:
+def list_decisions() -> list[Path]:
     return sorted((ROOT / "docs" / "adr").glob("[0-9]*.md"))
 
 
 def test_decisions_are_numbered_without_gaps() -> None:
-    numbers = [int(path.name[:4]) for path in decisions()]
+    numbers = [int(path.name[:4]) for path in list_decisions()]
     assert numbers == list(range(1, len(numbers) + 1))
     assert len(numbers) >= 10
 
 
-@pytest.mark.parametrize("path", decisions(), ids=lambda path: str(path.stem))
+@pytest.mark.parametrize("path", list_decisions(), ids=lambda path: str(path.stem))
 def test_a_decision_has_context_decision_and_consequences(path: Path) -> None:
     text = path.read_text()
     assert re.findall(r"^## (.*)$", text, re.MULTILINE) == ["Context", "Decision", "Consequences"]

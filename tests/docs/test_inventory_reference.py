@@ -9,8 +9,7 @@ from pydantic import BaseModel
 from foretell.agents.argocd.config import ArgoCdConfig
 from foretell.agents.charts.config import HelmConfig
 from foretell.agents.test_runner import TestRunnerConfig
-from foretell.inventory.load import parse_inventory
-from foretell.inventory.load import schema as shapes
+from foretell.inventory.load import parse_inventory, schema
 from foretell.settings import Settings
 from foretell.wiring.local import find_installed_agents
 
@@ -34,14 +33,14 @@ def test_the_first_example_has_four_targets() -> None:
     assert len(parsed.targets["web"].targets) == 4
 
 
-def keys(model: type[BaseModel]) -> list[str]:
+def list_keys(model: type[BaseModel]) -> list[str]:
     return [field.alias or name for name, field in model.model_fields.items()]
 
 
 @pytest.mark.parametrize(
     ("document", "models"),
     [
-        ("reference/inventory.md", [m for m in vars(shapes).values() if isinstance(m, type)]),
+        ("reference/inventory.md", [m for m in vars(schema).values() if isinstance(m, type)]),
         ("agents/argo-cd.md", [ArgoCdConfig]),
         ("agents/helm.md", [HelmConfig]),
         ("agents/test-runner.md", [TestRunnerConfig]),
@@ -49,6 +48,6 @@ def keys(model: type[BaseModel]) -> list[str]:
 )
 def test_every_key_is_documented(document: str, models: list[type]) -> None:
     text = (DOCS / document).read_text()
-    wanted = [key for model in models if issubclass(model, BaseModel) for key in keys(model)]
-    assert wanted
-    assert [key for key in wanted if f"`{key}" not in text] == []
+    keys = [key for model in models if issubclass(model, BaseModel) for key in list_keys(model)]
+    assert keys
+    assert [key for key in keys if f"`{key}" not in text] == []

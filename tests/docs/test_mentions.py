@@ -1,58 +1,49 @@
-"""All errors, settings, commands and config keys are documented.
-
-A subject that isn't in the package yet is skipped with a reason.
-"""
+"""All errors, settings, commands and config keys are documented."""
 
 import importlib
-import importlib.util
 import pkgutil
 import re
 import tomllib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-import pytest
+import typer
 
-from foretell.domain import errors
+from foretell import cli, settings
+from foretell.cli.app import COMMANDS, app
+from foretell.domain import errors, verdict
 
 ROOT = Path(__file__).parents[2]
 Undocumented = Callable[..., list[str]]
 
 
-def module_or_skip(name: str) -> ModuleType:
-    parent = name.rpartition(".")[0]
-    if importlib.util.find_spec(parent) is None or importlib.util.find_spec(name) is None:
-        pytest.skip(f"{name} is not there yet")
-    return importlib.import_module(name)
-
-
-def leaves(kind: type[Exception]) -> Iterator[str]:
+def list_leaf_errors(error_class: type[Exception]) -> Iterator[str]:
     """Return the error classes without subclasses. Adapters' own errors don't count."""
-    below = [
-        subclass for subclass in kind.__subclasses__() if subclass.__module__ == errors.__name__
+    subclasses = [
+        subclass
+        for subclass in error_class.__subclasses__()
+        if subclass.__module__ == errors.__name__
     ]
-    if not below:
-        yield kind.__name__
-    for child in below:
-        yield from leaves(child)
+    if not subclasses:
+        yield error_class.__name__
+    for child in subclasses:
+        yield from list_leaf_errors(child)
 
 
 def test_every_error_is_documented(undocumented: Undocumented) -> None:
-    names = list(leaves(errors.ForetellError))
+    names = list(list_leaf_errors(errors.ForetellError))
     assert len(names) > 5
     assert undocumented(names) == []
 
 
 def test_every_reserved_policy_key_is_documented(undocumented: Undocumented) -> None:
-    verdict = module_or_skip("foretell.domain.verdict")
     assert verdict.RESERVED_INPUT_KEYS
     assert undocumented(sorted(verdict.RESERVED_INPUT_KEYS), below="docs/reference") == []
 
 
 def test_every_setting_is_documented(undocumented: Undocumented) -> None:
-    settings = module_or_skip("foretell.settings")
     names = [
         f"{settings.PREFIX}{name.upper()}" for name in settings.make_settings_model().model_fields
     ]
@@ -60,44 +51,41 @@ def test_every_setting_is_documented(undocumented: Undocumented) -> None:
     assert undocumented(names) == []
 
 
-def command_lines(command: Any, path: str) -> Iterator[str]:
-    """Return every command as a person types it."""
+def list_commands(command: Any, path: str) -> Iterator[str]:
+    """Return the full name of every visible command."""
     names = command.list_commands(None) if hasattr(command, "list_commands") else ()
     if not names:
         yield path
     for name in names:
         child = command.get_command(None, name)
         if not child.hidden:
-            yield from command_lines(child, f"{path} {name}")
+            yield from list_commands(child, f"{path} {name}")
 
 
-def modules_below(package: ModuleType) -> list[ModuleType]:
+def import_modules(package: ModuleType) -> list[ModuleType]:
     """Return the package and all its modules."""
-    below = pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
-    return [package, *(importlib.import_module(module.name) for module in below)]
+    modules = pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
+    return [package, *(importlib.import_module(module.name) for module in modules)]
 
 
 def test_every_command_is_documented(undocumented: Undocumented) -> None:
-    typer = importlib.import_module("typer")
-    app = module_or_skip("foretell.cli.app").app
-    lines = list(command_lines(typer.main.get_command(app), "foretell"))
+    lines = list(list_commands(typer.main.get_command(app), "foretell"))
     assert len(lines) > 1
     assert undocumented(lines) == []
 
 
-def wrong_options(line: str, program: Any) -> list[str]:
+def find_unknown_options(line: str, program: Any) -> list[str]:
     """Return the options in `foretell COMMAND … --option` that the command doesn't have."""
-    command, words = program, line.split()[1:]
-    while words and hasattr(command, "get_command") and command.get_command(None, words[0]):
-        command = command.get_command(None, words.pop(0))
-    known = {option for param in command.params for option in (*param.opts, *param.secondary_opts)}
-    options = {word.partition("=")[0] for word in words if re.match(r"--?[a-z]", word)}
-    return sorted(options - known - {"--help", "-h"})
+    command, args = program, line.split()[1:]
+    while args and hasattr(command, "get_command") and command.get_command(None, args[0]):
+        command = command.get_command(None, args.pop(0))
+    valid = {option for param in command.params for option in (*param.opts, *param.secondary_opts)}
+    options = {arg.partition("=")[0] for arg in args if re.match(r"--?[a-z]", arg)}
+    return sorted(options - valid - {"--help", "-h"})
 
 
 def test_every_documented_option_exists(documents: dict[Path, str]) -> None:
-    typer = importlib.import_module("typer")
-    program = typer.main.get_command(module_or_skip("foretell.cli.app").app)
+    program = typer.main.get_command(app)
     lines = {
         (str(path), line)
         for path, text in documents.items()
@@ -105,43 +93,41 @@ def test_every_documented_option_exists(documents: dict[Path, str]) -> None:
         if " -" in line
     }
     assert len(lines) > 20
-    assert wrong_options("foretell inventory apply x --dry-run -f", program) == ["--dry-run", "-f"]
-    wrong = {(path, line): wrong_options(line, program) for path, line in lines}
-    assert {key: options for key, options in wrong.items() if options} == {}
+    assert find_unknown_options("foretell inventory apply x --dry-run -f", program) == [
+        "--dry-run",
+        "-f",
+    ]
+    unknown = {(path, line): find_unknown_options(line, program) for path, line in lines}
+    assert {key: options for key, options in unknown.items() if options} == {}
 
 
 def test_every_group_of_commands_can_be_called() -> None:
-    typer = importlib.import_module("typer")
-    modules = modules_below(importlib.import_module("foretell.cli"))
+    modules = import_modules(cli)
     apps = {id(v): v for m in modules for v in vars(m).values() if isinstance(v, typer.Typer)}
-    groups = {id(g.typer_instance) for app in apps.values() for g in app.registered_groups}
-    called = importlib.import_module("foretell.cli.app").COMMANDS.values()
-    names = [name for name, _ in called]
-    by_name = {id(getattr(module, "app", None)) for module in modules if is_called(module, names)}
-    program = importlib.import_module("foretell.cli.app").app
-    assert set(apps) - groups - by_name == {id(program)}
+    groups = {id(g.typer_instance) for parent in apps.values() for g in parent.registered_groups}
+    names = [f"foretell.cli.{name}" for name, _ in COMMANDS.values()]
+    registered = {
+        id(getattr(module, "app", None)) for module in modules if module.__name__ in names
+    }
+    assert set(apps) - groups - registered == {id(app)}
 
 
-def is_called(module: ModuleType, called: Iterable[str]) -> bool:
-    return module.__name__.removeprefix("foretell.cli.") in called
-
-
-def agent_types() -> dict[str, str]:
+def read_agent_types() -> dict[str, str]:
     """Return the modules of the package's agents by their type."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    points = project.get("entry-points", {}).get("foretell.agents", {})
-    return {name: value.partition(":")[0] for name, value in points.items()}
+    entry_points = project.get("entry-points", {}).get("foretell.agents", {})
+    return {name: value.partition(":")[0] for name, value in entry_points.items()}
 
 
-def config_keys(module_name: str) -> set[str]:
+def find_config_keys(module_name: str) -> set[str]:
     """Return the keys of an agent's config, from its pydantic models named `…Config`."""
-    folder = importlib.import_module(module_name.rpartition(".")[0])
-    values = (value for module in modules_below(folder) for value in vars(module).values())
+    package = importlib.import_module(module_name.rpartition(".")[0])
+    values = (value for module in import_modules(package) for value in vars(module).values())
     schemas = {
         value
         for value in values
         if isinstance(value, type)
-        and value.__module__.startswith((f"{folder.__name__}.", "foretell.agents.charts."))
+        and value.__module__.startswith((f"{package.__name__}.", "foretell.agents.charts."))
         and value.__name__.endswith("Config")
         and hasattr(value, "model_fields")
     }
@@ -151,20 +137,17 @@ def config_keys(module_name: str) -> set[str]:
 
 
 def test_every_agent_and_its_config_keys_are_documented(undocumented: Undocumented) -> None:
-    module_or_skip("foretell.agents.registry")
-    types = agent_types()
-    assert types, "pyproject.toml names the agents as entry points foretell.agents"
+    types = read_agent_types()
+    assert types, "pyproject.toml has no entry points in foretell.agents"
     assert undocumented(list(types), below="docs/agents") == []
-    keys = {type: sorted(config_keys(module)) for type, module in types.items()}
+    keys = {type: sorted(find_config_keys(module)) for type, module in types.items()}
     assert [type for type, keys_of_type in keys.items() if not keys_of_type] == [], (
-        "a schema ends in Config"
+        "every agent needs a model whose name ends in Config"
     )
     assert {type: undocumented(k, below="docs/agents") for type, k in keys.items()} == {
         type: [] for type in types
     }
 
 
-def test_only_a_complete_name_in_code_counts_as_documented(
-    tmp_path: Path, undocumented: Undocumented
-) -> None:
+def test_only_a_complete_name_in_code_counts_as_documented(undocumented: Undocumented) -> None:
     assert undocumented(["NotFound", "NotFoun", "otFound"]) == ["NotFoun", "otFound"]

@@ -1,4 +1,4 @@
-"""Typical plans, whose comments and checks are stored as golden files."""
+"""Typical plans, whose comments and checks are in tests/golden, by the name of the function."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -34,12 +34,12 @@ ARGO = AgentRef(AgentId("argo"), "argo-production", "argo-cd")
 CLOUD = AgentRef(AgentId("cloud"), "cloud", "terraform-cloud")
 NOW = datetime(2026, 3, 2, 10, 0, tzinfo=UTC)
 SHA = "1a2b3c4d5e6f"
-WEB = "containers:\n- name: {}\n  image: {}:v1.2.3\n  ports:\n  - containerPort: 8080\n"
+POD_SPEC = "containers:\n- name: {}\n  image: {}:v1.2.3\n  ports:\n  - containerPort: 8080\n"
 
 
 @dataclass(frozen=True)
 class Scenario:
-    """A plan to show."""
+    """The inputs of a plan report."""
 
     targets: Sequence[TargetState] = ()
     status: PlanStatus = PlanStatus.COMPLETED
@@ -126,10 +126,10 @@ def make_change(
     *tags: str,
 ) -> ResourceChange:
     """`title` is `Kind/namespace/name`."""
-    kind_name, namespace, name = title.split("/")
+    kind, namespace, name = title.split("/")
     diff = diff_texts(before, after)
     return ResourceChange(
-        kind=kind_name,
+        kind=kind,
         namespace=namespace,
         name=name,
         action=action,
@@ -140,18 +140,18 @@ def make_change(
     )
 
 
-def image(name: str, tag: str) -> ResourceChange:
-    before = WEB.format(name, name)
+def update_image(name: str, tag: str) -> ResourceChange:
+    before = POD_SPEC.format(name, name)
     title = f"Deployment/payments/{name}"
     return make_change(Action.MODIFY, title, before, before.replace("v1.2.3", tag))
 
 
-def removed(title: str, *tags: str) -> ResourceChange:
-    return make_change(Action.DELETE, title, WEB.format("x", "x"), "", *tags)
+def make_deletion(title: str, *tags: str) -> ResourceChange:
+    return make_change(Action.DELETE, title, POD_SPEC.format("x", "x"), "", *tags)
 
 
 UNCHANGED = make_invocation(make_result("manifest"))
-CHANGED = make_invocation(make_result("manifest", image("payment-api", "v1.2.4")))
+CHANGED = make_invocation(make_result("manifest", update_image("payment-api", "v1.2.4")))
 
 
 def rfc() -> Scenario:
@@ -184,7 +184,7 @@ def computing() -> Scenario:
     return Scenario(targets, status=PlanStatus.COMPUTING)
 
 
-def begun() -> Scenario:
+def just_started() -> Scenario:
     return Scenario(status=PlanStatus.COMPUTING, has_summary=False, sha=SHA)
 
 
@@ -204,11 +204,11 @@ def two_kinds() -> Scenario:
         "targetRevision: main\n",
         "targetRevision: release\n",
     )
-    both = make_invocation(
-        make_result("manifest", image("payment-api", "v1.2.4")), make_result("cr", resource)
+    invocation = make_invocation(
+        make_result("manifest", update_image("payment-api", "v1.2.4")), make_result("cr", resource)
     )
     return Scenario(
-        [make_target("production", "eu", both), make_target("production", "us", CHANGED)]
+        [make_target("production", "eu", invocation), make_target("production", "us", CHANGED)]
     )
 
 
@@ -223,33 +223,35 @@ def two_agents() -> Scenario:
         additions=1,
         deletions=1,
     )
-    agents = (CHANGED, make_invocation(plan, agent=CLOUD))
-    return Scenario([make_target("production", "eu", *agents)])
+    invocations = (CHANGED, make_invocation(plan, agent=CLOUD))
+    return Scenario([make_target("production", "eu", *invocations)])
 
 
 def errors() -> Scenario:
-    refused = make_invocation(
+    errored = make_invocation(
         status=Status.ERRORED, message="helm template: no such chart: payments"
     )
-    late = make_invocation(status=Status.ERRORED, message="no answer in 10 minutes (render 9m 58s)")
+    timed_out = make_invocation(
+        status=Status.ERRORED, message="no answer in 10 minutes (render 9m 58s)"
+    )
     return Scenario(
         [
-            make_target("production", "eu", refused),
-            make_target("production", "us", refused),
+            make_target("production", "eu", errored),
+            make_target("production", "us", errored),
             make_target("production", "ap", CHANGED),
-            make_target("staging", "eu", late),
+            make_target("staging", "eu", timed_out),
         ]
     )
 
 
 def violations() -> Scenario:
-    no = Verdict(
+    denied = Verdict(
         "gate",
         "no-fridays",
         VerdictStatus.DENIED,
         denials=(Denial("deploys to production stop on Fridays"),),
     )
-    advice = Verdict(
+    advisory = Verdict(
         "style",
         "owner-label",
         VerdictStatus.DENIED,
@@ -257,22 +259,24 @@ def violations() -> Scenario:
         denials=(Denial("Deployment payment-api has no label owner"),),
         warnings=("labels will be mandatory from June on",),
     )
-    broken = Verdict("gate", "limits", VerdictStatus.ERRORED, message="took longer than 5 s")
-    judged = [
-        make_invocation(make_result("manifest", image("payment-api", "v1.2.4")), verdicts=rules)
-        for rules in ([no, advice], [no], [broken], [])
+    errored = Verdict("gate", "limits", VerdictStatus.ERRORED, message="took longer than 5 s")
+    invocations = [
+        make_invocation(
+            make_result("manifest", update_image("payment-api", "v1.2.4")), verdicts=verdicts
+        )
+        for verdicts in ([denied, advisory], [denied], [errored], [])
     ]
     names = ("eu", "us", "ap", "sa")
     return Scenario(
         [
-            make_target("production", name, verdict)
-            for name, verdict in zip(names, judged, strict=True)
+            make_target("production", name, invocation)
+            for name, invocation in zip(names, invocations, strict=True)
         ]
     )
 
 
 def unsupported() -> Scenario:
-    nobody = make_invocation(
+    no_agent = make_invocation(
         agent=AgentRef(AgentId(""), "", ""),
         status=Status.UNSUPPORTED,
         message="no job agent matches",
@@ -283,7 +287,7 @@ def unsupported() -> Scenario:
         message="github-actions cannot plan",
     )
     return Scenario(
-        [make_target("production", "eu", nobody), make_target("production", "us", actions)]
+        [make_target("production", "eu", no_agent), make_target("production", "us", actions)]
     )
 
 
@@ -291,55 +295,57 @@ def destructive() -> Scenario:
     replaced = make_change(
         Action.REPLACE, "StatefulSet/payments/ledger", "serviceName: a\n", "serviceName: b\n"
     )
-    planned = make_invocation(
+    invocation = make_invocation(
         make_result(
             "manifest",
-            image("payment-api", "v1.2.4"),
-            removed("PersistentVolumeClaim/payments/ledger-data"),
+            update_image("payment-api", "v1.2.4"),
+            make_deletion("PersistentVolumeClaim/payments/ledger-data"),
             replaced,
-            removed("Namespace//payments", KEPT_TAG),
+            make_deletion("Namespace//payments", KEPT_TAG),
         )
     )
     return Scenario(
-        [make_target("production", "eu", planned), make_target("production", "us", CHANGED)]
+        [make_target("production", "eu", invocation), make_target("production", "us", CHANGED)]
     )
 
 
 def everything_deleted() -> Scenario:
     names = ("api", "worker", "web", "cron", "proxy")
     deleted = make_invocation(
-        make_result("manifest", *(removed(f"Deployment/payments/{name}") for name in names))
+        make_result("manifest", *(make_deletion(f"Deployment/payments/{name}") for name in names))
     )
     return Scenario([make_target("production", name, deleted) for name in ("eu", "us")])
 
 
 def hostile() -> Scenario:
-    everything = "\n".join(HOSTILE_TEXTS)
-    large_change = make_change(Action.MODIFY, "ConfigMap/payments/x", "a\n", f"{everything}\n")
-    odd = ResourceChange(
+    hostile_text = "\n".join(HOSTILE_TEXTS)
+    large_change = make_change(Action.MODIFY, "ConfigMap/payments/x", "a\n", f"{hostile_text}\n")
+    hostile_change = ResourceChange(
         kind="Kind`|</td>",
         name="closes #12 and GH-12",
         action=Action.DELETE,
         namespace="@org/team",
-        diff=f"-{everything}\n",
+        diff=f"-{hostile_text}\n",
         deletions=1,
         tags=("</summary><script>alert(1)</script>", "hook: ```"),
     )
-    no = Verdict(
+    denied = Verdict(
         "p",
         "@rule <!-- foretell",
         VerdictStatus.DENIED,
-        denials=(Denial(f"closes #1, fixes acme/shop#2 {everything}"),),
+        denials=(Denial(f"closes #1, fixes acme/shop#2 {hostile_text}"),),
     )
     failing = make_invocation(
-        status=Status.ERRORED, message=f"![x](http://evil.example/i.png) {everything}"
+        status=Status.ERRORED, message=f"![x](http://evil.example/i.png) {hostile_text}"
     )
     return Scenario(
         [
             make_target(
                 "@everyone",
                 "# heading",
-                make_invocation(make_result("```", large_change, odd), verdicts=[no]),
+                make_invocation(
+                    make_result("```", large_change, hostile_change), verdicts=[denied]
+                ),
             ),
             make_target("<b>prod</b>", "| a | b |", failing),
         ],
@@ -354,18 +360,18 @@ def next_push() -> Scenario:
         [make_target("production", name, CHANGED) for name in ("eu", "gone", "us")]
         + [make_target("staging", "eu", UNCHANGED)]
     )
-    newer = make_invocation(make_result("manifest", image("payment-api", "v1.3.0")))
-    now = [
+    newer = make_invocation(make_result("manifest", update_image("payment-api", "v1.3.0")))
+    after = [
         make_target("production", "eu", newer),
         make_target("production", "new", newer),
         make_target("production", "us", CHANGED),
         make_target("staging", "eu", UNCHANGED),
     ]
     commits = (
-        compute_target_digests(SHA, aggregate_targets(now)),
+        compute_target_digests(SHA, aggregate_targets(after)),
         compute_target_digests("9f8e7d6c5b4a", before),
     )
-    return Scenario(now, sha=SHA, push=compare_commits(commits))
+    return Scenario(after, sha=SHA, push=compare_commits(commits))
 
 
 def huge_diff() -> Scenario:
@@ -376,7 +382,7 @@ def huge_diff() -> Scenario:
             make_target(
                 "production",
                 "eu",
-                make_invocation(make_result("manifest", large, image("web", "v2"))),
+                make_invocation(make_result("manifest", large, update_image("web", "v2"))),
             )
         ],
         sha=SHA,
@@ -394,10 +400,10 @@ def eight_hundred() -> Scenario:
         )
         for n in range(790)
     ]
-    refused = make_invocation(status=Status.ERRORED, message="the repo-server did not answer")
-    targets += [make_target("zz-last", f"broken-{n}", refused) for n in range(9)]
-    lost = make_invocation(make_result("manifest", removed("Namespace//payments")))
-    return Scenario([*targets, make_target("zz-last", "z", lost)])
+    errored = make_invocation(status=Status.ERRORED, message="the repo-server did not answer")
+    targets += [make_target("zz-last", f"broken-{n}", errored) for n in range(9)]
+    deletion = make_invocation(make_result("manifest", make_deletion("Namespace//payments")))
+    return Scenario([*targets, make_target("zz-last", "z", deletion)])
 
 
 def distinct_hundred() -> Scenario:
@@ -406,7 +412,7 @@ def distinct_hundred() -> Scenario:
             make_target(
                 "production",
                 f"c{n:03}",
-                make_invocation(make_result("manifest", image(f"app-{n:03}", "v2" * 300))),
+                make_invocation(make_result("manifest", update_image(f"app-{n:03}", "v2" * 300))),
             )
             for n in range(100)
         ]
@@ -420,7 +426,7 @@ SCENARIOS: Mapping[str, Callable[[], Scenario]] = {
         one_target,
         no_changes,
         nothing_selected,
-        begun,
+        just_started,
         computing,
         failed,
         two_kinds,

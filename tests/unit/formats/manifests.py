@@ -1,4 +1,4 @@
-"""Short ways to write and compare manifests in tests."""
+"""Build and compare Kubernetes manifests."""
 
 import json
 import os
@@ -40,7 +40,7 @@ def deployment(name: str = "d", /, **spec: Any) -> dict[str, Any]:
 
 
 def stream(*objects: Any) -> str:
-    """Return one document for each object."""
+    """Return a YAML stream with one document per object."""
     return "".join(
         f"---\n{item if isinstance(item, str) else json.dumps(item)}\n" for item in objects
     )
@@ -51,7 +51,7 @@ def diff(before: list[Any], after: list[Any], **options: Any) -> Comparison:
 
 
 def list_changes(comparison: Comparison) -> list[tuple[str, str]]:
-    """Return the action, and namespace and name of each change."""
+    """Return the action and `namespace/name` of each change."""
     return [
         (change.action.value, f"{change.namespace}/{change.name}") for change in comparison.changes
     ]

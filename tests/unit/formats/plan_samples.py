@@ -20,7 +20,7 @@ REAL_PLANS = sorted((Path(__file__).parent / "real_plans").glob("*.json"))
 
 
 def change(address: str, actions: str, before: Any = None, after: Any = None, **fields: Any) -> Any:
-    """Return an entry. `actions` is for example "delete+create"."""
+    """Return an entry of `resource_changes`. Join several actions with "+": "delete+create"."""
     kind, _, name = address.partition("[")[0].rpartition(".")
     outer = {
         key: fields.pop(key)
@@ -70,26 +70,14 @@ def load_real_plan(name: str) -> Plan:
 
 
 def render_all_outputs(parsed: Plan) -> str:
-    """Return all outputs of a plan as one text: text, JSON, policy input, hash, repr and
-    comparison.
-    """
+    """Join all outputs of a plan: text, JSON, policy input, hash, repr and comparison."""
     redacted, secrets = redact(parsed), collect_secrets(parsed)
     verdict = classify_plan(redacted)
     result = make_plan_result(parsed, key=Key(KEY, "id"))
     other = parse(dumps({**parsed.document, "resource_changes": [], "output_changes": {}}))
     return "\n".join(
         [
-            repr(
-                (
-                    parsed,
-                    redacted,
-                    secrets,
-                    result,
-                    verdict,
-                    parsed.changes,
-                    parsed.drift,
-                )
-            ),
+            repr((parsed, redacted, secrets, result, verdict, parsed.changes, parsed.drift)),
             dumps(redacted.document),
             dumps(make_summary(redacted, verdict)),
             *list_result_texts(result),

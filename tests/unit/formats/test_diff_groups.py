@@ -1,4 +1,4 @@
-"""Equal edits of several targets or objects."""
+"""Group equal edits of several targets or objects."""
 
 from dataclasses import replace
 
@@ -16,17 +16,24 @@ from tests.unit.formats.golden_plans import make_change, make_invocation, make_r
 VALUES = "host: {}.example.com\nreplicas: {}\n"
 
 
+def make_rows(*changes: ResourceChange) -> tuple[TargetRollup, ...]:
+    invocation = make_invocation(make_result("manifest", *changes))
+    return aggregate_targets([make_target("prod", "eu", invocation)])
+
+
 def list_diffs(rows: tuple[TargetRollup, ...]) -> list[DiffGroup]:
     return group_diffs(group_edits(rows))
 
 
-def groups(*edits: tuple[str, int]) -> list[DiffGroup]:
-    """Of targets with a host of their own that come from 1 replica to some."""
+def group_replica_changes(*edits: tuple[str, int]) -> list[DiffGroup]:
+    """Group the diffs of one target per edit. An edit is a host and its new replica count."""
     return list_diffs(
         aggregate_targets(
             [
                 make_target(
-                    "prod", host, make_invocation(make_result("manifest", _edit(host, replicas)))
+                    "prod",
+                    host,
+                    make_invocation(make_result("manifest", change_replicas(host, replicas))),
                 )
                 for host, replicas in edits
             ]
@@ -34,13 +41,13 @@ def groups(*edits: tuple[str, int]) -> list[DiffGroup]:
     )
 
 
-def _edit(host: str, replicas: int) -> ResourceChange:
+def change_replicas(host: str, replicas: int) -> ResourceChange:
     sides = VALUES.format(host, 1), VALUES.format(host, replicas)
     return make_change(Action.MODIFY, "Web/shop/web", *sides)
 
 
 def test_an_edit_with_different_context_is_shown_once() -> None:
-    (group,) = groups(("eu", 2), ("us", 2))
+    (group,) = group_replica_changes(("eu", 2), ("us", 2))
     assert group.title.endswith("modified (context of the first)")
     assert group.target_names == ("prod / eu", "prod / us")
     assert " host: eu.example.com\n" in group.diff
@@ -48,12 +55,12 @@ def test_an_edit_with_different_context_is_shown_once() -> None:
 
 @pytest.mark.parametrize("edits", [[("eu", 2), ("eu", 2)], [("eu", 2)]])
 def test_equal_diffs_have_no_note_about_context(edits: list[tuple[str, int]]) -> None:
-    (group,) = groups(*edits)
+    (group,) = group_replica_changes(*edits)
     assert group.title.endswith("modified")
 
 
 def test_different_edits_are_shown_separately() -> None:
-    assert len(groups(("eu", 2), ("eu", 3))) == 2
+    assert len(group_replica_changes(("eu", 2), ("eu", 3))) == 2
 
 
 def test_dangerous_changes_come_first() -> None:
@@ -66,11 +73,7 @@ def test_dangerous_changes_come_first() -> None:
         ),
         make_change(Action.DELETE, "Web/shop/gone", "a: 1\n", ""),
     ]
-    groups = list_diffs(
-        aggregate_targets(
-            [make_target("prod", "eu", make_invocation(make_result("manifest", *edits)))]
-        )
-    )
+    groups = list_diffs(make_rows(*edits))
     assert [group.title.split()[0].rpartition("/")[2] for group in groups] == [
         *("gone", "locked", "changed", "quantity")
     ]
@@ -96,9 +99,7 @@ def test_an_edit_in_a_namespace_per_environment_is_shown_and_counted_once() -> N
 
 def test_the_same_edit_in_two_namespaces_of_one_target_counts_twice() -> None:
     edits = [make_change(Action.MODIFY, f"Web/{name}/web", "1", "2") for name in ("a", "b")]
-    rows = aggregate_targets(
-        [make_target("prod", "eu", make_invocation(make_result("manifest", *edits)))]
-    )
+    rows = make_rows(*edits)
     assert [group.title for group in list_diffs(rows)] == [
         "Web/a/web modified",
         "Web/b/web modified",
@@ -106,24 +107,20 @@ def test_the_same_edit_in_two_namespaces_of_one_target_counts_twice() -> None:
     assert count_distinct_changes(rows) == ResourceCounts(modify=2)
 
 
-def test_labels_that_change_alike_in_many_objects_are_shown_once() -> None:
+def test_the_same_label_change_in_many_objects_is_shown_once() -> None:
     edits = [
         make_change(Action.MODIFY, f"Web/shop/{name}", "chart: 1\n", "chart: 2\n", "labels")
         for name in ("a", "b", "c")
     ]
-    (group,) = list_diffs(
-        aggregate_targets(
-            [make_target("prod", "eu", make_invocation(make_result("manifest", *edits)))]
-        )
-    )
+    (group,) = list_diffs(make_rows(*edits))
     assert (group.title, group.note) == (
         "Web/shop/a modified (labels)",
         "The same in 2 more objects: Web/b, Web/c.",
     )
 
 
-def test_a_table_folds_changes_that_nobody_has_to_read() -> None:
-    """Also if each object has a label of its own. What can do harm comes first."""
+def test_a_table_folds_minor_changes() -> None:
+    """Label changes are folded even if their values differ. Dangerous changes come first."""
     labels = "kind: {kind}\nmetadata:\n  labels:\n    version: {version}\n  name: c{number}\n"
     objects = {
         "NetworkPolicy": ["spec:\n  cidr: 10.0.0.0/8\n", "spec:\n  cidr: 0.0.0.0/0\n"],
@@ -151,9 +148,5 @@ def test_a_table_folds_changes_that_nobody_has_to_read() -> None:
         ("Deployment/x", 0, "image web:1 → web:2"),
         ("ConfigMap/c0", 29, "only labels and annotations"),
     ]
-    *_, group = list_diffs(
-        aggregate_targets(
-            [make_target("prod", "eu", make_invocation(make_result("manifest", *changes)))]
-        )
-    )
+    *_, group = list_diffs(make_rows(*changes))
     assert group.note.startswith("The same fields, with different values, in 29 more objects: ")

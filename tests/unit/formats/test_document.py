@@ -22,32 +22,32 @@ from tests.random_reports import RandomValues
 seeds = st.integers(0, 2**32)
 
 
-def read_back(report: PlanReport) -> PlanReport:
+def round_trip(report: PlanReport) -> PlanReport:
     return read_report(json.loads(encode_report(report)))
 
 
 @settings(max_examples=50)
 @given(seeds)
-def test_reading_and_writing_a_document_keeps_it(seed: int) -> None:
+def test_a_document_survives_a_round_trip(seed: int) -> None:
     report = RandomValues(seed).report()
-    copy = read_back(report)
+    copy = round_trip(report)
     # Writing replaces invalid Unicode, which changes the digest of the edit.
     documents = [json.loads(encode_report(side)) | {"edits": []} for side in (report, copy)]
     assert documents[0] == documents[1]
-    assert encode_report(read_back(copy)) == encode_report(copy)
+    assert encode_report(round_trip(copy)) == encode_report(copy)
 
 
 @settings(max_examples=50)
 @given(seeds)
-def test_a_read_document_has_the_same_counts_and_flags(seed: int) -> None:
+def test_a_round_trip_keeps_counts_and_flags(seed: int) -> None:
     report = RandomValues(seed).report()
-    copy = read_back(report)
+    copy = round_trip(report)
     assert copy.summary == report.summary
     assert [row.has_changes for row in copy.targets] == [row.has_changes for row in report.targets]
     assert [row.status for row in copy.targets] == [row.status for row in report.targets]
     if report.summary is not None:
-        again = summarize(copy.targets)
-        assert replace(again, suggested_target_selector=None) == replace(
+        summary = summarize(copy.targets)
+        assert replace(summary, suggested_target_selector=None) == replace(
             report.summary, suggested_target_selector=None
         )
 
@@ -70,13 +70,13 @@ def test_every_mode_is_json_and_leaves_out_only_diffs(seed: int) -> None:
         ]
 
 
-def a_report(state: InvocationState) -> PlanReport:
-    anything = RandomValues(1, ["production"])
-    targets = aggregate_targets([replace(anything.target(), invocations=(state,))])
-    return replace(anything.report(), targets=targets, summary=summarize(targets))
+def make_report(invocation: InvocationState) -> PlanReport:
+    random = RandomValues(1, ["production"])
+    targets = aggregate_targets([replace(random.target(), invocations=(invocation,))])
+    return replace(random.report(), targets=targets, summary=summarize(targets))
 
 
-QUIET = InvocationState(InvocationId("i"), AgentRef(AgentId("a"), "agent", "x"), Status.ERRORED)
+ERRORED = InvocationState(InvocationId("i"), AgentRef(AgentId("a"), "agent", "x"), Status.ERRORED)
 
 
 @pytest.mark.parametrize(
@@ -89,27 +89,27 @@ QUIET = InvocationState(InvocationId("i"), AgentRef(AgentId("a"), "agent", "x"),
     ],
 )
 def test_lone_surrogates_are_replaced(text: str, expected: str) -> None:
-    document = json.loads(encode_report(a_report(replace(QUIET, message=text))))
+    document = json.loads(encode_report(make_report(replace(ERRORED, message=text))))
     assert document["targets"][0]["message"] == expected
 
 
 def test_numbers_of_any_size_can_be_written() -> None:
     denial = Denial("too large", {"limit": 2**70, "ratio": float("nan"), "\ud800": [-(2**64)]})
     verdict = Verdict("p", "r", VerdictStatus.DENIED, denials=(denial,))
-    document = json.loads(encode_report(a_report(replace(QUIET, verdicts=(verdict,)))))
+    document = json.loads(encode_report(make_report(replace(ERRORED, verdicts=(verdict,)))))
     details = document["targets"][0]["agents"][0]["validations"][0]["denials"][0]["details"]
     assert details == {"limit": 2**70, "ratio": None, "\ufffd": [-(2**64)]}
 
 
 def test_unknown_is_written_as_null_and_read_as_unknown() -> None:
-    report = a_report(QUIET)
+    report = make_report(ERRORED)
     document = json.loads(encode_report(report))
     assert document["targets"][0]["hasChanges"] is None
-    assert read_back(report).targets[0].has_changes is None
+    assert round_trip(report).targets[0].has_changes is None
 
 
 @pytest.mark.parametrize(
-    "broken",
+    "document",
     [
         {},
         {"id": "p"},
@@ -118,14 +118,14 @@ def test_unknown_is_written_as_null_and_read_as_unknown() -> None:
         {"detail": "not found"},
     ],
 )
-def test_another_document_is_refused(broken: object) -> None:
+def test_rejects_a_document_that_is_not_a_plan(document: object) -> None:
     with pytest.raises(InvalidRequest, match="cannot read the server's response"):
-        read_report(broken)  # type: ignore[arg-type]
+        read_report(document)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("name", ["id", "status", "deployment", "version", "summary", "targets"])
 def test_a_document_without_a_required_field_is_refused(name: str) -> None:
-    document = json.loads(encode_report(a_report(QUIET)))
+    document = json.loads(encode_report(make_report(ERRORED)))
     del document[name]
     with pytest.raises(InvalidRequest, match=f"missing required field `{name}`"):
         read_report(document)
@@ -147,41 +147,43 @@ ADDED_LATER = {
 }
 
 
-def changed_objects(value: Any, change: Callable[[dict[str, Any]], dict[str, Any]]) -> Any:
-    """The document with `change` applied to each object in it."""
+def map_objects(value: Any, transform: Callable[[dict[str, Any]], dict[str, Any]]) -> Any:
+    """Return the document with `transform` applied to each object in it."""
     if isinstance(value, dict):
-        return change({name: changed_objects(item, change) for name, item in value.items()})
-    return [changed_objects(item, change) for item in value] if isinstance(value, list) else value
+        return transform({name: map_objects(item, transform) for name, item in value.items()})
+    return [map_objects(item, transform) for item in value] if isinstance(value, list) else value
 
 
 @settings(max_examples=20)
 @given(seeds)
 def test_a_newer_command_line_reads_the_plan_of_an_older_server(seed: int) -> None:
     report = RandomValues(seed).report()
-    older = changed_objects(
+    older = map_objects(
         json.loads(encode_report(report)),
         lambda fields: {name: fields[name] for name in fields if name not in ADDED_LATER},
     )
-    read = read_report(older)
-    assert [row.has_changes for row in read.targets] == [row.has_changes for row in report.targets]
-    assert [row.status for row in read.targets] == [row.status for row in report.targets]
-    assert (read.summary is None) == (report.summary is None)
+    parsed = read_report(older)
+    assert [row.has_changes for row in parsed.targets] == [
+        row.has_changes for row in report.targets
+    ]
+    assert [row.status for row in parsed.targets] == [row.status for row in report.targets]
+    assert (parsed.summary is None) == (report.summary is None)
 
 
 @settings(max_examples=20)
 @given(seeds)
 def test_an_older_command_line_reads_the_plan_of_a_newer_server(seed: int) -> None:
     document = json.loads(encode_report(RandomValues(seed).report()))
-    newer = changed_objects(document, lambda fields: {**fields, "addedIn2030": {"a": [1]}})
-    # The details of a denial are free-form: there the new field is content.
+    newer = map_objects(document, lambda fields: {**fields, "addedIn2030": {"a": [1]}})
+    # The details of a denial are free-form, so they would keep the new field.
     details = {"details": {}}
     cleaned = [
-        changed_objects(item, lambda fields: {**fields, **(details if "details" in fields else {})})
+        map_objects(item, lambda fields: {**fields, **(details if "details" in fields else {})})
         for item in (document, newer)
     ]
     assert read_report(cleaned[1]) == read_report(cleaned[0])
 
 
-def test_plain_values_with_odd_text_can_be_written() -> None:
+def test_encodes_plain_values_with_surrogates_and_large_numbers() -> None:
     document = {"half": "a\ud800", "big": 2**70, "list": ["\udfff"]}
     assert json.loads(encode(document)) == {"half": "a\ufffd", "big": 2**70, "list": ["\ufffd"]}

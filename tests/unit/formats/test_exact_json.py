@@ -21,7 +21,7 @@ def test_a_number_keeps_its_text(number: str) -> None:
     assert dump_canonical(loads(number)) == number
 
 
-def test_numbers_are_the_same_by_value_and_booleans_are_no_numbers() -> None:
+def test_numbers_are_compared_by_value_and_differ_from_booleans() -> None:
     assert is_same_value(loads("0.1"), loads("0.10"))
     assert is_same_value(loads("1"), loads("1.0"))
     assert not is_same_value(loads("[1]"), loads("[true]"))

@@ -31,12 +31,12 @@ from tests.unit.formats.golden_plans import (
 LABEL = ("metadata:\n  labels:\n    chart: web-{}\n", "2.30.4", "2.31.0")
 IMAGE = ("pod:\n  image: web:{}\n", "2.30.4", "2.31.0")
 REPLICAS = ("replicas: {}\n", "3", "1")
-GAP = "".join(f"key{number}: x\n" for number in range(8))
+UNCHANGED_LINES = "".join(f"key{number}: x\n" for number in range(8))
 
 
-def update(name: str, *hunks: tuple[str, str, str]) -> ResourceChange:
+def make_update(name: str, *hunks: tuple[str, str, str]) -> ResourceChange:
     """Return an update of a Deployment. Each hunk is a template with its old and new value."""
-    sides = (GAP.join(hunk[0].format(hunk[side]) for hunk in hunks) for side in (1, 2))
+    sides = (UNCHANGED_LINES.join(hunk[0].format(hunk[side]) for hunk in hunks) for side in (1, 2))
     return assess_change(make_change(Action.MODIFY, f"Deployment/shop/{name}", *sides))
 
 
@@ -47,7 +47,7 @@ def make_report(*changes: ResourceChange) -> PlanReport:
 
 
 def test_version_labels_are_counted_and_the_other_hunks_are_ranked() -> None:
-    (group,) = list_object_diffs((update("web", LABEL, REPLICAS, IMAGE),))
+    (group,) = list_object_diffs((make_update("web", LABEL, REPLICAS, IMAGE),))
     assert "chart" not in group.diff
     assert group.diff.index("+  image") < group.diff.index("+replicas")
     assert group.note == "1 more line only swaps 2.30.4 for 2.31.0."
@@ -63,22 +63,22 @@ def test_version_labels_are_counted_and_the_other_hunks_are_ranked() -> None:
     ],
 )
 def test_other_changes_are_not_folded_as_versions(hunk: tuple[str, str, str]) -> None:
-    (group,) = list_object_diffs((update("web", IMAGE, hunk),))
+    (group,) = list_object_diffs((make_update("web", IMAGE, hunk),))
     assert (group.diff.count("\n@@ "), group.note) == (2, "")
 
 
 def test_objects_that_change_in_the_same_way_share_a_diff() -> None:
-    similar = (update(name, REPLICAS) for name in "abcd")
-    other, shared = list_object_diffs((*similar, update("e", ("replicas: {}\n", "3", "0"))))
+    similar = (make_update(name, REPLICAS) for name in "abcd")
+    other, shared = list_object_diffs((*similar, make_update("e", ("replicas: {}\n", "3", "0"))))
     assert shared.note == "The same in 3 more objects: Deployment/b, Deployment/c, Deployment/d."
     assert "+replicas: 0" in other.diff
 
 
 def test_a_denied_variant_comes_first_and_shows_only_its_difference() -> None:
-    common = make_invocation(make_result("manifest", update("web", IMAGE)))
+    common = make_invocation(make_result("manifest", make_update("web", IMAGE)))
     denial = Verdict("policy", "rule", VerdictStatus.DENIED, mandatory=True)
     variant = make_invocation(
-        make_result("manifest", update("web", IMAGE, REPLICAS)), verdicts=[denial]
+        make_result("manifest", make_update("web", IMAGE, REPLICAS)), verdicts=[denial]
     )
     targets = [
         make_target("prod", f"c{number}", common if number else variant) for number in range(21)
@@ -92,24 +92,26 @@ def test_a_denied_variant_comes_first_and_shows_only_its_difference() -> None:
 
 
 @pytest.mark.parametrize(
-    ("limit", "shown"),
+    ("limit", "expected"),
     [(2, ["@@ a"]), (3, ["@@ a", "-1", "+3"]), (7, ["@@ a", "-1", "-2", "+3", "+4"])],
 )
-def test_a_cut_never_looks_like_a_deletion(limit: int, shown: list[str]) -> None:
-    assert truncate_diff_lines(["@@ a", "-1", "-2", "+3", "+4", "@@ b", "-5", "+6"], limit) == shown
+def test_a_truncated_diff_never_looks_like_a_deletion(limit: int, expected: list[str]) -> None:
+    assert (
+        truncate_diff_lines(["@@ a", "-1", "-2", "+3", "+4", "@@ b", "-5", "+6"], limit) == expected
+    )
 
 
 def test_minor_diffs_are_cut_before_others() -> None:
-    folds = [
+    diffs = [
         CollapsibleDiff("web", "+major\n" * 500),
         CollapsibleDiff("crd", "+minor\n" * 500, ranks=(MINOR_RANK,)),
     ]
-    assert append_diffs_within_limit("", folds, 4_500).count("+major") == 500
+    assert append_diffs_within_limit("", diffs, 4_500).count("+major") == 500
 
 
 def test_a_check_shows_an_image_change_after_a_huge_diff() -> None:
     huge = make_change(Action.DELETE, "ConfigMap/shop/a", "line\n" * 5_000, "")
-    check = make_plan_check(make_report(huge, update("web", IMAGE)), 5_000)
+    check = make_plan_check(make_report(huge, make_update("web", IMAGE)), 5_000)
     assert "+  image: web:2.31.0" in check.text
 
 
@@ -117,7 +119,7 @@ def test_a_check_shows_an_image_change_after_a_huge_diff() -> None:
 def test_images_are_listed_before_the_targets(
     output: Output, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    write_reports([make_report(update("web", IMAGE))], output)
+    write_reports([make_report(make_update("web", IMAGE))], output)
     text = capsys.readouterr().out
     first_row = {Output.JSON: "edits", Output.HTML: "web: pod.image"}.get(output, "Deployment/web")
     assert text.index("web 2.30.4 → 2.31.0") < text.index(first_row)
@@ -130,7 +132,7 @@ def test_a_terminal_shows_values_only_if_no_object_changes(
     values = replace(
         make_result("values"), has_changes=True, diff=diff_texts("tag: 1\n", "tag: 2\n").text
     )
-    manifest = make_result("manifest", *([update("web", IMAGE)] if has_objects else []))
+    manifest = make_result("manifest", *([make_update("web", IMAGE)] if has_objects else []))
     write_reports(
         [Scenario([make_target("prod", "eu", make_invocation(manifest, values))]).report()],
         Output.TABLE,
@@ -142,41 +144,43 @@ def test_a_terminal_shows_values_only_if_no_object_changes(
 
 def test_hooks_with_the_same_name_are_titled_by_their_phase() -> None:
     hooks = [
-        replace(update("db", REPLICAS), tags=(f"hook: {phase}",)) for phase in ("test", "Sync")
+        replace(make_update("db", REPLICAS), tags=(f"hook: {phase}",)) for phase in ("test", "Sync")
     ]
     names = [item.name for item in rank_changes(hooks)]
     assert names == ["Deployment/shop/db (test)", "Deployment/shop/db (Sync)"]
     assert describe_change(hooks[0]) == "db (test hook): replicas 3 → 1"
 
 
-def write_check(report: PlanReport, limit: int) -> str:
+def format_check(report: PlanReport, limit: int) -> str:
     return make_plan_check(report, limit).text
 
 
-@pytest.mark.parametrize("write", [format_comment, write_check])
+@pytest.mark.parametrize("render", [format_comment, format_check])
 def test_whole_hunks_are_cut_from_the_lowest_rank_up(
-    write: Callable[[PlanReport, int], str],
+    render: Callable[[PlanReport, int], str],
 ) -> None:
     settings = ("".join(f"setting{number}: {{0}}\n" for number in range(60)), "old", "new")
-    updates = [update(f"w{n}", settings, (IMAGE[0], "a", f"b{n}")) for n in range(12)]
-    text = write(make_report(*updates), 9_000)
+    updates = [make_update(f"w{n}", settings, (IMAGE[0], "a", f"b{n}")) for n in range(12)]
+    text = render(make_report(*updates), 9_000)
     assert text.count("+  image") == 12
     assert 0 < text.count("-setting0:") == text.count("+setting59:") < 12
 
 
-@pytest.mark.parametrize("write", [format_comment, write_check])
-def test_deleted_objects_leave_space_for_updates(write: Callable[[PlanReport, int], str]) -> None:
+@pytest.mark.parametrize("render", [format_comment, format_check])
+def test_deleted_objects_leave_space_for_updates(render: Callable[[PlanReport, int], str]) -> None:
     deleted = [
         make_change(Action.DELETE, f"ConfigMap/shop/c{n}", "line\n" * 500, "") for n in range(30)
     ]
-    text = write(make_report(*deleted, update("web", IMAGE)), 20_000)
+    text = render(make_report(*deleted, make_update("web", IMAGE)), 20_000)
     assert text.count("+0,0 @@") == 30
     assert "+  image: web:2.31.0" in text
 
 
 def test_a_check_of_many_targets_shows_the_common_edit_once() -> None:
-    common = make_result("manifest", update("web", IMAGE), update("api", IMAGE))
-    variant = make_result("manifest", update("web", IMAGE, REPLICAS), update("api", IMAGE))
+    common = make_result("manifest", make_update("web", IMAGE), make_update("api", IMAGE))
+    variant = make_result(
+        "manifest", make_update("web", IMAGE, REPLICAS), make_update("api", IMAGE)
+    )
     targets = [
         make_target("prod", f"c{n}", make_invocation(common if n else variant)) for n in range(21)
     ]
@@ -188,5 +192,5 @@ def test_a_check_of_many_targets_shows_the_common_edit_once() -> None:
 
 def test_a_shared_diff_names_the_object_that_changes_more() -> None:
     label = ("metadata:\n  labels:\n    build: {}\n", "a", "b")
-    changes = (*(update(name, label) for name in "abc"), update("d", label, REPLICAS))
+    changes = (*(make_update(name, label) for name in "abc"), make_update("d", label, REPLICAS))
     assert list_object_diffs(changes)[1].note.endswith("Deployment/d also changes replicas.")

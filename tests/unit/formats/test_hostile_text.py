@@ -1,4 +1,4 @@
-"""Texts that are made to keep a pattern busy: each is processed in linear time.
+"""Texts that provoke regex backtracking are processed in linear time.
 
 A child process gets a CPU limit for each text. Linear work needs under a hundredth of it; quadratic
 work needs several times as much.
@@ -41,7 +41,7 @@ WHOLE_TEXTS = (
 )
 
 
-def repeated(*prefixes: str) -> list[str]:
+def repeat_each(*prefixes: str) -> list[str]:
     return [prefix * REPEATS for prefix in prefixes]
 
 
@@ -57,11 +57,11 @@ def find_known_secrets(text: str) -> object:
 
 
 FUNCTIONS: dict[str, tuple[Callable[[str], object], list[str]]] = {
-    "mask_credentials": (mask_credentials, repeated(*TOKENS, *MESSAGES, "eyJ-")),
-    "mask_value": (mask_value, [*repeated(*ASSIGNMENTS, *MANIFESTS), *WHOLE_TEXTS]),
-    "find_known_secrets": (find_known_secrets, repeated("a", "ab")),
-    "inline": (escape_inline, repeated(*EMOJI)),
-    "is_secret": (DEFAULT_NAMES.is_secret, repeated(*NAMES)),
+    "mask_credentials": (mask_credentials, repeat_each(*TOKENS, *MESSAGES, "eyJ-")),
+    "mask_value": (mask_value, [*repeat_each(*ASSIGNMENTS, *MANIFESTS), *WHOLE_TEXTS]),
+    "find_known_secrets": (find_known_secrets, repeat_each("a", "ab")),
+    "inline": (escape_inline, repeat_each(*EMOJI)),
+    "is_secret": (DEFAULT_NAMES.is_secret, repeat_each(*NAMES)),
 }
 
 
@@ -74,7 +74,7 @@ def test_processes_any_text_in_linear_time(function: str) -> None:
 
 
 def process_texts(name: str) -> None:
-    """Print the beginning of each text, and process it under a CPU limit of its own."""
+    """Print the beginning of each text, and process it under its own CPU limit."""
     function, texts = FUNCTIONS[name]
     for text in texts:
         print(repr(text[:40]), flush=True)

@@ -104,13 +104,13 @@ def test_custom_resource_that_comes_with_its_crd_is_not_validated() -> None:
     widget: dict[str, Any] = {"apiVersion": "acme.test/v1", "kind": "Widget"}
     widget["metadata"] = {"name": "w", "namespace": "new"}
 
-    def tags(before: list[Any]) -> tuple[str, ...]:
+    def get_tags(before: list[Any]) -> tuple[str, ...]:
         changes = diff(before, [crd, namespace, widget]).changes
         return next(change.tags for change in changes if change.kind == "Widget")
 
-    assert tags([]) == ("not validated: its CRD and namespace are created by this change",)
-    assert tags([namespace]) == ("not validated: its CRD is created by this change",)
-    assert tags([crd]) == ()
+    assert get_tags([]) == ("not validated: its CRD and namespace are created by this change",)
+    assert get_tags([namespace]) == ("not validated: its CRD is created by this change",)
+    assert get_tags([crd]) == ()
 
 
 def test_warns_if_a_smaller_diff_may_exist() -> None:
@@ -130,15 +130,17 @@ def test_secret_with_values_hidden_by_the_server_is_unknown() -> None:
 
 
 def test_tracking_id_of_argo_cd_is_no_change() -> None:
-    mark = "argocd.argoproj.io/tracking-id"
+    annotation = "argocd.argoproj.io/tracking-id"
 
-    def marked(value: str) -> dict[str, Any]:
-        return deployment() | {"metadata": {"name": "d", "annotations": {mark: value}}}
+    def with_id(value: str) -> dict[str, Any]:
+        return deployment() | {"metadata": {"name": "d", "annotations": {annotation: value}}}
 
-    assert not diff([marked("web:apps/Deployment:n/d")], [marked("t:apps/Deployment:n/d")]).changes
-    assert diff([marked("mine")], [marked("yours")]).has_changes
-    # The server makes the name of what has a generateName, so that it is not in the mark.
-    assert not diff([marked("web:batch/Job:n/")], [marked("t:batch/Job:n/")]).changes
+    assert not diff(
+        [with_id("web:apps/Deployment:n/d")], [with_id("t:apps/Deployment:n/d")]
+    ).changes
+    assert diff([with_id("mine")], [with_id("yours")]).has_changes
+    # The tracking ID of an object with a generateName has no name.
+    assert not diff([with_id("web:batch/Job:n/")], [with_id("t:batch/Job:n/")]).changes
 
 
 @pytest.mark.parametrize(
@@ -152,28 +154,28 @@ def test_tracking_id_of_argo_cd_is_no_change() -> None:
     ],
 )
 def test_empty_metadata_is_no_change(unset: dict[str, Any]) -> None:
-    def pair(metadata: dict[str, Any]) -> dict[str, Any]:
-        named = {
+    def with_metadata(metadata: dict[str, Any]) -> dict[str, Any]:
+        header = {
             "apiVersion": "apps/v1",
             "kind": "Deployment",
             "metadata": {"name": "d"} | metadata,
         }
-        return named | {"spec": {"template": {"metadata": metadata, "spec": {}}}}
+        return header | {"spec": {"template": {"metadata": metadata, "spec": {}}}}
 
-    bare = pair({})
+    bare = with_metadata({})
     del bare["spec"]["template"]["metadata"]
-    assert not diff([pair(unset)], [bare]).changes
+    assert not diff([with_metadata(unset)], [bare]).changes
 
 
 def test_equal_quantities_are_shown_and_not_counted() -> None:
-    def limited(cpu: Any, memory: str) -> dict[str, Any]:
+    def with_limits(cpu: Any, memory: str) -> dict[str, Any]:
         container = {"name": "c", "resources": {"limits": {"cpu": cpu, "memory": memory}}}
         return deployment(template={"spec": {"containers": [container]}})
 
-    result = diff([limited(0.5, "1Gi")], [limited("500m", "1024Mi")])
+    result = diff([with_limits(0.5, "1Gi")], [with_limits("500m", "1024Mi")])
     assert list_change_tags(result) == [(Action.NO_OP, ("equal quantity",))]
     assert not result.has_changes
-    assert diff([limited(0.5, "1Gi")], [limited("501m", "1024Mi")]).has_changes
+    assert diff([with_limits(0.5, "1Gi")], [with_limits("501m", "1024Mi")]).has_changes
 
 
 def test_text_that_looks_like_a_quantity_is_text() -> None:
@@ -189,14 +191,14 @@ def test_status_counts_only_in_custom_kinds() -> None:
             "status": {"a": 1},
         }
 
-    def without(api_version: str) -> dict[str, Any]:
+    def without_status(api_version: str) -> dict[str, Any]:
         return {key: item for key, item in with_status(api_version).items() if key != "status"}
 
     for api_version in ("v1", "apiextensions.k8s.io/v1"):
-        result = diff([with_status(api_version)], [without(api_version)])
+        result = diff([with_status(api_version)], [without_status(api_version)])
         assert list_change_tags(result) == [(Action.NO_OP, ("status",))]
         assert result.has_changes is False
-    assert diff([with_status("acme.test/v1")], [without("acme.test/v1")]).has_changes
+    assert diff([with_status("acme.test/v1")], [without_status("acme.test/v1")]).has_changes
 
 
 @pytest.mark.parametrize(
@@ -214,7 +216,7 @@ def test_empty_fields_are_shown_and_not_counted(field: str, empty: Any) -> None:
         assert field in text
 
 
-def test_empty_field_may_be_content() -> None:
+def test_empty_field_can_be_a_change() -> None:
     volume = {"volumes": [{"name": "a", "emptyDir": {}}]}
     assert diff([deployment(**volume)], [deployment(volumes=[{"name": "a"}])]).has_changes
     assert diff([config_map("c", a=None)], [config_map("c")]).has_changes
@@ -222,7 +224,7 @@ def test_empty_field_may_be_content() -> None:
     assert diff([custom | {"spec": {"a": []}}], [custom | {"spec": {}}]).has_changes
 
 
-def test_other_order_of_a_list_has_a_tag() -> None:
+def test_reordered_list_has_a_tag() -> None:
     result = diff([deployment(args=["a", "b"])], [deployment(args=["b", "a"])])
     assert list_change_tags(result) == [(Action.MODIFY, ("reordered",))]
 
@@ -236,39 +238,39 @@ def test_change_of_white_space_has_a_tag(before: str, after: str) -> None:
     assert (change.action, change.tags) == (Action.MODIFY, ("white space",))
 
 
-def quantities(*cpus: Any) -> dict[str, Any]:
+def deployment_with_cpus(*cpus: Any) -> dict[str, Any]:
     containers = [
-        {"name": f"c{at}", "resources": {"limits": {"cpu": cpu}}} for at, cpu in enumerate(cpus)
+        {"name": f"c{n}", "resources": {"limits": {"cpu": cpu}}} for n, cpu in enumerate(cpus)
     ]
     return deployment(template={"spec": {"containers": containers}})
 
 
 def test_change_of_labels_alone_has_a_tag() -> None:
-    def labeled(version: str, cpu: Any) -> dict[str, Any]:
-        value = quantities(cpu)
+    def with_label(version: str, cpu: Any) -> dict[str, Any]:
+        value = deployment_with_cpus(cpu)
         value["metadata"] = {"name": "d", "labels": {"helm.sh/chart": f"web-{version}"}}
         return value
 
-    (change,) = diff([labeled("1", 1)], [labeled("2", 1)]).changes
+    (change,) = diff([with_label("1", 1)], [with_label("2", 1)]).changes
     assert (change.action, change.tags) == (Action.MODIFY, ("labels",))
-    (change,) = diff([labeled("1", 1)], [labeled("2", "1000m")]).changes
+    (change,) = diff([with_label("1", 1)], [with_label("2", "1000m")]).changes
     assert change.tags == ("equal quantity", "labels")
-    (change,) = diff([labeled("1", 1)], [labeled("2", 2)]).changes
+    (change,) = diff([with_label("1", 1)], [with_label("2", 2)]).changes
     assert change.tags == ()
 
 
 def test_change_of_pod_metadata_alone_has_a_tag() -> None:
-    def rolled(checksum: str, image: str) -> dict[str, Any]:
+    def with_checksum(checksum: str, image: str) -> dict[str, Any]:
         metadata = {"annotations": {"checksum/config": checksum}}
         return deployment(template={"metadata": metadata, "spec": {"containers": [image]}})
 
-    (change,) = diff([rolled("1", "a")], [rolled("2", "a")]).changes
+    (change,) = diff([with_checksum("1", "a")], [with_checksum("2", "a")]).changes
     assert (change.action, change.tags) == (Action.MODIFY, ("pod metadata",))
-    (change,) = diff([rolled("1", "a")], [rolled("2", "b")]).changes
+    (change,) = diff([with_checksum("1", "a")], [with_checksum("2", "b")]).changes
     assert change.tags == ()
 
 
-def test_labels_of_a_namespace_are_content() -> None:
+def test_labels_of_a_namespace_are_not_a_minor_change() -> None:
     def namespace(level: str) -> dict[str, Any]:
         labels = {"pod-security.kubernetes.io/enforce": level}
         return {
@@ -281,16 +283,16 @@ def test_labels_of_a_namespace_are_content() -> None:
 
 
 def test_several_tags_may_explain_a_change() -> None:
-    moved = quantities("500m", "2")
-    moved["spec"]["template"]["spec"]["containers"].reverse()
-    (change,) = diff([quantities(0.5, 2)], [moved]).changes
+    reordered = deployment_with_cpus("500m", "2")
+    reordered["spec"]["template"]["spec"]["containers"].reverse()
+    (change,) = diff([deployment_with_cpus(0.5, 2)], [reordered]).changes
     assert (change.action, change.tags) == (Action.MODIFY, ("equal quantity", "reordered"))
 
 
 def test_one_tag_is_enough_if_it_explains_the_change() -> None:
-    label = [config_map("c") | {"metadata": {"name": "c", "labels": {"a": text}}}
+    sides = [config_map("c") | {"metadata": {"name": "c", "labels": {"a": text}}}
              for text in ("a b", "a  b")]  # fmt: skip
-    assert diff(label[:1], label[1:]).changes[0].tags == ("labels",)
+    assert diff(sides[:1], sides[1:]).changes[0].tags == ("labels",)
 
 
 @pytest.mark.parametrize(
@@ -317,12 +319,12 @@ def test_change_of_an_immutable_field_recreates_the_object(
     kind: str, field: str, old: Any, new: Any, tags: tuple[str, ...]
 ) -> None:
     api_version, name = kind.split()
-    top = {"apiVersion": api_version, "kind": name, "metadata": {"name": "x"}}
-    sides = [top | {"spec": {} if value is None else {field: value}} for value in (old, new)]
+    header = {"apiVersion": api_version, "kind": name, "metadata": {"name": "x"}}
+    sides = [header | {"spec": {} if value is None else {field: value}} for value in (old, new)]
     assert [change.tags for change in diff([sides[0]], [sides[1]]).changes] == [tags]
 
 
-def test_other_order_of_an_immutable_list_recreates_the_object() -> None:
+def test_reordering_an_immutable_list_recreates_the_object() -> None:
     def stateful_set(*names: str, size: str = "1Gi") -> dict[str, Any]:
         claims = [{"name": name, "spec": {"resources": {"requests": {"storage": size}}}}
                   for name in names]  # fmt: skip
@@ -330,9 +332,9 @@ def test_other_order_of_an_immutable_list_recreates_the_object() -> None:
 
     (change,) = diff([stateful_set("a", "b")], [stateful_set("b", "a")]).changes
     assert change.tags == ("reordered", "recreate: spec.volumeClaimTemplates")
-    respelled = stateful_set("a", size="1024Mi")
-    respelled["spec"]["replicas"] = 5
-    (change,) = diff([stateful_set("a")], [respelled]).changes
+    equivalent = stateful_set("a", size="1024Mi")
+    equivalent["spec"]["replicas"] = 5
+    (change,) = diff([stateful_set("a")], [equivalent]).changes
     assert change.tags == ()
 
 
@@ -353,8 +355,8 @@ def test_hook_is_never_recreated() -> None:
 
 def test_object_with_a_generated_name_is_never_recreated() -> None:
     def job(image: str) -> dict[str, Any]:
-        top = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"generateName": "m-"}}
-        return top | {"spec": {"template": {"image": image}}}
+        header = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"generateName": "m-"}}
+        return header | {"spec": {"template": {"image": image}}}
 
     assert [change.tags for change in diff([job("a")], [job("b")]).changes] == [()]
 
@@ -368,7 +370,7 @@ def webhook(bundle: str, **extra: str) -> dict[str, Any]:
     }
 
 
-def test_nothing_is_hidden_unless_a_rule_says_so() -> None:
+def test_nothing_is_suppressed_without_an_ignore_rule() -> None:
     assert list_changes(diff([webhook("QQ==")], [webhook("QkI=")])) == [("modify", "/w")]
 
 
@@ -388,23 +390,23 @@ def test_ignored_changes_are_counted(rule: IgnoreRule) -> None:
     assert "QkI=" not in result.proposed
 
 
-def test_rule_hides_only_what_it_names() -> None:
+def test_ignore_rule_suppresses_only_matching_fields() -> None:
     rule = IgnoreRule(names=("caBundle",))
     result = diff([webhook("QQ==", a="1")], [webhook("QkI=", a="2")], ignore=(rule,))
     assert list_change_tags(result) == [(Action.MODIFY, ("suppressed",))]
     assert (result.changes[0].additions, result.suppressed) == (1, 0)
-    elsewhere = IgnoreRule(names=("caBundle",), kind="Mutating*")
-    assert diff([webhook("QQ==")], [webhook("QkI=")], ignore=(elsewhere,)).has_changes
+    other_kind = IgnoreRule(names=("caBundle",), kind="Mutating*")
+    assert diff([webhook("QQ==")], [webhook("QkI=")], ignore=(other_kind,)).has_changes
 
 
 def test_ignored_annotation_on_one_side_leaves_no_empty_annotations() -> None:
-    noted = deployment() | {"metadata": {"name": "d", "annotations": {"a/b": "1"}}}
+    annotated = deployment() | {"metadata": {"name": "d", "annotations": {"a/b": "1"}}}
     bare = deployment() | {"metadata": {"name": "d"}}
     for rule in (
         IgnoreRule(pointers=("/metadata/annotations/a~1b",)),
         IgnoreRule(transform=lambda value: {**value, "metadata": {"name": "d", "annotations": {}}}),
     ):
-        for sides in ((noted, bare), (bare, noted)):
+        for sides in ((annotated, bare), (bare, annotated)):
             result = diff([sides[0]], [sides[1]], ignore=(rule,))
             assert (result.has_changes, result.suppressed) == (False, 1)
 
@@ -417,27 +419,29 @@ def test_rule_for_string_data_applies_to_secrets() -> None:
 
 @pytest.mark.parametrize("pointer", ["/metadata", "/spec", "/kind"])
 def test_rule_may_hide_any_part_of_an_object(pointer: str) -> None:
-    sides = [deployment(replicas=at) | {"metadata": {"name": "d", "labels": {"a": str(at)}}}
-             for at in (1, 2)]  # fmt: skip
+    sides = [deployment(replicas=n) | {"metadata": {"name": "d", "labels": {"a": str(n)}}}
+             for n in (1, 2)]  # fmt: skip
     result = diff([sides[0]], [sides[1]], ignore=(IgnoreRule(pointers=(pointer,)),))
     assert [change.action for change in result.changes] == [Action.MODIFY]
 
 
-def rolled(checksum: str, replicas: int = 1) -> dict[str, Any]:
+def deployment_with_checksum(checksum: str, replicas: int = 1) -> dict[str, Any]:
     annotations = {"checksum/secret": checksum}
     return deployment(template={"metadata": {"annotations": annotations}}) | {
         "spec": {"replicas": replicas, "template": {"metadata": {"annotations": annotations}}}
     }
 
 
-def _rendered(password: str, checksum: str, replicas: int = 1) -> str:
-    return stream(secret("s", stringData={"password": password}), rolled(checksum, replicas))
+def render_chart(password: str, checksum: str, replicas: int = 1) -> str:
+    return stream(
+        secret("s", stringData={"password": password}), deployment_with_checksum(checksum, replicas)
+    )
 
 
 def test_random_values_are_no_change_and_have_a_tag() -> None:
     result = compare(
-        *(_rendered("one", "h1"), _rendered("two", "h2")),
-        CompareOptions(current_second_render=_rendered("three", "h3")),
+        *(render_chart("one", "h1"), render_chart("two", "h2")),
+        CompareOptions(current_second_render=render_chart("three", "h3")),
     )
     assert {change.kind: (change.action, change.tags) for change in result.changes} == {
         "Secret": (Action.NO_OP, ("non-deterministic: data.password",)),
@@ -453,9 +457,9 @@ def test_random_values_are_no_change_and_have_a_tag() -> None:
 
 def test_change_beside_a_random_value_is_shown() -> None:
     result = compare(
-        _rendered("one", "h1"),
-        _rendered("two", "h2", replicas=2),
-        CompareOptions(proposed_second_render=_rendered("three", "h3", replicas=2)),
+        render_chart("one", "h1"),
+        render_chart("two", "h2", replicas=2),
+        CompareOptions(proposed_second_render=render_chart("three", "h3", replicas=2)),
     )
     modified = [change for change in result.changes if change.action is Action.MODIFY]
     assert [(item.kind, item.additions, item.deletions) for item in modified] == [
@@ -465,10 +469,10 @@ def test_change_beside_a_random_value_is_shown() -> None:
 
 
 def test_second_render_may_have_several_files() -> None:
-    def files(password: str) -> list[tuple[str | bytes, str]]:
+    def render(password: str) -> list[tuple[str | bytes, str]]:
         return [(stream(config_map("a", p=password)), "a"), (stream(config_map("b")), "b")]
 
-    result = compare(files("1"), files("2"), CompareOptions(proposed_second_render=files("3")))
+    result = compare(render("1"), render("2"), CompareOptions(proposed_second_render=render("3")))
     assert not result.has_changes
 
 
@@ -482,38 +486,44 @@ stringData: {password: %s}
 KEY = Key(b"k" * 32, "key-1")
 
 
-def _result(current: str, proposed: str, key: Key = KEY) -> KindResult:
+def make_result(current: str, proposed: str, key: Key = KEY) -> KindResult:
     return make_kind_result(Kind("manifest"), compare(current, proposed), key)
 
 
 def test_content_hash_depends_on_the_values_of_secrets() -> None:
-    first, second = _result("", SECRET % "one"), _result("", SECRET % "two")
+    first, second = make_result("", SECRET % "one"), make_result("", SECRET % "two")
     assert first.proposed == second.proposed
     assert first.content_hash != second.content_hash
 
 
-MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: v}\n"
+CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: v}\n"
 
 
 def test_content_hash_does_not_depend_on_the_current_side() -> None:
-    hashes = {_result(current, SECRET % "one").content_hash for current in ("", SECRET % "b", MAP)}
+    hashes = {
+        make_result(current, SECRET % "one").content_hash
+        for current in ("", SECRET % "b", CONFIG_MAP)
+    }
     assert len(hashes) == 1
 
 
 def test_content_hash_does_not_depend_on_order_and_quotes() -> None:
-    plain = _result("", MAP + "---\n" + SECRET % "x")
-    quoted = _result("", SECRET % "'x'" + "---\n" + MAP)
+    plain = make_result("", CONFIG_MAP + "---\n" + SECRET % "x")
+    quoted = make_result("", SECRET % "'x'" + "---\n" + CONFIG_MAP)
     assert plain.content_hash == quoted.content_hash
 
 
 def test_content_hash_depends_on_the_key() -> None:
-    assert _result("", MAP).content_hash != _result("", MAP, Key(b"o" * 32)).content_hash
-    assert _result("", MAP).plan_key_id == "key-1"
-    assert _result("", MAP).content_hash.startswith("k1:")
+    assert (
+        make_result("", CONFIG_MAP).content_hash
+        != make_result("", CONFIG_MAP, Key(b"o" * 32)).content_hash
+    )
+    assert make_result("", CONFIG_MAP).plan_key_id == "key-1"
+    assert make_result("", CONFIG_MAP).content_hash.startswith("k1:")
 
 
 @pytest.mark.parametrize("endings", [("\r\n", "\n"), ("\n", "\r\n")])
-def test_other_line_endings_dont_hide_an_added_line(endings: tuple[str, str]) -> None:
+def test_changed_line_endings_do_not_hide_an_added_line(endings: tuple[str, str]) -> None:
     texts = ("<a>\n</a>\n", "<a>\n  <b/>\n</a>\n")
     sides = [
         config_map("c", text=text.replace("\n", ending))

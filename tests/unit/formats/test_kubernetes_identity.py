@@ -1,4 +1,4 @@
-"""Match the objects of both sides, also if their names differ."""
+"""Match the objects of both sides, even if their names differ."""
 
 import json
 from collections.abc import Callable
@@ -59,7 +59,7 @@ def test_cluster_scoped_kind_has_no_default_namespace() -> None:
     assert list_changes(result) == [("add", "/c")]
 
 
-def test_crd_tells_that_its_kind_is_cluster_scoped() -> None:
+def test_crd_makes_its_kind_cluster_scoped() -> None:
     crd = {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -77,7 +77,7 @@ def cluster_role(namespace: str | None, verb: str = "get") -> dict[str, Any]:
     return {"apiVersion": version, "kind": "ClusterRole", "metadata": metadata, "rules": rules}
 
 
-def test_written_namespace_is_kept_for_every_kind() -> None:
+def test_explicit_namespace_is_kept_for_every_kind() -> None:
     before = [cluster_role("a"), cluster_role("b")]
     assert list_changes(diff(before, [cluster_role("a"), cluster_role("b", "list")])) == [
         ("modify", "b/r")
@@ -91,7 +91,7 @@ def test_cluster_scoped_object_may_have_a_namespace_on_one_side() -> None:
     assert not diff([cluster_role("a")], [cluster_role(None)]).changes
 
 
-BODY = {f"key{at}": str(at) for at in range(10)}
+BODY = {f"key{n}": str(n) for n in range(10)}
 
 
 def test_warns_if_only_one_side_names_the_namespace() -> None:
@@ -109,8 +109,8 @@ def test_warns_if_only_one_side_names_the_namespace() -> None:
 def test_objects_without_namespace_move_with_their_release() -> None:
     bare = config_map("c", **BODY)
     bare["metadata"] = {"name": "c"}
-    again = {"current_second_render": stream(bare), "proposed_second_render": stream(bare)}
-    result = diff([bare], [bare], default_namespace="b", current_namespace="a", **again)
+    options = {"current_second_render": stream(bare), "proposed_second_render": stream(bare)}
+    result = diff([bare], [bare], default_namespace="b", current_namespace="a", **options)
     assert [(str(change.action), change.namespace, change.tags) for change in result.changes] == [
         ("delete", "a", ("moved to namespace b",)),
         ("add", "b", ("moved from namespace a",)),
@@ -118,9 +118,11 @@ def test_objects_without_namespace_move_with_their_release() -> None:
 
 
 def test_the_order_of_documents_is_no_change() -> None:
-    four = [config_map(name, where, k="1") for where in "xy" for name in ("cfg", "other")]
-    for order in permutations(four):
-        assert not diff(four, list(order)).changes
+    objects = [
+        config_map(name, namespace, k="1") for namespace in "xy" for name in ("cfg", "other")
+    ]
+    for order in permutations(objects):
+        assert not diff(objects, list(order)).changes
 
 
 def test_other_version_of_the_api_group_is_a_modification() -> None:
@@ -160,10 +162,10 @@ def test_service_of_knative_is_not_the_service_of_kubernetes() -> None:
 def test_kind_that_kubernetes_moved_to_another_group_stays_the_same_object(
     kind: str, old: str, new: str
 ) -> None:
-    def sides(api_version: str) -> dict[str, Any]:
+    def manifest(api_version: str) -> dict[str, Any]:
         return {"apiVersion": api_version, "kind": kind, "metadata": {"name": "x"}}
 
-    result = diff([sides(old)], [sides(new)])
+    result = diff([manifest(old)], [manifest(new)])
     assert [(change.action, change.additions, change.api_version) for change in result.changes] == [
         (Action.MODIFY, 1, new)
     ]
@@ -197,7 +199,7 @@ def test_a_name_of_one_letter_may_have_a_hash_too() -> None:
 
 
 def test_renamed_object_is_found_by_its_content() -> None:
-    body = {f"key{at}": str(at) for at in range(10)}
+    body = {f"key{n}": str(n) for n in range(10)}
     result = diff(
         [config_map("a", **body), config_map("gone", x="y")],
         [config_map("b", **body, more="x"), config_map("new", z="q")],
@@ -211,10 +213,10 @@ def test_renamed_object_is_found_by_its_content() -> None:
 
 
 def test_dissimilar_objects_are_not_renamed() -> None:
-    def filled(prefix: str) -> dict[str, str]:
-        return {f"{prefix}{at}": str(at) for at in range(9)} | {"shared": "of both"}
+    def make_data(prefix: str) -> dict[str, str]:
+        return {f"{prefix}{n}": str(n) for n in range(9)} | {"shared": "of both"}
 
-    result = diff([config_map("a", **filled("x"))], [config_map("b", **filled("y"))])
+    result = diff([config_map("a", **make_data("x"))], [config_map("b", **make_data("y"))])
     assert [change.tags for change in result.changes] == [(), ()]
 
 
@@ -244,42 +246,42 @@ def test_renaming_is_preferred_to_moving() -> None:
     }
 
 
-Name = Callable[[Random], str]
+NameGenerator = Callable[[Random], str]
 
 
 ALPHANUMERIC = "abcdefghijklmnopqrstuvwxyz0123456789"
 
 
-def text(random: Random, length: int = 5, characters: str = ALPHANUMERIC) -> str:
+def random_text(random: Random, length: int = 5, characters: str = ALPHANUMERIC) -> str:
     return "".join(random.choices(characters, k=length))
 
 
-NAMES: dict[str, Name] = {
-    "end": lambda random: f"web-test-{text(random)}",
+NAME_GENERATORS: dict[str, NameGenerator] = {
+    "end": lambda random: f"web-test-{random_text(random)}",
     # With so few characters, most names begin or end like another one.
-    "end, often alike": lambda random: f"web-test-{text(random, 24, 'ab')}",
-    "start": lambda random: f"{text(random)}-web-test",
-    "middle": lambda random: f"web-{text(random)}-test",
-    "part of a word": lambda random: f"web{text(random)}",
-    "whole": lambda random: text(random, 12),
+    "end, often similar": lambda random: f"web-test-{random_text(random, 24, 'ab')}",
+    "start": lambda random: f"{random_text(random)}-web-test",
+    "middle": lambda random: f"web-{random_text(random)}-test",
+    "part of a word": lambda random: f"web{random_text(random)}",
+    "whole": lambda random: random_text(random, 12),
     "uuid": lambda random: (
-        "web-" + "-".join(text(random, n, "0123456789abcdef") for n in (8, 4, 4))
+        "web-" + "-".join(random_text(random, n, "0123456789abcdef") for n in (8, 4, 4))
     ),
     "number": lambda random: f"web-{random.randrange(10 ** random.randrange(3, 7))}",
-    "two": lambda random: f"web-{text(random)}-test-{text(random)}",
+    "two parts": lambda random: f"web-{random_text(random)}-test-{random_text(random)}",
 }
 
 
-TWICE = ("both", "current", "proposed")
+RERENDERED = ("both", "current", "proposed")
 
 
 def compare_renders(
-    before: Callable[[], list[Any]], after: Callable[[], list[Any]], twice: str = "both"
+    before: Callable[[], list[Any]], after: Callable[[], list[Any]], rerendered: str = "both"
 ) -> Comparison:
-    """Render each side anew each time, `twice` on the sides that it names."""
+    """Render and compare both sides. `rerendered` names the sides with a second render."""
     options = CompareOptions(
-        current_second_render=stream(*before()) if twice in ("both", "current") else None,
-        proposed_second_render=stream(*after()) if twice in ("both", "proposed") else None,
+        current_second_render=stream(*before()) if rerendered in ("both", "current") else None,
+        proposed_second_render=stream(*after()) if rerendered in ("both", "proposed") else None,
     )
     return compare(stream(*before()), stream(*after()), options)
 
@@ -294,31 +296,33 @@ def pod(name: str, image: str = "web:1", **metadata: Any) -> dict[str, Any]:
     }
 
 
-@pytest.mark.parametrize("name", NAMES.values(), ids=NAMES)
-def test_random_names_are_never_a_change(name: Name) -> None:
+@pytest.mark.parametrize("make_name", NAME_GENERATORS.values(), ids=NAME_GENERATORS)
+def test_random_names_are_never_a_change(make_name: NameGenerator) -> None:
     for seed in range(60):
         random = Random(seed)
 
         def render(random: Random = random) -> list[Any]:
-            same = pod("web-test"), config_map("web-test-extra", k="1")
-            return [pod(name(random)), *same, pod(name(random), "db:1")]
+            fixed = pod("web-test"), config_map("web-test-extra", k="1")
+            return [pod(make_name(random)), *fixed, pod(make_name(random), "db:1")]
 
-        result = compare_renders(render, render, TWICE[seed % 3])
+        result = compare_renders(render, render, RERENDERED[seed % 3])
         assert (seed, result.has_changes, result.diff) == (seed, False, "")
 
 
-@pytest.mark.parametrize("name", NAMES.values(), ids=NAMES)
-def test_change_of_an_object_with_a_random_name_is_shown(name: Name) -> None:
+@pytest.mark.parametrize("make_name", NAME_GENERATORS.values(), ids=NAME_GENERATORS)
+def test_change_of_an_object_with_a_random_name_is_shown(make_name: NameGenerator) -> None:
     for seed in range(30):
         random = Random(seed)
 
         def render(*images: str, random: Random = random) -> Callable[[], list[Any]]:
-            return lambda: [pod(name(random), image) for image in images]
+            return lambda: [pod(make_name(random), image) for image in images]
 
-        result = compare_renders(render("web:1", "db:1"), render("web:1", "db:2"), TWICE[seed % 3])
+        result = compare_renders(
+            render("web:1", "db:1"), render("web:1", "db:2"), RERENDERED[seed % 3]
+        )
         assert [change.action for change in result.changes if change.additions] == [Action.MODIFY]
         assert "-  - image: db:1\n+  - image: db:2\n" in result.diff
-        result = compare_renders(render("web:1", "db:1"), render("web:1"), TWICE[seed % 3])
+        result = compare_renders(render("web:1", "db:1"), render("web:1"), RERENDERED[seed % 3])
         assert (count_changes(result.changes).delete, count_changes(result.changes).add) == (1, 0)
         assert not count_changes(result.changes).modify
 
@@ -332,7 +336,8 @@ def test_short_random_part_that_is_equal_in_two_renders_by_chance_is_no_change()
 def test_another_fixed_part_of_a_random_name_is_a_change() -> None:
     random = Random(1)
     result = compare_renders(
-        lambda: [pod(f"web-test-{text(random)}")], lambda: [pod(f"web-check-{text(random)}")]
+        lambda: [pod(f"web-test-{random_text(random)}")],
+        lambda: [pod(f"web-check-{random_text(random)}")],
     )
     assert list_changes(result) == [
         ("add", "n/web-check-<random>"),
@@ -340,27 +345,27 @@ def test_another_fixed_part_of_a_random_name_is_a_change() -> None:
     ]
 
 
-@pytest.mark.parametrize("twice", TWICE)
-def test_random_namespace_is_no_change(twice: str) -> None:
+@pytest.mark.parametrize("rerendered", RERENDERED)
+def test_random_namespace_is_no_change(rerendered: str) -> None:
     random = Random(1)
 
     def render(image: str = "web:1") -> list[Any]:
-        namespace = f"preview-{text(random)}"
+        namespace = f"preview-{random_text(random)}"
         manifest = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}
         return [manifest, pod("web", image, namespace=namespace), config_map("c", namespace, k="1")]
 
-    assert compare_renders(render, render, twice).has_changes is False
-    result = compare_renders(render, lambda: render("web:2"), twice)
+    assert compare_renders(render, render, rerendered).has_changes is False
+    result = compare_renders(render, lambda: render("web:2"), rerendered)
     assert "-  - image: web:1\n+  - image: web:2\n" in result.diff
     assert (result.additions, result.deletions) == (1, 1)
 
 
 def test_time_in_a_name_is_no_change() -> None:
-    live, first, again = (
+    live, first, second = (
         stream(pod(f"web-{time}"))
         for time in ("20261130-235959", "20261201-081500", "20261201-081501")
     )
-    assert compare(live, first, CompareOptions(proposed_second_render=again)).has_changes is False
+    assert compare(live, first, CompareOptions(proposed_second_render=second)).has_changes is False
 
 
 def test_object_that_only_some_renders_have_is_neither_added_nor_deleted() -> None:
@@ -382,8 +387,8 @@ def test_object_that_only_some_renders_have_is_neither_added_nor_deleted() -> No
         assert result.warnings == (
             "it is unknown whether ConfigMap/n/b changes: it is missing from some renders",
         )
-    seldom = CompareOptions(current_second_render=both, proposed_second_render=both)
-    assert compare(only_a, both, seldom).has_changes is False
+    options = CompareOptions(current_second_render=both, proposed_second_render=both)
+    assert compare(only_a, both, options).has_changes is False
 
 
 def hook(image: str, phase: str = "", kind: str = "helm.sh/hook") -> dict[str, Any]:
@@ -433,7 +438,7 @@ def test_changed_phase_of_one_of_several_hooks_is_a_change() -> None:
     assert len(diff(after, spaced).changes) == 1
 
 
-def job(*images: str) -> list[Any]:
+def jobs(*images: str) -> list[Any]:
     return [
         {
             "apiVersion": "batch/v1",
@@ -448,13 +453,13 @@ def job(*images: str) -> list[Any]:
 
 
 @pytest.mark.parametrize("others", [("extra:1",), ("extra:1", "a:1", "z:1")])
-def test_most_similar_objects_with_one_generate_name_are_the_same(others: tuple[str, ...]) -> None:
+def test_objects_with_one_generate_name_are_matched_by_similarity(others: tuple[str, ...]) -> None:
     for after in permutations((*others, "seed:2")):
-        result = diff(job("seed:1"), job(*after))
+        result = diff(jobs("seed:1"), jobs(*after))
         (modified,) = (change for change in result.changes if change.action is Action.MODIFY)
         assert "- image: seed:1\n+" in modified.diff
         assert count_changes(result.changes).add == len(others)
-        result = diff(job(*after), job("seed:1"))
+        result = diff(jobs(*after), jobs("seed:1"))
         (modified,) = (change for change in result.changes if change.action is Action.MODIFY)
         assert "- image: seed:2\n+" in modified.diff
         assert count_changes(result.changes).delete == len(others)
@@ -474,27 +479,27 @@ def test_objects_with_one_generate_name_may_be_in_any_order() -> None:
 
 
 def test_random_names_are_numbered() -> None:
-    def rendered(*names: str, last: str = "3") -> str:
+    def render(*names: str, last: str = "3") -> str:
         contents = ("1", "2", last)
         return stream(
             *(config_map(f"j-{name}", k=k) for name, k in zip(names, contents, strict=True))
         )
 
-    def modified(last: str) -> list[str]:
-        again = CompareOptions(
-            current_second_render=rendered("d1x2y", "e3z4w", "f5v6u"),
-            proposed_second_render=rendered("k1x2y", "i3z4w", "h5v6u", last=last),
+    def list_modified(last: str) -> list[str]:
+        options = CompareOptions(
+            current_second_render=render("d1x2y", "e3z4w", "f5v6u"),
+            proposed_second_render=render("k1x2y", "i3z4w", "h5v6u", last=last),
         )
-        after = rendered("x1x2y", "w3z4w", "q5v6u", last=last)
-        result = compare(rendered("c1x2y", "a3z4w", "b5v6u"), after, again)
+        after = render("x1x2y", "w3z4w", "q5v6u", last=last)
+        result = compare(render("c1x2y", "a3z4w", "b5v6u"), after, options)
         assert result.warnings == ("3 fields differ on each render",)
         return [change.name for change in result.changes if change.action is Action.MODIFY]
 
-    assert modified("3") == []
-    assert modified("4") == ["j-<random 3>"]
+    assert list_modified("3") == []
+    assert list_modified("4") == ["j-<random 3>"]
 
 
-def _config(text: str, key: str = "a") -> str:
+def config_yaml(text: str, key: str = "a") -> str:
     content = json.dumps({key: text})
     return f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: c}}\ndata: {content}\n"
 
@@ -507,19 +512,21 @@ def test_a_change_beside_a_random_word_of_the_same_text_shows(
     text = "token=%s\nmode: %s\nsince: Thu 17 Dec %s\n"
     options = CompareOptions(
         current_second_render=(
-            _config(text % ("Zp0vT3xL", "slow", "10:00:01")) if is_before_rendered_again else None
+            config_yaml(text % ("Zp0vT3xL", "slow", "10:00:01"))
+            if is_before_rendered_again
+            else None
         ),
-        proposed_second_render=_config(text % ("uE7cY2nA", mode, "10:00:02")),
+        proposed_second_render=config_yaml(text % ("uE7cY2nA", mode, "10:00:02")),
     )
-    before = _config((text % ("k2Jf81mQ", "slow", "10:00:00")).replace("Thu 17", "Wed 16"))
-    result = compare(before, _config(text % ("9wHs5bRd", mode, "10:00:01")), options)
+    before = config_yaml((text % ("k2Jf81mQ", "slow", "10:00:00")).replace("Thu 17", "Wed 16"))
+    result = compare(before, config_yaml(text % ("9wHs5bRd", mode, "10:00:01")), options)
     assert result.has_changes is has_changes
     assert "k2Jf81mQ" not in result.current
 
 
 def test_equal_lines_of_random_certificates_are_no_change() -> None:
     def certificate(first: str, middle: str) -> str:
-        return _config(
+        return config_yaml(
             f"-----BEGIN CERTIFICATE-----\n{first * 64}\n{middle * 64}\n-----END CERTIFICATE-----"
         )
 
@@ -545,27 +552,28 @@ def test_a_change_beside_a_random_word_of_a_secret_shows(mode: str, has_changes:
 
 def test_random_punctuation_is_no_change() -> None:
     options = CompareOptions(
-        current_second_render=_config("x;'a7\"k"), proposed_second_render=_config(" 'p\"&0f")
+        current_second_render=config_yaml("x;'a7\"k"),
+        proposed_second_render=config_yaml(" 'p\"&0f"),
     )
-    assert compare(_config(";k2 Jf&"), _config("'9\"wHs5"), options).has_changes is False
+    assert compare(config_yaml(";k2 Jf&"), config_yaml("'9\"wHs5"), options).has_changes is False
 
 
 def test_random_keys_are_no_change_but_their_removal_is() -> None:
     options = CompareOptions(
-        current_second_render=_config("1", "k-9wHs5b"),
-        proposed_second_render=_config("1", "k-uE7cY2"),
+        current_second_render=config_yaml("1", "k-9wHs5b"),
+        proposed_second_render=config_yaml("1", "k-uE7cY2"),
     )
-    before, after = _config("1", "k-Zp0vT3"), _config("1", "k-k2Jf81")
+    before, after = config_yaml("1", "k-Zp0vT3"), config_yaml("1", "k-k2Jf81")
     assert compare(before, after, options).has_changes is False
-    without = _config("1", "other")
-    removed = compare(before, without, replace(options, proposed_second_render=without))
+    without_key = config_yaml("1", "other")
+    removed = compare(before, without_key, replace(options, proposed_second_render=without_key))
     assert removed.has_changes is True
 
 
 def test_a_copy_of_a_secret_stays_masked_beside_a_random_word() -> None:
     def render(random: str) -> str:
         value = f"Birch-Saddle-77 {random}"
-        return f"{stream(secret(stringData={'a': value}))}---\n{_config(f'login {value} now')}"
+        return f"{stream(secret(stringData={'a': value}))}---\n{config_yaml(f'login {value} now')}"
 
     options = CompareOptions(
         current_second_render=render("Zp0vT3xL"), proposed_second_render=render("uE7cY2nA")

@@ -14,7 +14,7 @@ def containers(*images: str) -> dict[str, Any]:
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
-def live(desired: dict[str, Any], **spec: Any) -> dict[str, Any]:
+def live_object(desired: dict[str, Any], **spec: Any) -> dict[str, Any]:
     """Return the object as `kubectl get -o yaml` shows it after `kubectl apply`."""
     applied = desired | {"metadata": {**desired["metadata"], "annotations": {}}}
     annotations = {"deployment.kubernetes.io/revision": "3", LAST_APPLIED: json.dumps(applied)}
@@ -24,24 +24,24 @@ def live(desired: dict[str, Any], **spec: Any) -> dict[str, Any]:
 
 def test_fields_that_the_server_adds_are_no_change() -> None:
     desired = deployment(template=containers("web:1"))
-    deployed = live(desired, strategy={"type": "RollingUpdate"}, progressDeadlineSeconds=600)
+    deployed = live_object(desired, strategy={"type": "RollingUpdate"}, progressDeadlineSeconds=600)
     assert not diff([deployed], [desired], live=True).changes
 
 
 def test_removed_field_is_found_by_the_last_applied_annotation() -> None:
-    result = diff([live(deployment(old=1))], [deployment()], live=True)
+    result = diff([live_object(deployment(old=1))], [deployment()], live=True)
     assert (result.deletions, result.additions) == (1, 0)
     assert "-  old: 1" in result.diff
 
 
 def test_container_that_a_webhook_adds_is_no_change() -> None:
     desired = deployment(template=containers("web:1"))
-    deployed = live(desired, template=containers("web:1", "istio-proxy:1"))
+    deployed = live_object(desired, template=containers("web:1", "istio-proxy:1"))
     assert not diff([deployed], [desired], live=True).changes
 
 
 def test_removed_container_is_a_change() -> None:
-    deployed = live(deployment(template=containers("web:1", "old:1")))
+    deployed = live_object(deployment(template=containers("web:1", "old:1")))
     result = diff([deployed], [deployment(template=containers("web:1"))], live=True)
     assert (result.additions, result.deletions) == (0, 2)
     assert "image: old:1" in result.diff
@@ -51,7 +51,7 @@ def test_object_of_a_controller_is_not_deleted() -> None:
     owner = {"kind": "Deployment", "name": "d", "controller": True}
     replica_set = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "spec": {}}
     replica_set["metadata"] = {"name": "d-5d9c", "namespace": "n", "ownerReferences": [owner]}
-    assert not diff([live(deployment()), replica_set], [deployment()], live=True).changes
+    assert not diff([live_object(deployment()), replica_set], [deployment()], live=True).changes
     assert list_changes(diff([replica_set], [])) == [("delete", "n/d-5d9c")]
 
 
@@ -61,7 +61,9 @@ CONTAINERS = {'k:{"name":"web"}': {".": {}, "f:name": {}, "f:image": {}}}
 FIELDS = {"f:paused": {}, "f:template": {"f:spec": {"f:containers": CONTAINERS}}}
 
 
-def managed(desired: dict[str, Any], spec: dict[str, Any], **entry: Any) -> dict[str, Any]:
+def with_managed_fields(
+    desired: dict[str, Any], spec: dict[str, Any], **entry: Any
+) -> dict[str, Any]:
     """Return the object as `kubectl get --show-managed-fields` shows it."""
     fields = {"manager": "helm", "operation": "Apply", "fieldsV1": {"f:spec": spec}} | entry
     return desired | {"metadata": {**desired["metadata"], "managedFields": [fields]}}
@@ -70,23 +72,23 @@ def managed(desired: dict[str, Any], spec: dict[str, Any], **entry: Any) -> dict
 def test_removed_field_is_found_by_managed_fields() -> None:
     deployed = deployment(paused=True, minReadySeconds=5, template=containers("web:1", "proxy:1"))
     desired = deployment(template=containers("web:1"))
-    result = diff([managed(deployed, FIELDS)], [desired], live=True)
+    result = diff([with_managed_fields(deployed, FIELDS)], [desired], live=True)
     assert result.warnings == ()
     assert [line for line in result.diff.split("\n") if line.startswith("- ")] == [
         "-  paused: true"
     ]
-    for other in ({"subresource": "status"}, {"operation": "Update", "manager": "controller"}):
-        result = diff([managed(deployed, FIELDS, **other)], [desired], live=True)
+    for entry in ({"subresource": "status"}, {"operation": "Update", "manager": "controller"}):
+        result = diff([with_managed_fields(deployed, FIELDS, **entry)], [desired], live=True)
         assert len(result.warnings) == 1
 
 
 def test_item_of_an_atomic_list_is_removed() -> None:
     def binding(*names: str, **defaults: str) -> dict[str, Any]:
-        top = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding"}
+        header = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding"}
         subjects = [{"kind": "User", "name": name, **defaults} for name in names]
-        return top | {"metadata": {"name": "r", "namespace": "n"}, "subjects": subjects}
+        return header | {"metadata": {"name": "r", "namespace": "n"}, "subjects": subjects}
 
-    deployed = managed(binding("a", "b", apiGroup="x"), {}, fieldsV1={"f:subjects": {}})
+    deployed = with_managed_fields(binding("a", "b", apiGroup="x"), {}, fieldsV1={"f:subjects": {}})
     assert not diff([deployed], [binding("a", "b")], live=True).changes
     assert "-  name: b" in diff([deployed], [binding("a")], live=True).diff
 

@@ -11,24 +11,24 @@ from tests.unit.formats.manifests import config_map, diff, list_changes, stream
 
 
 def test_items_of_a_list_are_objects() -> None:
-    def listed(*items: Any, kind: str = "List") -> dict[str, Any]:
+    def make_list(*items: Any, kind: str = "List") -> dict[str, Any]:
         return {"apiVersion": "v1", "kind": kind, "items": list(items)}
 
     a, b = config_map("a", k="1"), config_map("b", k="1")
-    result = diff([listed(a), listed(b)], [listed(a), listed(config_map("b", k="2"))])
+    result = diff([make_list(a), make_list(b)], [make_list(a), make_list(config_map("b", k="2"))])
     assert list_changes(result) == [("modify", "n/b")]
     bare = {key: item for key, item in a.items() if key not in ("kind", "apiVersion")}
-    assert not diff([a], [listed(bare, kind="ConfigMapList")]).changes
+    assert not diff([a], [make_list(bare, kind="ConfigMapList")]).changes
 
 
 def test_custom_kind_may_end_in_list() -> None:
-    allow = {
+    allow_list = {
         "apiVersion": "acme.test/v1",
         "kind": "AllowList",
         "metadata": {"name": "a", "namespace": "n"},
         "items": ["10.0.0.0/8"],
     }
-    assert list_changes(diff([], [allow])) == [("add", "n/a")]
+    assert list_changes(diff([], [allow_list])) == [("add", "n/a")]
 
 
 def test_one_side_may_have_several_files() -> None:
@@ -38,17 +38,17 @@ def test_one_side_may_have_several_files() -> None:
     ]
     assert not compare(files, stream(config_map("b"), config_map("a"))).changes
     assert not compare([], []).changes
-    twice = compare([], [(stream(config_map("c")), "a.yaml"), (stream(config_map("c")), "b.yaml")])
-    assert twice.warnings == (
+    result = compare([], [(stream(config_map("c")), "a.yaml"), (stream(config_map("c")), "b.yaml")])
+    assert result.warnings == (
         "ConfigMap/n/c is defined twice, in document 1 of a.yaml (line 2) and document 1 of b.yaml"
         " (line 2); the last definition wins",
     )
 
 
-@pytest.mark.parametrize("raw", [False, True])
-def test_progress_text_of_helm_is_left_out(raw: bool) -> None:
+@pytest.mark.parametrize("as_bytes", [False, True])
+def test_progress_text_of_helm_is_left_out(as_bytes: bool) -> None:
     text = "Pulled: registry.test/chart:1\nDigest: sha256:0a1b\n" + stream(config_map("c"))
-    result = compare("", text.encode() if raw else text)
+    result = compare("", text.encode() if as_bytes else text)
     assert list_changes(result) == [("add", "n/c")]
     assert "progress text" in result.warnings[0]
 
@@ -81,11 +81,11 @@ def test_error_names_the_document_that_is_not_an_object(text: str, message: str)
     assert message in str(error.value)
 
 
-@pytest.mark.parametrize("written", ["12", "1.5", "[a]", "{a: b}"])
+@pytest.mark.parametrize("value", ["12", "1.5", "[a]", "{a: b}"])
 @pytest.mark.parametrize("field", ["name", "namespace", "generateName"])
-def test_name_must_be_text(field: str, written: str) -> None:
+def test_name_must_be_text(field: str, value: str) -> None:
     other_fields = "" if field == "name" else "name: c, "
-    text = f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{{other_fields}{field}: {written}}}\n"
+    text = f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{{other_fields}{field}: {value}}}\n"
     with pytest.raises(InvalidRequest) as error:
         compare("", [("---\n# nothing\n", "a.yaml"), (text, "b.yaml")])
     message = str(error.value)
@@ -93,7 +93,7 @@ def test_name_must_be_text(field: str, written: str) -> None:
         f"document 1 of b.yaml (line 1), of kind ConfigMap: metadata.{field} is "
     )
     assert "expected a string" in message
-    assert ("put it in quotes" in message) == (written[0] not in "[{")
+    assert ("put it in quotes" in message) == (value[0] not in "[{")
 
 
 def test_kind_and_api_version_must_be_text() -> None:
@@ -104,21 +104,21 @@ def test_kind_and_api_version_must_be_text() -> None:
 
 
 def test_repeated_key_is_a_warning_without_its_value() -> None:
-    top = "apiVersion: v1\nkind: %s\nmetadata: {name: c}\n%s:\n  mode: %s\n"
-    before = top % ("ConfigMap", "data", "slow") + "  mode: calm\n"
-    result = compare(before, top % ("ConfigMap", "data", "fast"))
+    template = "apiVersion: v1\nkind: %s\nmetadata: {name: c}\n%s:\n  mode: %s\n"
+    before = template % ("ConfigMap", "data", "slow") + "  mode: calm\n"
+    result = compare(before, template % ("ConfigMap", "data", "fast"))
     assert "-  mode: calm\n+  mode: fast\n" in result.diff
     assert result.warnings == (
         "document 1 of the current side, line 6: the key 'data.mode' is repeated; the last value"
         " wins",
     )
-    secret = top % ("Secret", "stringData", "s3cr3t") + "  mode: hunter\n" * 3
+    secret = template % ("Secret", "stringData", "s3cr3t") + "  mode: hunter\n" * 3
     result = compare("", secret)
     assert not [value for value in ("s3cr3t", "hunter") if value in repr(result)]
     assert result.warnings[0].endswith("the last value wins (and 2 more like it)")
 
 
-def test_last_definition_of_an_object_counts() -> None:
+def test_last_definition_of_an_object_wins() -> None:
     result = diff([config_map("c", k="1")], [config_map("c", k="1"), config_map("c", k="2")])
     assert list_changes(result) == [("modify", "n/c")]
     assert result.warnings == (
@@ -135,7 +135,7 @@ def test_warning_names_the_document_of_a_list_with_repeated_objects() -> None:
     )
 
 
-def test_changed_definition_that_does_not_count_leaves_the_result_unknown() -> None:
+def test_change_of_an_overridden_definition_makes_the_result_unknown() -> None:
     first, second, last = (config_map("c", k=value) for value in "123")
     assert diff([first, last], [first, last]).has_changes is False
     result = diff([first, last], [second, last])
@@ -172,9 +172,9 @@ def test_different_boolean_names_are_different_objects() -> None:
 
 
 def test_boolean_name_in_a_list_equals_the_quoted_name() -> None:
-    listed = "apiVersion: v1\nkind: List\nitems:\n- {apiVersion: v1, kind: ConfigMap, %s}\n"
-    plain = listed % "metadata: {name: y}, data: {a: b}"
-    quoted = listed % "metadata: {name: 'y'}, data: {a: b}"
+    template = "apiVersion: v1\nkind: List\nitems:\n- {apiVersion: v1, kind: ConfigMap, %s}\n"
+    plain = template % "metadata: {name: y}, data: {a: b}"
+    quoted = template % "metadata: {name: 'y'}, data: {a: b}"
     result = compare(plain, quoted)
     assert result.changes == ()
     assert len(result.warnings) == 1
@@ -187,7 +187,9 @@ def test_boolean_name_is_quoted_in_the_output() -> None:
 
 
 def test_many_boolean_names_are_one_warning_per_side() -> None:
-    many = "---\n".join((OBJECT % ("n", 1)).replace("name: a", f"name: a{at}") for at in range(9))
-    result = compare(many, OBJECT % ("n", 1))
+    manifests = "---\n".join(
+        (OBJECT % ("n", 1)).replace("name: a", f"name: a{n}") for n in range(9)
+    )
+    result = compare(manifests, OBJECT % ("n", 1))
     assert len(result.warnings) == 2
     assert result.warnings[0].endswith("refuses the object (and 8 more like it)")

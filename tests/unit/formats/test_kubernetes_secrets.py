@@ -43,8 +43,8 @@ def test_equal_value_is_no_change() -> None:
 def test_string_data_is_compared_with_data() -> None:
     plain = secret(stringData={"p": "s3cr3t"})
     assert not diff([secret(data={"p": "czNjcjN0"})], [plain]).changes
-    over = secret(data={"p": "b3RoZXI="}, stringData={"p": "s3cr3t"})
-    assert not diff([secret(data={"p": "czNjcjN0"})], [over]).changes
+    overridden = secret(data={"p": "b3RoZXI="}, stringData={"p": "s3cr3t"})
+    assert not diff([secret(data={"p": "czNjcjN0"})], [overridden]).changes
     result = diff([secret(data={"p": "czNjcjN0"})], [secret(stringData={"p": "other"})])
     assert "-  p: (sensitive value)\n+  p: (sensitive value, changed)\n" in result.changes[0].diff
 
@@ -55,7 +55,7 @@ def test_empty_string_data_is_no_change(empty: Any) -> None:
     assert not diff([{**value, "stringData": empty}], [value]).changes
 
 
-def encoded(text: str) -> str:
+def encode(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
@@ -65,7 +65,7 @@ def test_mask_has_a_fixed_width(short: str, long: str) -> None:
         line
         for value in (short, long)
         for other in (short + "!", long + "!")
-        for line in diff([secret(data={"p": encoded(value)})], [secret(data={"p": encoded(other)})])
+        for line in diff([secret(data={"p": encode(value)})], [secret(data={"p": encode(other)})])
         .changes[0]
         .diff.splitlines()
         if line[1:].startswith("  p:")
@@ -74,13 +74,13 @@ def test_mask_has_a_fixed_width(short: str, long: str) -> None:
     assert len(set(lines)) == 2
 
 
-def test_mask_tells_only_whether_the_value_changed() -> None:
+def test_mask_reveals_only_whether_the_value_changed() -> None:
     short = diff([secret(data={"p": "QQ=="})], [secret(data={"p": "Qg=="})])
     long = diff([secret(data={"p": "Q0ND"})], [secret(data={"p": "RERERA=="})])
     assert short.changes[0].diff == long.changes[0].diff
-    twins = diff([secret(data={"a": "QQ==", "b": "QQ=="})], [])
-    strangers = diff([secret(data={"a": "QQ==", "b": "Qg=="})], [])
-    assert twins == strangers
+    equal_values = diff([secret(data={"a": "QQ==", "b": "QQ=="})], [])
+    different_values = diff([secret(data={"a": "QQ==", "b": "Qg=="})], [])
+    assert equal_values == different_values
 
 
 def test_keys_of_a_secret_are_readable() -> None:
@@ -93,7 +93,7 @@ LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 @pytest.mark.parametrize(
-    "hidden",
+    "fields",
     [
         {"data": {"p": "czNjcjN0"}},
         {"data": {"p": "not base64: s3cr3t"}},
@@ -106,13 +106,13 @@ LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
         {"stringdata": {"p": "s3cr3t"}},
         {"Data": "s3cr3t"},
         {"type": "kubernetes.io/dockerconfigjson",
-         "data": {".dockerconfigjson": encoded('{"auths":{"r":{"password":"s3cr3t"}}}')}},
+         "data": {".dockerconfigjson": encode('{"auths":{"r":{"password":"s3cr3t"}}}')}},
     ],
 )  # fmt: skip
-@pytest.mark.parametrize("wrapped", ["bare", "list", "typed list", "template", "annotation"])
-def test_malformed_secret_is_masked(hidden: dict[str, Any], wrapped: str) -> None:
-    value = secret(**hidden)
-    match wrapped:
+@pytest.mark.parametrize("wrapper", ["bare", "list", "typed list", "template", "annotation"])
+def test_malformed_secret_is_masked(fields: dict[str, Any], wrapper: str) -> None:
+    value = secret(**fields)
+    match wrapper:
         case "list":
             value = {"apiVersion": "v1", "kind": "List", "items": [value]}
         case "typed list":
@@ -176,11 +176,11 @@ def test_metadata_that_repeats_a_value_is_masked(field: str) -> None:
     ],
 )
 def test_items_of_a_secret_list_are_masked(kind: str, items: Callable[[str], Any]) -> None:
-    def listed(password: str) -> dict[str, Any]:
+    def secret_list(password: str) -> dict[str, Any]:
         metadata = {"name": "l"}
         return {"apiVersion": "v1", "kind": kind, "metadata": metadata, "items": items(password)}
 
-    result = diff([listed("s3cr3t")], [listed("hunter")])
+    result = diff([secret_list("s3cr3t")], [secret_list("hunter")])
     assert [change.action for change in result.changes] == [Action.MODIFY]
     assert not [canary for canary in CANARIES if canary in repr(result)]
 
@@ -194,16 +194,18 @@ def test_values_in_the_metadata_of_a_secret_are_masked(field: str) -> None:
     assert not [canary for canary in CANARIES if canary in repr(result)]
 
 
-def test_kind_of_a_secret_may_have_blanks() -> None:
+def test_kind_of_a_secret_may_have_spaces() -> None:
     value = {**secret(stringData={"p": "s3cr3t"}), "kind": " Secret "}
     assert not [canary for canary in CANARIES if canary in repr(diff([], [value]))]
 
 
 def test_renamed_secret_is_compared_by_its_values() -> None:
-    def named(name: str, password: str) -> dict[str, Any]:
-        return secret(name, data={"p": encoded(password), "user": encoded("me")})
+    def make_secret(name: str, password: str) -> dict[str, Any]:
+        return secret(name, data={"p": encode(password), "user": encode("me")})
 
-    result = diff([named("db-8mbdf7882g", "s3cr3t")], [named("db-gk642m9t7b", "hunter")])
+    result = diff(
+        [make_secret("db-8mbdf7882g", "s3cr3t")], [make_secret("db-gk642m9t7b", "hunter")]
+    )
     add = next(change for change in result.changes if change.action is Action.ADD)
     assert add.tags == ("renamed from db-8mbdf7882g",)
     assert "-  p: (sensitive value)\n+  p: (sensitive value, changed)\n" in add.diff
@@ -212,16 +214,16 @@ def test_renamed_secret_is_compared_by_its_values() -> None:
 
 
 def test_random_value_of_a_secret_is_masked() -> None:
-    once, again = (stream(secret(stringData={"p": text})) for text in ("s3cr3t", "hunter"))
-    result = compare(once, again, CompareOptions(proposed_second_render=once))
+    first, second = (stream(secret(stringData={"p": text})) for text in ("s3cr3t", "hunter"))
+    result = compare(first, second, CompareOptions(proposed_second_render=first))
     assert not result.has_changes
     assert not [canary for canary in CANARIES if canary in repr(result)]
 
 
 def test_warnings_and_errors_have_no_values() -> None:
-    twice = secret(stringData={"p": "s3cr3t"})
-    assert "s3cr3t" not in repr(diff([twice, twice], [twice]))
-    for broken in (
+    duplicate = secret(stringData={"p": "s3cr3t"})
+    assert "s3cr3t" not in repr(diff([duplicate, duplicate], [duplicate]))
+    for text in (
         "kind: Secret\napiVersion: v1\nmetadata: {name: s}\nstringData: {p: s3cr3t",
         "stringData: {p: s3cr3t}",
         "s3cr3t",
@@ -229,13 +231,13 @@ def test_warnings_and_errors_have_no_values() -> None:
         "kind: Secret\napiVersion: v1\nstringData: {p: s3cr3t}",
         "kind: Secret\napiVersion: v1\nmetadata: {namespace: s3cr3t}",
     ):
-        with pytest.raises(InvalidRequest) as refused:
-            compare("", broken)
-        assert "s3cr3t" not in str(refused.value)
+        with pytest.raises(InvalidRequest) as raised:
+            compare("", text)
+        assert "s3cr3t" not in str(raised.value)
 
 
 def test_values_are_masked_by_name_unless_the_name_is_shown() -> None:
-    def both(password: str) -> str:
+    def render(password: str) -> str:
         env = [{"name": "DB_PASSWORD", "value": password}, {"name": "HOST", "value": "h"}]
         containers = [{"name": "c", "env": env}]
         return stream(
@@ -243,15 +245,17 @@ def test_values_are_masked_by_name_unless_the_name_is_shown() -> None:
             deployment(template={"spec": {"containers": containers}}),
         )
 
-    hidden = compare(both("s3cr3t"), both("hunter"), secrets=Secrets(SecretNames(mask=("PIN",))))
-    assert len(hidden.changes) == 2
-    assert not [canary for canary in CANARIES if canary in repr(hidden)]
-    assert "host: h" in hidden.proposed
+    masked = compare(
+        render("s3cr3t"), render("hunter"), secrets=Secrets(SecretNames(mask=("PIN",)))
+    )
+    assert len(masked.changes) == 2
+    assert not [canary for canary in CANARIES if canary in repr(masked)]
+    assert "host: h" in masked.proposed
     readable = compare(
-        both("s3cr3t"), both("hunter"), secrets=Secrets(SecretNames(show=("*PassWord",)))
+        render("s3cr3t"), render("hunter"), secrets=Secrets(SecretNames(show=("*PassWord",)))
     )
     assert "db_password: hunter" in readable.proposed
-    assert not compare(both("s3cr3t"), both("s3cr3t")).changes
+    assert not compare(render("s3cr3t"), render("s3cr3t")).changes
 
 
 def test_masked_text_is_valid_yaml() -> None:
@@ -306,23 +310,23 @@ def test_copy_of_a_value_from_a_malformed_secret_is_masked() -> None:
 
 
 def test_copy_in_arguments_and_variables_is_masked() -> None:
-    def rendered(password: str, *arguments: str) -> list[Any]:
+    def render(password: str, *arguments: str) -> list[Any]:
         env = [{"name": "PW", "value": password}]
         container = {"name": "c", "args": [*arguments, f"--password={password}"], "env": env}
         objects = [secret(stringData={"p": password}),
                    deployment(template={"spec": {"containers": [container]}})]  # fmt: skip
         return objects
 
-    same = diff(rendered("s3cr3t"), rendered("s3cr3t", "--debug"))
-    assert [(change.kind, change.additions, change.deletions) for change in same.changes] == [
+    unchanged = diff(render("s3cr3t"), render("s3cr3t", "--debug"))
+    assert [(change.kind, change.additions, change.deletions) for change in unchanged.changes] == [
         ("Deployment", 1, 0)
     ]
-    other = diff(rendered("s3cr3t"), rendered("0th3r-one"))
+    changed = diff(render("s3cr3t"), render("0th3r-one"))
     assert (
         "-        - --password=***\n+        - --password=*** (sensitive part changed)"
-        in other.diff
+        in changed.diff
     )
-    assert not [text for text in ("s3cr3t", "0th3r") if text in repr(other)]
+    assert not [text for text in ("s3cr3t", "0th3r") if text in repr(changed)]
 
 
 def test_change_beside_a_copy_does_not_change_the_copy() -> None:
@@ -371,7 +375,7 @@ def test_name_of_a_key_does_not_make_its_value_public(key: str) -> None:
 
 
 def test_password_in_a_url_is_masked() -> None:
-    old, new = (config_map("c", k=f"https://shop:{word}@host/v2") for word in ("s3cr3t", "0ther"))
+    old, new = (config_map("c", k=f"https://shop:{value}@host/v2") for value in ("s3cr3t", "0ther"))
     result = diff([old], [new])
     assert "-  k: https://***@host/v2\n" in result.diff
     assert "+  k: https://***@host/v2 (sensitive part changed)\n" in result.diff
@@ -454,8 +458,8 @@ def test_reference_to_a_secret_is_readable() -> None:
 def test_passwords_in_the_values_of_a_chart_are_masked(
     api_version: str, kind: str, values: dict[str, Any]
 ) -> None:
-    top = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "x", "namespace": "n"}}
-    sides = [json.loads(json.dumps(top | {"spec": values}).replace("%d", at)) for at in "12"]
+    header = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "x", "namespace": "n"}}
+    sides = [json.loads(json.dumps(header | {"spec": values}).replace("%d", n)) for n in "12"]
     result = diff(sides[:1], sides[1:])
     assert "s3cr3t" not in repr(result)
     assert (result.additions, result.deletions) == (1, 1)

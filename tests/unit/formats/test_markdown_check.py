@@ -15,7 +15,7 @@ from foretell.formats.markdown.check import (
 )
 from foretell.formats.markdown.hunks import compute_fair_share
 from tests.random_reports import RandomValues
-from tests.unit.formats.test_markdown import check_well_formed, hostile_texts, seeds
+from tests.unit.formats.test_markdown import assert_well_formed, hostile_texts, seeds
 
 limits = st.sampled_from([200, 1_000, 5_000, CHECK_LIMIT])
 
@@ -31,7 +31,7 @@ def test_a_check_is_short_enough_well_formed_and_escaped(seed: int, limit: int) 
         assert "\n" not in check.title
         for text in (check.summary, check.text):
             assert len(text) <= limit
-            check_well_formed(text)
+            assert_well_formed(text)
 
 
 @settings(max_examples=100)
@@ -73,8 +73,8 @@ def test_shortened_texts_fit_and_stay_distinct(text: str, other: str, limit: int
 
 
 @given(st.lists(st.integers(1, 500)), st.integers(0, 5_000))
-def test_a_fair_share_is_the_largest_that_fits(sizes: list[int], room: int) -> None:
-    share = compute_fair_share(sizes, room)
-    assert sum(min(size, share) for size in sizes) <= room or share == 0
+def test_a_fair_share_is_the_largest_that_fits(sizes: list[int], budget: int) -> None:
+    share = compute_fair_share(sizes, budget)
+    assert sum(min(size, share) for size in sizes) <= budget or share == 0
     if share < max(sizes, default=0):
-        assert sum(min(size, share + 1) for size in sizes) > room
+        assert sum(min(size, share + 1) for size in sizes) > budget

@@ -32,12 +32,14 @@ from tests.unit.formats.golden_plans import (
 )
 
 GOLDEN = Path(__file__).parents[2] / "golden"
-WRITE = "FORETELL_WRITE_GOLDEN"
-READER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
-PIECES = re.compile(r"<(?P<closes>/?)(?P<tag>[a-z0-9]+)(?: class=\"[a-z-]+\")?>|(?P<text>[^<]+)")
-TABLE = ("table", "thead", "tbody", "tr", "th", "td")
-TAGS = {
-    *TABLE,
+WRITE_VARIABLE = "FORETELL_WRITE_GOLDEN"
+PARSER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
+HTML_TOKEN = re.compile(
+    r"<(?P<closes>/?)(?P<tag>[a-z0-9]+)(?: class=\"[a-z-]+\")?>|(?P<text>[^<]+)"
+)
+TABLE_TAGS = ("table", "thead", "tbody", "tr", "th", "td")
+ALLOWED_TAGS = {
+    *TABLE_TAGS,
     "h3",
     "h4",
     "p",
@@ -51,28 +53,28 @@ TAGS = {
     "summary",
     "blockquote",
 }
-names = pytest.mark.parametrize("name", SCENARIOS)
+all_scenarios = pytest.mark.parametrize("name", SCENARIOS)
 
 
-class Page:
-    """What a browser would make of it: the tags, in order, and every one closed."""
+class ParsedHtml:
+    """The tags and table rows of an HTML text. Fails on an unexpected or unclosed tag."""
 
     def __init__(self, html: str) -> None:
         self.tags: list[str] = []
         self.rows: list[list[str]] = []
         self._open: list[str] = []
-        for token in PIECES.finditer(html):
+        for token in HTML_TOKEN.finditer(html):
             if token["text"]:
-                self._say(unescape(token["text"]))
+                self._add_text(unescape(token["text"]))
             elif token["closes"]:
                 assert self._open.pop() == token["tag"]
             else:
-                self._begin(token["tag"])
+                self._open_tag(token["tag"])
         assert self._open == []
-        assert PIECES.sub("", html) == ""
+        assert HTML_TOKEN.sub("", html) == ""
 
-    def _begin(self, tag: str) -> None:
-        assert tag in TAGS, tag
+    def _open_tag(self, tag: str) -> None:
+        assert tag in ALLOWED_TAGS, tag
         self.tags.append(tag)
         self._open.append(tag)
         if tag == "tr":
@@ -80,51 +82,51 @@ class Page:
         elif tag == "td":
             self.rows[-1].append("")
 
-    def _say(self, text: str) -> None:
+    def _add_text(self, text: str) -> None:
         if "td" in self._open:
             self.rows[-1][-1] += text
 
 
-def golden(path: Path, text: str) -> None:
-    if os.environ.get(WRITE):
+def assert_golden(path: Path, text: str) -> None:
+    if os.environ.get(WRITE_VARIABLE):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text, encoding="utf-8", newline="")
-    assert path.is_file(), f"{path} is missing: run with {WRITE}=1 and read what it wrote"
+    assert path.is_file(), f"{path} is missing: run with {WRITE_VARIABLE}=1 and review the file"
     assert path.read_bytes().decode() == text
 
 
-def as_text(check: Check) -> str:
-    ended = check.conclusion or "in progress"
-    return f"{check.title}\n{ended}\n\n{check.summary}\n\n{check.text}\n"
+def format_check(check: Check) -> str:
+    status = check.conclusion or "in progress"
+    return f"{check.title}\n{status}\n\n{check.summary}\n\n{check.text}\n"
 
 
-@names
+@all_scenarios
 def test_a_comment_equals_its_golden_file(name: str) -> None:
     text = format_comment(SCENARIOS[name]().report())
     assert len(text) <= COMMENT_LIMIT
-    golden(GOLDEN / name / "comment.md", text)
+    assert_golden(GOLDEN / name / "comment.md", text)
 
 
-@names
+@all_scenarios
 def test_a_check_equals_its_golden_file(name: str) -> None:
     report = SCENARIOS[name]().report()
     check = make_plan_check(report)
     assert max(len(check.summary), len(check.text)) <= CHECK_LIMIT
-    golden(GOLDEN / name / "check.md", as_text(check))
+    assert_golden(GOLDEN / name / "check.md", format_check(check))
     if report.targets:
         first = make_target_check(report, report.targets[0])
-        golden(GOLDEN / name / "check_of_the_first.md", as_text(first))
+        assert_golden(GOLDEN / name / "target_check.md", format_check(first))
 
 
-@names
+@all_scenarios
 def test_a_rendered_comment_has_the_expected_structure(name: str) -> None:
     report = SCENARIOS[name]().report()
-    page = Page(READER.render(format_comment(report)))
+    page = ParsedHtml(PARSER.render(format_comment(report)))
     assert page.tags[0] == "h3"
     tables = page.tags.count("table")
     assert tables == (2 if len(report.targets) > 20 else bool(report.targets))
-    folds = page.tags.count("pre") + tables - 1 if tables else 0
-    assert page.tags.count("details") == page.tags.count("summary") == folds
+    collapsibles = page.tags.count("pre") + tables - 1 if tables else 0
+    assert page.tags.count("details") == page.tags.count("summary") == collapsibles
     assert page.tags.count("pre") <= len(group_diffs(group_edits(report.targets)))
     rows = [row for row in page.rows if row and len(row) == len(TARGET_COLUMNS)]
     assert len(page.rows) - len(rows) <= (22 if tables == 2 else 0) + tables
@@ -150,12 +152,12 @@ def test_the_alert_is_above_the_table() -> None:
 
 
 def test_updates_that_a_cluster_refuses_are_listed() -> None:
-    locked = replace(
+    change = replace(
         make_change(Action.MODIFY, "x//a", "v: 1\n", "v: 2\n"), tags=("recreate: spec.a",)
     )
     report = SCENARIOS["rfc"]().report()
     rows = aggregate_targets(
-        [make_target("production", "eu", make_invocation(make_result("manifest", locked)))]
+        [make_target("production", "eu", make_invocation(make_result("manifest", change)))]
     )
     text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
     assert "**1 resource that can't be updated in place** on production / eu" in text
@@ -164,13 +166,13 @@ def test_updates_that_a_cluster_refuses_are_listed() -> None:
 
 def test_an_errored_row_shows_the_error_and_no_objects() -> None:
     proposed = make_result("plan", make_change(Action.ADD, "x//a", "", "v: 1\n"))
-    stopped = make_invocation(proposed, status=Status.ERRORED, message="a policy stopped it")
-    rows = aggregate_targets([make_target("production", "eu", stopped)])
+    invocation = make_invocation(proposed, status=Status.ERRORED, message="a policy stopped it")
+    rows = aggregate_targets([make_target("production", "eu", invocation)])
     text = format_target_table(rows, group_edits(rows), 2_000)
     assert text.endswith("| production | eu | Error | a policy stopped it |")
 
 
-@names
+@all_scenarios
 def test_the_summary_is_the_last_to_be_cut(name: str) -> None:
     report = SCENARIOS[name]().report()
     if report.summary is None:
@@ -185,11 +187,11 @@ def test_the_first_diffs_are_shown_even_with_many_targets() -> None:
     assert "+  image: payment-api:v1.2.4" in text
     assert "left out" not in text
     summary = text.index("**Summary:**")
-    opened = text[:summary].partition("<details>")[0]
-    assert opened.count("\n| ") == 6  # the head and four edits
+    visible = text[:summary].partition("<details>")[0]
+    assert visible.count("\n| ") == 6  # the header and four edits
 
 
-@names
+@all_scenarios
 def test_a_rendered_check_has_the_expected_structure(name: str) -> None:
     report = SCENARIOS[name]().report()
     checks = [
@@ -197,10 +199,10 @@ def test_a_rendered_check_has_the_expected_structure(name: str) -> None:
         *(make_target_check(report, row) for row in report.targets[:3]),
     ]
     for check in checks:
-        Page(READER.render(check.summary))
-        page = Page(READER.render(check.text))
-        kinds = sum(bool(result.diff) for row in report.targets for result in row.results)
-        assert page.tags.count("pre") <= kinds
+        ParsedHtml(PARSER.render(check.summary))
+        page = ParsedHtml(PARSER.render(check.text))
+        diff_count = sum(bool(result.diff) for row in report.targets for result in row.results)
+        assert page.tags.count("pre") <= diff_count
 
 
 def test_a_comment_on_800_targets_has_all_findings() -> None:
@@ -214,7 +216,7 @@ def test_a_comment_on_800_targets_has_all_findings() -> None:
 def test_a_huge_diff_is_cut_and_its_missing_lines_are_counted() -> None:
     text = format_comment(SCENARIOS["huge_diff"]().report())
     added_lines = text.count("\n+rule-")
-    # Besides the lines of the diff there are its two headers and one hunk's head.
+    # The file and hunk headers don't count as omitted lines.
     assert added_lines > 1_000
     assert f"*… {100_000 - added_lines:,} more lines*" in text
     assert "+  image: web:v2" in text

@@ -21,21 +21,22 @@ from foretell.formats.secrets.sensitivity import (
 from foretell.formats.tfplan.redaction import MaskingRules
 
 SECRET = "Canary-77-of-the-mine"
-ODD = 'p"a\\ss<&>word\té%/+'
+SPECIAL_CHARACTERS = 'p"a\\ss<&>word\té%/+'
 GO_ESCAPES = str.maketrans({"<": "\\u003c", ">": "\\u003e", "&": "\\u0026"})
 MULTILINE = "-----BEGIN X-----\nMIIBVwIBADANBgkqhkiG\nsecond+line/of+key==\n-----END X-----\n"
 
 
 def decode(text: str) -> str:
-    """Decode base64 as often as possible."""
+    """Decode all layers of base64."""
     return text if (encoded := decode_text(text)) is None else decode(encoded.text)
 
 
-def mask_pair(secrets: Secrets, before, after, old=None, new=None):
+def mask_pair(secrets: Secrets, before, after, old_flags=None, new_flags=None):
     """Mask both sides of a change."""
-    old, new = share_flags(before, after, old, new)
-    was, now = secrets.mask_value(before, old), secrets.mask_value(after, new)
-    return was, annotate_changes(secrets, before, after, was, now)
+    old_flags, new_flags = share_flags(before, after, old_flags, new_flags)
+    masked_before = secrets.mask_value(before, old_flags)
+    masked_after = secrets.mask_value(after, new_flags)
+    return masked_before, annotate_changes(secrets, before, after, masked_before, masked_after)
 
 
 def b64(text: str) -> str:
@@ -43,10 +44,10 @@ def b64(text: str) -> str:
 
 
 @pytest.mark.parametrize(
-    "secret", [SECRET, ODD, MULTILINE, "hunter2", "café-crème", "a'b ${x} %{y}"]
+    "secret", [SECRET, SPECIAL_CHARACTERS, MULTILINE, "hunter2", "café-crème", "a'b ${x} %{y}"]
 )
 @pytest.mark.parametrize(
-    "form",
+    "encode",
     [
         str.strip,
         lambda s: json.dumps(s)[1:-1],
@@ -67,10 +68,10 @@ def b64(text: str) -> str:
         html.escape,
     ],
 )
-def test_a_secret_is_masked_in_every_encoding(secret: str, form) -> None:
-    masked = Secrets(values=[secret]).mask_text(f"before {form(secret)} after")
+def test_a_secret_is_masked_in_every_encoding(secret: str, encode) -> None:
+    masked = Secrets(values=[secret]).mask_text(f"before {encode(secret)} after")
     assert "***" in masked
-    for part in (secret.strip(), form(secret).strip(), b64(secret)[4:-4], quote(secret, safe="")):
+    for part in (secret.strip(), encode(secret).strip(), b64(secret)[4:-4], quote(secret, safe="")):
         assert part not in masked
     assert masked.startswith("before ")
     assert masked.endswith(" after")
@@ -82,11 +83,11 @@ def test_each_line_of_a_secret_is_masked() -> None:
 
 
 @pytest.mark.parametrize(
-    "ordinary", ["a", "ab", "abc", "true", "false", "null", "8080", "12345", "  "]
+    "value", ["a", "ab", "abc", "true", "false", "null", "8080", "12345", "  "]
 )
-def test_ordinary_values_are_not_masked(ordinary: str) -> None:
-    text = f"a abc true false null port 8080 id 12345 {ordinary} xabcx"
-    assert Secrets(values=[ordinary]).mask_text(text) == text
+def test_ordinary_values_are_not_masked(value: str) -> None:
+    text = f"a abc true false null port 8080 id 12345 {value} xabcx"
+    assert Secrets(values=[value]).mask_text(text) == text
 
 
 def test_overlapping_secrets_have_one_mask() -> None:
@@ -98,9 +99,11 @@ def test_overlapping_secrets_have_one_mask() -> None:
     st.lists(st.text(min_size=6, max_size=12), min_size=1, max_size=40),
     st.lists(st.text(max_size=8), min_size=1, max_size=4),
 )
-def test_known_secrets_are_masked_in_any_text(texts, around) -> None:
+def test_known_secrets_are_masked_in_any_text(texts, prefixes) -> None:
     searched = [text for text in texts if not is_common_value(text.strip())]
-    masked = Secrets(values=texts).mask_text("|".join(f"{a}{s}" for s in searched for a in around))
+    masked = Secrets(values=texts).mask_text(
+        "|".join(f"{a}{s}" for s in searched for a in prefixes)
+    )
     assert not any(text.strip() in masked for text in searched if "*" not in text)
 
 
@@ -138,7 +141,7 @@ def test_values_with_an_ordinary_name_are_readable(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "hides"),
+    ("name", "is_masked"),
     [
         ("token.actions.githubusercontent.com:sub", False),
         ("secretsmanager:ResourceTag/team", False),
@@ -149,16 +152,18 @@ def test_values_with_an_ordinary_name_are_readable(name: str) -> None:
         ("auth.password", True),
     ],
 )
-def test_the_domain_in_a_name_does_not_count(name: str, hides: bool) -> None:
-    assert DEFAULT_NAMES.is_secret(name) is hides
+def test_the_domain_in_a_name_is_ignored(name: str, is_masked: bool) -> None:
+    assert DEFAULT_NAMES.is_secret(name) is is_masked
 
 
-@pytest.mark.parametrize(("value", "hides"), [("basic-auth", False), ("Zk7qP2vX9mW4", True)])
-def test_an_annotation_can_name_a_secret_of_the_cluster(value: str, hides: bool) -> None:
+@pytest.mark.parametrize(("value", "is_masked"), [("basic-auth", False), ("Zk7qP2vX9mW4", True)])
+def test_an_annotation_can_name_a_secret_of_the_cluster(value: str, is_masked: bool) -> None:
     annotation = {"nginx.ingress.kubernetes.io/auth-secret": value}
     secrets = Secrets()
     expected = (
-        {"nginx.ingress.kubernetes.io/auth-secret": "(sensitive value)"} if hides else annotation
+        {"nginx.ingress.kubernetes.io/auth-secret": "(sensitive value)"}
+        if is_masked
+        else annotation
     )
     assert secrets.mask_value(annotation) == expected
     assert mask_pair(secrets, annotation, annotation) == (expected, expected)
@@ -171,25 +176,27 @@ def test_random_values_below_a_secret_name_are_masked() -> None:
 
 
 def test_a_value_next_to_a_secret_name_is_masked() -> None:
-    rules = Secrets()
+    secrets = Secrets()
     env = [{"name": "SOME_API_KEY", "value": "x1"}, {"name": "MODE", "value": "fast"}]
-    assert rules.mask_value(env) == [
+    assert secrets.mask_value(env) == [
         {"name": "SOME_API_KEY", "value": "(sensitive value)"},
         {"name": "MODE", "value": "fast"},
     ]
 
 
 @pytest.mark.parametrize(
-    ("name", "hides"),
+    ("name", "is_masked"),
     [
         *((name, True) for name in ("STRIPE_KEY", "auth.password", "signing-key", "TOKEN_2")),
         *((name, False) for name in ("key_buffer_size", "KMS_KEY_ID", "TOKEN_TTL", "AUTH_MODE")),
         *((name, False) for name in ("PUBLIC_KEY", "SECRET_NAME", "password_encryption")),
     ],
 )
-def test_the_name_of_a_variable_decides_whether_its_value_is_masked(name: str, hides: bool) -> None:
+def test_the_name_of_a_variable_decides_whether_its_value_is_masked(
+    name: str, is_masked: bool
+) -> None:
     masked = Secrets().mask_value({"name": name, "value": "plain"})
-    assert (masked["value"] != "plain") is hides
+    assert (masked["value"] != "plain") is is_masked
 
 
 @pytest.mark.parametrize(
@@ -239,8 +246,8 @@ def test_settings_below_a_secret_name_are_readable() -> None:
     assert mask_pair(secrets, {"token": token}, {"token": token})[1] == {"token": masked}
     text = "secrets:\n  provider: aws\n  path: /run/x\n  any: {}\nlog: 1\n"
     assert secrets.mask_value(text.format("plain")) == text.format("***")
-    whole = "secret: |\n  path: {0}\n  type: {0}\n"
-    assert secrets.mask_value(whole.format("plain")) == "secret: ***\n"
+    block = "secret: |\n  path: {0}\n  type: {0}\n"
+    assert secrets.mask_value(block.format("plain")) == "secret: ***\n"
 
 
 def test_a_variable_from_a_secret_store_shows_the_secrets_name() -> None:
@@ -269,9 +276,12 @@ def test_random_text_is_not_the_name_of_a_secret() -> None:
 
 
 def test_the_location_of_a_secret_is_not_masked_elsewhere() -> None:
-    secrets, place = Secrets(), "@Microsoft.KeyVault(SecretUri=https://kv1.vault.azure.net/s/db/)"
-    secrets.collect({"password": place})
-    assert secrets.mask_text(place) == place
+    secrets, location = (
+        Secrets(),
+        "@Microsoft.KeyVault(SecretUri=https://kv1.vault.azure.net/s/db/)",
+    )
+    secrets.collect({"password": location})
+    assert secrets.mask_text(location) == location
 
 
 def test_booleans_and_null_with_a_secret_name_are_readable() -> None:
@@ -279,7 +289,7 @@ def test_booleans_and_null_with_a_secret_name_are_readable() -> None:
     assert Secrets().mask_value(value) == {**value, "api_key": "(sensitive value)"}
 
 
-def test_names_count_in_json_text() -> None:
+def test_masks_by_name_in_json_text() -> None:
     masked = Secrets().mask_value({"policy": '{"password": "x1y2", "a": 1.50}'})
     assert json.loads(masked["policy"]) == {"password": "(sensitive value)", "a": 1.5}
     assert "1.50" in masked["policy"]
@@ -322,11 +332,11 @@ def test_an_inserted_element_does_not_change_its_neighbors() -> None:
 
 
 def test_a_change_of_a_masked_value_is_noted() -> None:
-    was, now = mask_pair(
+    masked_before, masked_after = mask_pair(
         Secrets(values=[SECRET, SECRET + "2"]), f"u:{SECRET}@h", f"u:{SECRET}2@h", (), ()
     )
-    assert was == "u:***@h"
-    assert now == "u:***@h (sensitive part changed)"
+    assert masked_before == "u:***@h"
+    assert masked_after == "u:***@h (sensitive part changed)"
 
 
 def test_secrets_in_keys_are_masked_and_keys_stay_different() -> None:
@@ -405,7 +415,7 @@ def test_parts_of_a_marked_text_are_secrets(text: str) -> None:
 
 
 def test_names_and_hosts_in_a_marked_object_are_not_masked_elsewhere() -> None:
-    """`secret` of an Azure container app is marked as a whole, `name = "db-password"` with it."""
+    """An Azure container app marks its whole `secret` block, including the secret's name."""
     secrets = Secrets()
     plain = {
         "name": "db-password",
@@ -486,7 +496,7 @@ def test_a_secret_name_in_text_masks_only_its_value(text: str) -> None:
     (masked,) = Secrets().mask_value({"values": [text.format("plain-words")]})["values"]
     assert "plain-words" not in masked
     assert "***" in masked
-    others = (
+    readable_parts = (
         text.replace("{{", "{")
         .replace("}}", "}")
         .replace("${0}", "{0}")
@@ -494,7 +504,7 @@ def test_a_secret_name_in_text_masks_only_its_value(text: str) -> None:
         .replace('"{0}"', "{0}")
         .split("{0}")
     )
-    assert all(part in masked for part in others)
+    assert all(part in masked for part in readable_parts)
 
 
 @pytest.mark.parametrize(
@@ -532,7 +542,7 @@ def test_the_data_of_a_secret_manifest_is_masked() -> None:
     assert masked == {**manifest, "data": {"any": "(sensitive value)"}}
 
 
-def test_more_secrets_than_the_prefilter_takes_are_masked() -> None:
+def test_masks_secrets_beyond_the_limit_of_the_prefilter() -> None:
     secrets = Secrets(values=[f"{number}-canary" for number in range(11_000)])
     assert secrets.mask_text("a 10999-canary b") == "a *** b"
 

@@ -18,25 +18,25 @@ CONTEXT = DispatchContext(
     proposed=Side(Version("v2"), {}, {}, {"slug": "web"}, {"name": "prod"}, {"identifier": "x"}),
     current=None,
 )
-GOOD = KindResult(Kind("manifest"), "", "kind: A\n---\nkind: B\n", True)
-DEEP = "a: " + "[" * 2_000 + "]" * 2_000
+VALID = KindResult(Kind("manifest"), "", "kind: A\n---\nkind: B\n", True)
+DEEP_YAML = "a: " + "[" * 2_000 + "]" * 2_000
 
 
 def test_manifests_are_lists_of_objects() -> None:
-    document = make_policy_input(CONTEXT, [GOOD])
+    document = make_policy_input(CONTEXT, [VALID])
     assert document["manifest"]["current"] == []
     assert document["manifest"]["proposed"] == [{"kind": "A"}, {"kind": "B"}]
-    assert make_policy_input(CONTEXT, [replace(GOOD, proposed='{"kind": "A"}')])["manifest"][
+    assert make_policy_input(CONTEXT, [replace(VALID, proposed='{"kind": "A"}')])["manifest"][
         "proposed"
     ] == [{"kind": "A"}]
 
 
 @pytest.mark.parametrize("kind", sorted(MANIFEST_KINDS))
-@pytest.mark.parametrize("text", ["kind: [c4n4ry", "c4n4ry", "- c4n4ry", DEEP, '{"c4n4ry"'])
+@pytest.mark.parametrize("text", ["kind: [c4n4ry", "c4n4ry", "- c4n4ry", DEEP_YAML, '{"c4n4ry"'])
 def test_invalid_manifests_are_an_error_that_quotes_no_value(kind: str, text: str) -> None:
-    sides = (replace(GOOD, proposed=text), replace(GOOD, current=text))
+    sides = (replace(VALID, proposed=text), replace(VALID, current=text))
     change = ResourceChange("Service", "web", Action.ADD, after=text)
-    for result in (*sides, replace(GOOD, resources=(change,))):
+    for result in (*sides, replace(VALID, resources=(change,))):
         with pytest.raises(InvalidRequest, match=f"the '{kind}' text can't be parsed") as raised:
             make_policy_input(CONTEXT, [replace(result, kind=Kind(kind))])
         assert "c4n4ry" not in str(raised.value)
@@ -55,7 +55,7 @@ def test_other_kinds_are_parsed_if_possible() -> None:
 
 
 def test_rules_get_the_values_of_an_agent_instead_of_its_texts() -> None:
-    result = replace(GOOD, proposed="for people", policy=PolicySides({"a": 1}, {"a": 2}))
+    result = replace(VALID, proposed="for people", policy=PolicySides({"a": 1}, {"a": 2}))
     document = make_policy_input(CONTEXT, [result])
     assert (document["manifest"]["current"], document["manifest"]["proposed"]) == (
         {"a": 1},

@@ -121,7 +121,7 @@ def test_a_config_refers_to_the_repository(config: dict[str, object]) -> None:
         {"repoURL": None, "url": 7, "chart": True},
     ],
 )
-def test_a_config_that_only_mentions_the_repository_does_not(config: dict[str, object]) -> None:
+def test_a_mention_of_the_repository_is_not_a_reference(config: dict[str, object]) -> None:
     assert not refers_to(config, SHOP)
 
 
@@ -144,7 +144,7 @@ def test_deeply_nested_config_is_supported() -> None:
         ("foretell plan --deployment=web", ("web",)),
     ],
 )
-def test_a_comment_that_starts_with_the_command_counts(
+def test_parses_a_command_at_the_start_of_a_comment(
     comment: str, deployments: tuple[str, ...]
 ) -> None:
     assert parse_command(comment) == Command(deployments)
@@ -182,7 +182,7 @@ def test_invalid_commands_are_recognized(comment: str) -> None:
         "### Foretell Deployment Plan",
     ],
 )
-def test_quoted_or_mentioned_commands_do_not_count(comment: str) -> None:
+def test_ignores_quoted_or_mentioned_commands(comment: str) -> None:
     assert parse_command(comment) is None
 
 

@@ -19,19 +19,19 @@ from foretell.testing.agents import make_context, make_side
 from tests.unit.formats.manifests import config_map, secret, stream
 from tests.unit.formats.plan_samples import change, document, list_result_texts
 
-HIDDEN = "(sensitive value)"
+MASK = "(sensitive value)"
 TOKEN = "q8Zt1VnR4kLw9XbC2mYd"
 
 
-def terraform_text(*changes: Any) -> str:
+def render_plan(*changes: Any) -> str:
     return "\n".join(list_result_texts(make_plan_result(parse(document(*changes)))))
 
 
-def created(address: str, after: Any, *marked: str) -> Any:
+def creation(address: str, after: Any, *marked: str) -> Any:
     return change(address, "create", None, after, after_sensitive=dict.fromkeys(marked, True))
 
 
-def deleted(address: str, before: Any, *marked: str) -> Any:
+def deletion(address: str, before: Any, *marked: str) -> Any:
     return change(address, "delete", before, None, before_sensitive=dict.fromkeys(marked, True))
 
 
@@ -46,9 +46,9 @@ def deleted(address: str, before: Any, *marked: str) -> Any:
     ],
 )
 def test_masks_copies_of_a_password_from_a_sensitive_document(secret_document: str) -> None:
-    text = terraform_text(
-        created("aws_secretsmanager_secret_version.db", {"text": secret_document}, "text"),
-        created("aws_instance.a", {"user_data": "run-agent app kJhGtRfDeSwQzXcV"}),
+    text = render_plan(
+        creation("aws_secretsmanager_secret_version.db", {"text": secret_document}, "text"),
+        creation("aws_instance.a", {"user_data": "run-agent app kJhGtRfDeSwQzXcV"}),
     )
     assert "kJhGtRfDeSwQzXcV" not in text
     assert "run-agent app ***" in text
@@ -69,9 +69,9 @@ def test_masks_copies_of_a_password_from_a_sensitive_document(secret_document: s
 )
 def test_shows_only_known_names_of_a_parameter_store(value: str, expected: str) -> None:
     parameter = {"name": "/pay/token", "type": "String", "value": value}
-    text = terraform_text(
-        created("aws_ssm_parameter.t", parameter, "value"),
-        created("aws_instance.a", {"user_data": f"run-agent {value}"}),
+    text = render_plan(
+        creation("aws_ssm_parameter.t", parameter, "value"),
+        creation("aws_instance.a", {"user_data": f"run-agent {value}"}),
     )
     assert expected in text
 
@@ -81,32 +81,32 @@ def test_shows_the_names_of_destroyed_objects() -> None:
     connection = f"AccountName=stacme001;AccountKey={key}"
     login = json.dumps({"password": "Birch-Saddle-77", "dbInstanceIdentifier": "orders-2031"})
     account = json.dumps({"project_id": "shop-412309", "private_key": "a7-Secret-b8"})
-    text = terraform_text(
-        deleted(
+    text = render_plan(
+        deletion(
             "azurerm_storage_account.data",
             {"name": "stacme001", "primary_connection_string": connection},
             "primary_connection_string",
         ),
-        deleted("aws_db_instance.this", {"identifier": "orders-2031"}),
-        deleted("aws_secretsmanager_secret_version.v", {"secret_string": login}, "secret_string"),
-        created("google_project_iam_member.e", {"project": "shop-412309"}),
-        created(
+        deletion("aws_db_instance.this", {"identifier": "orders-2031"}),
+        deletion("aws_secretsmanager_secret_version.v", {"secret_string": login}, "secret_string"),
+        creation("google_project_iam_member.e", {"project": "shop-412309"}),
+        creation(
             "google_service_account_key.k",
             {"private_key": b64encode(account.encode()).decode()},
             "private_key",
         ),
-        deleted(
+        deletion(
             "aws_s3_bucket.b",
             {"bucket": "payments-invoices", "tags": {"Owner": "payments"}},
             "tags",
         ),
-        created("x.copies", {"a": f"key {key}", "b": "Birch-Saddle-77", "c": "a7-Secret-b8"}),
+        creation("x.copies", {"a": f"key {key}", "b": "Birch-Saddle-77", "c": "a7-Secret-b8"}),
     )
     for name in ("stacme001", "orders-2031", "shop-412309", "payments-invoices"):
         assert f'"{name}"' in text
     for value in (key, "Birch-Saddle-77", "a7-Secret-b8", connection):
         assert value not in text
-    assert f"primary_connection_string = {HIDDEN}" in text
+    assert f"primary_connection_string = {MASK}" in text
 
 
 @pytest.mark.parametrize("name", ["text", "connection_string"])
@@ -124,7 +124,7 @@ def test_shows_the_names_of_destroyed_objects() -> None:
 )
 def test_masks_copies_of_a_password_in_any_notation(name: str, template: str) -> None:
     values = {name: template % TOKEN, "copy": f"run {TOKEN}"}
-    assert TOKEN not in terraform_text(created("x.a", values, name))
+    assert TOKEN not in render_plan(creation("x.a", values, name))
 
 
 @pytest.mark.parametrize(
@@ -132,7 +132,7 @@ def test_masks_copies_of_a_password_in_any_notation(name: str, template: str) ->
 )
 def test_a_long_password_is_not_a_common_value(password: str) -> None:
     values = {"password": password, "copy": f"run {password}"}
-    assert password not in terraform_text(created("x.a", values))
+    assert password not in render_plan(creation("x.a", values))
 
 
 @pytest.mark.parametrize(
@@ -154,14 +154,14 @@ def test_a_long_password_is_not_a_common_value(password: str) -> None:
         {"password": {"type": "string", "default": TOKEN}},
     ],
 )
-def test_masks_a_secret_that_nothing_marks_and_its_copy(value: Any) -> None:
-    assert TOKEN not in terraform_text(created("x.a", {"any": value, "copy": TOKEN}))
+def test_masks_an_unmarked_secret_and_its_copy(value: Any) -> None:
+    assert TOKEN not in render_plan(creation("x.a", {"any": value, "copy": TOKEN}))
 
 
 @pytest.mark.parametrize(("script", "is_masked"), [(f"run {TOKEN}", True), ("run", False)])
 def test_masks_compressed_text_with_a_secret(script: str, is_masked: bool) -> None:
     packed = b64encode(gzip.compress(script.encode())).decode()
-    assert Secrets(values=[TOKEN]).mask_value(packed) == (HIDDEN if is_masked else packed)
+    assert Secrets(values=[TOKEN]).mask_value(packed) == (MASK if is_masked else packed)
 
 
 @pytest.mark.parametrize(
@@ -183,17 +183,15 @@ def test_shows_settings_about_secrets(values: Any) -> None:
     [{"Any": "k8s-logs-7f3a9c"}, {"Team": "k8s-logs"}, {"k8s-logs": "x"}, {"Any": "all_logs"}],
 )
 def test_a_marked_tag_hides_no_name(attribute: str, tags: dict[str, str]) -> None:
-    text = terraform_text(
-        deleted("x.all_logs", {attribute: "k8s-logs-7f3a9c", "tags": tags}, "tags")
-    )
+    text = render_plan(deletion("x.all_logs", {attribute: "k8s-logs-7f3a9c", "tags": tags}, "tags"))
     assert "x.all_logs" in text
     assert '"k8s-logs-7f3a9c"' in text
 
 
-def test_configured_names_count_whatever_the_value_looks_like() -> None:
+def test_configured_names_apply_to_any_value() -> None:
     secrets = Secrets(SecretNames(mask=("tlsSecret",), show=("site",)))
     masked = secrets.mask_value({"tlsSecret": "web-tls", "tokens": {"site": TOKEN}})
-    assert masked == {"tlsSecret": HIDDEN, "tokens": {"site": TOKEN}}
+    assert masked == {"tlsSecret": MASK, "tokens": {"site": TOKEN}}
 
 
 def test_titles_and_warnings_have_no_secret() -> None:
@@ -222,12 +220,12 @@ def test_masking_hides_no_change(before: Any, after: Any, note: str) -> None:
 def test_rules_get_no_password_from_the_config_of_a_resource() -> None:
     side = replace(make_side({}), resource={"config": {"password": TOKEN, "region": "eu"}})
     policy_input = make_policy_input(make_context("helm", current=None, proposed=side), [])
-    assert policy_input["resource"] == {"config": {"password": HIDDEN, "region": "eu"}}
+    assert policy_input["resource"] == {"config": {"password": MASK, "region": "eu"}}
 
 
 def test_masks_a_token_of_letters_in_the_path_of_a_marked_url() -> None:
     url = "https://in.test/hooks/ajeiwoqnuvkelorazuti"
-    text = terraform_text(created("x.a", {"url": url, "copy": url}, "url"))
+    text = render_plan(creation("x.a", {"url": url, "copy": url}, "url"))
     assert "https://in.test/hooks/***" in text
 
 
@@ -236,11 +234,11 @@ def test_masks_a_token_of_letters_in_the_path_of_a_marked_url() -> None:
     [{"sshKey": TOKEN}, {"primary_key": TOKEN}, {"settings": f"Host=db;Api Key={TOKEN};Mode=a"}],
 )
 def test_masks_keys_with_less_common_names(attributes: Any) -> None:
-    assert TOKEN not in terraform_text(created("x_service.a", attributes))
+    assert TOKEN not in render_plan(creation("x_service.a", attributes))
 
 
 def test_shows_the_primary_key_of_a_table() -> None:
-    assert "order_id" in terraform_text(created("x_table.a", {"primary_key": "order_id"}))
+    assert "order_id" in render_plan(creation("x_table.a", {"primary_key": "order_id"}))
 
 
 def test_masks_copies_of_data_that_string_data_overrides() -> None:
@@ -253,11 +251,11 @@ def test_masks_copies_of_data_that_string_data_overrides() -> None:
     assert TOKEN not in compare("", manifests).proposed
 
 
-def show_copy(marked: Any, copy: str) -> list[str]:
+def render_copy(marked: Any, copy: str) -> list[str]:
     """Return the output of both formats for a marked value and an unmarked one."""
     objects = stream(secret(stringData={"a": marked}), config_map("c", run=f"start {copy} now"))
-    changes = created("x.a", {"a": marked}, "a"), created("x.b", {"run": f"start {copy} now"})
-    return [compare("", objects).proposed, terraform_text(*changes)]
+    changes = creation("x.a", {"a": marked}, "a"), creation("x.b", {"run": f"start {copy} now"})
+    return [compare("", objects).proposed, render_plan(*changes)]
 
 
 @pytest.mark.parametrize(
@@ -281,7 +279,7 @@ def show_copy(marked: Any, copy: str) -> list[str]:
     ],
 )
 def test_masks_copies_of_a_secret_that_looks_harmless(marked: Any, copy: str) -> None:
-    for text in show_copy(marked, copy):
+    for text in render_copy(marked, copy):
         assert "start *** now" in text
         assert copy not in text
 
@@ -299,7 +297,7 @@ def test_masks_copies_of_a_secret_that_looks_harmless(marked: Any, copy: str) ->
     ],
 )
 def test_shows_copies_of_harmless_parts_of_a_secret(marked: str, copy: str) -> None:
-    assert all(f"start {copy} now" in text for text in show_copy(marked, copy))
+    assert all(f"start {copy} now" in text for text in render_copy(marked, copy))
 
 
 @pytest.mark.parametrize("key", ["name", "endpoint", "client_id"])
@@ -307,18 +305,18 @@ def test_a_descriptive_key_does_not_reveal_a_marked_value(key: str) -> None:
     objects = stream(secret(stringData={key: "blue-horse-9"}), config_map("c", a="blue-horse-9"))
     assert "blue-horse-9" not in compare("", objects).proposed
     values = {key: "blue-horse-9", "copy": "blue-horse-9"}
-    assert "blue-horse-9" not in terraform_text(created("x.a", values, key))
+    assert "blue-horse-9" not in render_plan(creation("x.a", values, key))
 
 
 def test_marks_apply_when_a_list_becomes_an_object() -> None:
     marks: Any = {"before_sensitive": {"a": [True]}, "after_sensitive": {"a": {"b": True}}}
     update = change("x.a", "update", {"a": ["old"]}, {"a": {"b": TOKEN}}, **marks)
-    assert TOKEN not in terraform_text(update)
+    assert TOKEN not in render_plan(update)
 
 
 def test_a_marked_host_hides_no_abbreviated_name() -> None:
     values = {"name": "kvshopprdneu", "url": "kvshopprdneu.vault.azure.net"}
-    assert '"kvshopprdneu"' in terraform_text(deleted("x.a", values, "url"))
+    assert '"kvshopprdneu"' in render_plan(deletion("x.a", values, "url"))
 
 
 def test_masks_a_token_that_became_a_key_of_a_secret() -> None:
@@ -329,15 +327,15 @@ def test_masks_a_token_that_became_a_key_of_a_secret() -> None:
 def test_masks_a_password_in_base64_in_embedded_yaml(line_break: str) -> None:
     encoded = b64encode(f"password: {TOKEN}".encode()).decode()
     encoded = encoded[:24] + line_break + encoded[24:]
-    text = terraform_text(created("x.a", {"init": f"content: {encoded}\nmode: 1\n", "b": TOKEN}))
+    text = render_plan(creation("x.a", {"init": f"content: {encoded}\nmode: 1\n", "b": TOKEN}))
     assert "content: ***\n" in text
     assert "mode: 1" in text
     assert TOKEN not in text
 
 
 def test_a_password_hides_no_name_that_contains_it() -> None:
-    changes = deleted("x.a", {"name": "orders-db-1"}), created("x.b", {"password": "orders-db"})
-    assert "orders-db-1" in terraform_text(*changes)
+    changes = deletion("x.a", {"name": "orders-db-1"}), creation("x.b", {"password": "orders-db"})
+    assert "orders-db-1" in render_plan(*changes)
 
 
 def test_a_password_hides_no_field_from_rules() -> None:
@@ -348,7 +346,7 @@ def test_a_password_hides_no_field_from_rules() -> None:
 
 def test_the_user_of_a_url_is_readable_elsewhere() -> None:
     values = {"url": "https://deploy-bot@git.test/a", "run": "sudo -u deploy-bot"}
-    assert "sudo -u deploy-bot" in terraform_text(created("x.a", values))
+    assert "sudo -u deploy-bot" in render_plan(creation("x.a", values))
 
 
 @pytest.mark.parametrize(
@@ -360,7 +358,7 @@ def test_the_user_of_a_url_is_readable_elsewhere() -> None:
     ],
 )
 def test_the_keys_of_a_map_of_passwords_are_accounts(values: Any) -> None:
-    text = terraform_text(created("x.a", {"any": values, "copy": "run blue-horse-9"}))
+    text = render_plan(creation("x.a", {"any": values, "copy": "run blue-horse-9"}))
     assert "blue-horse-9" not in text
     assert "db-login" in text
 
@@ -369,58 +367,58 @@ def test_the_keys_of_a_map_of_passwords_are_accounts(values: Any) -> None:
     "name", ["kvshopprdneu", "st01shop02prd", "zahlungsverkehr", "acme-123456789012-logs"]
 )
 def test_shows_abbreviated_and_foreign_names(name: str) -> None:
-    parameter = created("x.p", {"value": name}, "value")
-    assert f"{name}-old" in terraform_text(parameter, deleted("x.a", {"name": f"{name}-old"}))
-    assert name in terraform_text(deleted("x.a", {"secret_id": name}))
+    parameter = creation("x.p", {"value": name}, "value")
+    assert f"{name}-old" in render_plan(parameter, deletion("x.a", {"name": f"{name}-old"}))
+    assert name in render_plan(deletion("x.a", {"secret_id": name}))
     assert name in compare("", stream(config_map("c", tlsSecret=name))).proposed
     objects = stream(secret(stringData={"any": name}), config_map(name))
     assert name in [removed.name for removed in compare(objects, "").changes]
     for marked in (f"postgres://app:{TOKEN}@db/{name}", f"Server=tcp:{name}.test,1433;Pwd={TOKEN}"):
-        assert all(name in text for text in show_copy(marked, name))
+        assert all(name in text for text in render_copy(marked, name))
 
 
 @pytest.mark.parametrize(
     "name", ["ShopS3BucketV2", "AppEC2InstanceRole", "Route53Zone", "myK8sCluster"]
 )
 def test_shows_destroyed_names_that_contain_acronyms(name: str) -> None:
-    parameter = created("x.p", {"value": name}, "value")
-    assert name in terraform_text(parameter, deleted("x.a", {"name": name}))
+    parameter = creation("x.p", {"value": name}, "value")
+    assert name in render_plan(parameter, deletion("x.a", {"name": name}))
 
 
 @pytest.mark.parametrize(
     "copy", [{"tags": {"Name": "blue-horse-9"}}, {"metadata": [{"name": "blue-horse-9"}]}]
 )
 def test_masks_a_password_in_tags_and_metadata(copy: Any) -> None:
-    resource = created("x.a", {"password": "blue-horse-9", **copy}, "password")
-    assert "blue-horse-9" not in terraform_text(resource)
+    resource = creation("x.a", {"password": "blue-horse-9", **copy}, "password")
+    assert "blue-horse-9" not in render_plan(resource)
 
 
 def test_masks_a_password_that_only_resembles_a_name() -> None:
     values = {"password": "kvshopprdneu", "name": "kvshopprdneu"}
-    assert "kvshopprdneu" not in terraform_text(created("x.a", values))
+    assert "kvshopprdneu" not in render_plan(creation("x.a", values))
 
 
 @pytest.mark.parametrize(
     ("name", "resource"),
     [
-        ("shop-prod", deleted("x.a", {"metadata": [{"name": "shop-prod"}]})),
-        ("shop-prod", deleted("x.a", {"tags": {"Name": "shop-prod"}})),
-        ("shop-prod", deleted('x.a["shop-prod"]', {}) | {"index": "shop-prod"}),
-        ("shop_prod", deleted("x.a", {"dataset_id": "shop_prod"})),
-        ("prod/shop/db", deleted("x.a", {"name": "prod/shop/db"})),
-        ("Shop DB Admins", deleted("x.a", {"name": "Shop DB Admins"})),
-        ("shop01", deleted("x.a", {"name": "kvshop01prdneu"})),
+        ("shop-prod", deletion("x.a", {"metadata": [{"name": "shop-prod"}]})),
+        ("shop-prod", deletion("x.a", {"tags": {"Name": "shop-prod"}})),
+        ("shop-prod", deletion('x.a["shop-prod"]', {}) | {"index": "shop-prod"}),
+        ("shop_prod", deletion("x.a", {"dataset_id": "shop_prod"})),
+        ("prod/shop/db", deletion("x.a", {"name": "prod/shop/db"})),
+        ("Shop DB Admins", deletion("x.a", {"name": "Shop DB Admins"})),
+        ("shop01", deletion("x.a", {"name": "kvshop01prdneu"})),
     ],
 )
 def test_a_marked_parameter_hides_no_destroyed_object(name: str, resource: Any) -> None:
-    assert name in terraform_text(resource, created("x.p", {"value": name}, "value"))
+    assert name in render_plan(resource, creation("x.p", {"value": name}, "value"))
 
 
 @pytest.mark.parametrize(
     "value", ["eastus2", "us-gov-west-1", "Standard_D2s_v3", "nginx:latest", "zahlungsverkehr.de"]
 )
 def test_shows_copies_of_regions_sizes_images_and_hosts(value: str) -> None:
-    assert all(value in text for text in show_copy(value, value))
+    assert all(value in text for text in render_copy(value, value))
 
 
 @pytest.mark.parametrize(
@@ -436,7 +434,7 @@ def test_shows_copies_of_regions_sizes_images_and_hosts(value: str) -> None:
     ],
 )
 def test_masks_copies_of_a_password_that_is_not_random(template: str) -> None:
-    assert all("start *** now" in text for text in show_copy(template % "Sommer24!", "Sommer24!"))
+    assert all("start *** now" in text for text in render_copy(template % "Sommer24!", "Sommer24!"))
 
 
 @pytest.mark.parametrize(
@@ -448,9 +446,9 @@ def test_masks_copies_of_a_password_that_is_not_random(template: str) -> None:
     ],
 )
 def test_masks_copies_of_a_token_outside_of_any_field(marked: str, copy: str) -> None:
-    assert all(TOKEN not in text for text in show_copy(marked, copy))
+    assert all(TOKEN not in text for text in render_copy(marked, copy))
 
 
 def test_the_id_of_a_random_string_is_not_a_name() -> None:
-    generator = deleted("random_string.a", {"id": "xkqzvwpt", "result": "xkqzvwpt"})
-    assert "xkqzvwpt" not in terraform_text(generator, created("x.a", {"password": "xkqzvwpt"}))
+    generator = deletion("random_string.a", {"id": "xkqzvwpt", "result": "xkqzvwpt"})
+    assert "xkqzvwpt" not in render_plan(generator, creation("x.a", {"password": "xkqzvwpt"}))

@@ -1,4 +1,4 @@
-"""Finished results are masked by the fingerprints of other targets' secrets."""
+"""Finished results are masked by the hashes of other targets' secrets."""
 
 import gzip
 import json
@@ -41,12 +41,12 @@ def make_terraform_result(*changes: Any) -> KindResult:
 
 
 def mask(result: KindResult, *secrets: str) -> KindResult:
-    fingerprints = SecretHashes([hash_secrets(secrets, KEY)], KEY)
-    return PlanMasker(fingerprints).mask_results((result,), "")[0][0]
+    hashes = SecretHashes([hash_secrets(secrets, KEY)], KEY)
+    return PlanMasker(hashes).mask_results((result,), "")[0][0]
 
 
 def mask_copy(copy: str, secret: str) -> Any:
-    """Return what rules read of a ConfigMap's value."""
+    """Mask `secret` in a ConfigMap's value, and return the value that rules get."""
     result = mask(make_manifest_result([], [config_map("web", run=copy)]), secret)
     return parse_manifests(result.proposed, "")[0]["data"]["run"]
 
@@ -60,7 +60,7 @@ def mask_copy(copy: str, secret: str) -> Any:
         (f"start {b64encode(f'a {TOKEN}'.encode()).decode()}", f"start {MASK}"),
         (b64encode(gzip.compress(TOKEN.encode(), mtime=0)).decode(), MASK),
         (f"/a/{TOKEN.encode().hex()}", f"/a/{MASK}"),
-        (TOKEN[:-1], TOKEN[:-1]),  # or else a secret could be guessed letter by letter
+        (TOKEN[:-1], TOKEN[:-1]),  # otherwise a secret could be guessed letter by letter
     ],
 )
 def test_masks_a_copy(copy: str, expected: str) -> None:
@@ -73,9 +73,9 @@ _EDGES = st.text(string.punctuation + " ä", max_size=3)
 @example(":", "\"'", str)
 @example(":", "'\"", str)
 @given(_EDGES, _EDGES, st.sampled_from([str, quote, json.dumps, "a\n{}\n".format, "a: {}".format]))
-def test_rules_can_parse_the_result_for_any_secret(start: str, end: str, write: Any) -> None:
+def test_rules_can_parse_the_result_for_any_secret(start: str, end: str, encode: Any) -> None:
     secret = f"{start}{TOKEN}{end}".strip()
-    assert TOKEN not in mask_copy(write(secret), secret)
+    assert TOKEN not in mask_copy(encode(secret), secret)
 
 
 def test_masks_the_lines_of_a_secret() -> None:
@@ -133,8 +133,10 @@ def test_a_password_hides_no_type_and_no_plain_word_from_rules(password: str) ->
         "metadata": {"name": "web"},
         "spec": {"type": "LoadBalancer", "verbs": ["delete"]},
     }
-    own = make_manifest_result([], [dangerous, make_secret(stringData={"password": password})])
-    for result in (own, mask(make_manifest_result([], [dangerous]), *own.secrets)):
+    with_secret = make_manifest_result(
+        [], [dangerous, make_secret(stringData={"password": password})]
+    )
+    for result in (with_secret, mask(make_manifest_result([], [dangerous]), *with_secret.secrets)):
         assert dangerous in parse_manifests(result.proposed, "")
 
 
@@ -144,8 +146,10 @@ def test_a_password_hides_no_type_and_no_plain_word_from_rules(password: str) ->
 )
 def test_a_password_hides_no_deletion_from_rules(passwords: list[str]) -> None:
     deletion = change("aws_s3_bucket.a", "delete", {"bucket": "logs-1"}, None)
-    own = make_terraform_result(deletion, change("x.b", "create", None, {"password": passwords}))
-    for result in (own, mask(make_terraform_result(deletion), *own.secrets)):
+    with_secret = make_terraform_result(
+        deletion, change("x.b", "create", None, {"password": passwords})
+    )
+    for result in (with_secret, mask(make_terraform_result(deletion), *with_secret.secrets)):
         assert result.policy
         entry = result.policy.proposed["resource_changes"][0]
         assert (entry["type"], entry["change"]["actions"]) == ("aws_s3_bucket", ["delete"])

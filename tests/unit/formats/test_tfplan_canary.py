@@ -70,36 +70,36 @@ MARKED = document(
 )
 
 
-class Planter:
-    """Replaces every text with a new secret, and records it."""
+class SecretInjector:
+    """Replaces every sensitive value with a unique secret, and records it."""
 
     def __init__(self) -> None:
-        self.planted: list[str] = []
+        self.secrets: list[str] = []
 
-    def at_marks(self, value: Any, mark: Any) -> Any:
+    def replace_marked(self, value: Any, mark: Any) -> Any:
         if mark is True:
-            return self._everywhere(value)
+            return self._replace_all(value)
         if isinstance(value, dict) and isinstance(mark, dict):
-            return {key: self.at_marks(item, mark.get(key)) for key, item in value.items()}
+            return {key: self.replace_marked(item, mark.get(key)) for key, item in value.items()}
         if isinstance(value, list) and isinstance(mark, list):
-            return [self.at_marks(v, m) for v, m in zip(value, mark, strict=False)] + value[
+            return [self.replace_marked(v, m) for v, m in zip(value, mark, strict=False)] + value[
                 len(mark) :
             ]
         return value
 
-    def _everywhere(self, value: Any) -> Any:
+    def _replace_all(self, value: Any) -> Any:
         if isinstance(value, dict):
-            return {key: self._everywhere(item) for key, item in value.items()}
+            return {key: self._replace_all(item) for key, item in value.items()}
         if isinstance(value, list):
-            return [self._everywhere(item) for item in value]
+            return [self._replace_all(item) for item in value]
         if value is None or isinstance(value, bool):
             return value
-        self.planted.append(f'Canary <{len(self.planted)}> "q" é')
-        return self.planted[-1]
+        self.secrets.append(f'Canary <{len(self.secrets)}> "q" é')
+        return self.secrets[-1]
 
-    def document(self, node: Any) -> Any:
+    def inject(self, node: Any) -> Any:
         if isinstance(node, list):
-            return [self.document(item) for item in node]
+            return [self.inject(item) for item in node]
         if not isinstance(node, dict):
             return node
         marks = {
@@ -109,12 +109,12 @@ class Planter:
             "value": node.get("sensitive"),
         }
         return {
-            key: self.at_marks(value, marks[key]) if marks.get(key) else self.document(value)
+            key: self.replace_marked(value, marks[key]) if marks.get(key) else self.inject(value)
             for key, value in node.items()
         }
 
 
-def forms(secret: str) -> Iterator[str]:
+def list_encodings(secret: str) -> Iterator[str]:
     yield secret
     yield json.dumps(secret)[1:-1]
     yield json.dumps(secret, ensure_ascii=False)[1:-1]
@@ -122,15 +122,15 @@ def forms(secret: str) -> Iterator[str]:
     yield quote(secret, safe="")
 
 
-def assert_hidden(output_text: str, secrets: list[str]) -> None:
+def assert_masked(output_text: str, secrets: list[str]) -> None:
     assert secrets
-    leaks = [form for secret in secrets for form in forms(secret) if form in output_text]
+    leaks = [form for secret in secrets for form in list_encodings(secret) if form in output_text]
     assert leaks == []
 
 
-def planted(text: str) -> tuple[dict[str, Any], list[str]]:
-    planter = Planter()
-    return planter.document(json.loads(text)), planter.planted
+def inject_secrets(text: str) -> tuple[dict[str, Any], list[str]]:
+    injector = SecretInjector()
+    return injector.inject(json.loads(text)), injector.secrets
 
 
 def with_copies(plan_document: dict[str, Any], secrets: list[str]) -> dict[str, Any]:
@@ -174,28 +174,28 @@ def with_copies(plan_document: dict[str, Any], secrets: list[str]) -> dict[str, 
     }
 
 
-FIXTURES = [pytest.param(json.dumps(MARKED), id="marked")] + [
+MARKED_PLANS = [pytest.param(json.dumps(MARKED), id="marked")] + [
     pytest.param(path.read_text(), id=path.stem)
     for path in REAL_PLANS
-    if planted(path.read_text())[1]
+    if inject_secrets(path.read_text())[1]
 ]
 
 
 def test_enough_real_plans_have_marks() -> None:
-    assert len(FIXTURES) >= 4
+    assert len(MARKED_PLANS) >= 4
 
 
-@pytest.mark.parametrize("text", FIXTURES)
+@pytest.mark.parametrize("text", MARKED_PLANS)
 def test_no_output_contains_a_marked_secret(text: str) -> None:
-    plan_document, secrets = planted(text)
-    assert_hidden(render_all_outputs(parse(json.dumps(plan_document))), secrets)
+    plan_document, secrets = inject_secrets(text)
+    assert_masked(render_all_outputs(parse(json.dumps(plan_document))), secrets)
 
 
-@pytest.mark.parametrize("text", FIXTURES)
+@pytest.mark.parametrize("text", MARKED_PLANS)
 def test_no_output_contains_an_unmarked_copy_of_a_secret(text: str) -> None:
-    plan_document, secrets = planted(text)
+    plan_document, secrets = inject_secrets(text)
     copied = with_copies(plan_document, secrets)
-    assert_hidden(render_all_outputs(parse(json.dumps(copied))), secrets)
+    assert_masked(render_all_outputs(parse(json.dumps(copied))), secrets)
 
 
 @pytest.mark.parametrize("path", REAL_PLANS, ids=lambda path: path.stem)
@@ -203,7 +203,7 @@ def test_no_output_contains_the_secret_of_a_real_plan(path: Path) -> None:
     assert "S3cr3t-Value-42" not in render_all_outputs(parse(path.read_bytes()))
 
 
-FLAGGED = {
+SENSITIVE_VARIABLE = {
     "configuration": {"root_module": {"variables": {"tok": {"sensitive": True, "default": SECRET}}}}
 }
 COPY = change("x.a", "create", None, {"t": SECRET})
@@ -212,7 +212,7 @@ COPY = change("x.a", "create", None, {"t": SECRET})
 @pytest.mark.parametrize(
     "plan_document",
     [
-        document(COPY, variables={"tok": {"value": SECRET}}, **FLAGGED),
+        document(COPY, variables={"tok": {"value": SECRET}}, **SENSITIVE_VARIABLE),
         document(COPY, variables={"db_password": {"value": SECRET}}),
         document(COPY, outputs={"o": output("update", SECRET, 1, before_sensitive=True)}),
         document(COPY, outputs={"o": output("update", 1, SECRET, after_sensitive=True)}),
@@ -329,23 +329,25 @@ def test_masks_keys_below_a_mark() -> None:
 
 def test_redacting_twice_changes_nothing() -> None:
     parsed = parse(json.dumps({**MARKED, "provider_schemas": {"big": 1}}))
-    once = redact(parsed)
-    assert redact(once) is once
-    assert "provider_schemas" not in once.document
+    redacted = redact(parsed)
+    assert redact(redacted) is redacted
+    assert "provider_schemas" not in redacted.document
 
 
 def test_can_omit_sections_that_only_rules_read() -> None:
     parsed = parse(json.dumps(MARKED))
-    whole, short = redact(parsed), redact(parsed, for_policies=False)
+    full, short = redact(parsed), redact(parsed, for_policies=False)
     assert short.document == {
         name: part
-        for name, part in whole.document.items()
+        for name, part in full.document.items()
         if name not in ("planned_values", "prior_state", "configuration")
     }
 
 
 def test_masks_messages_of_a_plan() -> None:
-    parsed = parse(json.dumps(document(COPY, variables={"tok": {"value": SECRET}}, **FLAGGED)))
+    parsed = parse(
+        json.dumps(document(COPY, variables={"tok": {"value": SECRET}}, **SENSITIVE_VARIABLE))
+    )
     secrets = collect_secrets(parsed)
     assert secrets.mask_text(f"bad pw {SECRET}") == "bad pw ***"
 
@@ -368,7 +370,7 @@ def test_keeps_ordinary_values_readable() -> None:
 
 
 def test_masks_a_sensitive_user_name_only_where_it_is_marked() -> None:
-    """Beside `db_username = "postgres"` the engine of the database stays readable."""
+    """The engine `postgres` stays readable, although the sensitive user name is the same."""
     database = {"engine": "postgres", "username": "postgres", "password": "sun-flower"}
     plan_document = document(
         change(
@@ -381,14 +383,14 @@ def test_masks_a_sensitive_user_name_only_where_it_is_marked() -> None:
         outputs={"username": output("create", None, "postgres", after_sensitive=True)},
     )
     redacted = redact(parse(plan_document))
-    hidden = "(sensitive value)"
+    mask = "(sensitive value)"
     assert redacted.changes[0].after == {
         "engine": "postgres",
-        "username": hidden,
-        "password": hidden,
+        "username": mask,
+        "password": mask,
     }
-    assert redacted.changes[1].after == {"family": "postgres16", "copy": hidden}
-    assert redacted.outputs[0].after == hidden
+    assert redacted.changes[1].after == {"family": "postgres16", "copy": mask}
+    assert redacted.outputs[0].after == mask
 
 
 @pytest.mark.parametrize(
@@ -429,7 +431,7 @@ def test_shows_a_secret_id_if_it_is_a_name() -> None:
     assert {entry["secret_data"] for entry in redacted} == {"(sensitive value)"}
 
 
-WORDS = (
+KEYWORDS = (
     *("update", "create", "delete", "managed", "fail", "unknown", "value", "config", "status"),
     *("checks", "resource_changes", "replace_because_tainted", "config", "1.11.4"),
 )
@@ -444,8 +446,8 @@ def test_masks_a_marked_secret_id(name: str) -> None:
     assert redacted.after == {"secret_id": "(sensitive value)"}
 
 
-def test_keeps_terraforms_words_that_also_occur_in_a_secret() -> None:
-    values = {"config": 1, "secret": list(WORDS)}
+def test_keeps_terraform_keywords_that_also_occur_in_a_secret() -> None:
+    values = {"config": 1, "secret": list(KEYWORDS)}
     marks = {"before_sensitive": {"secret": True}, "after_sensitive": {"secret": True}}
     parsed = parse(
         json.dumps(

@@ -8,22 +8,22 @@ from tests.unit.formats.plan_samples import SECRET, change, output, plan
 BASE = change("x.a", "update", {"v": 1, "l": [1, {"k": 1}]}, {"v": 2, "l": [1, {"k": 2}]})
 
 
-def list_differences(first, other) -> list[str]:
-    return [str(difference) for difference in compare(first, other)]
+def list_differences(first, second) -> list[str]:
+    return [str(difference) for difference in compare(first, second)]
 
 
 def test_finds_no_difference_in_the_same_change() -> None:
-    still = change("x.z", "no-op", {"v": 1}, {"v": 1})
-    assert list_differences(plan(BASE, still, timestamp="1"), plan(BASE, timestamp="2")) == []
+    no_op = change("x.z", "no-op", {"v": 1}, {"v": 1})
+    assert list_differences(plan(BASE, no_op, timestamp="1"), plan(BASE, timestamp="2")) == []
 
 
 def test_names_addresses_and_paths_but_no_values() -> None:
-    other = change("x.a", "update", {"v": 1, "l": [1, {"k": 1}]}, {"v": 3, "l": [1, {"k": 9}]})
-    assert list_differences(plan(BASE), plan(other)) == ["x.a: other values at l[1].k, v"]
+    second = change("x.a", "update", {"v": 1, "l": [1, {"k": 1}]}, {"v": 3, "l": [1, {"k": 9}]})
+    assert list_differences(plan(BASE), plan(second)) == ["x.a: other values at l[1].k, v"]
 
 
 @pytest.mark.parametrize(
-    ("first", "other", "line"),
+    ("first", "second", "line"),
     [
         (plan(BASE), plan(), "x.a: only in the first"),
         (plan(), plan(BASE), "x.a: only in the second"),
@@ -68,8 +68,8 @@ def test_names_addresses_and_paths_but_no_values() -> None:
         (plan(BASE, BASE), plan(BASE), "x.a: only in the first"),
     ],
 )
-def test_reports_each_kind_of_difference(first, other, line: str) -> None:
-    assert line in list_differences(first, other)
+def test_reports_each_kind_of_difference(first, second, line: str) -> None:
+    assert line in list_differences(first, second)
 
 
 def test_reports_the_path_of_a_changed_secret() -> None:
@@ -88,13 +88,11 @@ def test_refuses_redacted_plans() -> None:
 
 def test_ends_paths_at_a_mark() -> None:
     """As in all outputs, `true` masks everything below it, including names."""
-    marked = {"before_sensitive": {"by": True}, "after_sensitive": {"l": [False, {"by": True}]}}
+    marks = {"before_sensitive": {"by": True}, "after_sensitive": {"l": [False, {"by": True}]}}
     before = {"by": {"alice": 1}, "l": [1, {"by": {"bob": 1}}]}
     first, second = (
         plan(
-            change(
-                "x.a", "update", before, {"by": {name: 2}, "l": [1, {"by": {name: 2}}]}, **marked
-            )
+            change("x.a", "update", before, {"by": {name: 2}, "l": [1, {"by": {name: 2}}]}, **marks)
         )
         for name in ("carol", "dave")
     )

@@ -8,7 +8,7 @@ from foretell.kit.terraform.fingerprints import load_fingerprint, save_fingerpri
 from tests.unit.formats.plan_samples import KEY, SECRET, change, output, plan
 
 
-def test_each_kind_of_difference() -> None:
+def test_reports_each_kind_of_difference() -> None:
     approved = plan(
         change("a.actions", "update", {"n": 1}, {"n": 2}),
         change("a.gone", "create", None, {}),

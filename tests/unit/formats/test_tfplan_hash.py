@@ -12,8 +12,8 @@ from foretell.formats.tfplan.redaction import redact
 from tests.unit.formats.plan_samples import KEY, change, document, output, plan
 
 
-def update(before, after, **more) -> str:
-    return hash_plan(plan(change("a.b", "update", before, after, **more)), KEY)
+def hash_update(before, after, **fields) -> str:
+    return hash_plan(plan(change("a.b", "update", before, after, **fields)), KEY)
 
 
 VECTORS = [
@@ -70,19 +70,19 @@ def test_hash_of_an_output_matches_the_specification() -> None:
 
 
 def test_an_empty_plan_has_the_empty_hash() -> None:
-    still = change("a.b", "no-op", {"v": 1}, {"v": 1})
+    no_op = change("a.b", "no-op", {"v": 1}, {"v": 1})
     assert hash_plan(plan(), KEY) == EMPTY_HASH
-    assert hash_plan(plan(still, outputs={"o": output("no-op", 1, 1)}), KEY) == EMPTY_HASH
+    assert hash_plan(plan(no_op, outputs={"o": output("no-op", 1, 1)}), KEY) == EMPTY_HASH
     assert hash_plan(plan(change("a.b", "", importing=None)), KEY) == EMPTY_HASH
 
 
-BASE = update({"a": 1, "b": [1, 2]}, {"a": 2, "b": [1, 2]})
+BASE_HASH = hash_update({"a": 1, "b": [1, 2]}, {"a": 2, "b": [1, 2]})
 
 
 def test_hash_ignores_time_order_and_state() -> None:
     entry = change("a.b", "update", {"a": 1, "b": [1, 2]}, {"a": 2, "b": [1, 2]})
     other = change("a.c", "create", None, {"v": 1})
-    around = {
+    ignored = {
         "timestamp": "2030-01-01T00:00:00Z",
         "terraform_version": "9.9",
         "variables": {"x": {"value": 1}},
@@ -90,21 +90,21 @@ def test_hash_ignores_time_order_and_state() -> None:
         "checks": [],
         "resource_drift": [other],
     }
-    assert hash_plan(plan(entry, change("z.z", "no-op"), **around), KEY) == BASE
+    assert hash_plan(plan(entry, change("z.z", "no-op"), **ignored), KEY) == BASE_HASH
     assert hash_plan(plan(entry, other), KEY) == hash_plan(plan(other, entry), KEY)
-    assert update({"b": [1, 2], "a": 1}, {"b": [1, 2], "a": 2}) == BASE
-    assert update({"a": 1, "b": [7]}, {"a": 2, "b": [7]}) == BASE
+    assert hash_update({"b": [1, 2], "a": 1}, {"b": [1, 2], "a": 2}) == BASE_HASH
+    assert hash_update({"a": 1, "b": [7]}, {"a": 2, "b": [7]}) == BASE_HASH
 
 
 def test_hash_ignores_how_marks_are_written() -> None:
-    for nothing in ({}, False, None, [], {"a": False}, {"b": [False, {}]}):
-        assert update(
-            {"a": 1}, {"a": 2}, before_sensitive=nothing, after_sensitive=nothing
-        ) == update({"a": 1}, {"a": 2})
+    for no_marks in ({}, False, None, [], {"a": False}, {"b": [False, {}]}):
+        assert hash_update(
+            {"a": 1}, {"a": 2}, before_sensitive=no_marks, after_sensitive=no_marks
+        ) == hash_update({"a": 1}, {"a": 2})
 
 
 @pytest.mark.parametrize(
-    ("first", "other"),
+    ("first", "second"),
     [
         (({"a": 1}, {"a": 2}), ({"a": 1}, {"a": 3})),
         (({"a": 1}, {"a": 2}), ({"a": 0}, {"a": 2})),
@@ -117,31 +117,31 @@ def test_hash_ignores_how_marks_are_written() -> None:
         (({"a": [1, 2]}, {"a": [2, 1]}), ({"a": [1, 2]}, {"a": [1, 2]})),
     ],
 )
-def test_another_effect_gives_another_hash(first, other) -> None:
-    assert update(*first) != update(*other)
+def test_different_effects_have_different_hashes(first, second) -> None:
+    assert hash_update(*first) != hash_update(*second)
 
 
 def test_hash_covers_unknown_values_and_marks() -> None:
-    plain = update({"a": {"b": 1}}, {"a": {"b": 2}})
-    whole = update({"a": {"b": 1}}, {}, after_unknown={"a": True})
-    part = update({"a": {"b": 1}}, {"a": {}}, after_unknown={"a": {"b": True}})
-    marked = update({"a": {"b": 1}}, {"a": {"b": 2}}, after_sensitive={"a": True})
-    flip = update({"a": 1}, {"a": 1}, before_sensitive={"a": True})
-    assert len({plain, whole, part, marked, flip, EMPTY_HASH}) == 6
-    assert update({"a": "old"}, {}, after_unknown={"a": True}) == update(
+    plain = hash_update({"a": {"b": 1}}, {"a": {"b": 2}})
+    unknown = hash_update({"a": {"b": 1}}, {}, after_unknown={"a": True})
+    partly_unknown = hash_update({"a": {"b": 1}}, {"a": {}}, after_unknown={"a": {"b": True}})
+    marked = hash_update({"a": {"b": 1}}, {"a": {"b": 2}}, after_sensitive={"a": True})
+    unmarked = hash_update({"a": 1}, {"a": 1}, before_sensitive={"a": True})
+    assert len({plain, unknown, partly_unknown, marked, unmarked, EMPTY_HASH}) == 6
+    assert hash_update({"a": "old"}, {}, after_unknown={"a": True}) == hash_update(
         {"a": "older"}, {}, after_unknown={"a": True}
     )
 
 
-def numbers(before: str, after: str) -> str:
+def hash_numbers(before: str, after: str) -> str:
     text = json.dumps(document(change("a.b", "update", {"n": "B"}, {"n": "A"})))
     return hash_plan(parse(text.replace('"B"', before).replace('"A"', after)), KEY)
 
 
 def test_hash_distinguishes_1_and_1_0() -> None:
-    assert numbers("1", "1.0") != EMPTY_HASH
+    assert hash_numbers("1", "1.0") not in (EMPTY_HASH, hash_numbers("1", "1"))
     hashes = {
-        numbers("0", number)
+        hash_numbers("0", number)
         for number in (
             "1",
             "1.0",
@@ -156,41 +156,43 @@ def test_hash_distinguishes_1_and_1_0() -> None:
 
 
 def test_hash_covers_actions_address_and_key() -> None:
-    def of(actions: str, address: str = "a.b", key: bytes = KEY) -> str:
+    def hash_change(actions: str, address: str = "a.b", key: bytes = KEY) -> str:
         return hash_plan(plan(change(address, actions, {"v": 1}, {"v": 2})), key)
 
     hashes = {
-        of("delete+create"),
-        of("create+delete"),
-        of("update"),
-        of("create"),
-        of("delete"),
-        of("forget"),
-        of("update", "a.c"),
-        of("update", key=b"j" * 32),
+        hash_change("delete+create"),
+        hash_change("create+delete"),
+        hash_change("update"),
+        hash_change("create"),
+        hash_change("delete"),
+        hash_change("forget"),
+        hash_change("update", "a.c"),
+        hash_change("update", key=b"j" * 32),
     }
     assert len(hashes) == 8
 
 
 def test_hash_covers_the_source_of_imports_and_moves() -> None:
-    def of(**more) -> str:
-        return hash_plan(plan(change("a.b", "no-op", {}, {}, **more)), KEY)
+    def hash_no_op(**fields) -> str:
+        return hash_plan(plan(change("a.b", "no-op", {}, {}, **fields)), KEY)
 
     hashes = {
-        of(importing={"id": "1"}),
-        of(importing={"id": "2"}),
-        of(importing={"identity": {"id": "1"}}),
-        of(previous_address="a.x"),
-        of(previous_address="a.y"),
+        hash_no_op(importing={"id": "1"}),
+        hash_no_op(importing={"id": "2"}),
+        hash_no_op(importing={"identity": {"id": "1"}}),
+        hash_no_op(previous_address="a.x"),
+        hash_no_op(previous_address="a.y"),
         EMPTY_HASH,
     }
     assert len(hashes) == 6
-    assert of(importing=None) == of(previous_address="") == EMPTY_HASH
+    assert hash_no_op(importing=None) == hash_no_op(previous_address="") == EMPTY_HASH
 
 
 def test_every_changed_secret_changes_the_hash() -> None:
     marks = {"before_sensitive": {"p": True}, "after_sensitive": {"p": True}}
-    assert update({"p": "1"}, {"p": "2"}, **marks) != update({"p": "1"}, {"p": "3"}, **marks)
+    assert hash_update({"p": "1"}, {"p": "2"}, **marks) != hash_update(
+        {"p": "1"}, {"p": "3"}, **marks
+    )
 
 
 def test_refuses_short_keys_and_redacted_plans() -> None:
@@ -202,6 +204,6 @@ def test_refuses_short_keys_and_redacted_plans() -> None:
         hash_plan(redact(parsed), KEY)
 
 
-def test_the_same_secret_gives_the_same_hash() -> None:
+def test_planning_the_same_change_again_gives_the_same_hash() -> None:
     first, second = (plan(change("a.b", "update", {"p": 1}, {"p": 2}), timestamp=t) for t in "ab")
     assert hash_plan(first, KEY) == hash_plan(second, KEY)

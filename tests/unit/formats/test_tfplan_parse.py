@@ -3,7 +3,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from hypothesis import given as over
+from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.domain.errors import InvalidRequest
@@ -79,8 +79,8 @@ def test_errors_name_the_field_but_no_value(content, message: str) -> None:
 @pytest.mark.parametrize("indent", [None, 2])
 def test_skips_warnings_before_the_json(indent: int | None) -> None:
     text = json.dumps(document(change("a.b", "create")), indent=indent)
-    warned = f"\nWarning: Unable to open CLI configuration file {{é}}\n\n{text}\n"
-    assert parse(warned) == parse(warned.encode()) == parse(text)
+    with_warning = f"\nWarning: Unable to open CLI configuration file {{é}}\n\n{text}\n"
+    assert parse(with_warning) == parse(with_warning.encode()) == parse(text)
     assert parse(b"\xef\xbb\xbf" + text.encode()) == parse(text)
 
 
@@ -100,8 +100,8 @@ def test_skips_the_output_of_the_setup_terraform_wrapper(
 )
 def test_skips_colors_and_logs_around_the_json(text: str) -> None:
     json_text = json.dumps(document(change("a.b", "create")))
-    around = text.replace("{}", json_text)
-    assert parse(around) == parse(around.encode()) == parse(json_text)
+    wrapped = text.replace("{}", json_text)
+    assert parse(wrapped) == parse(wrapped.encode()) == parse(json_text)
 
 
 def test_refuses_several_plans_in_one_text() -> None:
@@ -142,7 +142,7 @@ def test_parses_the_redacted_form_of_terraform_cloud() -> None:
     assert [c.address for c in parsed.changes] == ["a.b"]
 
 
-ANYTHING = st.recursive(
+JSON_VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text(max_size=3),
     lambda inner: st.lists(inner, max_size=2) | st.dictionaries(st.text(max_size=2), inner),
     max_leaves=5,
@@ -150,20 +150,20 @@ ANYTHING = st.recursive(
 PLANS = [json.loads(path.read_text()) for path in REAL_PLANS]
 
 
-def places(node: Any) -> list[tuple[Any, Any]]:
-    """Return the holder and the key or index of everything in a document."""
+def list_locations(node: Any) -> list[tuple[Any, Any]]:
+    """Return the parent and the key or index of every value in a document."""
     keys = list(node) if isinstance(node, dict) else range(len(node))
     result = [(node, key) for key in keys]
     for key in keys:
-        result += places(node[key]) if isinstance(node[key], dict | list) else []
+        result += list_locations(node[key]) if isinstance(node[key], dict | list) else []
     return result
 
 
-@over(st.sampled_from(PLANS), st.integers(min_value=0), ANYTHING)
-def test_shows_or_refuses_a_plan_with_any_value_anywhere(whole, place, value) -> None:
-    document = json.loads(json.dumps(whole))
-    all_places = places(document)
-    holder, key = all_places[place % len(all_places)]
-    holder[key] = value
+@given(st.sampled_from(PLANS), st.integers(min_value=0), JSON_VALUES)
+def test_shows_or_refuses_a_plan_with_any_value_anywhere(original, index, value) -> None:
+    document = json.loads(json.dumps(original))
+    locations = list_locations(document)
+    parent, key = locations[index % len(locations)]
+    parent[key] = value
     with suppress(InvalidRequest):
         make_plan_result(parse(json.dumps(document)))

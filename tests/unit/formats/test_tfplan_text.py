@@ -30,18 +30,18 @@ from tests.unit.formats.plan_samples import (
 )
 
 
-def render(given: Plan) -> str:
-    return format_plan_text(redact(given), classify_plan(given))
+def render(parsed: Plan) -> str:
+    return format_plan_text(redact(parsed), classify_plan(parsed))
 
 
-def updated(before, after, **more) -> str:
-    return render(plan(change("x.a", "update", before, after, **more)))
+def render_update(before, after, **fields) -> str:
+    return render(plan(change("x.a", "update", before, after, **fields)))
 
 
 def test_shows_only_redacted_plans() -> None:
-    given = plan(change("x.a", "create", None, {"v": SECRET}))
+    parsed = plan(change("x.a", "create", None, {"v": SECRET}))
     with pytest.raises(InvalidRequest, match="redacted"):
-        format_plan_text(given, classify_plan(given))
+        format_plan_text(parsed, classify_plan(parsed))
 
 
 def test_sorts_destructive_changes_first() -> None:
@@ -119,7 +119,7 @@ def test_a_nested_path_that_forces_replacement_is_marked_at_its_leaf() -> None:
 
 
 def test_shows_known_after_apply_at_any_depth() -> None:
-    text = updated(
+    text = render_update(
         {"a": "x", "m": {"k": "v"}, "l": ["p"]},
         {"m": {"k": "v"}, "l": ["p"]},
         after_unknown={"a": True, "m": {"new": True}, "l": [False, True]},
@@ -131,8 +131,8 @@ def test_shows_known_after_apply_at_any_depth() -> None:
 
 def test_shows_the_size_of_values_that_become_unknown() -> None:
     before = {"j": '{"a": 1, "b": 2}', "t": "a\nb\nc\n", "l": [1, 2], "s": "x"}
-    text = updated(before, {}, after_unknown=dict.fromkeys(before, True))
-    assert [line.partition(" -> ")[0] for line in lines_of(text)] == [
+    text = render_update(before, {}, after_unknown=dict.fromkeys(before, True))
+    assert [line.partition(" -> ")[0] for line in get_body(text)] == [
         "~ j = jsonencode({ 2 members })",
         "~ l = [ 2 elements ]",
         '~ s = "x"',
@@ -153,8 +153,8 @@ def test_shows_the_size_of_values_that_become_unknown() -> None:
     ],
 )
 def test_shows_where_a_list_changes(after: list[str], lines: list[str]) -> None:
-    """The first matching rule of a firewall counts, so the place of a new one matters."""
-    assert lines_of(updated({"l": ["a", "b", "c"]}, {"l": after})) == [
+    """A firewall uses the first matching rule, so the position of a new rule matters."""
+    assert get_body(render_update({"l": ["a", "b", "c"]}, {"l": after})) == [
         "~ l = [",
         *(f"    {line}" for line in lines),
         "  ]",
@@ -163,28 +163,28 @@ def test_shows_where_a_list_changes(after: list[str], lines: list[str]) -> None:
 
 def test_limits_the_moves_that_it_lists() -> None:
     numbers = list(range(100))
-    text = updated({"l": numbers}, {"l": numbers[::-1]})
+    text = render_update({"l": numbers}, {"l": numbers[::-1]})
     assert text.count("moved from") == 20
     assert "# 79 more elements move" in text
 
 
-def test_shows_another_element_as_removed_and_added() -> None:
-    """What all elements have in common doesn't make two of them the same."""
+def test_shows_a_replaced_element_as_removed_and_added() -> None:
+    """A value that all elements share doesn't identify an element."""
     dns, ldap, audit = (
         {"name": name, "port": port, "source": "10.1.0.0/16"}
         for name, port in (("dns", 53), ("ldap", 389), ("audit", 6514))
     )
-    text = updated({"rule": [dns, ldap]}, {"rule": [audit, dns]})
+    text = render_update({"rule": [dns, ldap]}, {"rule": [audit, dns]})
     assert '+ name = "audit"' in text
     assert '- name = "ldap"' in text
     assert '{ name = "dns", … },' in text
-    alone = updated({"rule": [ldap]}, {"rule": [audit]})
-    assert '+ name = "audit"' in alone
+    single_rule = render_update({"rule": [ldap]}, {"rule": [audit]})
+    assert '+ name = "audit"' in single_rule
 
 
-def test_shows_a_renamed_element_without_what_stays() -> None:
+def test_shows_a_renamed_element_without_its_unchanged_attributes() -> None:
     rule = {"name": "ldap", "port": 389, "source": "10.1.0.0/16"}
-    assert lines_of(updated({"rule": [rule]}, {"rule": [{**rule, "name": "ldaps"}]})) == [
+    assert get_body(render_update({"rule": [rule]}, {"rule": [{**rule, "name": "ldaps"}]})) == [
         "~ rule = [",
         "    ~ {",
         '        ~ name = "ldap" -> "ldaps"',
@@ -195,19 +195,19 @@ def test_shows_a_renamed_element_without_what_stays() -> None:
 
 
 def test_counts_unchanged_members_of_an_object() -> None:
-    """Half of a trust policy's condition would pass for the whole."""
+    """Without the count, a part of a trust policy's condition would look complete."""
     old = {"Sid": "a", "Principal": "p", "Condition": {"StringEquals": 1, "StringLike": "x"}}
     new = {**old, "Condition": {"StringEquals": 1, "StringLike": "y"}}
-    text = updated({"policy": [old]}, {"policy": [new]})
-    found = [line.strip() for line in text.split("policy = [", 1)[1].splitlines()]
-    assert found[1:9] == [
+    text = render_update({"policy": [old]}, {"policy": [new]})
+    lines = [line.strip() for line in text.split("policy = [", 1)[1].splitlines()]
+    assert lines[1:9] == [
         *("~ {", 'Sid = "a"', "~ Condition = {", '~ StringLike = "x" -> "y"'),
         *("# (1 unchanged attribute hidden)", "}", "# (1 unchanged attribute hidden)", "},"),
     ]
 
 
-def lines_of(text: str) -> list[str]:
-    """The signed lines of the only change."""
+def get_body(text: str) -> list[str]:
+    """Return the lines inside the only resource block."""
     block = text[text.index("{\n") + 2 : text.index("\n    }\n")]
     return [line.removeprefix("      ") for line in block.split("\n")]
 
@@ -215,7 +215,7 @@ def lines_of(text: str) -> list[str]:
 def test_shows_an_insertion_next_to_a_changed_element() -> None:
     rules = [{"from": 80, "to": 80, "note": "a"}, {"from": 443, "to": 443, "note": "b"}]
     altered, new = {**rules[0], "note": "web"}, {"from": 22, "to": 22, "note": "ssh"}
-    assert lines_of(updated({"in": rules}, {"in": [altered, new, rules[1]]})) == [
+    assert get_body(render_update({"in": rules}, {"in": [altered, new, rules[1]]})) == [
         "~ in = [",
         "    ~ {",
         "          from = 80",
@@ -244,12 +244,12 @@ def test_shows_an_insertion_next_to_a_changed_element() -> None:
         ([{"a": 1}, {"a": 1}, {"a": 1}], ["# element [1]"]),
     ],
 )
-def test_identifies_a_changed_element_by_what_no_other_has(
+def test_identifies_a_changed_element_by_its_unique_values(
     elements: list[dict[str, object]], names: list[str]
 ) -> None:
     before = [{**element, "ttl": 60} for element in elements]
     after = [{**element, "ttl": 0 if i == 1 else 60} for i, element in enumerate(elements)]
-    lines = [line.strip() for line in lines_of(updated({"rule": before}, {"rule": after}))]
+    lines = [line.strip() for line in get_body(render_update({"rule": before}, {"rule": after}))]
     start = lines.index("~ {") + 1
     assert lines[start : start + len(names) + 1] == [*names, "~ ttl = 60 -> 0"]
 
@@ -257,15 +257,15 @@ def test_identifies_a_changed_element_by_what_no_other_has(
 def test_identifies_a_changed_element() -> None:
     before = {"id": "i-1", "s": [{"sid": "read", "a": 1}, {"sid": "write", "a": 1}]}
     after = {"id": "i-1", "s": [{"sid": "read", "a": 2}, {"sid": "write", "a": 1}]}
-    found = lines_of(updated(before, after))
-    assert found[:4] == ['  id = "i-1"', "~ s = [", "    ~ {", '          sid = "read"']
+    lines = get_body(render_update(before, after))
+    assert lines[:4] == ['  id = "i-1"', "~ s = [", "    ~ {", '          sid = "read"']
 
 
 def test_omits_unset_members_but_not_null_in_json() -> None:
     unset = dict.fromkeys(("a", "b", "c"))
-    made = {"block": [{**unset, "on": True, "in": unset}], "json": '{"a": null}', "z": None}
-    text = render(plan(change("x.a", "create", None, made)))
-    assert lines_of(text) == [
+    after = {"block": [{**unset, "on": True, "in": unset}], "json": '{"a": null}', "z": None}
+    text = render(plan(change("x.a", "create", None, after)))
+    assert get_body(text) == [
         "+ block = [",
         "    + {",
         "        + in = {}",
@@ -280,7 +280,7 @@ def test_omits_unset_members_but_not_null_in_json() -> None:
 
 def test_shows_both_values_if_the_type_changes() -> None:
     before, after = {"a": ["x"], "j": '{"k": 1}'}, {"a": {"k": 1}, "j": "plain"}
-    assert lines_of(updated(before, after)) == [
+    assert get_body(render_update(before, after)) == [
         "- a = [",
         '    - "x",',
         "  ]",
@@ -296,14 +296,14 @@ def test_shows_both_values_if_the_type_changes() -> None:
 
 def test_shortens_long_lines_to_the_difference() -> None:
     long = "x" * 4000
-    (line,) = lines_of(updated({"d": f"{long}old{long}"}, {"d": f"{long}new{long}"}))
+    (line,) = get_body(render_update({"d": f"{long}old{long}"}, {"d": f"{long}new{long}"}))
     assert f'"…{"x" * 30}old{"x" * 30}…" -> "…{"x" * 30}new' in line
     assert len(line) < 200
 
 
 def test_an_inserted_sensitive_element_does_not_change_sensitivity() -> None:
     marks = {"before_sensitive": {"l": [True]}, "after_sensitive": {"l": [True, True]}}
-    text = updated({"l": ["a-secret-1"]}, {"l": ["b-secret-2", "a-secret-1"]}, **marks)
+    text = render_update({"l": ["a-secret-1"]}, {"l": ["b-secret-2", "a-secret-1"]}, **marks)
     assert "sensitivity changes" not in text
 
 
@@ -316,11 +316,11 @@ def test_shows_drift_in_full_if_nothing_else_changes() -> None:
 
 
 def test_shows_a_changed_newline_at_the_end() -> None:
-    assert "loses its newline at the end" in updated({"t": "a\nb\n"}, {"t": "a\nb"})
+    assert "loses its newline at the end" in render_update({"t": "a\nb\n"}, {"t": "a\nb"})
 
 
 def test_matches_elements_by_identity_and_shows_a_new_order() -> None:
-    text = updated(
+    text = render_update(
         {"o": [{"id": "a", "v": 1}, {"id": "b", "v": 2}]},
         {"o": [{"id": "b", "v": 3}, {"id": "a", "v": 1}]},
     )
@@ -330,7 +330,7 @@ def test_matches_elements_by_identity_and_shows_a_new_order() -> None:
 
 
 def test_compares_json_text_as_json() -> None:
-    text = updated({"p": '{"a":[1],"b":2}'}, {"p": '{ "b":2, "a":[1,3] }'})
+    text = render_update({"p": '{"a":[1],"b":2}'}, {"p": '{ "b":2, "a":[1,3] }'})
     assert "jsonencode(" in text
     assert "+ 3" in text
     assert "b = " not in text
@@ -341,18 +341,18 @@ def test_compares_json_text_as_json() -> None:
 
 
 def test_compares_json_text_in_a_list() -> None:
-    given = plan(change("x.p", "update", {"l": ['{"a":1,"b":2}']}, {"l": ['{"b": 2, "a": 1}']}))
-    assert "~ jsonencode(…), # formatting only" in render(given)
-    assert render(given).count("formatting only") == 1
-    assert make_plan_result(given).result.resources[0].tags == ("formatting only",)
+    parsed = plan(change("x.p", "update", {"l": ['{"a":1,"b":2}']}, {"l": ['{"b": 2, "a": 1}']}))
+    assert "~ jsonencode(…), # formatting only" in render(parsed)
+    assert render(parsed).count("formatting only") == 1
+    assert make_plan_result(parsed).result.resources[0].tags == ("formatting only",)
 
 
 @pytest.mark.parametrize(("old", "new"), [("\r\n", "\n"), ("\n", "\r\n")])
 def test_says_once_that_line_endings_change(old: str, new: str) -> None:
     before, after = "<a>\n  <b/>\n</a>\n", "<a>\n  <b/>\n  <c/>\n</a>\n"
     names = {"\n": "LF", "\r\n": "CRLF"}
-    text = updated({"t": before.replace("\n", old)}, {"t": after.replace("\n", new)})
-    assert lines_of(text) == [
+    text = render_update({"t": before.replace("\n", old)}, {"t": after.replace("\n", new)})
+    assert get_body(text) == [
         f"~ t = <<-EOT # line endings change from {names[old]} to {names[new]}",
         "      <a>",
         "        <b/>",
@@ -360,7 +360,7 @@ def test_says_once_that_line_endings_change(old: str, new: str) -> None:
         "      </a>",
         "  EOT",
     ]
-    only_endings = updated({"t": before.replace("\n", old)}, {"t": before.replace("\n", new)})
+    only_endings = render_update({"t": before.replace("\n", old)}, {"t": before.replace("\n", new)})
     assert f"~ t = (3 lines) # line endings change from {names[old]}" in only_endings
 
 
@@ -394,7 +394,7 @@ def test_shows_tags_that_change_everywhere_once_and_last(*, has_own_values: bool
 def test_shows_encoded_text_decoded() -> None:
     script = "#!/bin/sh\nSTAGE={}\n"
     old, new = (b64encode(script.format(stage).encode()).decode() for stage in ("test", "live"))
-    assert lines_of(updated({"user_data": old}, {"user_data": new})) == [
+    assert get_body(render_update({"user_data": old}, {"user_data": new})) == [
         "~ user_data = <<-EOT # decoded from base64",
         "      #!/bin/sh",
         "    - STAGE=test",
@@ -402,31 +402,31 @@ def test_shows_encoded_text_decoded() -> None:
         "  EOT",
     ]
     url = "data:,port%3D{}%0A"
-    assert '~ source = "port=80\\n" -> "port=81\\n" # decoded from a data URL' in updated(
+    assert '~ source = "port=80\\n" -> "port=81\\n" # decoded from a data URL' in render_update(
         {"source": url.format(80)}, {"source": url.format(81)}
     )
     assert "STAGE=live" in render(plan(change("x.a", "create", None, {"user_data": new})))
 
 
 def test_shows_a_changed_encoding_or_media_type() -> None:
-    text = updated({"v": "data:text/plain,a%3D1"}, {"v": "data:text/html,a%3D2"})
+    text = render_update({"v": "data:text/plain,a%3D1"}, {"v": "data:text/html,a%3D2"})
     assert '"a=1" -> "a=2" # encoding changes from "data:text/plain" to "data:text/html"' in text
     script = "#!/bin/sh\nSTAGE=test\n"
-    text = updated({"v": script}, {"v": b64encode(script.encode()).decode()})
+    text = render_update({"v": script}, {"v": b64encode(script.encode()).decode()})
     assert "~ v = (2 lines) # encoding changes from plain text to base64" in text
 
 
 @pytest.mark.parametrize("member", ["port", "cidr_block"])
 def test_names_a_rule_whose_port_or_network_changes(member: str) -> None:
     dns, ssh = {"name": "dns", member: "1"}, {"name": "ssh", member: "2"}
-    assert 'name = "ssh"' in updated({"v": [dns, ssh]}, {"v": [dns, {**ssh, member: "3"}]})
+    assert 'name = "ssh"' in render_update({"v": [dns, ssh]}, {"v": [dns, {**ssh, member: "3"}]})
 
 
 def test_hides_secrets_in_encoded_text() -> None:
     script = f"#!/bin/sh\nlogin app {SECRET}\nSTAGE=test\n"
     old = {"user_data": b64encode(script.encode()).decode(), "password": SECRET}
     new = {**old, "user_data": b64encode(script.replace("test", "live").encode()).decode()}
-    text = updated(
+    text = render_update(
         old, new, before_sensitive={"password": True}, after_sensitive={"password": True}
     )
     assert "+ STAGE=live" in text
@@ -441,16 +441,16 @@ def test_says_that_an_update_has_no_difference() -> None:
 
 
 def test_compares_long_text_by_line() -> None:
-    text = updated({"d": "one\ntwo\nthree\n"}, {"d": "one\n2\nthree\n"})
+    text = render_update({"d": "one\ntwo\nthree\n"}, {"d": "one\n2\nthree\n"})
     assert "- two" in text
     assert "+ 2" in text
     assert "- one" not in text
 
 
 def test_shows_numbers_exactly() -> None:
-    text = updated({"id": 12345678901234567890}, {"id": 12345678901234567891})
+    text = render_update({"id": 12345678901234567890}, {"id": 12345678901234567891})
     assert "12345678901234567890 -> 12345678901234567891" in text
-    assert "unchanged attribute" in updated({"r": 0.5, "v": 1}, {"r": 0.5, "v": True})
+    assert "unchanged attribute" in render_update({"r": 0.5, "v": 1}, {"r": 0.5, "v": True})
 
 
 def test_groups_moves_by_module() -> None:
@@ -488,10 +488,10 @@ def test_shows_the_imported_identity() -> None:
 
 
 def test_a_sensitivity_change_is_shown_without_the_value() -> None:
-    given = load_real_plan("sensitivity_only")
-    text = render(given)
+    parsed = load_real_plan("sensitivity_only")
+    text = render(parsed)
     assert "(sensitive value) # sensitivity changes" in text
-    assert "sensitivity only" in make_plan_result(given).result.resources[0].tags
+    assert "sensitivity only" in make_plan_result(parsed).result.resources[0].tags
 
 
 def test_notes_name_failed_checks_without_secrets() -> None:
@@ -514,31 +514,31 @@ def test_objects_that_move_into_a_module_are_one_line() -> None:
 def test_compares_the_changed_text_among_several() -> None:
     """A release of a chart has a list of values files."""
     before = ["a: 1\nb: 2\n", "x: 1\n"]
-    text = updated({"values": before}, {"values": ["a: 1\nb: 3\n", "x: 1\n"]})
+    text = render_update({"values": before}, {"values": ["a: 1\nb: 3\n", "x: 1\n"]})
     assert "- b: 2\n" in text
     assert "+ b: 3\n" in text
     assert "- a: 1" not in text
 
 
 def test_shows_only_the_changed_line_of_a_long_text() -> None:
-    """A chart's values have thousands."""
+    """A chart's values can have thousands of lines."""
     before = [f"line {n}" for n in range(20_000)]
     after = [*before[:9000], "else", *before[9001:]]
-    text = updated({"values": "\n".join(before)}, {"values": "\n".join(after)})
+    text = render_update({"values": "\n".join(before)}, {"values": "\n".join(after)})
     assert "- line 9000\n" in text
     assert "+ else\n" in text
     assert len(text.splitlines()) < 20
 
 
-def test_an_output_whose_value_stays_changes_its_sensitivity() -> None:
-    given = plan(outputs={"o": output("update", SECRET, SECRET, before_sensitive=True)})
-    assert "~ o = (sensitive value) # sensitivity changes" in render(given)
-    (changed,) = make_plan_result(given).result.resources
+def test_shows_a_sensitivity_change_of_an_output() -> None:
+    parsed = plan(outputs={"o": output("update", SECRET, SECRET, before_sensitive=True)})
+    assert "~ o = (sensitive value) # sensitivity changes" in render(parsed)
+    (changed,) = make_plan_result(parsed).result.resources
     assert changed.diff.endswith("+o = (sensitive value) # sensitivity changes\n")
 
 
 @pytest.mark.parametrize(
-    ("given", "banner"),
+    ("parsed", "banner"),
     [
         (plan(errored=True), "FAILED"),
         (plan(change("x.a", "create"), complete=False), "PARTIAL plan (targeted)"),
@@ -546,11 +546,8 @@ def test_an_output_whose_value_stays_changes_its_sensitivity() -> None:
         (plan(), "No changes."),
     ],
 )
-def test_warns_about_failed_and_partial_plans(given: Plan, banner: str) -> None:
-    assert render(given).startswith(
-        "The" if "FAILED" in banner else banner[:2]
-    ) or banner in render(given)
-    assert banner in render(given)
+def test_warns_about_failed_and_partial_plans(parsed: Plan, banner: str) -> None:
+    assert banner in render(parsed)
 
 
 def test_lists_actions_deferred_changes_and_checks() -> None:
@@ -572,12 +569,12 @@ def test_lists_actions_deferred_changes_and_checks() -> None:
 
 
 def test_markdown_is_colored_and_html_links_to_changes() -> None:
-    given = plan(
+    parsed = plan(
         change("x.a", "update", {"t": "- a\nb"}, {"t": "- a\nc"}),
         change("x.b", "delete", {"v": 1}, previous_address="x.old"),
         change("x.c", "no-op", {}, {}, previous_address="x.d", importing={"id": "i"}),
     )
-    redacted, verdict = redact(given), classify_plan(given)
+    redacted, verdict = redact(parsed), classify_plan(parsed)
     rows = format_markdown(redacted, verdict).split("\n")
     assert "| `x.b` | delete, move | +0 -4 | moved from x.old |" in rows
     assert '| `x.c` | import, move | +1 -1 | moved from x.d, imported from "i" |' in rows
@@ -585,17 +582,17 @@ def test_markdown_is_colored_and_html_links_to_changes() -> None:
     assert "            - a" in rows
     assert "-           b" in rows
     page = render_terraform_file(redacted, verdict)
-    for place, address in enumerate(("x.b", "x.a", "x.c")):
-        assert f'<a href="#change-{place}">{address}</a>' in page
-        assert f'<strong id="change-{place}">  # {address} ' in page
+    for index, address in enumerate(("x.b", "x.a", "x.c")):
+        assert f'<a href="#change-{index}">{address}</a>' in page
+        assert f'<strong id="change-{index}">  # {address} ' in page
 
 
 @pytest.mark.parametrize("limit", [2_000, 65_000])
 def test_markdown_fits_into_a_comment(limit: int) -> None:
     names = [f'x.r["{"long" * 100}{n:03}"]' for n in range(200)]
-    ticks = "`" * (limit // 10)
-    given = plan(*(change(name, "create", None, {"t": f"{ticks}\né"}) for name in names))
-    text = format_markdown(redact(given), classify_plan(given), limit=limit)
+    backticks = "`" * (limit // 10)
+    parsed = plan(*(change(name, "create", None, {"t": f"{backticks}\né"}) for name in names))
+    text = format_markdown(redact(parsed), classify_plan(parsed), limit=limit)
     assert len(text) <= limit
     assert "200 to add" in text
     assert " more | | | |" in text
@@ -605,13 +602,13 @@ def test_markdown_fits_into_a_comment(limit: int) -> None:
 
 
 def test_escapes_control_characters() -> None:
-    hostile = "\x1b[2J\u202e\x07\x9b"
+    hostile = "\x1b[2J\u202e\x07\x9b\n# injected"
     entry = change(
         f'x.a["{hostile}"]', "update", {"v": hostile, hostile: 1}, {"v": "m\n" + hostile}
     )
-    given = plan(entry, outputs={"o": output("create", None, hostile)})
-    result = make_plan_result(given).result
-    texts = [render(given), result.current, result.proposed, result.diff or ""]
+    parsed = plan(entry, outputs={"o": output("create", None, hostile)})
+    result = make_plan_result(parsed).result
+    texts = [render(parsed), result.current, result.proposed, result.diff or ""]
     texts += [item.name + item.diff for item in result.resources]
     assert not any(char in text for char in "\x1b\u202e\x07\x9b" for text in texts)
     assert not any(line.startswith("# injected") for text in texts for line in text.split("\n"))
@@ -652,16 +649,16 @@ OBJECTS = st.dictionaries(st.sampled_from("abcd"), VALUES, max_size=4)
 def test_any_values_and_unknowns_give_a_page_and_a_diff_that_applies(
     before, after, unknown
 ) -> None:
-    given = plan(change("x.a", "update", before, after, after_unknown=unknown))
-    assert "x.a" in render(given)
-    result = make_plan_result(given, key=Key(KEY, "k")).result
+    parsed = plan(change("x.a", "update", before, after, after_unknown=unknown))
+    assert "x.a" in render(parsed)
+    result = make_plan_result(parsed, key=Key(KEY, "k")).result
     for item in result.resources:
         assert item.diff == "" or apply_diff(item.before, item.diff) == item.after
     assert result.content_hash.startswith("p2:")
 
 
 def test_result_has_everything_that_reports_read() -> None:
-    given = plan(
+    parsed = plan(
         change("x.a", "create", None, {"v": 1}),
         change("x.b", "delete+create", {"v": 1}, {"v": 2}),
         change("x.c", "no-op", {"v": 1}, {"v": 1}),
@@ -669,8 +666,8 @@ def test_result_has_everything_that_reports_read() -> None:
         change("x.e", "no-op", {}, {}, previous_address="x.old"),
         outputs={"o": output("update", 1, 2)},
     )
-    whole = make_plan_result(given, key=Key(KEY, "key-1"))
-    result = whole.result
+    plan_result = make_plan_result(parsed, key=Key(KEY, "key-1"))
+    result = plan_result.result
     assert (result.kind, result.has_changes, result.plan_key_id) == ("plan", True, "key-1")
     assert [(r.name, r.action) for r in result.resources] == [
         ("x.b", Action.REPLACE),
@@ -689,20 +686,20 @@ def test_result_has_everything_that_reports_read() -> None:
 def test_rules_get_a_redacted_plan_with_plain_numbers() -> None:
     numbers = loads('{"size": 1.50, "id": 12345678901234567890, "far": 1e400}')
     marked = {"after_sensitive": {"pw": True}}
-    made = change("x.a", "create", None, {**numbers, "pw": SECRET}, **marked)
-    given = parse(dumps(document(made, prior_state={"note": SECRET})))
-    policy = make_plan_result(given).result.policy
+    entry = change("x.a", "create", None, {**numbers, "pw": SECRET}, **marked)
+    parsed = parse(dumps(document(entry, prior_state={"note": SECRET})))
+    policy = make_plan_result(parsed).result.policy
     assert policy is not None
-    told = json.loads(json.dumps(policy.proposed, allow_nan=False))
-    after = told["resource_changes"][0]["change"]["after"]
+    proposed = json.loads(json.dumps(policy.proposed, allow_nan=False))
+    after = proposed["resource_changes"][0]["change"]["after"]
     assert (after["size"], after["id"], after["far"]) == (1.5, 12345678901234567890, "1e400")
     assert policy.current == policy.proposed["prior_state"] == {"note": "(sensitive value)"}
     assert SECRET not in repr((policy.current, policy.proposed))
 
 
 def test_the_time_of_planning_does_not_change_the_result() -> None:
-    one, two = (plan(change("x.a", "create", None, {"v": 1}), timestamp=t) for t in ("1", "2"))
-    assert make_plan_result(one) == make_plan_result(two)
+    first, second = (plan(change("x.a", "create", None, {"v": 1}), timestamp=t) for t in ("1", "2"))
+    assert make_plan_result(first) == make_plan_result(second)
 
 
 def test_result_has_no_hash_without_a_key() -> None:
@@ -711,17 +708,17 @@ def test_result_has_no_hash_without_a_key() -> None:
 
 
 def test_the_summary_counts_a_replacement_once_and_names_every_change() -> None:
-    given = plan(
+    parsed = plan(
         change("x.b", "delete+create", {"v": 1}, {"v": 2}, action_reason="replace_by_request"),
         change("x.b", "delete", {"v": 1}, deposed="dead01"),
         outputs={"o": output("update", 1, 2)},
     )
-    found = make_summary(redact(given), classify_plan(given))
-    assert json.loads(json.dumps(found)) == found
-    assert found["verdict"] == "destructive"
-    assert found["counts"]["replace"] == 1
-    assert found["counts"]["create"] == 0
-    assert [(c["address"], c["deposed"], c["reason"]) for c in found["changes"]] == [
+    summary = make_summary(redact(parsed), classify_plan(parsed))
+    assert json.loads(json.dumps(summary)) == summary
+    assert summary["verdict"] == "destructive"
+    assert summary["counts"]["replace"] == 1
+    assert summary["counts"]["create"] == 0
+    assert [(c["address"], c["deposed"], c["reason"]) for c in summary["changes"]] == [
         ("x.b", "dead01", None),
         ("x.b", None, "replace_by_request"),
         ("output.o", None, None),
@@ -743,13 +740,13 @@ def test_lists_replacements_first_and_sorts_by_impact() -> None:
 
 
 def test_equal_updates_share_a_block_and_a_row_after_the_different_one() -> None:
-    given = plan(
+    parsed = plan(
         *(
             change(f"x.q{n}", "update", {"id": n, "ttl": 30}, {"id": n, "ttl": 5 if n == 3 else 60})
             for n in range(6)
         )
     )
-    text = format_markdown(redact(given), classify_plan(given))
+    text = format_markdown(redact(parsed), classify_plan(parsed))
     assert text.count("30 -> 60") == 1
     assert text.index("30 -> 5") < text.index("the same change on 5 resources")
     assert "| `x.q0` (and 4 more) | update | +5 -5 | changes ttl |" in text
@@ -758,9 +755,9 @@ def test_equal_updates_share_a_block_and_a_row_after_the_different_one() -> None
 @pytest.mark.parametrize("mark", [True, False])
 def test_an_equal_output_is_listed_without_a_reason(mark: bool) -> None:
     marks = {"before_sensitive": mark, "after_sensitive": mark}
-    given = plan(outputs={"o": output("update", "https://a.test", "https://a.test", **marks)})
-    assert "~ o = (unchanged value)\n" in render(given)
-    assert "shows no difference" in make_plan_result(given).result.resources[0].diff
+    parsed = plan(outputs={"o": output("update", "https://a.test", "https://a.test", **marks)})
+    assert "~ o = (unchanged value)\n" in render(parsed)
+    assert "shows no difference" in make_plan_result(parsed).result.resources[0].diff
 
 
 @pytest.mark.parametrize(
@@ -776,11 +773,11 @@ def test_an_equal_output_is_listed_without_a_reason(mark: bool) -> None:
 def test_the_exception_among_many_updates_comes_first(noise: str, is_folded: bool) -> None:
     before = json.loads(noise % "old") | {"timeout": 30}
     afters = [json.loads(noise % n) | {"timeout": 5 if n == 7 else 30} for n in range(9)]
-    given = plan(*(change(f"x.q{n}", "update", before, after) for n, after in enumerate(afters)))
-    text = format_markdown(redact(given), classify_plan(given))
+    parsed = plan(*(change(f"x.q{n}", "update", before, after) for n, after in enumerate(afters)))
+    text = format_markdown(redact(parsed), classify_plan(parsed))
     assert text.index("x.q7") < text.index("timeout") < text.index("x.q0")
     assert ("(x.q7 also changes timeout)" in text) is is_folded
-    assert make_plan_result(given).result.resources[0].name == "x.q7"
+    assert make_plan_result(parsed).result.resources[0].name == "x.q7"
 
 
 def test_a_few_tags_with_different_values_are_all_shown() -> None:
@@ -793,24 +790,26 @@ def test_a_few_tags_with_different_values_are_all_shown() -> None:
 
 def test_replacements_are_listed_above_the_table() -> None:
     replaced = change("x.a", "delete+create", {"zone": 1}, {"zone": 2}, replace_paths=[["zone"]])
-    given = plan(replaced, change("x.b", "delete", {"v": 1}))
-    for write in (format_markdown, render_terraform_file):
-        text = write(redact(given), classify_plan(given))
+    parsed = plan(replaced, change("x.b", "delete", {"v": 1}))
+    for render_report in (format_markdown, render_terraform_file):
+        text = render_report(redact(parsed), classify_plan(parsed))
         assert text.index("forced by zone") < text.index("Object")
 
 
 def test_mixed_line_endings_do_not_hide_an_added_line() -> None:
-    given = plan(change("x.a", "update", {"v": "a\r\nb\nd\r\n"}, {"v": "a\nb\nc\nd\n"}))
-    assert "line endings change from mostly CRLF to LF" in render(given)
-    assert "\n     a\n     b\n+    c\n     d\n" in make_plan_result(given).result.resources[0].diff
+    parsed = plan(change("x.a", "update", {"v": "a\r\nb\nd\r\n"}, {"v": "a\nb\nc\nd\n"}))
+    assert "line endings change from mostly CRLF to LF" in render(parsed)
+    assert "\n     a\n     b\n+    c\n     d\n" in make_plan_result(parsed).result.resources[0].diff
 
 
-def pack(*members: str) -> dict[str, str]:
+def compress(*members: str) -> dict[str, str]:
     return {"v": b64encode(b"".join(gzip.compress(text.encode()) for text in members)).decode()}
 
 
 def test_decodes_gzipped_text() -> None:
-    assert '"a=1" -> "a=2" # decoded from gzipped base64' in updated(pack("a=1"), pack("a=2"))
+    assert '"a=1" -> "a=2" # decoded from gzipped base64' in render_update(
+        compress("a=1"), compress("a=2")
+    )
 
 
 @pytest.mark.parametrize(
@@ -824,12 +823,12 @@ def test_decodes_gzipped_text() -> None:
     ],
 )
 def test_gzipped_text_that_is_unsafe_to_show_is_not_decoded(members: tuple[str, ...]) -> None:
-    assert "blue-horse-9" not in updated(pack("a=1"), pack(*members))
+    assert "blue-horse-9" not in render_update(compress("a=1"), compress(*members))
 
 
 def test_the_same_text_with_another_compression_is_a_change() -> None:
     repacked = {"v": b64encode(gzip.compress(b"a=1", compresslevel=0)).decode()}
     (changed,) = make_plan_result(
-        plan(change("x.a", "update", pack("a=1"), repacked))
+        plan(change("x.a", "update", compress("a=1"), repacked))
     ).result.resources
     assert "only the encoding changes" in changed.diff

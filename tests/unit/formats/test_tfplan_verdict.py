@@ -9,11 +9,10 @@ from foretell.formats.tfplan.verdict import PlanCategory, RunOutcome, classify_p
 from tests.unit.formats.plan_samples import change, load_real_plan, output, plan
 
 SAME = ({"v": 1}, {"v": 1})
-NEW = (None, {"v": 1})
 
 
-def counted(*changes, **more) -> dict[str, int]:
-    return {name: n for name, n in count_changes(plan(*changes, **more)).to_dict().items() if n}
+def count_nonzero(*changes, **fields) -> dict[str, int]:
+    return {name: n for name, n in count_changes(plan(*changes, **fields)).to_dict().items() if n}
 
 
 @pytest.mark.parametrize(
@@ -35,21 +34,23 @@ def counted(*changes, **more) -> dict[str, int]:
     ],
 )
 def test_counts_each_change_once(actions: str, counts: dict[str, int]) -> None:
-    assert counted(change("a.b", actions)) == counts
+    assert count_nonzero(change("a.b", actions)) == counts
 
 
 def test_counts_moves_and_imports_in_addition() -> None:
-    assert counted(
+    assert count_nonzero(
         change("a.b", "update", *SAME, previous_address="a.old", importing={"id": "i"})
     ) == {"update": 1, "move": 1, "import": 1}
-    assert counted(change("a.b", "no-op", *SAME, previous_address="a.old")) == {"move": 1}
-    assert counted(change("a.b", "no-op", *SAME, importing={"unknown": True})) == {"import": 1}
-    assert counted(change("a.b", "no-op", *SAME, importing=None)) == {}
+    assert count_nonzero(change("a.b", "no-op", *SAME, previous_address="a.old")) == {"move": 1}
+    assert count_nonzero(change("a.b", "no-op", *SAME, importing={"unknown": True})) == {
+        "import": 1
+    }
+    assert count_nonzero(change("a.b", "no-op", *SAME, importing=None)) == {}
 
 
 def test_data_sources_are_never_destroyed() -> None:
     parsed = plan(change("data.a.b", "delete", {"v": 1}, mode="data"), applyable=False)
-    assert counted(change("data.a.b", "delete", mode="data")) == {}
+    assert count_nonzero(change("data.a.b", "delete", mode="data")) == {}
     assert not classify_plan(parsed).destructive
     assert classify_plan(parsed).category is PlanCategory.NO_CHANGES
 
@@ -66,7 +67,7 @@ def test_a_removed_data_source_is_no_change() -> None:
 
 
 def test_counts_outputs_deferred_changes_and_actions() -> None:
-    assert counted(
+    assert count_nonzero(
         outputs={"a": output("create"), "b": output("no-op"), "c": output("delete")},
         deferred_changes=[{"reason": "unknown", "resource_change": change("a.b", "create")}],
         action_invocations=[{"address": "action.x.y", "type": "x"}],
@@ -81,22 +82,22 @@ def test_terraforms_sum_counts_a_replacement_twice() -> None:
 
 
 def test_verdict_is_the_first_that_applies() -> None:
-    deleting = change("a.b", "delete", {"v": 1})
-    strange = change("a.c", "zap")
+    deletion = change("a.b", "delete", {"v": 1})
+    unknown = change("a.c", "zap")
     assert (
-        classify_plan(plan(deleting, strange, errored=True), RunOutcome(canceled=True)).category
+        classify_plan(plan(deletion, unknown, errored=True), RunOutcome(canceled=True)).category
         is PlanCategory.ERRORED
     )
-    assert classify_plan(plan(deleting), RunOutcome(exit_code=1)).category is PlanCategory.ERRORED
+    assert classify_plan(plan(deletion), RunOutcome(exit_code=1)).category is PlanCategory.ERRORED
     assert (
-        classify_plan(plan(deleting, strange, complete=False), RunOutcome(canceled=True)).category
+        classify_plan(plan(deletion, unknown, complete=False), RunOutcome(canceled=True)).category
         is PlanCategory.CANCELED
     )
     assert (
-        classify_plan(plan(deleting, strange, complete=False)).category is PlanCategory.INCOMPLETE
+        classify_plan(plan(deletion, unknown, complete=False)).category is PlanCategory.INCOMPLETE
     )
-    assert classify_plan(plan(deleting, strange)).category is PlanCategory.NEEDS_ATTENTION
-    assert classify_plan(plan(deleting)).category is PlanCategory.DESTRUCTIVE
+    assert classify_plan(plan(deletion, unknown)).category is PlanCategory.NEEDS_ATTENTION
+    assert classify_plan(plan(deletion)).category is PlanCategory.DESTRUCTIVE
     assert (
         classify_plan(plan(change("a.b", "update", {"v": 1}, {"v": 2}))).category
         is PlanCategory.CHANGES
@@ -104,8 +105,8 @@ def test_verdict_is_the_first_that_applies() -> None:
 
 
 def test_destructive_is_independent_of_the_verdict() -> None:
-    for more in ({"errored": True}, {"complete": False}, {}):
-        assert classify_plan(plan(change("a.b", "create+delete"), **more)).destructive
+    for fields in ({"errored": True}, {"complete": False}, {}):
+        assert classify_plan(plan(change("a.b", "create+delete"), **fields)).destructive
     assert classify_plan(plan(change("a.b", "delete", deposed="k1"))).destructive
     assert not classify_plan(
         plan(change("a.b", "forget"), change("a.c", "create+forget"))
@@ -122,8 +123,8 @@ def test_an_incomplete_plan_has_reasons() -> None:
     assert classify_plan(plan(complete=False, errored=True)).incomplete_because == ()
 
 
-def silent(*changes, state=("a.b",), outputs=("o",), listed=("o",)) -> Plan:
-    """Return a plan of a program that doesn't say whether it's complete."""
+def make_unflagged_plan(*changes, state=("a.b",), outputs=("o",), listed=("o",)) -> Plan:
+    """Return a plan without the `complete` flag."""
     resources = [{"address": address, "mode": "managed"} for address in state]
     return plan(
         *changes,
@@ -141,17 +142,22 @@ def silent(*changes, state=("a.b",), outputs=("o",), listed=("o",)) -> Plan:
 
 
 def test_recognizes_targeted_plans_by_missing_resources() -> None:
-    still, deleted = change("a.b", "no-op", *SAME), change("a.b", "delete", {"v": 1})
-    for whole in (silent(still), silent(), silent(deleted), silent(state=(), listed=())):
-        assert classify_plan(whole).incomplete_because == ()
-    for part in (
-        silent(still, state=("a.b", "a.c")),
-        silent(still, listed=()),
-        silent(deleted, listed=()),
-        silent(listed=()),
+    no_op, deleted = change("a.b", "no-op", *SAME), change("a.b", "delete", {"v": 1})
+    for complete in (
+        make_unflagged_plan(no_op),
+        make_unflagged_plan(),
+        make_unflagged_plan(deleted),
+        make_unflagged_plan(state=(), listed=()),
     ):
-        assert classify_plan(part).incomplete_because == ("targeted",)
-        assert classify_plan(part).has_changes is not False
+        assert classify_plan(complete).incomplete_because == ()
+    for targeted in (
+        make_unflagged_plan(no_op, state=("a.b", "a.c")),
+        make_unflagged_plan(no_op, listed=()),
+        make_unflagged_plan(deleted, listed=()),
+        make_unflagged_plan(listed=()),
+    ):
+        assert classify_plan(targeted).incomplete_because == ("targeted",)
+        assert classify_plan(targeted).has_changes is not False
 
 
 def test_a_plan_of_terraform_0_12_is_complete() -> None:
@@ -182,14 +188,14 @@ def test_outputs_moves_and_forgotten_objects_are_changes(entry) -> None:
 
 
 def test_no_changes_needs_proof() -> None:
-    still = change("a.b", "no-op", *SAME)
-    assert classify_plan(plan(still)).category is PlanCategory.NO_CHANGES
-    assert classify_plan(plan(still, applyable=False)).has_changes is False
-    reading = change("data.a.b", "read", mode="data")
-    assert classify_plan(plan(reading, applyable=True)).category is PlanCategory.NO_CHANGES
+    no_op = change("a.b", "no-op", *SAME)
+    assert classify_plan(plan(no_op)).category is PlanCategory.NO_CHANGES
+    assert classify_plan(plan(no_op, applyable=False)).has_changes is False
+    data_read = change("data.a.b", "read", mode="data")
+    assert classify_plan(plan(data_read, applyable=True)).category is PlanCategory.NO_CHANGES
     for unproven in (
-        classify_plan(plan(still, applyable=True)),
-        classify_plan(plan(still), RunOutcome(exit_code=2)),
+        classify_plan(plan(no_op, applyable=True)),
+        classify_plan(plan(no_op), RunOutcome(exit_code=2)),
         classify_plan(parse('{"format_version": "1.2"}')),
     ):
         assert unproven.category is PlanCategory.NEEDS_ATTENTION
@@ -197,16 +203,16 @@ def test_no_changes_needs_proof() -> None:
 
 
 @pytest.mark.parametrize(
-    ("parsed", "why"),
+    ("parsed", "reason"),
     [
         (plan(applyable=True), "needs an apply, but lists no changes"),
         (parse('{"format_version": "1.0"}'), "lists no resources: pass the output of"),
         (parse('{"plan_format_version": "1.2", "resource_changes": []}'), "the redacted form"),
     ],
 )
-def test_an_unproven_plan_has_a_note(parsed: Plan, why: str) -> None:
+def test_an_unproven_plan_has_a_note(parsed: Plan, reason: str) -> None:
     (note,) = classify_plan(parsed).notes
-    assert why in note
+    assert reason in note
 
 
 def test_drift_is_not_a_change() -> None:

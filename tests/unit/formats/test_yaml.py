@@ -22,45 +22,45 @@ VALUES: st.SearchStrategy[Any] = st.recursive(
 )
 
 
-def value(text: str | bytes) -> Any:
+def load_value(text: str | bytes) -> Any:
     documents = load_documents(text, source="here")
     assert len(documents) == 1
     return documents[0].value
 
 
-def read_or_refused(text: str | bytes) -> None:
+def try_round_trip(text: str | bytes) -> None:
     with suppress(InvalidRequest):
         for document in load_documents(text, source="here"):
             dump(document.value)
 
 
-def numbered(item: Any) -> Any:
-    """As JSON has numbers: whole floats below 1e21 are integers."""
+def normalize_numbers(item: Any) -> Any:
+    """Convert whole floats below 1e21 to integers, as Go's JSON encoder does."""
     if isinstance(item, float) and item.is_integer() and abs(item) < 1e21:
         return int(item)
     if isinstance(item, dict):
-        return {key: numbered(part) for key, part in item.items()}
-    return [numbered(part) for part in item] if isinstance(item, list) else item
+        return {key: normalize_numbers(part) for key, part in item.items()}
+    return [normalize_numbers(part) for part in item] if isinstance(item, list) else item
 
 
 @fuzz_settings
 @given(VALUES)
 def test_written_value_is_read_back(item: Any) -> None:
     documents = load_documents(dump({"a": item}), source="here")
-    assert documents[0].value == numbered({"a": item})
-    assert dump(documents[0].value) == dump(numbered({"a": item}))
+    assert documents[0].value == normalize_numbers({"a": item})
+    assert dump(documents[0].value) == dump(normalize_numbers({"a": item}))
 
 
 @fuzz_settings
 @given(st.text() | TRICKY)
 def test_any_text_is_read_or_refused(text: str) -> None:
-    read_or_refused(text)
+    try_round_trip(text)
 
 
 @fuzz_settings
 @given(st.binary())
 def test_any_bytes_are_read_or_refused(raw: bytes) -> None:
-    read_or_refused(raw)
+    try_round_trip(raw)
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_any_bytes_are_read_or_refused(raw: bytes) -> None:
     ],
 )  # fmt: skip
 def test_scalar_has_the_type_that_kubernetes_reads(plain: str, expected: Any) -> None:
-    assert repr(value(f"a: {plain}")["a"]) == repr(expected)
+    assert repr(load_value(f"a: {plain}")["a"]) == repr(expected)
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_scalar_has_the_type_that_kubernetes_reads(plain: str, expected: Any) ->
      ("1e20", "1e+20"), ("0.25", "0.25"), ("123456.5", "123456.5"), ("-1.50", "-1.5")],
 )  # fmt: skip
 def test_key_is_formatted_as_in_go(key: str, text: str) -> None:
-    assert value(f"{key}: x") == {text: "x"}
+    assert load_value(f"{key}: x") == {text: "x"}
 
 
 @pytest.mark.parametrize(
@@ -100,10 +100,10 @@ def test_key_is_formatted_as_in_go(key: str, text: str) -> None:
 def test_ambiguous_text_is_quoted(text: str) -> None:
     written = dump({"a": text}).removeprefix("a: ").rstrip("\n")
     assert written[0] in "'\""
-    assert value(f"a: {written}") == {"a": text}
+    assert load_value(f"a: {written}") == {"a": text}
 
 
-def test_layout_is_that_of_kubectl() -> None:
+def test_layout_matches_kubectl() -> None:
     item = {
         "b": [{"y": 1, "x": [1, [2]]}],
         "a": {"t": "one\ntwo\n", "s": " lead\n\n", "e": {}, "l": []},
@@ -119,7 +119,7 @@ def test_layout_is_that_of_kubectl() -> None:
 def test_text_with_carriage_returns_has_one_line_for_each_of_its_lines() -> None:
     written = dump({"a": ["x=1\r\n  y=2\r\n", "\n\n"]})
     assert written == 'a:\n- "x=1\\r\\n\\\n  \\  y=2\\r\\n"\n- "\\n\\n"\n'
-    assert value(written) == {"a": ["x=1\r\n  y=2\r\n", "\n\n"]}
+    assert load_value(written) == {"a": ["x=1\r\n  y=2\r\n", "\n\n"]}
 
 
 @pytest.mark.parametrize(
@@ -145,8 +145,8 @@ def test_text_with_carriage_returns_has_one_line_for_each_of_its_lines() -> None
     ],
 )  # fmt: skip
 def test_stream_is_split_into_documents(text: str, values: list[Any]) -> None:
-    for given_text in (text, text.encode(), text.encode("utf-16"), text.encode("utf-8-sig")):
-        assert [document.value for document in load_documents(given_text, source="here")] == values
+    for content in (text, text.encode(), text.encode("utf-16"), text.encode("utf-8-sig")):
+        assert [document.value for document in load_documents(content, source="here")] == values
 
 
 @pytest.mark.parametrize(
@@ -172,10 +172,10 @@ def test_stream_is_split_into_documents(text: str, values: list[Any]) -> None:
         ('{"a":' * 100_000, "nested"),
     ],
 )
-def test_error_tells_place_and_reason(text: str | bytes, message: str) -> None:
-    with pytest.raises(InvalidRequest) as refused:
+def test_error_has_a_location_and_a_reason(text: str | bytes, message: str) -> None:
+    with pytest.raises(InvalidRequest) as raised:
         load_documents(text, source="here")
-    assert message in str(refused.value)
+    assert message in str(raised.value)
 
 
 @pytest.mark.parametrize(
@@ -193,9 +193,9 @@ def test_error_tells_place_and_reason(text: str | bytes, message: str) -> None:
     ],
 )  # fmt: skip
 def test_error_has_a_hint(text: str, hint: str) -> None:
-    with pytest.raises(InvalidRequest) as refused:
+    with pytest.raises(InvalidRequest) as raised:
         load_documents(text, source="here")
-    assert hint in str(refused.value)
+    assert hint in str(raised.value)
 
 
 @pytest.mark.parametrize(
@@ -209,7 +209,7 @@ def test_error_has_a_hint(text: str, hint: str) -> None:
         ('{"a": 1}\n{"a": [{"b": 1, "c": 2, "b": 3}]}', {"a": [{"b": 3, "c": 2}]}, "a.0.b", 2),
     ],
 )
-def test_last_value_of_a_repeated_key_counts(text: str, value: Any, path: str, line: int) -> None:
+def test_last_value_of_a_repeated_key_wins(text: str, value: Any, path: str, line: int) -> None:
     document = load_documents(text, source="here")[-1]
     assert document.value == value
     assert document.duplicate_keys == ((path, line),)
@@ -225,7 +225,7 @@ def test_only_some_of_many_repeated_keys_are_remembered() -> None:
 
 def test_aliases_are_limited() -> None:
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x]"]
-    lines += [f"a{at}: &a{at} [{', '.join([f'*a{at - 1}'] * 9)}]" for at in range(1, 10)]
+    lines += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 10)]
     with pytest.raises(InvalidRequest, match="aliases expand to more than"):
         load_documents("\n".join(lines), source="here")
 
@@ -256,9 +256,9 @@ def test_errors_quote_no_value() -> None:
         'p: "s3cr3t\n---\n',
         '{"a": "s3cr3t"} {"b": s3cr3t}',
     ):
-        with pytest.raises(InvalidRequest) as refused:
+        with pytest.raises(InvalidRequest) as raised:
             load_documents(text, source="here")
-        assert "s3cr3t" not in str(refused.value)
+        assert "s3cr3t" not in str(raised.value)
 
 
 def test_repeated_document_is_parsed_once() -> None:

@@ -23,7 +23,7 @@ from foretell.web.files import render_plan_file
 from foretell.web.headline import build_headline
 from tests.random_reports import RandomValues
 
-OWN_TAG = re.compile(
+ALLOWED_TAG = re.compile(
     r"/?(a|article|b|code|del|details|div|h1|h2|ins|mark|p|progress|section|small|span|summary"
     r"|table|tbody|td|th|thead|time|tr)"
     r'( href="#[\w-]*"| (aria-hidden|class|colspan|data-\w+|datetime|id|max|tabindex|title|value)'
@@ -33,11 +33,11 @@ OWN_TAG = re.compile(
 
 @settings(max_examples=50)
 @given(st.integers(0, 2**32))
-def test_a_file_has_only_our_own_tags_and_links_that_work(seed: int) -> None:
+def test_a_file_has_only_allowed_tags_and_working_links(seed: int) -> None:
     page = render_plan_file([RandomValues(seed).report()])
     body = page[page.index("<article>") : page.rindex("</main>")]
     tags = re.findall("<([^>]*)", body)
-    assert [tag for tag in tags if not OWN_TAG.fullmatch(tag)] == []
+    assert [tag for tag in tags if not ALLOWED_TAG.fullmatch(tag)] == []
     names = [tag.split()[0] for tag in tags]
     assert all(names.count(name) == names.count(f"/{name}") for name in {*names} if name[0] != "/")
     assert not INVISIBLE.search(re.sub("[\u200c\u200d]", "", page))

@@ -1,4 +1,4 @@
-"""Which Applications a change of files affects."""
+"""Find the Applications that changed files affect."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -13,8 +13,8 @@ from foretell.formats.argo_inventory.application import (
 )
 from foretell.formats.argo_inventory.repository import FileTree
 
-HERE = "https://git.example.com/shop/platform.git"
-ELSEWHERE = "https://git.example.com/shop/other"
+REPO_URL = "https://git.example.com/shop/platform.git"
+OTHER_REPO_URL = "https://git.example.com/shop/other"
 
 FILES: Mapping[str, str] = {
     "charts/web/Chart.yaml": (
@@ -41,13 +41,12 @@ FILES: Mapping[str, str] = {
 }
 
 
-def tree(links: Mapping[str, str] | None = None, **more: str) -> FileTree:
-    files = {**FILES, **more}
-    return FileTree([*files, *(links or {})], files.get, links)
+def make_tree(links: Mapping[str, str] | None = None) -> FileTree:
+    return FileTree([*FILES, *(links or {})], FILES.get, links)
 
 
-def here(path: str, **more: Any) -> dict[str, Any]:
-    return {"repoURL": HERE, "path": path, "targetRevision": "main", **more}
+def git_source(path: str, **fields: Any) -> dict[str, Any]:
+    return {"repoURL": REPO_URL, "path": path, "targetRevision": "main", **fields}
 
 
 def app(*sources: Mapping[str, Any], paths: str = "", types: tuple[str, ...] = ()) -> Application:
@@ -62,21 +61,23 @@ def app(*sources: Mapping[str, Any], paths: str = "", types: tuple[str, ...] = (
     return application
 
 
-def reached(application: Application, *files: str, links: Mapping[str, str] | None = None) -> bool:
-    return bool(find_affected_applications([application], Change(files, tree(links), "main")))
+def is_affected(
+    application: Application, *files: str, links: Mapping[str, str] | None = None
+) -> bool:
+    return bool(find_affected_applications([application], Change(files, make_tree(links), "main")))
 
 
-CHART = here("charts/web")
-OVERLAY = here("kustom/eu")
+CHART = git_source("charts/web")
+OVERLAY = git_source("kustom/eu")
 
 
 @pytest.mark.parametrize(
     ("source", "file"),
     [
-        (here("plain"), "plain/config.yaml"),
-        (here("plain/"), "plain/new/file.yaml"),
-        (here("."), "anything"),
-        (here("plain"), "plain/.argocd-source-web.yaml"),
+        (git_source("plain"), "plain/config.yaml"),
+        (git_source("plain/"), "plain/new/file.yaml"),
+        (git_source("."), "anything"),
+        (git_source("plain"), "plain/.argocd-source-web.yaml"),
         (CHART, "charts/web/templates/gone.yaml"),
         (CHART, "charts/lib/templates/x.yaml"),
         (CHART, "charts/deep/values.yaml"),
@@ -84,16 +85,21 @@ OVERLAY = here("kustom/eu")
         (OVERLAY, "kustom/base/config.yaml"),
         (OVERLAY, "kustom/patches/eu.yaml"),
         (OVERLAY, "files/a.txt"),
-        (here("plain", kustomize={"components": ["../kustom/base"]}), "kustom/base/config.yaml"),
-        (here("charts/deep", helm={"valueFiles": ["../../envs/a.yaml"]}), "envs/a.yaml"),
-        (here("charts/deep", helm={"valueFiles": ["/envs/a.yaml"]}), "envs/a.yaml"),
         (
-            here("charts/deep", helm={"valueFiles": ["../../envs/$ARGOCD_APP_NAME.yaml"]}),
+            git_source("plain", kustomize={"components": ["../kustom/base"]}),
+            "kustom/base/config.yaml",
+        ),
+        (git_source("charts/deep", helm={"valueFiles": ["../../envs/a.yaml"]}), "envs/a.yaml"),
+        (git_source("charts/deep", helm={"valueFiles": ["/envs/a.yaml"]}), "envs/a.yaml"),
+        (
+            git_source("charts/deep", helm={"valueFiles": ["../../envs/$ARGOCD_APP_NAME.yaml"]}),
             "envs/web.yaml",
         ),
-        (here("charts/deep", helm={"valueFiles": ["/envs/*.yaml"]}), "envs/a.yaml"),
+        (git_source("charts/deep", helm={"valueFiles": ["/envs/*.yaml"]}), "envs/a.yaml"),
         (
-            here("charts/deep", helm={"fileParameters": [{"name": "x", "path": "../../files/a"}]}),
+            git_source(
+                "charts/deep", helm={"fileParameters": [{"name": "x", "path": "../../files/a"}]}
+            ),
             "files/a",
         ),
     ],
@@ -101,25 +107,28 @@ OVERLAY = here("kustom/eu")
 def test_a_change_to_a_file_that_is_read_affects_the_application(
     source: dict[str, Any], file: str
 ) -> None:
-    assert reached(app(source), "elsewhere.md", file)
+    assert is_affected(app(source), "elsewhere.md", file)
 
 
 @pytest.mark.parametrize(
     ("source", "file"),
     [
-        (here("plain"), "plain2/config.yaml"),
-        (here("plain"), "README.md"),
-        (here("plain"), "plain.yaml"),
+        (git_source("plain"), "plain2/config.yaml"),
+        (git_source("plain"), "README.md"),
+        (git_source("plain"), "plain.yaml"),
         (CHART, "charts/web2/Chart.yaml"),
-        (here("charts/deep"), "charts/lib/Chart.yaml"),
+        (git_source("charts/deep"), "charts/lib/Chart.yaml"),
         (OVERLAY, "kustom/us/kustomization.yaml"),
         (OVERLAY, "files/b.txt"),
-        (here("charts/deep", helm={"valueFiles": ["/envs/*.yaml"]}), "envs/deep/a.yaml"),
-        (here("charts/deep", helm={"valueFiles": ["https://x.example.com/envs/a"]}), "envs/a"),
+        (git_source("charts/deep", helm={"valueFiles": ["/envs/*.yaml"]}), "envs/deep/a.yaml"),
+        (
+            git_source("charts/deep", helm={"valueFiles": ["https://x.example.com/envs/a"]}),
+            "envs/a",
+        ),
     ],
 )
-def test_other_files_do_not_affect_it(source: dict[str, Any], file: str) -> None:
-    assert not reached(app(source), file)
+def test_other_files_do_not_affect_the_application(source: dict[str, Any], file: str) -> None:
+    assert not is_affected(app(source), file)
 
 
 def test_values_files_in_another_source_affect_the_chart() -> None:
@@ -129,45 +138,45 @@ def test_values_files_in_another_source_affect_the_chart() -> None:
         "targetRevision": "1.2.3",
         "helm": {"valueFiles": ["$values/envs/production.yaml"]},
     }
-    application = app(chart, {"repoURL": HERE, "targetRevision": "main", "ref": "values"})
-    assert reached(application, "envs/production.yaml")
-    assert not reached(application, "envs/staging.yaml")
+    application = app(chart, {"repoURL": REPO_URL, "targetRevision": "main", "ref": "values"})
+    assert is_affected(application, "envs/production.yaml")
+    assert not is_affected(application, "envs/staging.yaml")
 
 
 def test_values_files_in_another_repository_do_not_count() -> None:
-    chart = here("charts/deep", helm={"valueFiles": ["$values/envs/production.yaml"]})
-    application = app(chart, {"repoURL": ELSEWHERE, "targetRevision": "main", "ref": "values"})
-    assert not reached(application, "envs/production.yaml")
+    chart = git_source("charts/deep", helm={"valueFiles": ["$values/envs/production.yaml"]})
+    application = app(chart, {"repoURL": OTHER_REPO_URL, "targetRevision": "main", "ref": "values"})
+    assert not is_affected(application, "envs/production.yaml")
 
 
 @pytest.mark.parametrize(
     "source",
     [
-        here("plain", plugin={"name": "cue"}),
-        here("jsonnet"),
-        here("charts/web", helm={"valueFiles": ["$nobody/envs/a.yaml"]}),
-        here("charts/web", helm={"valueFiles": ["${ARGOCD_ENV_STAGE}.yaml"]}),
-        here("charts/web", helm={"valueFiles": ["envs/$ARGOCD_APP_REVISION.yaml"]}),
+        git_source("plain", plugin={"name": "cue"}),
+        git_source("jsonnet"),
+        git_source("charts/web", helm={"valueFiles": ["$nobody/envs/a.yaml"]}),
+        git_source("charts/web", helm={"valueFiles": ["${ARGOCD_ENV_STAGE}.yaml"]}),
+        git_source("charts/web", helm={"valueFiles": ["envs/$ARGOCD_APP_REVISION.yaml"]}),
     ],
 )
 def test_an_application_counts_as_affected_if_its_files_are_unknown(source: dict[str, Any]) -> None:
-    assert reached(app(source), "README.md")
+    assert is_affected(app(source), "README.md")
 
 
 def test_a_detected_plugin_counts_as_affected() -> None:
-    assert reached(app(here("plain"), types=("Plugin",)), "README.md")
-    assert not reached(app(here("plain"), types=("Directory",)), "README.md")
+    assert is_affected(app(git_source("plain"), types=("Plugin",)), "README.md")
+    assert not is_affected(app(git_source("plain"), types=("Directory",)), "README.md")
 
 
 def test_every_application_is_affected_if_the_changes_are_unknown() -> None:
-    application = app(here("plain"))
-    assert find_affected_applications([application], Change(None, tree(), "main"))
+    application = app(git_source("plain"))
+    assert find_affected_applications([application], Change(None, make_tree(), "main"))
     assert find_affected_applications([application], Change(("README.md",), None, "main"))
 
 
 def test_no_application_is_affected_without_a_change() -> None:
     assert not find_affected_applications(
-        [app(here("plain", plugin={"name": "x"}))], Change((), tree(), "main")
+        [app(git_source("plain", plugin={"name": "x"}))], Change((), make_tree(), "main")
     )
 
 
@@ -187,48 +196,49 @@ def test_no_application_is_affected_without_a_change() -> None:
 def test_the_annotation_replaces_the_folder_of_a_source(
     paths: str, file: str, expected: bool
 ) -> None:
-    assert reached(app(here("plain"), paths=paths), file) is expected
+    assert is_affected(app(git_source("plain"), paths=paths), file) is expected
 
 
 def test_the_annotation_decides_what_a_plugin_reads() -> None:
-    application = app(here("plain", plugin={"name": "cue"}), paths=".;/joint")
-    assert not reached(application, "README.md")
-    assert reached(application, "joint/x.cue")
+    application = app(git_source("plain", plugin={"name": "cue"}), paths=".;/joint")
+    assert not is_affected(application, "README.md")
+    assert is_affected(application, "joint/x.cue")
 
 
 def test_values_files_count_even_if_the_annotation_leaves_them_out() -> None:
-    application = app(here("charts/deep", helm={"valueFiles": ["/envs/a.yaml"]}), paths=".")
-    assert reached(application, "envs/a.yaml")
+    application = app(git_source("charts/deep", helm={"valueFiles": ["/envs/a.yaml"]}), paths=".")
+    assert is_affected(application, "envs/a.yaml")
 
 
 def test_a_chart_counts_even_if_the_annotation_leaves_it_out() -> None:
-    assert reached(app(CHART, paths="."), "charts/lib/templates/x.yaml")
+    assert is_affected(app(CHART, paths="."), "charts/lib/templates/x.yaml")
 
 
-def test_targets_of_links_count() -> None:
+def test_follows_symbolic_links() -> None:
     links = {"plain/linked": "../files/x", "folder": "plain"}
-    assert reached(app(here("plain")), "files/x", links=links)
-    assert reached(app(here("folder")), "plain/config.yaml", links=links)
-    assert reached(app(here("folder/deep")), "plain/deep/config.yaml", links=links)
-    assert not reached(app(here("envs")), "files/x", links=links)
+    assert is_affected(app(git_source("plain")), "files/x", links=links)
+    assert is_affected(app(git_source("folder")), "plain/config.yaml", links=links)
+    assert is_affected(app(git_source("folder/deep")), "plain/deep/config.yaml", links=links)
+    assert not is_affected(app(git_source("envs")), "files/x", links=links)
 
 
 def test_a_changed_submodule_affects_everything_in_it() -> None:
-    assert reached(app(here("vendor/charts/web")), "vendor")
+    assert is_affected(app(git_source("vendor/charts/web")), "vendor")
 
 
-def test_a_cycle_of_overlays_ends() -> None:
+def test_handles_a_cycle_of_overlays() -> None:
     files = {"a/kustomization.yaml": "resources: [../b]\n", "b/kustomization.yaml": "[../a]\n"}
     change = Change(("b/x",), FileTree(files, files.get), "main")
-    assert find_affected_applications([app(here("a"))], change)
+    assert find_affected_applications([app(git_source("a"))], change)
 
 
 def test_a_file_with_invalid_yaml_is_ignored() -> None:
     files = {"a/kustomization.yaml": "resources: [", "b/Chart.yaml": "- x"}
-    application, other = app(here("a")), app(here("b"))
+    application, other = app(git_source("a")), app(git_source("b"))
     change = Change(("a/kustomization.yaml",), FileTree(files, files.get), "main")
     assert [
-        chosen.application for chosen in find_affected_applications([application, other], change)
+        affected.application
+        for affected in find_affected_applications([application, other], change)
     ] == [application]
 
 
@@ -254,33 +264,36 @@ def test_a_file_with_invalid_yaml_is_ignored() -> None:
 def test_only_applications_that_may_follow_the_branch_are_affected(
     revision: str, branch: str, expected: bool
 ) -> None:
-    application = app(here("plain", targetRevision=revision))
+    application = app(git_source("plain", targetRevision=revision))
     assert (
-        bool(find_affected_applications([application], Change(("plain/x",), tree(), branch)))
+        bool(find_affected_applications([application], Change(("plain/x",), make_tree(), branch)))
         is expected
     )
 
 
 def test_the_reason_names_the_changed_file_and_the_path_that_is_read() -> None:
-    (chosen,) = find_affected_applications([app(CHART)], Change(("x", "charts/lib/y"), tree(), ""))
-    assert chosen.reason == "charts/lib/y changed, it reads charts/lib"
+    (affected,) = find_affected_applications(
+        [app(CHART)], Change(("x", "charts/lib/y"), make_tree(), "")
+    )
+    assert affected.reason == "charts/lib/y changed, it reads charts/lib"
 
 
 @pytest.mark.parametrize(
     ("branch", "expected"), [("main", True), ("environments/dev", True), ("release", False)]
 )
 def test_both_branches_of_a_hydrated_application_count(branch: str, expected: bool) -> None:
-    synced = {"targetBranch": "environments/dev", "path": "web"}
-    spec = {"sourceHydrator": {"drySource": here("plain"), "syncSource": synced}}
+    sync_source = {"targetBranch": "environments/dev", "path": "web"}
+    spec = {"sourceHydrator": {"drySource": git_source("plain"), "syncSource": sync_source}}
     application = read_application({"name": "web"}, spec, "shop/platform")
     assert (
-        bool(find_affected_applications([application], Change(("x",), tree(), branch))) is expected
+        bool(find_affected_applications([application], Change(("x",), make_tree(), branch)))
+        is expected
     )
     assert application.path == "plain"
 
 
 @pytest.mark.parametrize(
-    ("directory", "file", "is_affected"),
+    ("directory", "file", "expected"),
     [
         ({"include": "*app.yaml"}, "a/b/app.yaml", True),
         ({"include": "*app.yaml"}, "a/values.yaml", False),
@@ -293,9 +306,9 @@ def test_both_branches_of_a_hydrated_application_count(branch: str, expected: bo
     ],
 )
 def test_include_and_exclude_select_the_files_of_a_directory(
-    directory: dict[str, str], file: str, is_affected: bool
+    directory: dict[str, str], file: str, expected: bool
 ) -> None:
-    root = app(here("plain", directory={"recurse": True, **directory}))
+    root = app(git_source("plain", directory={"recurse": True, **directory}))
     files = (f"plain/{file}",)
-    assert bool(find_affected_applications([root], Change(files, tree()))) == is_affected
-    assert find_affected_applications([root], Change(files, tree({"plain/app.yaml": file})))
+    assert bool(find_affected_applications([root], Change(files, make_tree()))) == expected
+    assert find_affected_applications([root], Change(files, make_tree({"plain/app.yaml": file})))

@@ -12,75 +12,84 @@ from foretell.formats.argo_inventory.application import (
     replace_sources,
 )
 
-ONE = {"repoURL": "https://git.example.test/a.git", "path": "one"}
-OTHER = {"repoURL": "https://git.example.test/a.git", "path": "other"}
+FIRST = {"repoURL": "https://git.example.test/a.git", "path": "one"}
+SECOND = {"repoURL": "https://git.example.test/a.git", "path": "other"}
 DRY = {"repoURL": "https://git.example.test/a.git", "path": "dry", "targetRevision": "main"}
 HYDRATOR = {"drySource": DRY, "syncSource": {"targetBranch": "environments/dev", "path": "wet"}}
 HYDRATED = {**DRY, "path": "wet", "targetRevision": "environments/dev"}
 
 
 @pytest.mark.parametrize(
-    ("spec", "expected", "are_several"),
+    ("spec", "expected", "has_multiple"),
     [
-        ({"source": ONE}, [ONE], False),
-        ({"sources": [ONE]}, [ONE], True),
-        ({"sources": [ONE, OTHER], "source": OTHER}, [ONE, OTHER], True),
-        ({"sources": [], "source": ONE}, [ONE], False),
-        ({"sourceHydrator": HYDRATOR, "sources": [ONE], "source": OTHER}, [HYDRATED], False),
-        ({"sourceHydrator": None, "source": ONE}, [ONE], False),
+        ({"source": FIRST}, [FIRST], False),
+        ({"sources": [FIRST]}, [FIRST], True),
+        ({"sources": [FIRST, SECOND], "source": SECOND}, [FIRST, SECOND], True),
+        ({"sources": [], "source": FIRST}, [FIRST], False),
+        ({"sourceHydrator": HYDRATOR, "sources": [FIRST], "source": SECOND}, [HYDRATED], False),
+        ({"sourceHydrator": None, "source": FIRST}, [FIRST], False),
         ({}, [], False),
         ({"sources": None, "source": None}, [], False),
     ],
 )
-def test_a_hydrator_comes_before_sources_and_these_before_source(
-    spec: dict[str, Any], expected: list[Any], are_several: bool
+def test_precedence_is_hydrator_then_sources_then_source(
+    spec: dict[str, Any], expected: list[Any], has_multiple: bool
 ) -> None:
     assert list_sources(spec) == expected
-    assert has_multiple_sources(spec) is are_several
+    assert has_multiple_sources(spec) is has_multiple
     assert list_dry_sources(spec) == ([DRY] if expected == [HYDRATED] else [])
 
 
 @pytest.mark.parametrize(
     "spec",
     [
-        {"source": ONE},
-        {"sources": [ONE], "source": OTHER},
-        {"sourceHydrator": HYDRATOR, "sources": [ONE, OTHER]},
+        {"source": FIRST},
+        {"sources": [FIRST], "source": SECOND},
+        {"sourceHydrator": HYDRATOR, "sources": [FIRST, SECOND]},
     ],
 )
-def test_replaced_sources_are_the_ones_that_count(spec: dict[str, Any]) -> None:
+def test_replaced_sources_take_precedence(spec: dict[str, Any]) -> None:
     """A single source in `sources` stays there, because it may have a `ref`."""
-    spec_with_sources = replace_sources({"project": "shop", **spec}, [OTHER])
-    assert list_sources(spec_with_sources) == [OTHER]
+    spec_with_sources = replace_sources({"project": "shop", **spec}, [SECOND])
+    assert list_sources(spec_with_sources) == [SECOND]
     assert has_multiple_sources(spec_with_sources) is has_multiple_sources(spec)
     assert spec_with_sources["project"] == "shop"
 
 
-HERE, ELSEWHERE = "https://git.example.com/shop/platform.git", "https://git.example.com/shop/other"
+REPO_URL = "https://git.example.com/shop/platform.git"
+OTHER_REPO_URL = "https://git.example.com/shop/other"
 
 
-def git(repository: str = HERE, **more: str) -> dict[str, Any]:
-    return {"git": {"repoURL": repository, "directories": [{"path": "apps/*"}], **more}}
+def git_generator(repository: str = REPO_URL, **fields: str) -> dict[str, Any]:
+    return {"git": {"repoURL": repository, "directories": [{"path": "apps/*"}], **fields}}
 
 
 @pytest.mark.parametrize(
-    ("generator", "moved"),
+    ("generator", "is_pinned"),
     [
-        (git(), True),
-        (git(revision="main"), True),
-        (git(revision="HEAD"), True),
-        (git(revision="release"), False),
-        (git(revision="4" * 40), False),
-        (git(ELSEWHERE), False),
+        (git_generator(), True),
+        (git_generator(revision="main"), True),
+        (git_generator(revision="HEAD"), True),
+        (git_generator(revision="release"), False),
+        (git_generator(revision="4" * 40), False),
+        (git_generator(OTHER_REPO_URL), False),
         ({"list": {"elements": [{"git": "x"}]}}, False),
-        ({"matrix": {"generators": [{"list": {"elements": []}}, git()]}}, True),
-        ({"merge": {"mergeKeys": ["path"], "generators": [git(), git(ELSEWHERE)]}}, True),
+        ({"matrix": {"generators": [{"list": {"elements": []}}, git_generator()]}}, True),
+        (
+            {
+                "merge": {
+                    "mergeKeys": ["path"],
+                    "generators": [git_generator(), git_generator(OTHER_REPO_URL)],
+                }
+            },
+            True,
+        ),
     ],
 )
 def test_git_generators_that_follow_the_branch_read_the_commit(
-    generator: dict[str, Any], moved: bool
+    generator: dict[str, Any], is_pinned: bool
 ) -> None:
     application_set = {"kind": "ApplicationSet", "spec": {"generators": [generator]}}
-    source = pin_git_generators(application_set, "shop/platform", "abc", "main")
-    assert ("'revision': 'abc'" in str(source)) is moved
-    assert (source != application_set) is moved
+    pinned = pin_git_generators(application_set, "shop/platform", "abc", "main")
+    assert ("'revision': 'abc'" in str(pinned)) is is_pinned
+    assert (pinned != application_set) is is_pinned

@@ -11,18 +11,18 @@ from foretell.formats.yaml import dump, load_documents
 from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import CelSelectors
 
-HERE = "https://git.example.com/shop/platform.git"
-WEB = {"repoURL": HERE, "path": "charts/web", "targetRevision": "main"}
+REPO_URL = "https://git.example.com/shop/platform.git"
+WEB = {"repoURL": REPO_URL, "path": "charts/web", "targetRevision": "main"}
 
 
-def app(name: str, *sources: object, project: str = "default", **metadata: object) -> Application:
+def app(name: str, *sources: object, project: str = "default", **fields: object) -> Application:
     spec = {
         "project": project,
         "destination": {"server": "https://eu.example.com", "namespace": "web"},
         "sources": list(sources),
     }
-    about = {"name": name, "namespace": "argocd", **metadata}
-    application = read_application(about, spec, "shop/platform")
+    metadata = {"name": name, "namespace": "argocd", **fields}
+    application = read_application(metadata, spec, "shop/platform")
     assert application is not None
     return application
 
@@ -40,7 +40,7 @@ def app(name: str, *sources: object, project: str = "default", **metadata: objec
 )
 def test_all_spellings_of_an_address_are_one_repository(address: str) -> None:
     assert is_same_repository("shop/platform", address)
-    assert is_same_repository(HERE, address)
+    assert is_same_repository(REPO_URL, address)
     assert not is_same_repository("shop/platform2", address)
     assert not is_same_repository("other/platform", address)
     assert not is_same_repository("https://elsewhere.example.com/shop/platform", address)
@@ -65,19 +65,19 @@ def test_each_path_is_a_deployment_and_each_application_a_target() -> None:
     document = build_inventory(
         applications, server="https://argo.example.com", repository="shop/platform"
     )
-    loaded = parse_inventory({"inventory.yaml": dump(document)}).inventory
-    assert [deployment.slug for deployment in loaded.deployments] == ["charts-web", "plain"]
-    assert [environment.name for environment in loaded.environments] == ["eu", "us"]
+    inventory = parse_inventory({"inventory.yaml": dump(document)}).inventory
+    assert [deployment.slug for deployment in inventory.deployments] == ["charts-web", "plain"]
+    assert [environment.name for environment in inventory.environments] == ["eu", "us"]
     matches = CelSelectors().make_matcher()
-    chosen = {
+    targets = {
         (deployment.slug, environment.name, resource.identifier)
-        for deployment in loaded.deployments
-        for environment in loaded.environments
-        for resource in loaded.resources
+        for deployment in inventory.deployments
+        for environment in inventory.environments
+        for resource in inventory.resources
         if matches(deployment.resource_selector, {"resource": resource.to_dict()})
         and matches(environment.resource_selector, {"resource": resource.to_dict()})
     }
-    assert chosen == {
+    assert targets == {
         ("charts-web", "eu", "argocd/web-eu"),
         ("charts-web", "us", "argocd/web-us"),
         ("plain", "eu", "argocd/config"),
@@ -85,11 +85,11 @@ def test_each_path_is_a_deployment_and_each_application_a_target() -> None:
 
 
 def test_a_deployment_lists_the_paths_that_it_reads_if_they_are_known() -> None:
-    values = {"repoURL": HERE, "ref": "values"}
+    values = {"repoURL": REPO_URL, "ref": "values"}
     redis = {"repoURL": "https://charts.example.com", "chart": "redis"}
-    of_prod = {"helm": {"valueFiles": ["$values/envs/prod.yaml", "values.yaml"]}}
+    prod_values = {"helm": {"valueFiles": ["$values/envs/prod.yaml", "values.yaml"]}}
     applications = [
-        app("web-eu", WEB, values, {**redis, **of_prod}),
+        app("web-eu", WEB, values, {**redis, **prod_values}),
         app("web-us", {**WEB, "helm": {"valueFiles": ["../us.yaml", "own.yaml"]}}),
         app("made", {**WEB, "path": "made", "plugin": {"name": "any"}}),
         app("root", {**WEB, "path": "."}),
@@ -116,8 +116,8 @@ def test_text_in_an_application_is_not_read_as_a_reference_or_template() -> None
     (resource,) = parse_inventory({"inventory.yaml": dump(document)}).inventory.resources
     text = resource.config["application"]
     assert isinstance(text, str)
-    (document_read,) = load_documents(text, source="application")
-    assert document_read.value["spec"]["sources"][0]["helm"]["valuesObject"] == values
+    (manifest,) = load_documents(text, source="application")
+    assert manifest.value["spec"]["sources"][0]["helm"]["valuesObject"] == values
 
 
 def test_the_token_is_a_reference() -> None:
@@ -144,8 +144,8 @@ def test_fields_added_by_the_server_are_removed() -> None:
         [application], server="https://argo.example.com", repository="shop/platform"
     )
     (resource,) = document["resources"]
-    (document_read,) = load_documents(resource["config"]["application"], source="application")
-    assert document_read.value["metadata"] == {
+    (manifest,) = load_documents(resource["config"]["application"], source="application")
+    assert manifest.value["metadata"] == {
         "name": "web",
         "namespace": "argocd",
         "labels": {"team": "shop"},
@@ -157,15 +157,15 @@ def test_fields_added_by_the_server_are_removed() -> None:
 
 def test_temporary_applications_and_other_repositories_are_recognized() -> None:
     spec = {"source": WEB}
-    about = {"name": "x", "labels": {"ctrlplane.dev/plan": "true"}}
-    assert read_application(about, spec, "shop/platform").is_temporary
+    metadata = {"name": "x", "labels": {"ctrlplane.dev/plan": "true"}}
+    assert read_application(metadata, spec, "shop/platform").is_temporary
     assert read_application({"name": "x"}, spec, "shop/other").local_sources == ()
     assert read_application({"name": "x"}, {}, "shop/platform").local_sources == ()
 
 
 def test_an_application_of_an_app_of_apps_names_its_parent() -> None:
-    tracked = {"argocd.argoproj.io/tracking-id": "parent:argoproj.io/Application:argocd/child"}
-    assert app("child", WEB, annotations=tracked).creator == "parent"
+    annotations = {"argocd.argoproj.io/tracking-id": "parent:argoproj.io/Application:argocd/child"}
+    assert app("child", WEB, annotations=annotations).creator == "parent"
 
 
 def test_a_chart_from_another_repository_is_grouped_by_its_values_file() -> None:
@@ -174,7 +174,7 @@ def test_a_chart_from_another_repository_is_grouped_by_its_values_file() -> None
         "chart": "web",
         "helm": {"valueFiles": ["$values/envs/eu/web.yaml"]},
     }
-    assert app("web", chart, {"repoURL": HERE, "ref": "values"}).path == "envs/eu"
+    assert app("web", chart, {"repoURL": REPO_URL, "ref": "values"}).path == "envs/eu"
 
 
 PATHS = st.lists(st.text(min_size=1, max_size=100), unique=True, max_size=20)

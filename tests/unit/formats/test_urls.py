@@ -1,4 +1,4 @@
-"""Addresses have one meaning or are refused."""
+"""Parse paths and URLs, and reject ambiguous addresses."""
 
 from pathlib import Path
 

@@ -29,13 +29,13 @@ AFTER = BEFORE.replace("k20: v", "k20: other")
 @pytest.mark.parametrize("context", [0, 1, 10, 1000])
 def test_a_new_diff_equals_a_comparison_with_that_context(context: int) -> None:
     (stored,) = compare(BEFORE, AFTER).changes
-    (wanted,) = compare(BEFORE, AFTER, CompareOptions(context=context)).changes
+    (expected,) = compare(BEFORE, AFTER, CompareOptions(context=context)).changes
     id = ResultId("r")
-    report = _holding(id, stored)
+    report = make_report(id, stored)
     changed_report = with_context_lines(report, {id: (stored,)}, context)
     (change,) = changed_report.targets[0].resources
-    assert change.diff == wanted.diff
-    assert changed_report.targets[0].diff == wanted.diff
+    assert change.diff == expected.diff
+    assert changed_report.targets[0].diff == expected.diff
     assert apply_diff(stored.before, change.diff) == stored.after
 
 
@@ -48,17 +48,17 @@ def test_results_without_texts_are_not_changed(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(30))
 def test_equal_diffs_are_read_once(seed: int) -> None:
     report = RandomValues(seed).report()
-    twice = replace(report, targets=(*report.targets, *report.targets))
-    assert list(find_results_to_fetch(twice)) == list(find_results_to_fetch(report))
+    duplicated = replace(report, targets=(*report.targets, *report.targets))
+    assert list(find_results_to_fetch(duplicated)) == list(find_results_to_fetch(report))
 
 
-def _holding(id: ResultId, stored: ResourceChange) -> PlanReport:
+def make_report(id: ResultId, stored: ResourceChange) -> PlanReport:
     change = replace(stored, before="", after="")
-    kind = ResultState(
+    result = ResultState(
         id, Kind("manifest"), Status.COMPLETED, True, diff=stored.diff, resources=(change,)
     )
     agent = AgentRef(AgentId("a"), "a", "helm")
-    invocation = InvocationState(InvocationId("i"), agent, Status.COMPLETED, results=(kind,))
-    where = (EnvironmentId("e"), "prod", ResourceId("r"), "eu", "eu")
-    target = TargetState(TargetId("t"), *where, (invocation,))
+    invocation = InvocationState(InvocationId("i"), agent, Status.COMPLETED, results=(result,))
+    location = (EnvironmentId("e"), "prod", ResourceId("r"), "eu", "eu")
+    target = TargetState(TargetId("t"), *location, (invocation,))
     return replace(RandomValues(1).report(), targets=aggregate_targets([target]))

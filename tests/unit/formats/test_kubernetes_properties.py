@@ -41,18 +41,18 @@ def objects(draw: st.DrawFn) -> dict[str, Any]:
     return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **body}
 
 
-def identity(value: dict[str, Any]) -> tuple[str, ...]:
+def get_identity(value: dict[str, Any]) -> tuple[str, ...]:
     metadata = value["metadata"]
     group = value["apiVersion"].rpartition("/")[0]
     return (group, value["kind"], metadata.get("namespace", ""), metadata["name"])
 
 
-RENDERS = st.lists(objects(), max_size=6, unique_by=identity)
+RENDERS = st.lists(objects(), max_size=6, unique_by=get_identity)
 
 
 @fuzz_settings
 @given(RENDERS, st.randoms())
-def test_other_order_and_quotes_are_no_change(render: list[dict[str, Any]], random: Any) -> None:
+def test_order_and_quoting_are_no_change(render: list[dict[str, Any]], random: Any) -> None:
     shuffled = list(render)
     random.shuffle(shuffled)
     result = compare(stream(*render), "---\n".join(dump(item) for item in shuffled))
@@ -62,7 +62,7 @@ def test_other_order_and_quotes_are_no_change(render: list[dict[str, Any]], rand
 
 @fuzz_settings
 @given(RENDERS, RENDERS)
-def test_every_difference_is_a_change_without_secrets(
+def test_every_difference_is_a_change_and_no_secret_leaks(
     before: list[dict[str, Any]], after: list[dict[str, Any]]
 ) -> None:
     result = compare(stream(*before), stream(*after))

@@ -1,4 +1,4 @@
-"""Properties of masking that hold for any secret and any place of it."""
+"""Properties of masking that hold for any secret in any location."""
 
 import json
 import random
@@ -73,29 +73,29 @@ ALPHABETS = (
 @st.composite
 def random_secrets(draw: st.DrawFn) -> str:
     """Return a text like those that password generators make."""
-    choices = random.Random(draw(st.integers(0, 2**32)))
+    generator = random.Random(draw(st.integers(0, 2**32)))
     alphabet = draw(st.sampled_from(ALPHABETS))
     length = draw(st.sampled_from([8, 12, 20]))
-    token = f"e{''.join(choices.choices(alphabet, k=length - 2))}d"
+    token = f"e{''.join(generator.choices(alphabet, k=length - 2))}d"
     assume(length == 20 or not is_common_value(token))  # the next test limits how often
     return token
 
 
 @pytest.mark.parametrize("alphabet", ALPHABETS)
 @pytest.mark.parametrize(("length", "max_share"), [(6, 0.2), (8, 0.08), (12, 0.01), (16, 0)])
-def test_few_secrets_pass_for_a_word_or_number(
+def test_few_secrets_look_like_a_word_or_number(
     alphabet: str, length: int, max_share: float
 ) -> None:
-    choices = random.Random(0)
-    tokens = ["".join(choices.choices(alphabet, k=length)) for _ in range(2000)]
+    generator = random.Random(0)
+    tokens = ["".join(generator.choices(alphabet, k=length)) for _ in range(2000)]
     assert sum(map(is_common_value, tokens)) <= max_share * len(tokens)
 
 
 @pytest.mark.parametrize("alphabet", ALPHABETS)
 @pytest.mark.parametrize(("length", "max_share"), [(12, 0.25), (16, 0.07), (20, 0.02), (32, 0)])
 def test_few_long_secrets_resemble_a_name(alphabet: str, length: int, max_share: float) -> None:
-    choices = random.Random(0)
-    tokens = ["".join(choices.choices(alphabet, k=length)) for _ in range(2000)]
+    generator = random.Random(0)
+    tokens = ["".join(generator.choices(alphabet, k=length)) for _ in range(2000)]
     assert sum(map(resembles_name, tokens)) <= max_share * len(tokens)
 
 
@@ -154,9 +154,9 @@ def test_a_secret_that_is_marked_once_is_in_no_output(plan: Any, data: Any, toke
         )
     entry, side = changed["resource_changes"][index // 2]["change"], sides[index][1]
     entry[f"{side}_sensitive"] = make_mark(entry[side], path)
-    shown = render_all_outputs(parse(json.dumps(changed)))
-    assert token not in shown
-    assert json.dumps(token)[1:-1] not in shown
+    output = render_all_outputs(parse(json.dumps(changed)))
+    assert token not in output
+    assert json.dumps(token)[1:-1] not in output
 
 
 @fuzz_settings
@@ -166,9 +166,9 @@ def test_a_value_of_a_secret_is_in_no_other_object(data: Any, token: str) -> Non
     text = data.draw(st.sampled_from([text for text in texts if len(text) > 10]))
     changed = [secret(stringData={"any": token}), *replace_text(OBJECTS, text, token)]
     for before, after in ((OBJECTS, changed), (changed, OBJECTS), (changed, changed)):
-        shown = repr(compare(stream(*before), stream(*after)))
-        assert token not in shown
-        assert json.dumps(token)[1:-1] not in shown
+        output = repr(compare(stream(*before), stream(*after)))
+        assert token not in output
+        assert json.dumps(token)[1:-1] not in output
 
 
 OBJECT_NAMES = st.from_regex(r"[a-z]{3,8}(?:-[a-z]{3,8}){0,2}(?:-?[0-9]{1,4})?", fullmatch=True)
@@ -196,14 +196,14 @@ def test_names_of_changed_objects_are_readable(
 ) -> None:
     assume(not re.search(r"[^aeiouy\d-]{7}", name))  # seven consonants look random
     text = secret_document.format(name)
-    held = {"text": text if encode is str else b64encode(text.encode()).decode()}
+    attributes = {"text": text if encode is str else b64encode(text.encode()).decode()}
     sides = (None, {"bucket": name}) if action == "create" else ({"bucket": name}, None)
     plan = document(
         change("aws_s3_bucket.b", action, *sides),
-        change("x_secret.s", "create", None, held, after_sensitive={"text": True}),
+        change("x_secret.s", "create", None, attributes, after_sensitive={"text": True}),
     )
-    shown = "\n".join(list_result_texts(make_plan_result(parse(plan))))
-    assert f'bucket = "{name}"' in shown
-    assert "Birch-Saddle-77" not in shown
+    output = "\n".join(list_result_texts(make_plan_result(parse(plan))))
+    assert f'bucket = "{name}"' in output
+    assert "Birch-Saddle-77" not in output
     manifests = stream(secret(stringData={"text": text}), config_map(name, a="1"))
     assert f"name: {name}" in compare("", manifests).proposed.replace('"', "")
