@@ -149,7 +149,7 @@ class Fleet:
     `planned` the clusters that it was called for.
     """
 
-    site: ApiHarness
+    api: ApiHarness
     outcome: Outcome | None = None
     errors: dict[str, str] = field(default_factory=_ERRORS.copy)
     render: Callable[[str], tuple[KindResult, ...]] = make_results
@@ -162,29 +162,27 @@ class Fleet:
         )
 
     async def put_items(self, items: Iterable[Any]) -> None:
-        async with self.site.store.begin() as tx:
-            await tx.put_items(self.site.workspaces["shop"].id, list(items))
+        async with self.api.store.begin() as tx:
+            await tx.put_items(self.api.workspaces["shop"].id, list(items))
 
     async def submit(self, tag: str = "2.31.0", key: str | None = None, **request: Any) -> Plan:
-        site, workspace = self.site, self.site.workspaces["shop"]
+        api, workspace = self.api, self.api.workspaces["shop"]
         submission = Submission(
             workspace.id, _make_id("storefront"), PlanRequest(tag, **request), key
         )
-        return await submit(
-            site.store, CelSelectors(), site.clock, site.ids, PlanLimits(), submission
-        )
+        return await submit(api.store, CelSelectors(), api.clock, api.ids, PlanLimits(), submission)
 
     async def advance(self, plan: Plan, count: int | None = None) -> None:
         """Select the targets, and plan the first `count` of them, or all."""
-        store, clock, selectors = self.site.store, self.site.clock, CelSelectors()
+        store, clock, selectors = self.api.store, self.api.clock, CelSelectors()
         agents = SingleAgentRegistry(ScriptedAgent(self._plan_target))
-        await fan_out(store, agents, selectors, clock, self.site.ids, plan.id)
+        await fan_out(store, agents, selectors, clock, self.api.ids, plan.id)
         async with store.begin() as tx:
             ids = [row.invocations[0].id for row in await tx.get_targets(plan.id)][:count]
         for id in ids:
             await invoke(store, agents, clock, bytes(32), id)
         await settle(store, clock, bytes(32), plan.id)
-        isolation = self.site.app.state.services.isolation
+        isolation = self.api.app.state.services.isolation
         for id in ids:
             await validate(store, _MemoryLimitValidator(), selectors, clock, id, isolation)
         await settle(store, clock, bytes(32), plan.id)
@@ -196,9 +194,9 @@ class Fleet:
         return get_page_path(plan)
 
     async def sign_in(self, token_name: str = "admin") -> httpx.AsyncClient:
-        client = self.site.client("")
+        client = self.api.client("")
         client.headers.update(SAME_ORIGIN)
-        response = await client.post("/login", data={"token": self.site.tokens[token_name]})
+        response = await client.post("/login", data={"token": self.api.tokens[token_name]})
         assert response.status_code == 303, response.text
         return client
 
@@ -221,9 +219,9 @@ async def open_fleet(dsn: str) -> AsyncIterator[Fleet]:
 
 async def make_fleet(store: PostgresStore, dsn: str) -> Fleet:
     fleet = Fleet(await make_api_harness(store, dsn))
-    add_pages(fleet.site.app)
+    add_pages(fleet.api.app)
     async with store.begin() as tx:
-        first, second = (await tx.get_inventory(fleet.site.workspaces["shop"].id)).environments
+        first, second = (await tx.get_inventory(fleet.api.workspaces["shop"].id)).environments
     rules = (PolicyRule("memory-limits", "…"), PolicyRule("pinned-images", "…"))
     await fleet.put_items(
         [

@@ -27,12 +27,12 @@ async def open_browser(dsn: str) -> AsyncIterator[tuple[Fleet, Page]]:
     await migrate_async(dsn)
     async with (
         open_fleet(dsn) as fleet,
-        serve_locally(fleet.site.app) as address,
+        serve_locally(fleet.api.app) as address,
         async_playwright() as playwright,
     ):
         browser = await playwright.chromium.launch(executable_path=shutil.which("chromium"))
         page = await browser.new_page(base_url=address, viewport={"width": 1360, "height": 720})
-        token = fleet.site.tokens["admin"]
+        token = fleet.api.tokens["admin"]
         await page.request.post("/login", form={"token": token}, headers={"Origin": address})
         yield fleet, page
 

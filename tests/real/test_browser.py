@@ -41,7 +41,7 @@ async def fleet(database: str) -> AsyncIterator[Fleet]:
 async def page(fleet: Fleet, real_program: Callable[[str], Path]) -> AsyncIterator[Page]:
     """A browser in which an admin is signed in."""
     program = real_program("chromium")
-    async with serve_locally(fleet.site.app) as address, async_playwright() as playwright:
+    async with serve_locally(fleet.api.app) as address, async_playwright() as playwright:
         browser = await playwright.chromium.launch(executable_path=program, args=["--disable-gpu"])
         tab = await browser.new_page(
             base_url=address, permissions=["clipboard-read", "clipboard-write"]
@@ -51,7 +51,7 @@ async def page(fleet: Fleet, real_program: Callable[[str], Path]) -> AsyncIterat
         tab.on("pageerror", lambda error: errors.append(error))
         tab.on("console", lambda message: messages.append(message.text))
         tab.on("request", lambda request: requests.append(request.url))
-        form = {"token": fleet.site.tokens["admin"]}
+        form = {"token": fleet.api.tokens["admin"]}
         await tab.request.post("/login", form={**form}, headers={"Origin": address})
         yield tab
         await browser.close()
@@ -144,7 +144,7 @@ async def test_a_review_by_keyboard(fleet: Fleet, page: Page) -> None:
     await page.context.clear_cookies()
     await page.goto(path)
     await expect(page.get_by_label("Token")).to_be_focused()
-    await keys.insert_text(fleet.site.tokens["viewer"])
+    await keys.insert_text(fleet.api.tokens["viewer"])
     await keys.press("Enter")
     await page.wait_for_url(path)
     await keys.press("1")
@@ -212,9 +212,9 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
     await expect(page.get_by_text("Cannot save the mark")).to_be_visible()
     await expect(dialog.get_by_label("Reviewed")).not_to_be_checked()
 
-    fleet.site.clock.ahead = SESSION_TTL
+    fleet.api.clock.ahead = SESSION_TTL
     await dialog.get_by_label("Next edit").click()
-    await page.get_by_label("Token").fill(fleet.site.tokens["viewer"])
+    await page.get_by_label("Token").fill(fleet.api.tokens["viewer"])
     await page.get_by_role("button", name="Sign in").click()
     await expect(dialog).to_contain_text("Denied by memory-limits")
 
@@ -223,7 +223,7 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
     await page.goto(f"{get_page_path(computing)}?view=edits")
     await fleet.advance(computing, 1)
     await expect(page.locator("h1")).to_have_text("1 of 9 planned")
-    fleet.site.clock.ahead += SESSION_TTL
+    fleet.api.clock.ahead += SESSION_TTL
     await expect(page.get_by_text("Your session has ended")).to_be_visible()
 
 
@@ -296,11 +296,11 @@ async def test_all_pages_are_accessible_in_light_and_dark_and_fit_a_phone(
     plan, computing = await fleet.submit(github=PULL_REQUEST), await fleet.submit()
     await fleet.advance(plan)
     await fleet.advance(computing, 4)
-    async with fleet.site.store.begin() as tx:
+    async with fleet.api.store.begin() as tx:
         report = await tx.get_report(plan.id)
     assert report
     files = write_html_files(tmp_path, report)
-    fleet.site.app.state.approvals = FixedApprovals(namespaces={"shop": ["infra"]})
+    fleet.api.app.state.approvals = FixedApprovals(namespaces={"shop": ["infra"]})
     ids = {row.target.resource_name: row.target.id for row in report.targets}
     queries = ["view=edits", "view=targets", "view=objects", f"edit={ids['eu-central-02']}"]
     queries += [f"edit={ids['ap-south-01']}&layout=split"]

@@ -133,7 +133,7 @@ async def test_plans_without_a_result_say_why(fleet: Fleet) -> None:
     client, superseded = await fleet.sign_in(), await fleet.submit(github=PULL_REQUEST)
     await fleet.advance(superseded, 1)
     canceled = await fleet.submit(github=NEXT_PUSH)
-    await cancel(fleet.site.store, fleet.site.clock, canceled.id)
+    await cancel(fleet.api.store, fleet.api.clock, canceled.id)
     assert "superseded this one" in await read(client, get_page_path(superseded))
     assert canceled.id in (await client.get(get_page_path(superseded))).text
     assert "was canceled" in await read(client, get_page_path(canceled))
@@ -144,8 +144,8 @@ async def test_a_plan_without_targets_names_the_selector_that_matches_none(fleet
     for environments, name in (("true", "resourceSelector"), ("false", "environmentSelector")):
         path = await fleet.plan(environment_selector=environments, resource_selector="false")
         assert f"No target is selected. The plan's {name} matches" in await read(client, path)
-    async with fleet.site.store.begin() as tx:
-        deployment = await tx.find_deployment(fleet.site.workspaces["shop"].id, "storefront")
+    async with fleet.api.store.begin() as tx:
+        deployment = await tx.find_deployment(fleet.api.workspaces["shop"].id, "storefront")
     assert deployment
     await fleet.put_items([replace(deployment, resource_selector="1 == 2")])
     text = await read(client, await fleet.plan())
@@ -164,7 +164,7 @@ async def test_a_pull_request_can_be_planned_with_a_long_selector(fleet: Fleet) 
     selector = f"resource.identifier in {json.dumps(names)}"
     plan = await fleet.submit(github=PULL_REQUEST, resource_selector=selector)
     await fleet.advance(plan)
-    async with fleet.site.store.begin() as tx:
+    async with fleet.api.store.begin() as tx:
         report = await tx.get_report(plan.id)
     assert report
     for text in (format_comment(report), await read(await fleet.sign_in(), get_page_path(plan))):
@@ -185,7 +185,7 @@ async def test_the_list_of_plans_has_pages_and_marks_expired_plans(
     assert "curl http://foretell.test/v1/workspaces/shop/" in await read(client, path)
     expired, newest = await fleet.plan(tag="old", resource_selector="false"), await fleet.submit()
     await read(client, expired)
-    fleet.site.clock.ahead = timedelta(hours=2)
+    fleet.api.clock.ahead = timedelta(hours=2)
     assert f"?before={newest.id}" in (await client.get(path)).text
     assert "Expired old" in await read(client, f"{path}?before={newest.id}")
     assert (await client.get(expired)).status_code == 404
@@ -194,9 +194,9 @@ async def test_the_list_of_plans_has_pages_and_marks_expired_plans(
 async def test_a_deleted_plan_is_listed_as_expired_for_30_days(fleet: Fleet) -> None:
     path = await fleet.plan(tag="old", github=PULL_REQUEST, resource_selector="false")
     for days, is_listed in ((15, True), (43, True), (45, False)):
-        fleet.site.clock.ahead = timedelta(days=days)
-        async with fleet.site.store.begin() as tx:
-            await tx.delete_expired(fleet.site.clock.now())
+        fleet.api.clock.ahead = timedelta(days=days)
+        async with fleet.api.store.begin() as tx:
+            await tx.delete_expired(fleet.api.clock.now())
         client = await fleet.sign_in()
         for page in ("/w/shop", "/w/shop/storefront", "/w/shop/pulls/acme/shop/482"):
             assert ("Expired old acme/shop#482" in await read(client, page)) is is_listed

@@ -24,7 +24,7 @@ async def retry(fleet: Fleet, path: str, edit: str = "") -> Plan:
     fleet.errors.clear()
     fleet.planned.clear()
     response = await (await fleet.sign_in("planner")).post(f"{path}/retries", data={"edit": edit})
-    async with fleet.site.store.begin() as tx:
+    async with fleet.api.store.begin() as tx:
         plan = await tx.get_plan(PlanId(response.headers["location"].rpartition("/")[2]))
     assert plan
     await fleet.advance(plan)
@@ -42,7 +42,7 @@ async def test_a_retry_plans_the_errored_targets_and_reports_all_targets(fleet: 
     text = await read(client, get_page_path(second))
     assert "1 rule denies this, and 1 target deletes a PersistentVolumeClaim." in text
     assert "Of 9 targets, 5 get the same edit" in text
-    await report(fleet.site.store, [reporter], second.id)
+    await report(fleet.api.store, [reporter], second.id)
     assert len(reporter.calls) == 1
     for page in ("/w/shop", "/w/shop/pulls/acme/shop/482"):
         assert get_page_path(second) in (await client.get(page)).text
@@ -51,8 +51,8 @@ async def test_a_retry_plans_the_errored_targets_and_reports_all_targets(fleet: 
 async def test_a_retry_uses_the_current_inventory_and_policies(fleet: Fleet) -> None:
     path = await fleet.plan()
     await fleet.put_clusters({"stage-01": "no volume", "stage-03": "common"})
-    async with fleet.site.store.begin() as tx:
-        (policy,) = await tx.list_policies(fleet.site.workspaces["shop"].id)
+    async with fleet.api.store.begin() as tx:
+        (policy,) = await tx.list_policies(fleet.api.workspaces["shop"].id)
     await fleet.put_items([replace(policy, rules=policy.rules[1:])])
     plan = await retry(fleet, path)
     assert sorted(fleet.planned) == ["af-south-01", "me-central-01", "stage-01", "stage-03"]
@@ -97,7 +97,7 @@ async def test_only_a_planner_can_retry_and_only_the_newest_plan(fleet: Fleet) -
 async def test_a_double_click_creates_one_retry_that_the_webhook_manages(fleet: Fleet) -> None:
     path = await fleet.plan(github=PULL_REQUEST, key=f"{WEBHOOK_KEY_PREFIX}1")
     first, second = await retry(fleet, path), await retry(fleet, path)
-    async with fleet.site.store.begin() as tx:
+    async with fleet.api.store.begin() as tx:
         (managed,) = await tx.list_plans_of_pull_request(
             "acme", "shop", 482, key_prefix=WEBHOOK_KEY_PREFIX
         )

@@ -13,16 +13,16 @@ from tests.fleet import SAME_ORIGIN, Fleet, get_page_path
 
 
 async def add_token(fleet: Fleet, name: str, valid_for: timedelta = timedelta(days=9)) -> str:
-    site = fleet.site
-    grant = Grant(name, Role.VIEWER, None, site.clock.now() + valid_for)
-    site.tokens[name], token = await create_token(site.store, site.clock, site.ids, grant)
+    api = fleet.api
+    grant = Grant(name, Role.VIEWER, None, api.clock.now() + valid_for)
+    api.tokens[name], token = await create_token(api.store, api.clock, api.ids, grant)
     return token.id
 
 
 async def test_every_page_of_a_workspace_needs_a_session_for_it(fleet: Fleet) -> None:
     names = {"workspace": "shop", "deployment": "storefront", "plan": (await fleet.submit()).id}
-    rival, anonymous = await fleet.sign_in("rival"), fleet.site.client("")
-    routes = [vars(route) for route in fleet.site.app.routes]
+    rival, anonymous = await fleet.sign_in("rival"), fleet.api.client("")
+    routes = [vars(route) for route in fleet.api.app.routes]
     routes = [route for route in routes if route["path"].startswith("/w/")]
     assert len(routes) >= 9
     for route in routes:
@@ -36,9 +36,9 @@ async def test_every_page_of_a_workspace_needs_a_session_for_it(fleet: Fleet) ->
 
 
 async def test_the_cookie_is_protected_and_is_not_a_token(fleet: Fleet) -> None:
-    state, token = fleet.site.app.state, fleet.site.tokens["admin"]
+    state, token = fleet.api.app.state, fleet.api.tokens["admin"]
     state.services = replace(state.services, public_url="https://foretell.example.com")
-    client = fleet.site.client("")
+    client = fleet.api.client("")
     with capture_logs() as log:
         response = await client.post("/login", data={"token": token}, headers=SAME_ORIGIN)
     cookie, *attributes = response.headers["set-cookie"].split("; ")
@@ -58,14 +58,14 @@ async def test_a_session_ends_with_its_token_and_the_form_says_why(fleet: Fleet)
     revoked_id = await add_token(fleet, "revoked")
     await add_token(fleet, "expired", timedelta(hours=1))
     clients = {name: await fleet.sign_in(name) for name in ("revoked", "expired")}
-    async with fleet.site.store.begin() as tx:
-        await tx.revoke_token(revoked_id, fleet.site.clock.now())
-    fleet.site.clock.ahead = timedelta(hours=2)
+    async with fleet.api.store.begin() as tx:
+        await tx.revoke_token(revoked_id, fleet.api.clock.now())
+    fleet.api.clock.ahead = timedelta(hours=2)
     for reason, client in clients.items():
         assert "session has ended" in (await client.get("/", follow_redirects=True)).text
-        response = await client.post("/login", data={"token": fleet.site.tokens[reason]})
+        response = await client.post("/login", data={"token": fleet.api.tokens[reason]})
         assert reason in response.text
-        assert fleet.site.tokens[reason] not in response.text
+        assert fleet.api.tokens[reason] not in response.text
         assert "is unknown" in (await client.post("/login", data={"token": "ft_x"})).text
 
 
@@ -75,22 +75,22 @@ async def test_a_session_ends_on_sign_out_or_expiry(fleet: Fleet) -> None:
     await leaving.post("/logout")
     assert (await leaving.get("/", headers=copy)).is_redirect
     assert (await staying.get("/")).is_success
-    fleet.site.clock.ahead = SESSION_TTL
+    fleet.api.clock.ahead = SESSION_TTL
     assert (await staying.get("/")).is_redirect
 
 
 async def test_a_code_starts_one_session_and_expires(fleet: Fleet) -> None:
-    site, token_id = fleet.site, await add_token(fleet, "demo")
-    async with site.store.begin() as tx:
-        code, late = [await create_login_code(tx, token_id, site.clock.now()) for _ in range(2)]
-    client = site.client("")
+    api, token_id = fleet.api, await add_token(fleet, "demo")
+    async with api.store.begin() as tx:
+        code, late = [await create_login_code(tx, token_id, api.clock.now()) for _ in range(2)]
+    client = api.client("")
     assert (await client.get("/", headers={"Cookie": f"foretell_session={code}"})).is_redirect
     assert (await client.head(f"/login?code={code}")).status_code == 405
     assert "Workspaces" in (await client.get(f"/login?code={code}", follow_redirects=True)).text
     for used in (code, client.cookies["foretell_session"]):
-        assert (await site.client("").get(f"/login?code={used}")).status_code == 403
-    site.clock.ahead = LOGIN_CODE_TTL
-    assert (await site.client("").get(f"/login?code={late}")).status_code == 403
+        assert (await api.client("").get(f"/login?code={used}")).status_code == 403
+    api.clock.ahead = LOGIN_CODE_TTL
+    assert (await api.client("").get(f"/login?code={late}")).status_code == 403
 
 
 async def test_signing_in_never_redirects_to_another_site(fleet: Fleet) -> None:
@@ -112,5 +112,5 @@ async def test_cross_site_forms_are_rejected(fleet: Fleet) -> None:
 
 async def test_metrics_name_the_route_of_a_page(fleet: Fleet) -> None:
     await (await fleet.sign_in()).get("/w/shop")
-    metrics = await fleet.site.client("admin").get("/metrics")
+    metrics = await fleet.api.client("admin").get("/metrics")
     assert 'route="/w/{workspace}",status="200"' in metrics.text

@@ -21,7 +21,7 @@ async def test_the_api_and_the_pages_show_results_without_their_texts(fleet: Fle
     plan = await fleet.submit()
     await fleet.advance(plan, 4)
     url, page = f"/v1/workspaces/shop/deployments/storefront/plan/{plan.id}", get_page_path(plan)
-    api, browser = fleet.site.client("admin"), await fleet.sign_in()
+    api, browser = fleet.api.client("admin"), await fleet.sign_in()
 
     document = await api.get(url)
     target = next(row for row in document.json()["targets"] if row["hasChanges"])
@@ -42,7 +42,7 @@ async def test_withheld_diffs_are_grouped_like_the_real_ones(fleet: Fleet) -> No
     fleet.errors.clear()
     fleet.render = lambda variant: (make_manifest_result([], [config_map("web", run=variant)]),)
     await fleet.advance(plan, 8)
-    async with fleet.site.store.begin() as tx:
+    async with fleet.api.store.begin() as tx:
         report = await tx.get_report(plan.id)
     assert report
     real, withheld = (
@@ -63,7 +63,7 @@ async def test_targets_that_wait_for_the_rules_count_as_progress(fleet: Fleet) -
     icons = Counter(re.findall(r'col-status"><span class="symbol (\w+)', page.text))
     assert icons == {"planned": 3, "deletes": 1, "computing": 5}
 
-    events = stream_plan_events(fleet.site.app.state.services, plan, DiffMode.NONE, None)
+    events = stream_plan_events(fleet.api.app.state.services, plan, DiffMode.NONE, None)
     assert (await anext(events)).startswith(b"retry:")
     assert await anext(events) == b'event: progress\nid: 0\ndata: {"planned":4,"total":9}\n\n'
     await fleet.advance(plan)
