@@ -1,4 +1,4 @@
-"""The check of responses against published schemas."""
+"""Validating responses against published schemas."""
 
 from typing import Any
 
@@ -20,7 +20,7 @@ RUN: dict[str, Any] = {
         "either": {"oneOf": [{"type": "string"}, {"type": "integer", "minimum": 1}]},
     },
 }
-THREE = OpenApiSchema(
+OPENAPI_3 = OpenApiSchema(
     {
         "paths": {
             "/runs/{id}": {
@@ -64,34 +64,34 @@ THREE = OpenApiSchema(
         (None, ["there is none"]),
     ],
 )
-def test_differences_from_the_schema_have_their_place(body: Any, expected: list[str]) -> None:
-    problems = THREE.response_problems("GET", "/runs/run-1?x=y", 200, body)
+def test_problems_name_the_field(body: Any, expected: list[str]) -> None:
+    problems = OPENAPI_3.response_problems("GET", "/runs/run-1?x=y", 200, body)
     assert [part for part in expected if any(part in problem for problem in problems)] == expected
     assert bool(problems) == bool(expected)
 
 
-def test_a_call_that_is_not_published_is_a_problem() -> None:
-    assert THREE.response_problems("GET", "/walks/1", 200, {})
-    assert THREE.response_problems("PUT", "/runs/1", 200, {})
-    assert THREE.response_problems("GET", "/runs/1", 302, {})
-    assert THREE.response_problems("GET", "/runs/1", 204, None) == []
+def test_an_unpublished_operation_is_a_problem() -> None:
+    assert OPENAPI_3.response_problems("GET", "/walks/1", 200, {})
+    assert OPENAPI_3.response_problems("PUT", "/runs/1", 200, {})
+    assert OPENAPI_3.response_problems("GET", "/runs/1", 302, {})
+    assert OPENAPI_3.response_problems("GET", "/runs/1", 204, None) == []
 
 
 def test_a_literal_path_wins_over_a_placeholder() -> None:
-    assert THREE.template("/runs/all") == "/runs/all"
-    assert THREE.template("/runs/1") == "/runs/{id}"
+    assert OPENAPI_3.template("/runs/all") == "/runs/all"
+    assert OPENAPI_3.template("/runs/1") == "/runs/{id}"
 
 
 def test_requests_are_checked_too() -> None:
-    assert THREE.request_problems("POST", "/runs/1", {"id": "run-1"}) == []
-    assert THREE.request_problems("POST", "/runs/1", {"id": 2})
-    assert THREE.request_problems("GET", "/runs/1", {"id": "run-1"})
+    assert OPENAPI_3.request_problems("POST", "/runs/1", {"id": "run-1"}) == []
+    assert OPENAPI_3.request_problems("POST", "/runs/1", {"id": 2})
+    assert OPENAPI_3.request_problems("GET", "/runs/1", {"id": "run-1"})
 
 
 def test_an_unknown_keyword_is_an_error() -> None:
-    odd = OpenApiSchema({"definitions": {"odd": {"not": {"type": "string"}}}})
+    schema = OpenApiSchema({"definitions": {"odd": {"not": {"type": "string"}}}})
     with pytest.raises(NotImplementedError, match="not"):
-        odd.schema_problems("odd", 1)
+        schema.schema_problems("odd", 1)
 
 
 def test_swagger_2_and_nulls_of_go_are_supported() -> None:
@@ -108,9 +108,9 @@ def test_swagger_2_and_nulls_of_go_are_supported() -> None:
         "definitions": {"app": {"type": "object", "properties": {"items": {"type": "array"}}}},
     }
     assert OpenApiSchema(document).response_problems("GET", "/apps/x", 200, {"items": None})
-    go = OpenApiSchema(document, nulls_are_absent=True)
-    assert go.response_problems("GET", "/apps/x", 200, {"items": None}) == []
-    assert go.request_problems("POST", "/apps/x", {"items": 1})
+    go_schema = OpenApiSchema(document, nulls_are_absent=True)
+    assert go_schema.response_problems("GET", "/apps/x", 200, {"items": None}) == []
+    assert go_schema.request_problems("POST", "/apps/x", {"items": 1})
 
 
 @pytest.mark.parametrize(
@@ -118,12 +118,12 @@ def test_swagger_2_and_nulls_of_go_are_supported() -> None:
     ["tfe-openapi-subset.json", "argocd-swagger-subset.json", "github-openapi-subset.json"],
 )
 def test_every_published_schema_is_supported(name: str) -> None:
-    answers = load_published_schema(name)
-    folder = "definitions" if "definitions" in answers.document else None
-    schemas = answers.document[folder] if folder else answers.document["components"]["schemas"]
+    api = load_published_schema(name)
+    section = "definitions" if "definitions" in api.document else None
+    schemas = api.document[section] if section else api.document["components"]["schemas"]
     for schema in schemas:
         for value in ({}, [], "", 1, None):
-            answers.schema_problems(schema, value)
+            api.schema_problems(schema, value)
 
 
 def test_without_schemas_the_test_is_skipped_with_a_reason(

@@ -1,4 +1,4 @@
-"""Every pattern of the package takes linear time on texts that are made from the pattern itself.
+"""Every regular expression in the package takes linear time on texts generated from it.
 
 The time for a text is compared with the time for one that is eight times as long: a linear pattern
 takes eight times as long, a quadratic one 64 times.
@@ -24,12 +24,12 @@ import foretell
 
 LENGTHS = ((8, 32), (512, 4_096))
 """The first pair finds exponential patterns before they take forever."""
-MOST_GROWTH = 28
-SHORTEST_SECONDS = 30e-6
-"""Anything below may be noise."""
+MAX_GROWTH = 28
+MIN_SECONDS = 30e-6
+"""Shorter times may be noise."""
 ATTEMPTS = 5
-FAVORITES = ("a", "0", " ", "-", "\n", "/", "\\", "'", "A", ":")
-"""Characters that texts are made of where a pattern allows several."""
+FILLERS = ("a", "0", " ", "-", "\n", "/", "\\", "'", "A", ":")
+"""Characters to use where a pattern allows several."""
 SOURCES = [path.read_text() for path in Path(foretell.__file__).parent.rglob("*.py")]
 
 
@@ -46,16 +46,16 @@ def find_patterns() -> dict[str, re.Pattern[Any]]:
         for name, module in sorted(sys.modules.items())
         if name.startswith("foretell.")
         for variable, value in vars(module).items()
-        for pattern in patterns_in(value)
+        for pattern in walk_patterns(value)
     }
 
 
-def patterns_in(value: Any, depth: int = 4) -> Iterator[re.Pattern[Any]]:
+def walk_patterns(value: Any, depth: int = 4) -> Iterator[re.Pattern[Any]]:
     if isinstance(value, re.Pattern):
         yield value
     elif depth and isinstance(value, tuple | list | dict | frozenset):
         for item in gc.get_referents(value):
-            yield from patterns_in(item, depth - 1)
+            yield from walk_patterns(item, depth - 1)
 
 
 def is_anchored(name: str) -> bool:
@@ -66,65 +66,65 @@ def is_anchored(name: str) -> bool:
     return bool(uses) and uses <= {"match", "fullmatch", "pattern"}
 
 
-def example(items: Sequence[tuple[Any, Any]], favorite: str) -> str:
-    """Return a text that the items of a parsed pattern match, mostly."""
-    return "".join(example_of(kind, value, favorite) for kind, value in items)
+def make_example(items: Sequence[tuple[Any, Any]], filler: str) -> str:
+    """Return a text that approximately matches the items of a parsed pattern."""
+    return "".join(make_item_example(kind, value, filler) for kind, value in items)
 
 
-def example_of(kind: Any, value: Any, favorite: str) -> str:
+def make_item_example(kind: Any, value: Any, filler: str) -> str:
     if kind is op.LITERAL:
         return chr(value)
     if kind in (op.ANY, op.NOT_LITERAL):
-        return favorite if favorite != "\n" else "a"
+        return filler if filler != "\n" else "a"
     if kind is op.IN:
-        return choose(value, favorite)
+        return choose_character(value, filler)
     if kind in (op.MAX_REPEAT, op.MIN_REPEAT, op.POSSESSIVE_REPEAT):
-        return example(value[2], favorite) * max(min(value[0], 20), 1)
+        return make_example(value[2], filler) * max(min(value[0], 20), 1)
     if kind is op.SUBPATTERN:
-        return example(value[-1], favorite)
+        return make_example(value[-1], filler)
     if kind is op.ATOMIC_GROUP:
-        return example(value, favorite)
-    return example(value[1][0], favorite) if kind is op.BRANCH else ""
+        return make_example(value, filler)
+    return make_example(value[1][0], filler) if kind is op.BRANCH else ""
 
 
-def choose(members: Any, favorite: str) -> str:
-    """Return a character of a set, the favorite if possible."""
-    _, _, state = None, None, _parser.State()
+def choose_character(members: Any, filler: str) -> str:
+    """Return a character of a set, `filler` if possible."""
+    state = _parser.State()
     allowed = re._compiler.compile(_parser.SubPattern(state, [(op.IN, members)]))  # type: ignore[attr-defined]
-    candidates = (favorite, *FAVORITES, *map(chr, range(33, 127)))
+    candidates = (filler, *FILLERS, *map(chr, range(33, 127)))
     return next((character for character in candidates if allowed.match(character)), "")
 
 
-def sequences(items: Any) -> Iterator[list[tuple[Any, Any]]]:
+def walk_sequences(items: Any) -> Iterator[list[tuple[Any, Any]]]:
     """Yield each sequence of items in a parsed pattern: the whole, and those in its groups."""
     yield list(items)
     for kind, value in items:
         if kind is op.BRANCH:
             for branch in value[1]:
-                yield from sequences(branch)
+                yield from walk_sequences(branch)
         elif kind in (op.SUBPATTERN, op.MAX_REPEAT, op.MIN_REPEAT, op.POSSESSIVE_REPEAT):
-            yield from sequences(value[-1])
+            yield from walk_sequences(value[-1])
         elif kind is op.ATOMIC_GROUP:
-            yield from sequences(value)
+            yield from walk_sequences(value)
 
 
-def hostile_parts(pattern: re.Pattern[Any]) -> set[tuple[str, str]]:
-    """Return pairs of a text to begin with, and one to repeat."""
+def make_hostile_parts(pattern: re.Pattern[Any]) -> set[tuple[str, str]]:
+    """Return pairs of a prefix and a text to repeat."""
     text = (
         pattern.pattern if isinstance(pattern.pattern, str) else pattern.pattern.decode("latin-1")
     )
     flags = pattern.flags & ~re.UNICODE
     parts = set()
-    for items in sequences(_parser.parse(text, flags)):
-        for favorite in FAVORITES:
+    for items in walk_sequences(_parser.parse(text, flags)):
+        for filler in FILLERS:
             for end in range(1, len(items) + 1):
-                beginning = example(items[: end - 1], favorite)
-                last = example(items[end - 1 : end], favorite)
-                parts |= {("", beginning + last), (beginning, last)}
+                prefix = make_example(items[: end - 1], filler)
+                last = make_example(items[end - 1 : end], filler)
+                parts |= {("", prefix + last), (prefix, last)}
     return {part for part in parts if part[1]}
 
 
-def measure(pattern: re.Pattern[Any], text: Any, *, anchored: bool) -> float:
+def measure_search(pattern: re.Pattern[Any], text: Any, *, anchored: bool) -> float:
     """Return the CPU seconds to search the whole text."""
     started = time.thread_time()
     if anchored:
@@ -135,34 +135,34 @@ def measure(pattern: re.Pattern[Any], text: Any, *, anchored: bool) -> float:
     return time.thread_time() - started
 
 
-def grows_too_fast(
-    pattern: re.Pattern[Any], beginning: str, repeated: str, *, anchored: bool
-) -> bool:
-    def seconds(length: int) -> float:
-        text: Any = beginning + repeated * (length // len(repeated) + 1) + "\x01"
+def grows_too_fast(pattern: re.Pattern[Any], prefix: str, repeated: str, *, anchored: bool) -> bool:
+    def measure_seconds(length: int) -> float:
+        text: Any = prefix + repeated * (length // len(repeated) + 1) + "\x01"
         if isinstance(pattern.pattern, bytes):
             text = text.encode("latin-1", "replace")
-        return max(measure(pattern, text, anchored=anchored), SHORTEST_SECONDS)
+        return max(measure_search(pattern, text, anchored=anchored), MIN_SECONDS)
 
     for short, long in LENGTHS:
-        if seconds(long) > MOST_GROWTH * seconds(short) and all(
-            seconds(long) > MOST_GROWTH * seconds(short) for _ in range(ATTEMPTS)
+        if measure_seconds(long) > MAX_GROWTH * measure_seconds(short) and all(
+            measure_seconds(long) > MAX_GROWTH * measure_seconds(short) for _ in range(ATTEMPTS)
         ):
             return True
     return False
 
 
-LIMITED = {
+WITH_BOUNDED_INPUT = {
     "foretell.formats.kubernetes.pairing:_VERSIONED_NAME",  # names of up to 253 characters
     "foretell.store.session:_COLUMNS",  # the package's own SQL
 }
-PATTERNS = {name: pattern for name, pattern in find_patterns().items() if name not in LIMITED}
+PATTERNS = {
+    name: pattern for name, pattern in find_patterns().items() if name not in WITH_BOUNDED_INPUT
+}
 
 
 def find_slow_text(pattern: re.Pattern[Any], *, anchored: bool = False) -> tuple[str, str] | None:
-    """Return what a text that takes too long begins with, and what it repeats."""
+    """Return the prefix and the repeated part of a text that takes too long, or None."""
     is_slow = partial(grows_too_fast, pattern, anchored=anchored)
-    return next((parts for parts in sorted(hostile_parts(pattern)) if is_slow(*parts)), None)
+    return next((parts for parts in sorted(make_hostile_parts(pattern)) if is_slow(*parts)), None)
 
 
 @pytest.mark.parametrize("name", PATTERNS)

@@ -17,7 +17,7 @@ from foretell.kit.sources import Sources
 from foretell.kit.tree import safe_join, safe_join_tree
 from foretell.settings.agents import make_agent_settings, make_settings
 
-AUTHOR = {
+GIT_ENV = {
     "GIT_AUTHOR_NAME": "a",
     "GIT_AUTHOR_EMAIL": "a@example.com",
     "GIT_COMMITTER_NAME": "a",
@@ -29,7 +29,7 @@ AUTHOR = {
 
 
 class Repository:
-    """A git repository. `commit` writes files (None removes one) and returns the commit id."""
+    """A git repository. `commit` writes files and returns the commit id."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -38,7 +38,7 @@ class Repository:
 
     def git(self, *arguments: str) -> str:
         command = ["git", "-C", str(self.path), *arguments]
-        process = subprocess.run(command, env=AUTHOR, check=True, capture_output=True, text=True)
+        process = subprocess.run(command, env=GIT_ENV, check=True, capture_output=True, text=True)
         return process.stdout.strip()
 
     def write(self, files: Mapping[str, str]) -> None:
@@ -70,7 +70,7 @@ def address(request: pytest.FixtureRequest, repository: Repository) -> UrlOrPath
     return repository.path if request.param == "local" else Url("file", "", str(repository.path))
 
 
-def content(folder: Path) -> dict[str, str]:
+def read_files(folder: Path) -> dict[str, str]:
     files = (path for path in folder.rglob("*") if path.is_file() and not path.is_symlink())
     return {str(path.relative_to(folder)): path.read_text() for path in files}
 
@@ -93,10 +93,10 @@ async def test_a_moved_branch_resolves_to_its_new_commit(
 ) -> None:
     old = repository.commit({"a": "1"})
     assert await checkouts.resolve(address, "main") == old
-    assert content(await checkouts.check_out(address, old)) == {"a": "1"}
+    assert read_files(await checkouts.check_out(address, old)) == {"a": "1"}
     moved = repository.commit({"a": "2"})
     assert await checkouts.resolve(address, "main") == moved
-    assert content(await checkouts.check_out(address, moved)) == {"a": "2"}
+    assert read_files(await checkouts.check_out(address, moved)) == {"a": "2"}
 
 
 async def test_a_commit_of_a_fork_is_on_no_branch(
@@ -142,7 +142,7 @@ async def test_a_checkout_has_exactly_the_files_of_its_commit(
     sha = repository.commit(files)
     repository.write({"a": "uncommitted"})
     folder = await checkouts.check_out(address, sha)
-    assert content(folder) == files
+    assert read_files(folder) == files
     assert not (folder / ".git").exists()
     assert await checkouts.check_out(address, sha) == folder
     assert repository.git("status", "--porcelain") == "M a"
@@ -159,13 +159,13 @@ async def test_parallel_checkouts_of_one_commit_share_the_work(
     repository: Repository, checkouts: Checkouts, address: UrlOrPath, tmp_path: Path
 ) -> None:
     sha = repository.commit({f"f{n}": "x" for n in range(50)})
-    impatient = asyncio.ensure_future(checkouts.check_out(address, sha))
+    canceled_task = asyncio.ensure_future(checkouts.check_out(address, sha))
     await asyncio.sleep(0)
-    impatient.cancel()
-    others = Checkouts(tmp_path / "cache")
+    canceled_task.cancel()
+    other_checkouts = Checkouts(tmp_path / "cache")
     calls = [
         checkouts_of_process.check_out(address, sha)
-        for checkouts_of_process in (checkouts, others)
+        for checkouts_of_process in (checkouts, other_checkouts)
         for _ in range(4)
     ]
     assert len({str(folder) for folder in await asyncio.gather(*calls)}) == 1
@@ -182,27 +182,27 @@ async def test_a_snapshot_has_uncommitted_files_but_no_ignored_ones(
     before = repository.git("status", "--porcelain")
     folder = await checkouts.copy_worktree(repository.path / "new")
     expected = {"kept": "1", "changed": "2", "new/file": "3", ".gitignore": "ignored\n"}
-    assert content(folder) == expected
+    assert read_files(folder) == expected
     assert os.readlink(folder / "link") == "kept"
     assert repository.git("status", "--porcelain") == before
     repository.write({"changed": "5"})
     assert (await checkouts.copy_worktree(repository.path)) != folder
-    assert content(folder) == expected
+    assert read_files(folder) == expected
 
 
-async def test_a_folder_that_is_no_repository_is_an_error(
+async def test_a_folder_that_is_not_a_repository_is_an_error(
     tmp_path: Path, checkouts: Checkouts
 ) -> None:
-    for ask in (checkouts.copy_worktree, lambda p: checkouts.resolve(p, "main")):
+    for operation in (checkouts.copy_worktree, lambda p: checkouts.resolve(p, "main")):
         with pytest.raises(AgentRejected, match=r"not a git|not found"):
-            await ask(tmp_path)
+            await operation(tmp_path)
 
 
 async def test_links_out_of_the_repository_are_refused(
     repository: Repository, checkouts: Checkouts
 ) -> None:
     repository.write({"chart/values.yaml": "a: 1", "open/values.yaml": "a: 1"})
-    for name, goal in {
+    for name, link_target in {
         "passwd": "/etc/passwd",
         "up": "../..",
         "loop": "loop",
@@ -210,7 +210,7 @@ async def test_links_out_of_the_repository_are_refused(
         "open/inner": "../fine",
         "chart/outer": "../up",
     }.items():
-        (repository.path / name).symlink_to(goal)
+        (repository.path / name).symlink_to(link_target)
     folder = await checkouts.check_out(repository.path, repository.commit({}))
     assert safe_join(folder, "fine") == (folder / "chart/values.yaml").resolve()
     assert safe_join(folder, "not/there/yet") == folder.resolve() / "not/there/yet"
@@ -290,7 +290,7 @@ async def test_a_large_fetch_is_stopped_and_deleted(
     ("name", "size"),
     [("shallow.lock", 0), ("objects/pack/tmp_pack_a", 0), ("objects/pack/a.pack", 5 * 1024**3)],
 )
-async def test_an_interrupted_or_overgrown_mirror_is_rebuilt(
+async def test_an_interrupted_or_oversized_mirror_is_rebuilt(
     repository: Repository, checkouts: Checkouts, tmp_path: Path, name: str, size: int
 ) -> None:
     remote = Url("file", "", str(repository.path))
@@ -298,16 +298,18 @@ async def test_an_interrupted_or_overgrown_mirror_is_rebuilt(
     (mirror,) = tmp_path.glob("cache/mirrors/*.git")
     with open(mirror / name, "w") as file:
         file.truncate(size)
-    assert content(await checkouts.check_out(remote, repository.commit({"a": "2"}))) == {"a": "2"}
+    assert read_files(await checkouts.check_out(remote, repository.commit({"a": "2"}))) == {
+        "a": "2"
+    }
     assert not (mirror / name).exists()
 
 
 async def test_hooks_and_monitors_of_a_repository_do_not_run(
     repository: Repository, checkouts: Checkouts, tmp_path: Path
 ) -> None:
-    note = tmp_path / "ran"
+    marker = tmp_path / "ran"
     program = tmp_path / "program"
-    program.write_text(f"#!/bin/sh\ntouch {note}\n")
+    program.write_text(f"#!/bin/sh\ntouch {marker}\n")
     program.chmod(0o755)
     sha = repository.commit({"a": "1"})
     repository.git("config", "core.fsmonitor", str(program))
@@ -315,7 +317,7 @@ async def test_hooks_and_monitors_of_a_repository_do_not_run(
     (repository.path / ".git/hooks/post-index-change").symlink_to(program)
     await checkouts.check_out(repository.path, sha)
     await checkouts.copy_worktree(repository.path)
-    assert not note.exists()
+    assert not marker.exists()
 
 
 @pytest.fixture
@@ -357,22 +359,22 @@ async def test_a_missing_object_starts_no_program_of_the_repository(
     assert not (program.parent / "ran").exists()
 
 
-@pytest.mark.parametrize("way", ["commondir", "alternates", "link", "links"])
+@pytest.mark.parametrize("technique", ["commondir", "alternates", "link", "links"])
 async def test_a_committed_repository_does_not_lead_to_another_one(
-    repository: Repository, tmp_path: Path, way: str
+    repository: Repository, tmp_path: Path, technique: str
 ) -> None:
-    """Somebody committed a folder that git takes for a bare repository."""
+    """Git treats the committed folder as a bare repository."""
     sha = repository.commit({"secret": "1"})
     private, roots = repository.path / ".git", tmp_path / "roots"
     evil = roots / "shop" / "evil"
     (evil / "refs/heads").mkdir(parents=True)
     (evil / "refs/heads/main").write_text(f"{sha}\n")
     (evil / "HEAD").write_text("ref: refs/heads/main\n")
-    if way == "commondir":
+    if technique == "commondir":
         (evil / "commondir").write_text(f"{private}\n")
-    elif way == "link":
+    elif technique == "link":
         (evil / "objects").symlink_to(private / "objects")
-    elif way == "alternates":
+    elif technique == "alternates":
         (evil / "objects/info").mkdir(parents=True)
         (evil / "objects/info/alternates").write_text(f"{private}/objects\n")
     else:
@@ -417,13 +419,13 @@ async def test_credentials_are_sent_in_a_header_and_not_stored(
 ) -> None:
     requests: list[bytes] = []
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         requests.append(await reader.readuntil(b"\r\n\r\n"))
         writer.write(b"HTTP/1.1 401 no\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
         await writer.drain()
         writer.close()
 
-    server = await asyncio.start_server(answer, "127.0.0.1", 0)
+    server = await asyncio.start_server(respond, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     url = parse_url_or_path(f"http://u:c%40nary-word@127.0.0.1:{port}/r.git")
     async with server:
@@ -431,9 +433,9 @@ async def test_credentials_are_sent_in_a_header_and_not_stored(
             await checkouts.resolve(url, "main")
     assert b"Authorization: Basic " + base64.b64encode(b"u:c@nary-word") in requests[0]
     assert "nary-word" not in str(caught.value)
-    written = [path for path in (tmp_path / "cache").rglob("*") if path.is_file()]
-    assert written
-    assert not [path for path in written if b"nary-word" in path.read_bytes()]
+    cache_files = [path for path in (tmp_path / "cache").rglob("*") if path.is_file()]
+    assert cache_files
+    assert not [path for path in cache_files if b"nary-word" in path.read_bytes()]
 
 
 def test_an_annotated_tag_counts_as_the_commit_it_points_at() -> None:
@@ -443,36 +445,36 @@ def test_an_annotated_tag_counts_as_the_commit_it_points_at() -> None:
     assert next(name for name in list_candidate_refs("v1") if name in refs) == "refs/tags/v1"
 
 
-async def test_only_folders_unused_for_long_are_pruned(
+async def test_only_stale_folders_are_pruned(
     repository: Repository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     old = await checkouts.check_out(address, repository.commit({"dir/a": "1"}))
     new = await checkouts.check_out(address, repository.commit({"dir/a": "2"}))
-    day = old.stat().st_mtime - 24 * 3600
-    os.utime(old, (day, day))
+    yesterday = old.stat().st_mtime - 24 * 3600
+    os.utime(old, (yesterday, yesterday))
     assert await checkouts.prune(timedelta(days=2)) == 0
     assert await checkouts.prune(timedelta(hours=5)) == 1
     assert (old.exists(), new.exists()) == (False, True)
-    assert content(await checkouts.check_out(address, old.name)) == {"dir/a": "1"}
+    assert read_files(await checkouts.check_out(address, old.name)) == {"dir/a": "1"}
 
 
 async def test_a_checkout_prunes_old_folders(repository: Repository, checkouts: Checkouts) -> None:
-    where = repository.path
-    tree = await checkouts.check_out(where, repository.commit({"a": "1"}))
-    snapshot = await checkouts.copy_worktree(where)
+    path = repository.path
+    tree = await checkouts.check_out(path, repository.commit({"a": "1"}))
+    snapshot = await checkouts.copy_worktree(path)
     for folder, age in ((tree, timedelta(days=8)), (snapshot, timedelta(hours=2))):
-        used = folder.stat().st_mtime - age.total_seconds()
-        os.utime(folder, (used, used))
-    later = Checkouts(tree.parents[2])
-    newer = await later.check_out(where, repository.commit({"a": "2"}))
+        used_at = folder.stat().st_mtime - age.total_seconds()
+        os.utime(folder, (used_at, used_at))
+    restarted_checkouts = Checkouts(tree.parents[2])
+    newer = await restarted_checkouts.check_out(path, repository.commit({"a": "2"}))
     assert [folder.exists() for folder in (tree, snapshot, newer)] == [False, False, True]
 
 
 async def test_folders_in_use_are_not_pruned_to_make_room(
     repository: Repository, checkouts: Checkouts
 ) -> None:
-    where = repository.path
-    folders = [await checkouts.check_out(where, repository.commit({"a": str(n)})) for n in range(4)]
+    path = repository.path
+    folders = [await checkouts.check_out(path, repository.commit({"a": str(n)})) for n in range(4)]
     assert await checkouts.prune(timedelta(days=9), max_folders=1) == 0
     for hours, folder in enumerate(folders):
         time = folder.stat().st_mtime - 3600 * hours - 60

@@ -21,11 +21,11 @@ GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
-    run(tmp_path, "init", "--quiet", "-b", "main")
+    run_git(tmp_path, "init", "--quiet", "-b", "main")
     return tmp_path
 
 
-def run(repository: Path, *arguments: str) -> str:
+def run_git(repository: Path, *arguments: str) -> str:
     command = [*GIT, *arguments]
     process = subprocess.run(command, cwd=repository, check=True, capture_output=True, text=True)
     return process.stdout.strip()
@@ -38,17 +38,17 @@ def commit(repository: Path, **files: str | None) -> str:
         path.unlink(missing_ok=True)
         if content is not None:
             path.write_text(content)
-    run(repository, "add", "--all")
-    run(repository, "commit", "--quiet", "--allow-empty", "-m", "x")
-    return run(repository, "rev-parse", "HEAD")
+    run_git(repository, "add", "--all")
+    run_git(repository, "commit", "--quiet", "--allow-empty", "-m", "x")
+    return run_git(repository, "rev-parse", "HEAD")
 
 
 async def test_changed_files_are_those_since_the_branch_point(repository: Path) -> None:
     commit(repository, kept="1", edited="1", removed="1", moved="some text that is moved")
-    run(repository, "checkout", "--quiet", "-b", "topic")
+    run_git(repository, "checkout", "--quiet", "-b", "topic")
     text = "some text that is moved"
     head = commit(repository, edited="2", removed=None, moved=None, deep__added="1", new=text)
-    run(repository, "checkout", "--quiet", "main")
+    run_git(repository, "checkout", "--quiet", "main")
     commit(repository, only_on_main="1")
     changes = await list_changed_files(repository, "main", head)
     assert set(changes) == {"edited", "removed", "moved", "new", "deep/added"}
@@ -58,21 +58,21 @@ async def test_a_base_with_newer_commits_is_a_warning_that_names_the_common_comm
     repository: Path,
 ) -> None:
     base = commit(repository, a="1")
-    run(repository, "checkout", "--quiet", "-b", "topic")
+    run_git(repository, "checkout", "--quiet", "-b", "topic")
     commit(repository, b="1")
     assert await get_outdated_branch_warning(repository, "main", "topic") == ""
-    run(repository, "checkout", "--quiet", "main")
+    run_git(repository, "checkout", "--quiet", "main")
     commit(repository, a="2")
-    run(repository, "tag", "v1")
-    note = await get_outdated_branch_warning(repository, "main", "topic")
-    assert note.startswith("main has newer commits that are not in topic")
-    assert note.endswith(f"--base {base[:12]}")
+    run_git(repository, "tag", "v1")
+    warning = await get_outdated_branch_warning(repository, "main", "topic")
+    assert warning.startswith("main has newer commits that are not in topic")
+    assert warning.endswith(f"--base {base[:12]}")
     assert await get_outdated_branch_warning(repository, "v1", "topic") == "", (
-        "a release is meant as it is"
+        "a tag is never outdated"
     )
-    run(repository, "checkout", "--quiet", "topic")
+    run_git(repository, "checkout", "--quiet", "topic")
     assert "not in HEAD" in await get_outdated_branch_warning(repository, "main", "WORKTREE")
-    run(repository, "merge", "--quiet", "main")
+    run_git(repository, "merge", "--quiet", "main")
     assert await get_outdated_branch_warning(repository, "main", "topic") == ""
 
 
@@ -84,7 +84,7 @@ async def test_file_names_are_relative_to_the_root(repository: Path) -> None:
 
 async def test_commits_without_a_common_ancestor_are_an_error(repository: Path) -> None:
     base = commit(repository, a="1")
-    run(repository, "checkout", "--quiet", "--orphan", "other")
+    run_git(repository, "checkout", "--quiet", "--orphan", "other")
     head = commit(repository, b="1")
     with pytest.raises(InvalidRequest, match="no merge base"):
         await list_changed_files(repository, base, head)
@@ -123,9 +123,9 @@ async def test_no_file_is_read_without_a_request(repository: Path) -> None:
 
 async def test_a_branch_is_recognized_locally_and_on_a_remote(repository: Path) -> None:
     sha = commit(repository, a="1")
-    run(repository, "tag", "v1")
+    run_git(repository, "tag", "v1")
     clone = repository / "clone"
-    run(repository, "clone", "--quiet", str(repository), str(clone))
+    run_git(repository, "clone", "--quiet", str(repository), str(clone))
     branches = [
         await find_branch(clone, revision)
         for revision in ("main", "origin/main", "HEAD", sha, "v1")
@@ -137,5 +137,5 @@ async def test_a_branch_is_recognized_locally_and_on_a_remote(repository: Path) 
 
 async def test_the_origin_has_no_credentials(repository: Path) -> None:
     address = "https://ci:canary-1f2e@git.example.test/shop/platform.git"
-    run(repository, "remote", "add", "origin", address)
+    run_git(repository, "remote", "add", "origin", address)
     assert await read_origin(repository) == "https://git.example.test/shop/platform.git"

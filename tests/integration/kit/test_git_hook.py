@@ -1,4 +1,4 @@
-"""Tests that git itself runs, as a hook or `rebase --exec` does."""
+"""Running the test suite from a git hook or from `git rebase --exec`."""
 
 import os
 import subprocess
@@ -6,17 +6,25 @@ import sys
 from pathlib import Path
 
 TESTS = Path(__file__).parents[2]
-COMMITS = (
+TEST_THAT_COMMITS = (
     "unit/kit/test_terraform_repositories.py::test_the_head_counts_only_for_its_own_repository"
 )
 
 
-def test_tests_never_write_to_the_repository_that_git_runs_them_for(tmp_path: Path) -> None:
+def test_tests_never_write_to_the_repository_in_git_dir(tmp_path: Path) -> None:
     subprocess.run(["git", "init", "-q", str(tmp_path)], check=True)
     folder = tmp_path / ".git"
     before = sorted(folder.rglob("*")), (folder / "config").read_text()
     subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(TESTS / COMMITS)],
+        [
+            sys.executable,
+            "-m",
+            "pytest",
+            "-q",
+            "-p",
+            "no:cacheprovider",
+            str(TESTS / TEST_THAT_COMMITS),
+        ],
         cwd=TESTS.parent,
         env={**os.environ, "GIT_DIR": str(folder)},
         check=True,

@@ -17,7 +17,7 @@ from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.kit.network import UNRESTRICTED, Network
 from foretell.kit.process import Limits
 
-CLOSED = Network(())
+PUBLIC_ONLY = Network(())
 LIMITS = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True)
 
 
@@ -57,12 +57,12 @@ LIMITS = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True)
 )
 async def test_no_spelling_of_a_private_address_is_allowed(host: str) -> None:
     with pytest.raises(InvalidRequest, match=f"^{host} is not a public server: add it to FORE"):
-        await CLOSED.resolve(host)
+        await PUBLIC_ONLY.resolve(host)
 
 
 async def test_public_and_listed_addresses_are_allowed() -> None:
     for host in ("8.8.8.8", "2606:4700::1111", "64:ff9b::808:808"):
-        assert await CLOSED.resolve(host) == host
+        assert await PUBLIC_ONLY.resolve(host) == host
     assert await Network(("127.0.0.0/8",)).resolve("127.0.0.1") == "127.0.0.1"
     assert await Network(("localhost",)).resolve("LocalHost") in ("127.0.0.1", "::1")
     assert await UNRESTRICTED.resolve("10.0.0.1") == "10.0.0.1"
@@ -70,21 +70,21 @@ async def test_public_and_listed_addresses_are_allowed() -> None:
         await Network(("10.0.0.0/8", "git.internal")).resolve("127.0.0.1")
 
 
-async def test_an_unknown_host_is_another_error() -> None:
+async def test_an_unknown_host_is_unavailable() -> None:
     for host in ("nosuch.invalid", "a..b"):
         with pytest.raises(Unavailable, match=f"cannot find {host}"):
-            await CLOSED.resolve(host)
+            await PUBLIC_ONLY.resolve(host)
 
 
-class Server:
-    """Answers every request with `response`, and keeps the requests."""
+class FakeServer:
+    """A server that records requests and always sends `response`."""
 
     def __init__(self) -> None:
         self.requests: list[bytes] = []
         self.response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok"
         self.port = 0
 
-    async def answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.requests.append(await reader.readuntil(b"\r\n\r\n"))
         writer.write(self.response)
         await writer.drain()
@@ -92,16 +92,16 @@ class Server:
 
 
 @pytest.fixture
-async def server() -> AsyncIterator[Server]:
-    server = Server()
-    async with await asyncio.start_server(server.answer, "127.0.0.1", 0) as listener:
+async def server() -> AsyncIterator[FakeServer]:
+    server = FakeServer()
+    async with await asyncio.start_server(server.respond, "127.0.0.1", 0) as listener:
         server.port = listener.sockets[0].getsockname()[1]
         yield server
 
 
 @pytest.fixture
-def name(monkeypatch: pytest.MonkeyPatch) -> str:
-    """Return a name that is this machine from its second look-up on."""
+def rebinding_host(monkeypatch: pytest.MonkeyPatch) -> str:
+    """Return a host name that first resolves to a public address, and then to 127.0.0.1."""
     addresses = iter(["8.8.8.8"])
 
     async def look_up(self: object, host: object, *_: object, **__: object) -> object:
@@ -113,37 +113,39 @@ def name(monkeypatch: pytest.MonkeyPatch) -> str:
 
 
 async def test_an_http_client_connects_to_the_address_that_was_checked(
-    server: Server, name: str
+    server: FakeServer, rebinding_host: str
 ) -> None:
     retry_policy = RetryPolicy(attempts=1)
-    address = f"http://{name}:{server.port}"
-    assert await CLOSED.resolve(name) == "8.8.8.8"
-    async with HttpClient(address, HttpOptions(network=CLOSED, retry_policy=retry_policy)) as http:
-        with pytest.raises(InvalidRequest, match=f"{name} is not a public server"):
+    address = f"http://{rebinding_host}:{server.port}"
+    assert await PUBLIC_ONLY.resolve(rebinding_host) == "8.8.8.8"
+    async with HttpClient(
+        address, HttpOptions(network=PUBLIC_ONLY, retry_policy=retry_policy)
+    ) as http:
+        with pytest.raises(InvalidRequest, match=f"{rebinding_host} is not a public server"):
             await http.request("GET", "x")
     assert server.requests == []
-    allowed = Network((name,))
-    async with HttpClient(address, HttpOptions(network=allowed, retry_policy=retry_policy)) as http:
+    network = Network((rebinding_host,))
+    async with HttpClient(address, HttpOptions(network=network, retry_policy=retry_policy)) as http:
         assert (await http.request("GET", "x")).body == b"ok"
-    assert f"Host: {name}:{server.port}".encode() in server.requests[0]
+    assert f"Host: {rebinding_host}:{server.port}".encode() in server.requests[0]
 
 
-async def test_a_program_reaches_only_allowed_servers(server: Server, tmp_path: Path) -> None:
-    """The first one redirects git to the metadata service."""
+async def test_a_program_reaches_only_allowed_servers(server: FakeServer, tmp_path: Path) -> None:
+    """The allowed server redirects git to the metadata service."""
     server.response = (
         b"HTTP/1.1 302 Found\r\nLocation: http://169.254.169.254/r.git/info/refs?service="
         b"git-upload-pack\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
     )
     url = parse_url_or_path(f"http://localhost:{server.port}/r.git")
     with pytest.raises(AgentRejected, match="localhost is not a public server"):
-        await Checkouts(tmp_path, network=CLOSED).resolve(url, "main")
+        await Checkouts(tmp_path, network=PUBLIC_ONLY).resolve(url, "main")
     assert server.requests == []
     with pytest.raises(AgentRejected, match=r"169\.254\.169\.254 is not a public server"):
         await Checkouts(tmp_path, network=Network(("localhost",))).resolve(url, "main")
     assert len(server.requests) == 1
 
 
-async def test_git_sends_credentials_to_no_other_server(server: Server, tmp_path: Path) -> None:
+async def test_git_sends_credentials_to_no_other_server(server: FakeServer, tmp_path: Path) -> None:
     server.response = (
         b"HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:%d/evil/info/refs?service="
         b"git-upload-pack\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
@@ -154,27 +156,29 @@ async def test_git_sends_credentials_to_no_other_server(server: Server, tmp_path
     assert len(server.requests) == 1
 
 
-async def test_ssh_connects_to_the_address_that_was_checked(tmp_path: Path, name: str) -> None:
+async def test_ssh_connects_to_the_address_that_was_checked(
+    tmp_path: Path, rebinding_host: str
+) -> None:
     ssh = tmp_path / "ssh"
     ssh.write_text(f'#!/bin/sh\nprintf "%s\\n" "$@" > {tmp_path}/arguments\nexit 1\n')
     ssh.chmod(0o755)
     env = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    checkouts = Checkouts(tmp_path / "cache", env=env, network=CLOSED)
-    url = parse_url_or_path(f"ssh://git@{name}:2222/acme/shop")
+    checkouts = Checkouts(tmp_path / "cache", env=env, network=PUBLIC_ONLY)
+    url = parse_url_or_path(f"ssh://git@{rebinding_host}:2222/acme/shop")
     with pytest.raises(Exception, match="could not read"):
         await checkouts.resolve(url, "main")
     arguments = (tmp_path / "arguments").read_text().split()
     assert "-oHostName=8.8.8.8" in arguments
-    assert f"-oHostKeyAlias=[{name}]:2222" in arguments
-    with pytest.raises(AgentRejected, match=f"{name} is not a public server"):
+    assert f"-oHostKeyAlias=[{rebinding_host}]:2222" in arguments
+    with pytest.raises(AgentRejected, match=f"{rebinding_host} is not a public server"):
         await checkouts.resolve(url, "main")
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has Landlock")
-async def test_a_program_cannot_ignore_the_proxy(server: Server) -> None:
-    """Programs in Go don't use a proxy for 127.0.0.1."""
+async def test_a_program_cannot_ignore_the_proxy(server: FakeServer) -> None:
+    """Go programs don't use a proxy for 127.0.0.1."""
     connect = f"import socket; socket.create_connection(('127.0.0.1', {server.port}))"
     argv = [sys.executable, "-c", connect]
-    assert (await CLOSED.run(argv, limits=LIMITS, env={})).returncode == 1
-    allowed = Network(("127.0.0.1",))
-    assert (await allowed.run(argv, limits=LIMITS, env={})).returncode == 0
+    assert (await PUBLIC_ONLY.run(argv, limits=LIMITS, env={})).returncode == 1
+    network = Network(("127.0.0.1",))
+    assert (await network.run(argv, limits=LIMITS, env={})).returncode == 0

@@ -19,13 +19,13 @@ MIB = 1024**2
 LIMITS = Limits(
     timeout=timedelta(seconds=10), memory_bytes=128 * MIB, output_bytes=MIB, network=False
 )
-IN_CHILD = "builtins:eval"
+EVAL = "builtins:eval"
 
 
 @pytest.fixture
-async def evaluate() -> AsyncIterator[Sandbox]:
-    """Evaluate any expression in the child, which is the worst case."""
-    async with Sandbox(IN_CHILD, LIMITS) as sandbox:
+async def sandbox() -> AsyncIterator[Sandbox]:
+    """A sandbox that evaluates arbitrary expressions, which is the worst case."""
+    async with Sandbox(EVAL, LIMITS) as sandbox:
         yield sandbox
 
 
@@ -38,101 +38,101 @@ async def test_values_are_passed_as_json() -> None:
         assert await sandbox.call(MappingProxyType({"b": 1, "a": 2})) == ["a", "b"]
 
 
-async def test_a_child_is_reused(evaluate: Sandbox) -> None:
-    pid = "__import__('os').getpid()"
-    assert await evaluate.call(pid) == await evaluate.call(pid)
+async def test_a_child_is_reused(sandbox: Sandbox) -> None:
+    expression = "__import__('os').getpid()"
+    assert await sandbox.call(expression) == await sandbox.call(expression)
 
 
-async def test_exceptions_are_returned_and_the_child_goes_on(evaluate: Sandbox) -> None:
-    pid = await evaluate.call("__import__('os').getpid()")
+async def test_exceptions_are_returned_and_the_child_keeps_running(sandbox: Sandbox) -> None:
+    pid = await sandbox.call("__import__('os').getpid()")
     with pytest.raises(FunctionFailed, match="division by zero") as caught:
-        await evaluate.call("1/0")
+        await sandbox.call("1/0")
     assert caught.value.kind == "ZeroDivisionError"
     with pytest.raises(FunctionFailed) as caught:
-        await evaluate.call("__import__('sys').exit(0)")
+        await sandbox.call("__import__('sys').exit(0)")
     assert caught.value.kind == "SystemExit"
-    assert await evaluate.call("__import__('os').getpid()") == pid
+    assert await sandbox.call("__import__('os').getpid()") == pid
 
 
-async def test_an_endless_call_is_killed_and_the_next_call_works(evaluate: Sandbox) -> None:
+async def test_an_endless_call_is_killed_and_the_next_call_works(sandbox: Sandbox) -> None:
     with pytest.raises(process.TimedOut, match=r"builtins:eval did not finish within 0\.3 s"):
-        await evaluate.call("10 ** 10 ** 9", timeout=timedelta(seconds=0.3))
-    assert await evaluate.call("1 + 1") == 2
+        await sandbox.call("10 ** 10 ** 9", timeout=timedelta(seconds=0.3))
+    assert await sandbox.call("1 + 1") == 2
 
 
-async def test_the_child_limits_its_own_cpu_time(evaluate: Sandbox) -> None:
-    limits = "__import__('resource').getrlimit(__import__('resource').RLIMIT_CPU)[0]"
-    assert 0 < await evaluate.call(limits) <= LIMITS.timeout.total_seconds() + 2
+async def test_the_child_limits_its_own_cpu_time(sandbox: Sandbox) -> None:
+    expression = "__import__('resource').getrlimit(__import__('resource').RLIMIT_CPU)[0]"
+    assert 0 < await sandbox.call(expression) <= LIMITS.timeout.total_seconds() + 2
 
 
-async def test_memory_is_limited(evaluate: Sandbox) -> None:
+async def test_memory_is_limited(sandbox: Sandbox) -> None:
     with pytest.raises(process.MemoryExceeded, match="more than 134,217,728 bytes of memory"):
-        await evaluate.call("'x' * 10**9")
-    assert await evaluate.call("1") == 1
+        await sandbox.call("'x' * 10**9")
+    assert await sandbox.call("1") == 1
 
 
-async def test_a_too_large_result_is_an_error(evaluate: Sandbox) -> None:
+async def test_an_oversized_result_is_an_error(sandbox: Sandbox) -> None:
     with pytest.raises(process.OutputTooLarge, match="more than 1,048,576 bytes"):
-        await evaluate.call("'x' * 2 * 2**20")
+        await sandbox.call("'x' * 2 * 2**20")
 
 
-async def test_a_crashed_child_is_an_error(evaluate: Sandbox) -> None:
+async def test_a_crashed_child_is_an_error(sandbox: Sandbox) -> None:
     with pytest.raises(ChildDied, match="ended with status 7"):
-        await evaluate.call("__import__('os')._exit(7)")
+        await sandbox.call("__import__('os')._exit(7)")
     with pytest.raises(process.MemoryExceeded):
-        await evaluate.call("__import__('os').abort()")
-    assert await evaluate.call("1") == 1
+        await sandbox.call("__import__('os').abort()")
+    assert await sandbox.call("1") == 1
 
 
-async def test_a_function_that_can_not_be_imported_is_an_error() -> None:
+async def test_a_function_that_cannot_be_imported_is_an_error() -> None:
     async with Sandbox("no.such.module:f", LIMITS) as sandbox:
         with pytest.raises(ChildDied, match="could not be loaded: ModuleNotFoundError"):
             await sandbox.call(1)
 
 
 async def test_the_child_has_no_environment_and_writes_no_files_or_output(
-    evaluate: Sandbox, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    sandbox: Sandbox, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("FORETELL_SECRET_KEY", "canary")
-    assert set(await evaluate.call("dict(__import__('os').environ)")) <= {"LC_CTYPE", OWNER_ENV_VAR}
+    assert set(await sandbox.call("dict(__import__('os').environ)")) <= {"LC_CTYPE", OWNER_ENV_VAR}
     with pytest.raises(FunctionFailed, match="File too large"):
-        await evaluate.call(f"open({str(tmp_path / 'file')!r}, 'w', 1).write('x\\n')")
-    assert await evaluate.call("print('x' * 100, flush=True)") is None
+        await sandbox.call(f"open({str(tmp_path / 'file')!r}, 'w', 1).write('x\\n')")
+    assert await sandbox.call("print('x' * 100, flush=True)") is None
 
 
-async def test_the_child_has_no_network(evaluate: Sandbox) -> None:
+async def test_the_child_has_no_network(sandbox: Sandbox) -> None:
     server = await asyncio.start_server(lambda _r, w: w.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    dial = f"__import__('socket').create_connection(('127.0.0.1', {port})).close()"
+    expression = f"__import__('socket').create_connection(('127.0.0.1', {port})).close()"
     async with server:
         if process.describe_network_isolation().startswith("unshare"):
             with pytest.raises(FunctionFailed):
-                await evaluate.call(dial)
+                await sandbox.call(expression)
 
 
 async def test_concurrent_calls_get_their_own_results() -> None:
-    async with Sandbox(IN_CHILD, LIMITS, size=2) as sandbox:
-        answers = await asyncio.gather(*(sandbox.call(str(n)) for n in range(100)))
-        assert answers == list(range(100))
+    async with Sandbox(EVAL, LIMITS, size=2) as sandbox:
+        results = await asyncio.gather(*(sandbox.call(str(n)) for n in range(100)))
+        assert results == list(range(100))
         pids = await asyncio.gather(*(sandbox.call("__import__('os').getpid()") for _ in range(20)))
         assert len(set(pids)) <= 2
 
 
-async def test_the_result_of_a_canceled_call_is_discarded(evaluate: Sandbox) -> None:
-    assert await evaluate.call("0") == 0
+async def test_the_result_of_a_canceled_call_is_discarded(sandbox: Sandbox) -> None:
+    assert await sandbox.call("0") == 0
     started = asyncio.Event()
 
-    async def ask() -> None:
+    async def call_slowly() -> None:
         started.set()
-        await evaluate.call("__import__('time').sleep(1000)")
+        await sandbox.call("__import__('time').sleep(1000)")
 
-    task = asyncio.ensure_future(ask())
+    task = asyncio.ensure_future(call_slowly())
     await started.wait()
     await asyncio.sleep(0)
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    assert await evaluate.call("'mine'") == "mine"
+    assert await sandbox.call("'mine'") == "mine"
 
 
 @pytest.fixture
@@ -142,13 +142,13 @@ async def functions() -> AsyncIterator[FunctionSandbox]:
         yield functions
 
 
-async def test_any_function_runs_with_its_own_types(functions: FunctionSandbox) -> None:
+async def test_results_keep_their_types(functions: FunctionSandbox) -> None:
     (document,) = await functions.run(load_documents, "a: 1", source="x")
     assert isinstance(document, Document)
     assert document.value == {"a": 1}
 
 
-async def test_errors_for_users_are_raised_as_they_are(functions: FunctionSandbox) -> None:
+async def test_user_facing_errors_are_raised_unchanged(functions: FunctionSandbox) -> None:
     with pytest.raises(InvalidRequest, match=r"document 1 of x\.yaml, line 2: invalid YAML"):
         await functions.run(load_documents, "a: [", source="x.yaml")
 
@@ -164,7 +164,7 @@ async def test_a_step_that_needs_too_much_memory_is_named(functions: FunctionSan
     assert await functions.run(eval, "1 + 1") == 2
 
 
-async def test_a_child_that_keeps_much_memory_is_replaced(functions: FunctionSandbox) -> None:
+async def test_a_child_that_retains_too_much_memory_is_replaced(functions: FunctionSandbox) -> None:
     first = await functions.run(os.getpid)
     assert await functions.run(os.getpid) == first
     await functions.run(eval, "len(globals().setdefault('kept', b'x' * 200 * 1024**2))")

@@ -1,4 +1,4 @@
-"""What a process leaves behind when it's killed: nothing."""
+"""A killed process leaves no children or files behind."""
 
 import fcntl
 import subprocess
@@ -15,7 +15,7 @@ from foretell.kit.scratch import OWNER_ENV_VAR
 from foretell.settings import Settings
 from foretell.wiring.local import open_runner
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 PROGRAM = """
 import asyncio, sys
 from pathlib import Path
@@ -60,7 +60,7 @@ def find_children(folder: str) -> list[str]:
 
 
 def wait_until(is_done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not is_done():
         assert time.monotonic() < deadline
         time.sleep(0.1)
@@ -99,7 +99,7 @@ def test_the_next_start_removes_the_folders_of_ended_processes_only(
         assert list(tmp_path.iterdir()) == [running]
 
 
-async def test_the_next_start_removes_abandoned_drafts_only(tmp_path: Path) -> None:
+async def test_the_next_start_removes_only_abandoned_staging_folders(tmp_path: Path) -> None:
     abandoned = ["charts/.a.draft", "checkouts/trees/shop/.a.draft", "terraform/plans/i-1-a.draft"]
     committed = ["charts/web/.a.draft", "checkouts/trees/shop/commit/.a.draft"]
     for name in abandoned + committed:

@@ -1,4 +1,4 @@
-"""Bodies that would keep the server busy."""
+"""Request bodies that are expensive to parse."""
 
 import json
 from typing import Any

@@ -1,4 +1,4 @@
-"""The cache of completed plans has a size limit, and forgets expired plans."""
+"""The cache of completed plans has a size limit, and evicts expired plans."""
 
 from datetime import UTC, datetime, timedelta
 

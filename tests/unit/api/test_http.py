@@ -1,7 +1,6 @@
 """The HTTP client: retries, limits, and errors without secrets."""
 
 import gzip
-from collections.abc import Callable
 from datetime import timedelta
 
 import httpx
@@ -11,100 +10,101 @@ from foretell.domain.errors import InvalidRequest, Unavailable
 from foretell.kit.http import HttpClient, HttpOptions, Response, RetryPolicy
 
 CANARY = "c4n4ry-s3cr3t"
-Reply = Callable[[httpx.Request], httpx.Response]
 
 
-class Server:
-    """Returns the next reply for each request, and then always the last one."""
+class FakeServer:
+    """A server that returns or raises `responses` in order. The last one repeats."""
 
-    def __init__(self, *replies: httpx.Response | Exception) -> None:
-        self.replies = list(replies)
+    def __init__(self, *responses: httpx.Response | Exception) -> None:
+        self.responses = list(responses)
         self.requests: list[httpx.Request] = []
-        self.pauses: list[float] = []
+        self.delays: list[float] = []
 
-    def _reply(self, request: httpx.Request) -> httpx.Response:
+    def _respond(self, request: httpx.Request) -> httpx.Response:
         self.requests.append(request)
-        reply = self.replies.pop(0) if len(self.replies) > 1 else self.replies[0]
-        if isinstance(reply, Exception):
-            raise reply
-        return httpx.Response(reply.status_code, headers=reply.headers, content=reply.content)
+        response = self.responses.pop(0) if len(self.responses) > 1 else self.responses[0]
+        if isinstance(response, Exception):
+            raise response
+        return httpx.Response(
+            response.status_code, headers=response.headers, content=response.content
+        )
 
-    def http(self, **more: object) -> HttpClient:
-        async def pause(seconds: float) -> None:
-            self.pauses.append(seconds)
+    def make_client(self, **overrides: object) -> HttpClient:
+        async def sleep(seconds: float) -> None:
+            self.delays.append(seconds)
 
         options = HttpOptions(
             headers={"Authorization": f"Bearer {CANARY}"},
             secrets=frozenset({CANARY}),
-            transport=httpx.MockTransport(self._reply),
-            **more,  # type: ignore[arg-type]
+            transport=httpx.MockTransport(self._respond),
+            **overrides,  # type: ignore[arg-type]
         )
-        return HttpClient("https://host.test/below", options, sleep=pause)
+        return HttpClient("https://host.test/below", options, sleep=sleep)
 
 
 OK = httpx.Response(200, json={"a": 1})
-AWAY = httpx.Response(503, headers={"Retry-After": "7"})
+UNAVAILABLE = httpx.Response(503, headers={"Retry-After": "7"})
 
 
 async def test_paths_are_relative_to_the_address() -> None:
-    server = Server(OK)
-    async with server.http() as http:
-        answer = await http.request("GET", "/v1/x", params={"q": "1"})
+    server = FakeServer(OK)
+    async with server.make_client() as http:
+        response = await http.request("GET", "/v1/x", params={"q": "1"})
     assert str(server.requests[0].url) == "https://host.test/below/v1/x?q=1"
-    assert answer.json() == {"a": 1}
+    assert response.json() == {"a": 1}
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
 async def test_idempotent_requests_are_retried(method: str) -> None:
-    server = Server(httpx.ReadError("broken"), AWAY, OK)
-    async with server.http() as http:
+    server = FakeServer(httpx.ReadError("broken"), UNAVAILABLE, OK)
+    async with server.make_client() as http:
         assert (await http.request(method, "x")).status == 200
     assert len(server.requests) == 3
-    assert server.pauses[1] == 7
+    assert server.delays[1] == 7
 
 
-async def test_other_requests_are_sent_once() -> None:
-    server = Server(AWAY, OK)
-    async with server.http() as http:
+async def test_non_idempotent_requests_are_sent_once() -> None:
+    server = FakeServer(UNAVAILABLE, OK)
+    async with server.make_client() as http:
         assert (await http.request("POST", "x")).status == 503
-    broken = Server(httpx.ReadError("broken"), OK)
-    async with broken.http() as http:
+    broken = FakeServer(httpx.ReadError("broken"), OK)
+    async with broken.make_client() as http:
         with pytest.raises(Unavailable):
             await http.request("POST", "x")
     assert (len(server.requests), len(broken.requests)) == (1, 1)
 
 
 async def test_every_request_is_retried_if_the_connection_failed() -> None:
-    server = Server(httpx.ConnectError("refused"), OK)
-    async with server.http() as http:
+    server = FakeServer(httpx.ConnectError("refused"), OK)
+    async with server.make_client() as http:
         assert (await http.request("POST", "x", body={"a": 1})).status == 200
     assert [request.content for request in server.requests] == [b'{"a":1}'] * 2
 
 
 async def test_after_all_attempts_the_last_status_or_error_is_returned() -> None:
-    unreachable, away = Server(httpx.ConnectError("refused")), Server(AWAY)
-    async with unreachable.http() as http:
+    unreachable, unavailable = FakeServer(httpx.ConnectError("refused")), FakeServer(UNAVAILABLE)
+    async with unreachable.make_client() as http:
         with pytest.raises(
             Unavailable, match=r"GET https://host\.test/below/x: no response: refused"
         ):
             await http.request("GET", "x")
-    async with away.http() as http:
+    async with unavailable.make_client() as http:
         assert (await http.request("GET", "x")).status == 503
-    assert len(unreachable.requests) == len(away.requests) == RetryPolicy().attempts
+    assert len(unreachable.requests) == len(unavailable.requests) == RetryPolicy().attempts
 
 
 async def test_other_statuses_are_returned() -> None:
     for status in (301, 400, 404, 429, 500):
-        server = Server(httpx.Response(status, headers={"Location": "https://other.test/"}))
-        async with server.http() as http:
+        server = FakeServer(httpx.Response(status, headers={"Location": "https://other.test/"}))
+        async with server.make_client() as http:
             assert (await http.request("GET", "x")).status == status
         assert len(server.requests) == 1
 
 
 async def test_errors_and_reprs_do_not_contain_secrets() -> None:
     message = f"cannot reach https://user:{CANARY}@host.test/?token={CANARY}: {CANARY}"
-    server = Server(httpx.ConnectError(message))
-    async with server.http() as http:
+    server = FakeServer(httpx.ConnectError(message))
+    async with server.make_client() as http:
         with pytest.raises(Unavailable) as caught:
             await http.request("GET", f"x?token={CANARY}")
         assert CANARY not in repr(http) + repr(HttpOptions(secrets=frozenset({CANARY})))
@@ -113,17 +113,17 @@ async def test_errors_and_reprs_do_not_contain_secrets() -> None:
 
 @pytest.mark.parametrize("path", ["https://evil.test/x", "/https://evil.test/x", "//evil.test/x"])
 async def test_a_path_never_leads_to_another_server(path: str) -> None:
-    server = Server(httpx.Response(200))
-    async with server.http() as http:
+    server = FakeServer(httpx.Response(200))
+    async with server.make_client() as http:
         await http.request("GET", path)
         async with http.stream_lines(path, read_timeout=timedelta(seconds=1)):
             pass
     assert {request.url.host for request in server.requests} == {"host.test"}
 
 
-async def test_a_too_large_response_is_an_error() -> None:
-    server = Server(httpx.Response(200, content=b"x" * 1000))
-    async with server.http(max_bytes=999) as http:
+async def test_an_oversized_response_is_an_error() -> None:
+    server = FakeServer(httpx.Response(200, content=b"x" * 1000))
+    async with server.make_client(max_bytes=999) as http:
         with pytest.raises(InvalidRequest, match="more than 999 bytes"):
             await http.request("GET", "x")
 
@@ -142,10 +142,10 @@ async def test_only_one_layer_of_gzip_is_unpacked(encoding: str, body: bytes) ->
             await http.request("GET", "x")
 
 
-def test_pauses_double_up_to_a_limit_or_follow_retry_after() -> None:
+def test_delays_double_up_to_a_limit_or_follow_retry_after() -> None:
     retry_policy = RetryPolicy(initial_delay=timedelta(seconds=1), max_delay=timedelta(seconds=8))
-    for attempt, most in enumerate((1, 2, 4, 8, 8)):
-        assert most / 2 <= retry_policy.compute_delay(attempt) <= most
+    for attempt, max_delay in enumerate((1, 2, 4, 8, 8)):
+        assert max_delay / 2 <= retry_policy.compute_delay(attempt) <= max_delay
     assert retry_policy.compute_delay(10_000) <= 8
     assert (retry_policy.compute_delay(0, "3"), retry_policy.compute_delay(0, "3000")) == (3, 8)
     assert retry_policy.compute_delay(0, "Wed, 21 Oct 2015 07:28:00 GMT") <= 1
@@ -160,6 +160,6 @@ def test_an_invalid_address_is_refused_without_its_secrets(address: str) -> None
     assert CANARY not in str(caught.value)
 
 
-def test_a_body_that_is_not_json_is_an_error_with_a_part_of_it() -> None:
+def test_a_body_that_is_not_json_is_an_error_that_names_the_status() -> None:
     with pytest.raises(InvalidRequest, match="status 200"):
         Response(200, {}, b"<html>").json()

@@ -26,19 +26,21 @@ def test_the_file_is_up_to_date() -> None:
     )
 
 
-def references(value: Any) -> Iterator[str]:
+def find_references(value: Any) -> Iterator[str]:
     if isinstance(value, dict):
-        if isinstance(result := value.get("$ref"), str):
-            yield result
-        for inner in value.values():
-            yield from references(inner)
+        if isinstance(reference := value.get("$ref"), str):
+            yield reference
+        for child in value.values():
+            yield from find_references(child)
     elif isinstance(value, list):
-        for inner in value:
-            yield from references(inner)
+        for child in value:
+            yield from find_references(child)
 
 
 def test_all_references_resolve() -> None:
-    names = {result.removeprefix("#/components/schemas/") for result in references(DOCUMENT)}
+    names = {
+        reference.removeprefix("#/components/schemas/") for reference in find_references(DOCUMENT)
+    }
     assert names
     assert names <= DOCUMENT["components"]["schemas"].keys()
 
@@ -56,17 +58,17 @@ def test_operations_list_security_and_errors(
     method: str, path: str, operation: dict[str, Any]
 ) -> None:
     assert operation["summary"]
-    is_open = path in ("/healthz", "/readyz")
-    assert bool(operation.get("security")) is not is_open
-    assert ("401" in operation["responses"]) is not is_open
-    for status, answer in operation["responses"].items():
+    is_public = path in ("/healthz", "/readyz")
+    assert bool(operation.get("security")) is not is_public
+    assert ("401" in operation["responses"]) is not is_public
+    for status, response in operation["responses"].items():
         if status >= "4":
-            assert list(answer["content"]) == ["application/problem+json"], status
+            assert list(response["content"]) == ["application/problem+json"], status
     if method in ("PUT", "POST"):
         assert operation["requestBody"]["required"]
 
 
-def test_every_call_is_documented() -> None:
+def test_every_operation_is_documented() -> None:
     text = (REFERENCE / "api.md").read_text()
-    output = set(re.findall(r"`(GET|PUT|POST|DELETE) (/[^ `?]*)`", text))
-    assert output == {(method, path) for method, path, _ in OPERATIONS}
+    documented = set(re.findall(r"`(GET|PUT|POST|DELETE) (/[^ `?]*)`", text))
+    assert documented == {(method, path) for method, path, _ in OPERATIONS}

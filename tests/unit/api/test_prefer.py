@@ -22,5 +22,5 @@ from foretell.api.requests import read_wait_seconds
         (["await=9"], 5),
     ],
 )
-def test_the_wait_is_what_is_preferred_within_bounds(headers: list[str], seconds: int) -> None:
+def test_the_wait_follows_the_header_up_to_a_maximum(headers: list[str], seconds: int) -> None:
     assert read_wait_seconds(headers) == seconds

@@ -23,15 +23,15 @@ async def count_bytes(request: Request) -> int:
 
 
 @pytest.mark.parametrize(
-    "beginning", [b"", HEADER + b"X: ", BODY, CHUNKS, HEADER + b"\r\n" + HEADER + b"X: "]
+    "prefix", [b"", HEADER + b"X: ", BODY, CHUNKS, HEADER + b"\r\n" + HEADER + b"X: "]
 )
 async def test_a_request_that_never_ends_is_closed_although_bytes_arrive(
-    beginning: bytes, monkeypatch: pytest.MonkeyPatch
+    prefix: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server, "READ_TIMEOUT_SECONDS", 0.3)
     async with server.serve_app(app, "127.0.0.1", 0) as address:
         reader, writer = await asyncio.open_connection("127.0.0.1", urlsplit(address).port)
-        writer.write(beginning)
+        writer.write(prefix)
         with suppress(ConnectionResetError):
             async with asyncio.timeout(60):
                 while not reader.at_eof():
@@ -50,7 +50,7 @@ def test_connections_send_small_responses_without_delay() -> None:
         assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
 
 
-async def test_half_a_request_after_a_whole_one_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_incomplete_second_request_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "READ_TIMEOUT_SECONDS", 0.3)
     async with server.serve_app(app, "127.0.0.1", 0) as address:
         reader, writer = await asyncio.open_connection("127.0.0.1", urlsplit(address).port)

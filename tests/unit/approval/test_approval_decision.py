@@ -18,34 +18,34 @@ JOB = Job("j", APPLY, 1, "new", exports_hash="applied", approval_hash="approval"
 FAILURE = Failures(1, NOW - timedelta(seconds=20))
 
 
-def change(snapshot: Snapshot, **changes: Any) -> Snapshot:
-    """Change fields of a snapshot or of its history."""
+def update(snapshot: Snapshot, **changes: Any) -> Snapshot:
+    """Return a copy with these fields of the snapshot or its history replaced."""
     names = {field.name for field in structs.fields(History)} & set(changes)
     history = structs.replace(snapshot.history, **{name: changes.pop(name) for name in names})
     return replace(snapshot, history=history, **changes)
 
 
-def pending(reason: str, inputs_hash: str = "new") -> Plan:
+def pending_plan(reason: str, inputs_hash: str = "new") -> Plan:
     return Plan("p", Reason(reason), "p2:x", inputs_hash)
 
 
-def approved(reason: str, inputs_hash: str = "new") -> Plan:
-    return replace(pending(reason, inputs_hash), approved_by="alice")
+def approved_plan(reason: str, inputs_hash: str = "new") -> Plan:
+    return replace(pending_plan(reason, inputs_hash), approved_by="alice")
 
 
-def blocked(minutes_ago: int) -> Run:
+def blocked_run(minutes_ago: int) -> Run:
     return Run(JOB, Outcome.BLOCKED, NOW - minutes_ago * MINUTE)
 
 
 # In all of these, a drift check is due.
 AUTOMATIC = Snapshot(NOW, "new", "old", drift_interval=30 * MINUTE)
-MANUAL = change(AUTOMATIC, is_manual=True)
-DRIFTED = change(AUTOMATIC, state_hash="new", should_remediate=True, has_drift=True)
-MANUAL_DRIFTED = change(DRIFTED, is_manual=True)
-DELETING = change(DRIFTED, inputs_hash="newer", is_deleting=True)
-POOL = change(AUTOMATIC, applied=JOB, exports=Exports("changed", "approval", "held"))
-NO_FALLBACK = change(POOL, partial_apply=JOB, stopped_apply=blocked(0))
-REFRESHING = change(DRIFTED, plan=pending("Destructive"), refresh_interval=MINUTE)
+MANUAL = update(AUTOMATIC, is_manual=True)
+DRIFTED = update(AUTOMATIC, state_hash="new", should_remediate=True, has_drift=True)
+MANUAL_DRIFTED = update(DRIFTED, is_manual=True)
+DELETING = update(DRIFTED, inputs_hash="newer", is_deleting=True)
+POOL = update(AUTOMATIC, applied=JOB, exports=Exports("changed", "approval", "held"))
+NO_FALLBACK = update(POOL, partial_apply=JOB, stopped_apply=blocked_run(0))
+REFRESHING = update(DRIFTED, plan=pending_plan("Destructive"), refresh_interval=MINUTE)
 CHECKED_AT = NOW - 26 * MINUTE
 
 APPLIES = Decision("InputsChanged", APPLY)
@@ -61,70 +61,79 @@ BACKS_OFF = Decision("Backoff", requeue_after=timedelta(seconds=40))
 DECISIONS = {
     "automatic": (AUTOMATIC, APPLIES),
     "manual": (MANUAL, PLANS),
-    "manual, other inputs": (change(MANUAL, plan=approved("Manual", "other")), PLANS),
-    "manual, destructive plan": (change(MANUAL, plan=approved("Destructive")), PLANS),
-    "manual, pending": (change(MANUAL, plan=pending("Manual")), AWAITS),
-    "manual, approved": (change(MANUAL, plan=approved("Manual")), EXPECTS),
-    "empty plan": (change(MANUAL, empty_plan="new"), replace(APPLIES, expect_plan=EMPTY_HASH)),
-    "empty plan of other inputs": (change(MANUAL, empty_plan="other"), PLANS),
-    "first apply": (change(MANUAL, state_hash=None), Decision("NoState", APPLY)),
-    "state without hash": (change(MANUAL, state_hash=""), Decision("StateWithoutInputsHash", PLAN)),
+    "manual, other inputs": (update(MANUAL, plan=approved_plan("Manual", "other")), PLANS),
+    "manual, destructive plan": (update(MANUAL, plan=approved_plan("Destructive")), PLANS),
+    "manual, pending": (update(MANUAL, plan=pending_plan("Manual")), AWAITS),
+    "manual, approved": (update(MANUAL, plan=approved_plan("Manual")), EXPECTS),
+    "empty plan": (update(MANUAL, empty_plan="new"), replace(APPLIES, expect_plan=EMPTY_HASH)),
+    "empty plan of other inputs": (update(MANUAL, empty_plan="other"), PLANS),
+    "first apply": (update(MANUAL, state_hash=None), Decision("NoState", APPLY)),
+    "state without hash": (update(MANUAL, state_hash=""), Decision("StateWithoutInputsHash", PLAN)),
     "approved after block": (
-        change(MANUAL, plan=approved("Manual"), stopped_apply=blocked(1)),
+        update(MANUAL, plan=approved_plan("Manual"), stopped_apply=blocked_run(1)),
         EXPECTS,
     ),
     "apply failed": (
-        change(MANUAL, plan=approved("Manual"), failures={APPLY: FAILURE}),
+        update(MANUAL, plan=approved_plan("Manual"), failures={APPLY: FAILURE}),
         replace(BACKS_OFF, plan="p"),
     ),
-    "plan failed": (change(MANUAL, failures={PLAN: FAILURE}), BACKS_OFF),
+    "plan failed": (update(MANUAL, failures={PLAN: FAILURE}), BACKS_OFF),
     "manual drift": (MANUAL_DRIFTED, Decision("DriftRemediation", PLAN)),
-    "manual drift, check due": (change(MANUAL_DRIFTED, plan=pending("Manual")), CHECKS),
+    "manual drift, check due": (update(MANUAL_DRIFTED, plan=pending_plan("Manual")), CHECKS),
     "manual drift, check soon": (
-        change(MANUAL_DRIFTED, plan=pending("Manual"), drift_checked_at=CHECKED_AT),
+        update(MANUAL_DRIFTED, plan=pending_plan("Manual"), drift_checked_at=CHECKED_AT),
         replace(AWAITS, requeue_after=4 * MINUTE),
     ),
     "leftover plan": (
-        change(MANUAL, state_hash="new", plan=pending("Manual"), drift_checked_at=NOW),
+        update(MANUAL, state_hash="new", plan=pending_plan("Manual"), drift_checked_at=NOW),
         Decision("UpToDate", requeue_after=10 * MINUTE),
     ),
-    "blocked": (change(AUTOMATIC, plan=pending("Destructive"), stopped_apply=blocked(1)), BLOCKS),
-    "blocked, moved": (change(AUTOMATIC, plan=pending("Destructive")), BLOCKS),
-    "blocked, approved": (change(AUTOMATIC, plan=approved("Destructive")), EXPECTS),
-    "blocked, other inputs": (change(AUTOMATIC, plan=approved("Destructive", "other")), APPLIES),
+    "blocked": (
+        update(AUTOMATIC, plan=pending_plan("Destructive"), stopped_apply=blocked_run(1)),
+        BLOCKS,
+    ),
+    "blocked, moved": (update(AUTOMATIC, plan=pending_plan("Destructive")), BLOCKS),
+    "blocked, approved": (update(AUTOMATIC, plan=approved_plan("Destructive")), EXPECTS),
+    "blocked, other inputs": (
+        update(AUTOMATIC, plan=approved_plan("Destructive", "other")),
+        APPLIES,
+    ),
     "blocked, no plan": (
-        change(AUTOMATIC, stopped_apply=blocked(4)),
+        update(AUTOMATIC, stopped_apply=blocked_run(4)),
         replace(BLOCKS, plan="", requeue_after=6 * MINUTE),
     ),
-    "blocked long ago": (change(AUTOMATIC, stopped_apply=blocked(10)), APPLIES),
-    "blocked, no state": (change(AUTOMATIC, state_hash=None, plan=pending("Destructive")), BLOCKS),
-    "blocked drift, check due": (change(DRIFTED, plan=pending("Destructive")), CHECKS),
+    "blocked long ago": (update(AUTOMATIC, stopped_apply=blocked_run(10)), APPLIES),
+    "blocked, no state": (
+        update(AUTOMATIC, state_hash=None, plan=pending_plan("Destructive")),
+        BLOCKS,
+    ),
+    "blocked drift, check due": (update(DRIFTED, plan=pending_plan("Destructive")), CHECKS),
     "blocked drift, check soon": (
-        change(DRIFTED, plan=pending("Destructive"), drift_checked_at=CHECKED_AT),
+        update(DRIFTED, plan=pending_plan("Destructive"), drift_checked_at=CHECKED_AT),
         replace(BLOCKS, requeue_after=4 * MINUTE),
     ),
     "blocked drift, approved": (
-        change(DRIFTED, plan=approved("Destructive")),
+        update(DRIFTED, plan=approved_plan("Destructive")),
         replace(EXPECTS, reason="DriftRemediation"),
     ),
-    "cluster with a pool's plan": (change(AUTOMATIC, plan=approved("ExportsChange")), APPLIES),
-    "pool, approved": (change(POOL, plan=approved("ExportsChange", "approval")), ALLOWS),
-    "pool, held": (change(POOL, plan=pending("ExportsChange", "approval")), APPLIES),
-    "pool, rotated": (change(POOL, inputs_hash="rotated", stopped_apply=blocked(0)), APPLIES),
-    "no fallback": (change(NO_FALLBACK, plan=pending("ExportsChange", "approval")), BLOCKS),
-    "no fallback, rotated": (change(NO_FALLBACK, inputs_hash="rotated"), replace(BLOCKS, plan="")),
-    "no fallback, edited": (change(NO_FALLBACK, exports=Exports("changed", "other")), APPLIES),
+    "cluster with a pool's plan": (update(AUTOMATIC, plan=approved_plan("ExportsChange")), APPLIES),
+    "pool, approved": (update(POOL, plan=approved_plan("ExportsChange", "approval")), ALLOWS),
+    "pool, held": (update(POOL, plan=pending_plan("ExportsChange", "approval")), APPLIES),
+    "pool, rotated": (update(POOL, inputs_hash="rotated", stopped_apply=blocked_run(0)), APPLIES),
+    "no fallback": (update(NO_FALLBACK, plan=pending_plan("ExportsChange", "approval")), BLOCKS),
+    "no fallback, rotated": (update(NO_FALLBACK, inputs_hash="rotated"), replace(BLOCKS, plan="")),
+    "no fallback, edited": (update(NO_FALLBACK, exports=Exports("changed", "other")), APPLIES),
     "no fallback, rotated, approved": (
-        change(NO_FALLBACK, inputs_hash="rotated", plan=approved("ExportsChange", "approval")),
+        update(NO_FALLBACK, inputs_hash="rotated", plan=approved_plan("ExportsChange", "approval")),
         ALLOWS,
     ),
     "drift check before refresh": (REFRESHING, CHECKS),
-    "refresh": (change(REFRESHING, drift_checked_at=NOW), REFRESHES),
-    "refresh after a failed check": (change(REFRESHING, failures={DRIFT: FAILURE}), REFRESHES),
-    "no refresh with changed inputs": (change(REFRESHING, state_hash="old"), BLOCKS),
-    "change before drift": (change(DRIFTED, inputs_hash="newer"), APPLIES),
-    "retry before drift": (change(DRIFTED, needs_retry=True), Decision("LastApplyFailed", APPLY)),
-    "remediation gives up": (change(DRIFTED, remediation_failures=3), replace(CHECKS, plan="")),
+    "refresh": (update(REFRESHING, drift_checked_at=NOW), REFRESHES),
+    "refresh after a failed check": (update(REFRESHING, failures={DRIFT: FAILURE}), REFRESHES),
+    "no refresh with changed inputs": (update(REFRESHING, state_hash="old"), BLOCKS),
+    "change before drift": (update(DRIFTED, inputs_hash="newer"), APPLIES),
+    "retry before drift": (update(DRIFTED, needs_retry=True), Decision("LastApplyFailed", APPLY)),
+    "remediation gives up": (update(DRIFTED, remediation_failures=3), replace(CHECKS, plan="")),
 }
 
 
@@ -150,7 +159,7 @@ def test_decision(snapshot, decision):
     ],
 )
 def test_decisions_that_outrank_an_apply_keep_the_plan(changes, expected):
-    snapshot = change(DELETING, plan=pending("Manual"), **changes)
+    snapshot = update(DELETING, plan=pending_plan("Manual"), **changes)
     assert decide(snapshot) == replace(expected, inputs_compared=False)
     assert not find_supersede_reason(snapshot, decide(snapshot))
 
@@ -166,16 +175,20 @@ def test_retry_delay(failures, limit, minutes):
 @pytest.mark.parametrize(
     ("snapshot", "plan", "reason"),
     [
-        (AUTOMATIC, pending("Manual", "other"), "no longer Manual"),
-        (MANUAL, pending("Destructive", "other"), "Manual now"),
-        (MANUAL, pending("Manual", "other"), "inputs changed"),
-        (change(MANUAL, state_hash="new"), pending("Manual"), "no apply"),
-        (POOL, pending("ExportsChange", "other"), "changed again"),
-        (change(POOL, exports=Exports("applied", "new")), pending("ExportsChange"), "withdrawn"),
+        (AUTOMATIC, pending_plan("Manual", "other"), "no longer Manual"),
+        (MANUAL, pending_plan("Destructive", "other"), "Manual now"),
+        (MANUAL, pending_plan("Manual", "other"), "inputs changed"),
+        (update(MANUAL, state_hash="new"), pending_plan("Manual"), "no apply"),
+        (POOL, pending_plan("ExportsChange", "other"), "changed again"),
+        (
+            update(POOL, exports=Exports("applied", "new")),
+            pending_plan("ExportsChange"),
+            "withdrawn",
+        ),
     ],
 )
 def test_why_a_plan_is_superseded(snapshot, plan, reason):
-    snapshot = change(snapshot, plan=plan)
+    snapshot = update(snapshot, plan=plan)
     assert reason in find_supersede_reason(snapshot, decide(snapshot))
 
 
@@ -210,5 +223,5 @@ def test_the_plan_of_the_last_job_supersedes_one_that_looks_newer():
     target = Target(CLUSTER, "default", "demo")
     run = Run(replace(JOB, operation=PLAN), Outcome.SUCCEEDED, NOW, "p2:x")
     [created] = sync_plans(target, [], run, is_manual=True)
-    plans = sync_plans(target, [pending("Manual"), created], run, is_manual=True)
+    plans = sync_plans(target, [pending_plan("Manual"), created], run, is_manual=True)
     assert [plan for plan in plans if plan.is_live] == [created]

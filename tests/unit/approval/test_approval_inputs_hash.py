@@ -44,13 +44,13 @@ def test_the_reference_vector_in_any_key_order():
 
 
 @pytest.mark.parametrize("name", POOL.values)
-def test_every_value_counts_and_an_approval_ignores_only_bootstrap_data(name):
+def test_every_value_is_hashed_and_an_approval_ignores_only_bootstrap_data(name):
     changed = POOL.with_values(**{name: "other"})
     assert hash_inputs(changed) != hash_inputs(POOL)
     assert (hash_for_approval(changed) == hash_for_approval(POOL)) == (name == "bootstrap_data")
 
 
-def test_image_variables_and_sensitivity_count():
+def test_image_variables_and_sensitivity_are_hashed():
     variants = [
         POOL,
         replace(POOL, image="other"),
@@ -61,7 +61,7 @@ def test_image_variables_and_sensitivity_count():
     assert len({hash_for_approval(inputs) for inputs in variants}) == len(variants)
 
 
-def test_replicas_do_not_count_with_autoscaling():
+def test_replicas_are_not_hashed_with_autoscaling():
     pool = POOL.with_values(autoscaling={"enabled": True})
     assert hash_inputs(pool) == hash_inputs(pool.with_values(replicas=9))
 

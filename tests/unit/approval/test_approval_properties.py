@@ -35,14 +35,14 @@ Event = tuple[str, int]
 
 
 @dataclass(frozen=True)
-class World:
+class OperatorState:
     snapshot: Snapshot
     plans: tuple[Plan, ...] = ()
 
 
-def reconcile(world: World, run: Run | None) -> World:
-    snapshot = world.snapshot
-    plans = sync_plans(TARGET, world.plans, run, is_manual=snapshot.is_manual)
+def reconcile(state: OperatorState, run: Run | None) -> OperatorState:
+    snapshot = state.snapshot
+    plans = sync_plans(TARGET, state.plans, run, is_manual=snapshot.is_manual)
     history = record_run(snapshot.history, run) if run else snapshot.history
     assert history.applied
     state_hash = history.applied.inputs_hash
@@ -52,10 +52,10 @@ def reconcile(world: World, run: Run | None) -> World:
         plans = [supersede(plan) for plan in plans]
     if job := make_job(TARGET, snapshot, decision):
         history = record_start(history, job)
-    return World(replace(snapshot, history=history, plan=None), tuple(plans))
+    return OperatorState(replace(snapshot, history=history, plan=None), tuple(plans))
 
 
-def finish(job: Job, event: Event, now: datetime) -> Run:
+def finish_job(job: Job, event: Event, now: datetime) -> Run:
     action, choice = event
     if action == "fail":
         return Run(job, (Outcome.FAILED, Outcome.INTERRUPTED, Outcome.VANISHED)[choice], now)
@@ -74,10 +74,10 @@ def approve(plan: Plan, user: str) -> Plan:
     )
 
 
-def advance(world: World, event: Event) -> World:
+def apply_event(state: OperatorState, event: Event) -> OperatorState:
     action, choice = event
-    snapshot = replace(world.snapshot, now=world.snapshot.now + MAX_DELAY)
-    plans, run = world.plans, None
+    snapshot = replace(state.snapshot, now=state.snapshot.now + MAX_DELAY)
+    plans, run = state.plans, None
     if action == "edit":
         exports = snapshot.exports and Exports(f"e{choice}", f"a{choice}", "held")
         snapshot = replace(snapshot, inputs_hash=f"h{choice}", exports=exports)
@@ -87,13 +87,13 @@ def advance(world: World, event: Event) -> World:
     elif action == "approve":
         plans = tuple(approve(plan, ("alice", "bob", "")[choice]) for plan in plans)
     elif job := snapshot.history.active:
-        run = finish(job, event, snapshot.now)
-    return reconcile(World(snapshot, plans), run)
+        run = finish_job(job, event, snapshot.now)
+    return reconcile(OperatorState(snapshot, plans), run)
 
 
 APPLIED = History(applied=Job("first", Operation.APPLY, 0, "h0", exports_hash="e0"))
 AUTOMATIC = Snapshot(datetime(2026, 1, 1, tzinfo=UTC), "h1", "h0", APPLIED)
-STARTS = [
+INITIAL_SNAPSHOTS = [
     AUTOMATIC,
     replace(AUTOMATIC, is_manual=True),
     replace(AUTOMATIC, exports=Exports("e1", "a1", "held")),
@@ -103,14 +103,16 @@ EVENTS = st.lists(st.tuples(ACTIONS, st.integers(0, 2)), min_size=15, max_size=4
 
 
 def for_every_step(check):
-    """Turn a check of the worlds before and after an event into a property test."""
+    """Turn a check of the states before and after an event into a property test."""
 
     @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
     @given(EVENTS)
     @example([("edit", 1), ("stop", 0), ("approve", 0), ("approve", 2), ("stop", 1), ("edit", 2)])
     def test(events):
-        for start in STARTS:
-            for before, after in pairwise(accumulate(events, advance, initial=World(start))):
+        for snapshot in INITIAL_SNAPSHOTS:
+            for before, after in pairwise(
+                accumulate(events, apply_event, initial=OperatorState(snapshot))
+            ):
                 check(before, after)
 
     return test
@@ -162,4 +164,4 @@ def test_replaying_results_gives_the_same_state(before, after):
         assert reconcile(after, run) == after
         # As after a crash: the plans were saved, but the history wasn't.
         snapshot = replace(before.snapshot, now=after.snapshot.now)
-        assert reconcile(World(snapshot, after.plans), run) == after
+        assert reconcile(OperatorState(snapshot, after.plans), run) == after

@@ -46,23 +46,23 @@ GRANT = OidcGrant(
 )
 
 
-def jwk(key: Any, kid: str = "k1", **extra: Any) -> dict[str, Any]:
+def make_jwk(key: Any, kid: str = "k1", **overrides: Any) -> dict[str, Any]:
     public = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(key.public_key()))
-    return public | {"kid": kid, "use": "sig", "alg": "RS256"} | extra
+    return public | {"kid": kid, "use": "sig", "alg": "RS256"} | overrides
 
 
 @dataclass
-class Provider:
+class FakeProvider:
     """An identity provider without a network, which counts its requests."""
 
-    keys: list[Any] = field(default_factory=lambda: [jwk(KEY)])
+    keys: list[Any] = field(default_factory=lambda: [make_jwk(KEY)])
     issuer: str = GITHUB_ISSUER
     jwks_uri: str = f"{GITHUB_ISSUER}/.well-known/jwks?v=1"
     requests: int = 0
-    is_away: bool = False
+    is_down: bool = False
 
-    def answer(self, request: httpx.Request) -> httpx.Response:
-        if self.is_away:
+    def respond(self, request: httpx.Request) -> httpx.Response:
+        if self.is_down:
             raise httpx.ConnectError("no route")
         match str(request.url).partition("token.actions.githubusercontent.com")[2]:
             case "/.well-known/openid-configuration":
@@ -73,24 +73,24 @@ class Provider:
         return httpx.Response(404)
 
     def connect(self, address: str, network: Network) -> HttpClient:
-        async def at_once(_: float) -> None:
+        async def skip_sleep(_: float) -> None:
             return None
 
-        transport = httpx.MockTransport(self.answer)
+        transport = httpx.MockTransport(self.respond)
         return HttpClient(
             address,
             HttpOptions(retry_policy=RetryPolicy(attempts=1), transport=transport),
-            sleep=at_once,
+            sleep=skip_sleep,
         )
 
 
 @dataclass
-class Gate:
-    provider: Provider
+class OidcHarness:
+    provider: FakeProvider
     clock: ManualClock
     oidc: Oidc
 
-    def claims(self, **changes: Any) -> dict[str, Any]:
+    def make_claims(self, **overrides: Any) -> dict[str, Any]:
         now = int(self.clock.now().timestamp())
         claims = {
             "iss": GITHUB_ISSUER,
@@ -101,23 +101,23 @@ class Gate:
             "iat": now,
             "nbf": now,
             "exp": now + 300,
-        } | changes
+        } | overrides
         return {name: value for name, value in claims.items() if value is not None}
 
-    def token(self, key: Any = KEY, kid: str | None = "k1", **changes: Any) -> str:
+    def make_token(self, key: Any = KEY, kid: str | None = "k1", **overrides: Any) -> str:
         headers = {} if kid is None else {"kid": kid}
-        return jwt.encode(self.claims(**changes), key, "RS256", headers)
+        return jwt.encode(self.make_claims(**overrides), key, "RS256", headers)
 
 
-def gate_of(*grants: OidcGrant) -> Gate:
-    provider, clock = Provider(), ManualClock()
-    return Gate(provider, clock, Oidc(grants or [GRANT], clock, provider.connect))
+def make_harness(*grants: OidcGrant) -> OidcHarness:
+    provider, clock = FakeProvider(), ManualClock()
+    return OidcHarness(provider, clock, Oidc(grants or [GRANT], clock, provider.connect))
 
 
-async def refusal(gate: Gate, token: str) -> str:
+async def expect_rejection(harness: OidcHarness, token: str) -> str:
     """Return the reason why the token is rejected."""
     with pytest.raises(InvalidToken) as caught:
-        await gate.oidc.authenticate(token)
+        await harness.oidc.authenticate(token)
     text = str(caught.value)
     assert caught.value.__cause__ is None
     for part in token.split("."):
@@ -126,43 +126,43 @@ async def refusal(gate: Gate, token: str) -> str:
 
 
 async def test_a_valid_token_has_the_role_of_its_grant() -> None:
-    gate = gate_of()
-    bearer = await gate.oidc.authenticate(gate.token())
+    harness = make_harness()
+    bearer = await harness.oidc.authenticate(harness.make_token())
     caller = bearer.in_workspace(SHOP, "shop")
     assert (caller.role, caller.workspace_id) == (Role.PLANNER, SHOP.id)
     assert caller.name == "acme/shop@refs/pull/7/merge"
 
 
-async def test_the_highest_role_of_several_grants_counts() -> None:
-    gate = gate_of(
+async def test_the_highest_role_of_several_grants_wins() -> None:
+    harness = make_harness(
         GRANT,
         GRANT.model_copy(update={"role": Role.VIEWER}),
         GRANT.model_copy(update={"role": Role.ADMIN, "workspace": LAB.id}),
     )
-    bearer = await gate.oidc.authenticate(gate.token())
+    bearer = await harness.oidc.authenticate(harness.make_token())
     assert bearer.in_workspace(SHOP, "shop").role is Role.PLANNER
     assert bearer.in_workspace(LAB, "lab").role is Role.ADMIN
 
 
 async def test_a_workspace_without_a_grant_is_not_found() -> None:
-    gate = gate_of()
-    bearer = await gate.oidc.authenticate(gate.token())
-    texts = set()
+    harness = make_harness()
+    bearer = await harness.oidc.authenticate(harness.make_token())
+    messages = set()
     for workspace in (LAB, None):
         with pytest.raises(NotFound) as caught:
             bearer.in_workspace(workspace, "lab")
-        texts.add(str(caught.value))
-    assert len(texts) == 1
+        messages.add(str(caught.value))
+    assert len(messages) == 1
 
 
 async def test_outside_workspaces_the_caller_is_a_viewer() -> None:
-    gate = gate_of(GRANT.model_copy(update={"role": Role.ADMIN}))
-    caller = (await gate.oidc.authenticate(gate.token())).outside_workspaces()
+    harness = make_harness(GRANT.model_copy(update={"role": Role.ADMIN}))
+    caller = (await harness.oidc.authenticate(harness.make_token())).outside_workspaces()
     assert caller.role is Role.VIEWER
     assert caller.workspace_id is not None
 
 
-def signed_by_hand(header: Mapping[str, Any], claims: Mapping[str, Any], key: bytes) -> str:
+def sign_with_hmac(header: Mapping[str, Any], claims: Mapping[str, Any], key: bytes) -> str:
     parts = [
         base64.urlsafe_b64encode(json.dumps(part).encode()).rstrip(b"=")
         for part in (header, claims)
@@ -172,60 +172,62 @@ def signed_by_hand(header: Mapping[str, Any], claims: Mapping[str, Any], key: by
 
 
 async def test_a_token_signed_with_the_public_key_as_secret_is_rejected() -> None:
-    gate = gate_of()
+    harness = make_harness()
     public = KEY.public_key().public_bytes(
         serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     )
     for algorithm in ("HS256", "RS256"):
         header = {"alg": algorithm, "kid": "k1", "typ": "JWT"}
-        assert await refusal(gate, signed_by_hand(header, gate.claims(), public))
+        assert await expect_rejection(
+            harness, sign_with_hmac(header, harness.make_claims(), public)
+        )
 
 
 @pytest.mark.parametrize(
     "algorithm", ["none", "None", "NONE", "", None, 1, "HS256", "RS512", "PS256", "ES256", "rs256"]
 )
 async def test_other_algorithms_are_rejected(algorithm: Any) -> None:
-    gate = gate_of()
+    harness = make_harness()
     header = {"alg": algorithm, "kid": "k1"}
-    token = signed_by_hand(header, gate.claims(), b"x")
-    assert "`alg`" in await refusal(gate, token)
+    token = sign_with_hmac(header, harness.make_claims(), b"x")
+    assert "`alg`" in await expect_rejection(harness, token)
     head, body, _ = token.split(".")
-    assert "`alg`" in await refusal(gate, f"{head}.{body}.")
+    assert "`alg`" in await expect_rejection(harness, f"{head}.{body}.")
 
 
-@pytest.mark.parametrize("make", ["ec", "rs512", "ps256"])
-async def test_a_valid_signature_with_another_algorithm_is_rejected(make: str) -> None:
-    gate = gate_of()
-    key: Any = ec.generate_private_key(ec.SECP256R1()) if make == "ec" else KEY
-    algorithm = {"ec": "ES256", "rs512": "RS512", "ps256": "PS256"}[make]
-    token = jwt.encode(gate.claims(), key, algorithm, {"kid": "k1"})
-    assert "`alg`" in await refusal(gate, token)
+@pytest.mark.parametrize("variant", ["ec", "rs512", "ps256"])
+async def test_a_valid_signature_with_another_algorithm_is_rejected(variant: str) -> None:
+    harness = make_harness()
+    key: Any = ec.generate_private_key(ec.SECP256R1()) if variant == "ec" else KEY
+    algorithm = {"ec": "ES256", "rs512": "RS512", "ps256": "PS256"}[variant]
+    token = jwt.encode(harness.make_claims(), key, algorithm, {"kid": "k1"})
+    assert "`alg`" in await expect_rejection(harness, token)
 
 
 async def test_a_key_in_the_token_itself_is_ignored() -> None:
-    gate = gate_of()
-    for header in ({"jwk": jwk(OTHER_KEY)}, {"jku": "https://evil.example/keys"}):
-        token = jwt.encode(gate.claims(), OTHER_KEY, "RS256", {"kid": "k1", **header})
-        assert "signature" in await refusal(gate, token)
+    harness = make_harness()
+    for header in ({"jwk": make_jwk(OTHER_KEY)}, {"jku": "https://evil.example/keys"}):
+        token = jwt.encode(harness.make_claims(), OTHER_KEY, "RS256", {"kid": "k1", **header})
+        assert "signature" in await expect_rejection(harness, token)
 
 
 async def test_unknown_critical_extensions_are_rejected() -> None:
-    gate = gate_of()
-    token = jwt.encode(gate.claims(), KEY, "RS256", {"kid": "k1", "crit": ["x"], "x": 1})
-    assert "crit" in await refusal(gate, token)
+    harness = make_harness()
+    token = jwt.encode(harness.make_claims(), KEY, "RS256", {"kid": "k1", "crit": ["x"], "x": 1})
+    assert "crit" in await expect_rejection(harness, token)
 
 
 async def test_a_modified_token_is_rejected() -> None:
-    gate = gate_of()
-    head, _, signature = gate.token(repository="evil/shop").split(".")
-    body = gate.token().split(".")[1]
-    assert "signature" in await refusal(gate, f"{head}.{body}.{signature}")
-    assert "signature" in await refusal(gate, gate.token(OTHER_KEY))
-    assert "signature" in await refusal(gate, gate.token()[:-4])
+    harness = make_harness()
+    head, _, signature = harness.make_token(repository="evil/shop").split(".")
+    body = harness.make_token().split(".")[1]
+    assert "signature" in await expect_rejection(harness, f"{head}.{body}.{signature}")
+    assert "signature" in await expect_rejection(harness, harness.make_token(OTHER_KEY))
+    assert "signature" in await expect_rejection(harness, harness.make_token()[:-4])
 
 
 @pytest.mark.parametrize(
-    ("name", "at", "is_taken"),
+    ("name", "offset", "is_accepted"),
     [
         ("exp", -59, True),
         ("exp", -60, False),
@@ -238,29 +240,29 @@ async def test_a_modified_token_is_rejected() -> None:
     ],
 )
 async def test_times_are_checked_with_a_minute_of_clock_skew(
-    name: str, at: int, is_taken: bool
+    name: str, offset: int, is_accepted: bool
 ) -> None:
-    gate = gate_of()
-    claims: dict[str, Any] = {name: int(gate.clock.now().timestamp()) + at}
-    token = gate.token(**claims)
-    if is_taken:
-        assert await gate.oidc.authenticate(token)
+    harness = make_harness()
+    claims: dict[str, Any] = {name: int(harness.clock.now().timestamp()) + offset}
+    token = harness.make_token(**claims)
+    if is_accepted:
+        assert await harness.oidc.authenticate(token)
     else:
-        assert f"`{name}`" in await refusal(gate, token)
+        assert f"`{name}`" in await expect_rejection(harness, token)
 
 
 @pytest.mark.parametrize("value", [None, "tomorrow", True, [], {}, float("nan"), float("inf")])
 @pytest.mark.parametrize("name", ["exp", "iat"])
 async def test_tokens_without_times_are_rejected(name: str, value: Any) -> None:
-    gate = gate_of()
-    claims = gate.claims() | {name: value}
+    harness = make_harness()
+    claims = harness.make_claims() | {name: value}
     claims = {key: item for key, item in claims.items() if item is not None}
     token = jwt.PyJWS().encode(json.dumps(claims).encode(), KEY, "RS256", {"kid": "k1"})
-    assert f"`{name}`" in await refusal(gate, token)
+    assert f"`{name}`" in await expect_rejection(harness, token)
 
 
 @pytest.mark.parametrize(
-    ("changes", "claim"),
+    ("overrides", "claim"),
     [
         ({"iss": "https://evil.example"}, "`iss` is 'https://evil.example'"),
         ({"iss": None}, "`iss` is None"),
@@ -269,13 +271,13 @@ async def test_tokens_without_times_are_rejected(name: str, value: Any) -> None:
         ({"aud": None}, "`aud` is None"),
     ],
 )
-async def test_a_wrong_issuer_or_audience_is_named(changes: dict[str, Any], claim: str) -> None:
-    gate = gate_of()
-    assert claim in await refusal(gate, gate.token(**changes))
+async def test_a_wrong_issuer_or_audience_is_named(overrides: dict[str, Any], claim: str) -> None:
+    harness = make_harness()
+    assert claim in await expect_rejection(harness, harness.make_token(**overrides))
 
 
 @pytest.mark.parametrize(
-    ("changes", "claim"),
+    ("overrides", "claim"),
     [
         ({"repository": "evil/shop"}, "`repository` is 'evil/shop'"),
         ({"repository": "acme/shop/x"}, "`repository`"),
@@ -288,13 +290,13 @@ async def test_a_wrong_issuer_or_audience_is_named(changes: dict[str, Any], clai
     ],
 )
 async def test_a_mismatch_names_the_claim_and_not_the_expected_value(
-    changes: dict[str, Any], claim: str
+    overrides: dict[str, Any], claim: str
 ) -> None:
-    expected = GRANT.model_copy(update={"claims": {"environment": "production"}})
-    gate = gate_of(expected)
-    content = {"environment": "production"} | changes
+    grant = GRANT.model_copy(update={"claims": {"environment": "production"}})
+    harness = make_harness(grant)
+    claims = {"environment": "production"} | overrides
     with pytest.raises(Forbidden) as caught:
-        await gate.oidc.authenticate(gate.token(**content))
+        await harness.oidc.authenticate(harness.make_token(**claims))
     assert claim in str(caught.value)
     assert "refs/pull/*" not in str(caught.value)
     assert "'production'" not in str(caught.value)
@@ -302,34 +304,36 @@ async def test_a_mismatch_names_the_claim_and_not_the_expected_value(
 
 
 async def test_the_named_claim_is_that_of_the_closest_grant() -> None:
-    gate = gate_of(GRANT.model_copy(update={"repository": "other/one", "ref": "x"}), GRANT)
+    harness = make_harness(GRANT.model_copy(update={"repository": "other/one", "ref": "x"}), GRANT)
     with pytest.raises(Forbidden, match="`ref`"):
-        await gate.oidc.authenticate(gate.token(ref="refs/heads/a"))
+        await harness.oidc.authenticate(harness.make_token(ref="refs/heads/a"))
 
 
 async def test_one_matching_audience_is_enough_and_repositories_ignore_case() -> None:
-    gate = gate_of()
-    token = gate.token(aud=["x", "foretell"], repository="Acme/Shop")
-    assert await gate.oidc.authenticate(token)
+    harness = make_harness()
+    token = harness.make_token(aud=["x", "foretell"], repository="Acme/Shop")
+    assert await harness.oidc.authenticate(token)
 
 
 async def test_a_pattern_for_an_owner_matches_only_that_owner() -> None:
-    gate = gate_of(GRANT.model_copy(update={"repository": "acme/*"}))
-    assert await gate.oidc.authenticate(gate.token(repository="acme/anything"))
+    harness = make_harness(GRANT.model_copy(update={"repository": "acme/*"}))
+    assert await harness.oidc.authenticate(harness.make_token(repository="acme/anything"))
     with pytest.raises(Forbidden):
-        await gate.oidc.authenticate(gate.token(repository="acmeevil/shop"))
+        await harness.oidc.authenticate(harness.make_token(repository="acmeevil/shop"))
 
 
 @given(st.text("ab*", max_size=8), st.text("ab", max_size=12))
 def test_only_the_star_is_special_in_patterns(pattern: str, value: str) -> None:
-    def slow(pattern: str, value: str) -> bool:
+    def matches_naively(pattern: str, value: str) -> bool:
         if not pattern:
             return not value
         if pattern[0] == "*":
-            return any(slow(pattern[1:], value[at:]) for at in range(len(value) + 1))
-        return bool(value) and value[0] == pattern[0] and slow(pattern[1:], value[1:])
+            return any(
+                matches_naively(pattern[1:], value[offset:]) for offset in range(len(value) + 1)
+            )
+        return bool(value) and value[0] == pattern[0] and matches_naively(pattern[1:], value[1:])
 
-    assert matches_pattern(pattern, value) is slow(pattern, value)
+    assert matches_pattern(pattern, value) is matches_naively(pattern, value)
 
 
 @pytest.mark.parametrize(
@@ -338,90 +342,91 @@ def test_only_the_star_is_special_in_patterns(pattern: str, value: str) -> None:
 )
 async def test_malformed_tokens_are_rejected(token: str) -> None:
     assert is_jwt(token) or token.count(".") != 2
-    assert "JSON Web Token" in await refusal(gate_of(), token)
+    assert "JSON Web Token" in await expect_rejection(make_harness(), token)
 
 
 @given(st.text(max_size=100))
-def test_foretells_own_tokens_are_no_jwt(text: str) -> None:
+def test_foretell_tokens_are_not_jwts(text: str) -> None:
     assert not is_jwt("ft_" + text)
     assert not is_jwt("ey" + "a" * 20_000 + "..")
 
 
 async def test_keys_are_fetched_once_an_hour() -> None:
-    gate = gate_of()
-    await asyncio.gather(*(gate.oidc.authenticate(gate.token()) for _ in range(20)))
-    assert gate.provider.requests == 1
-    gate.clock.advance(KEYS_TTL - timedelta(seconds=1))
-    await gate.oidc.authenticate(gate.token())
-    assert gate.provider.requests == 1
-    gate.clock.advance(timedelta(seconds=1))
-    await gate.oidc.authenticate(gate.token())
-    assert gate.provider.requests == 2
+    harness = make_harness()
+    await asyncio.gather(*(harness.oidc.authenticate(harness.make_token()) for _ in range(20)))
+    assert harness.provider.requests == 1
+    harness.clock.advance(KEYS_TTL - timedelta(seconds=1))
+    await harness.oidc.authenticate(harness.make_token())
+    assert harness.provider.requests == 1
+    harness.clock.advance(timedelta(seconds=1))
+    await harness.oidc.authenticate(harness.make_token())
+    assert harness.provider.requests == 2
 
 
 async def test_rotated_keys_are_fetched_at_once() -> None:
-    gate = gate_of()
-    await gate.oidc.authenticate(gate.token())
-    gate.provider.keys = [jwk(OTHER_KEY, "k2")]
-    gate.clock.advance(MIN_FETCH_INTERVAL)
-    assert await gate.oidc.authenticate(gate.token(OTHER_KEY, "k2"))
-    gate.clock.advance(MIN_FETCH_INTERVAL)
-    assert "`kid`" in await refusal(gate, gate.token())
+    harness = make_harness()
+    await harness.oidc.authenticate(harness.make_token())
+    harness.provider.keys = [make_jwk(OTHER_KEY, "k2")]
+    harness.clock.advance(MIN_FETCH_INTERVAL)
+    assert await harness.oidc.authenticate(harness.make_token(OTHER_KEY, "k2"))
+    harness.clock.advance(MIN_FETCH_INTERVAL)
+    assert "`kid`" in await expect_rejection(harness, harness.make_token())
 
 
 async def test_unknown_keys_cause_few_requests_to_the_provider() -> None:
-    gate = gate_of()
+    harness = make_harness()
     for number in range(50):
-        assert "`kid`" in await refusal(gate, gate.token(kid=f"made-up-{number}"))
-    assert gate.provider.requests == 1
+        assert "`kid`" in await expect_rejection(
+            harness, harness.make_token(kid=f"made-up-{number}")
+        )
+    assert harness.provider.requests == 1
 
 
 async def test_old_keys_are_used_while_the_provider_is_down() -> None:
-    gate = gate_of()
-    await gate.oidc.authenticate(gate.token())
-    gate.provider.is_away = True
+    harness = make_harness()
+    await harness.oidc.authenticate(harness.make_token())
+    harness.provider.is_down = True
     with capture_logs():
-        gate.clock.advance(STALE_KEYS_TTL - timedelta(seconds=1))
-        assert await gate.oidc.authenticate(gate.token())
-        gate.clock.advance(timedelta(hours=1))
+        harness.clock.advance(STALE_KEYS_TTL - timedelta(seconds=1))
+        assert await harness.oidc.authenticate(harness.make_token())
+        harness.clock.advance(timedelta(hours=1))
         with pytest.raises(Unavailable):
-            await gate.oidc.authenticate(gate.token())
+            await harness.oidc.authenticate(harness.make_token())
 
 
-async def test_without_keys_the_provider_is_asked_again_after_a_pause() -> None:
-    gate = gate_of()
-    gate.provider.is_away = True
+async def test_a_failed_key_fetch_is_retried_after_a_delay() -> None:
+    harness = make_harness()
+    harness.provider.is_down = True
     with capture_logs() as logs:
         for _ in range(5):
             with pytest.raises(Unavailable):
-                await gate.oidc.authenticate(gate.token())
+                await harness.oidc.authenticate(harness.make_token())
     assert len(logs) == 1
-    gate.provider.is_away = False
-    gate.clock.advance(MIN_FETCH_INTERVAL)
-    assert await gate.oidc.authenticate(gate.token())
-
-
-def changed(change: Callable[[Provider], None]) -> Gate:
-    gate = gate_of()
-    change(gate.provider)
-    return gate
+    harness.provider.is_down = False
+    harness.clock.advance(MIN_FETCH_INTERVAL)
+    assert await harness.oidc.authenticate(harness.make_token())
 
 
 @pytest.mark.parametrize(
     "change",
     [
-        lambda item: setattr(item, "issuer", "https://evil.example"),
-        lambda item: setattr(item, "jwks_uri", "http://token.actions.githubusercontent.com/keys"),
-        lambda item: setattr(item, "jwks_uri", "https://token.actions.githubusercontent.com/none"),
-        lambda item: setattr(item, "jwks_uri", 7),
+        lambda provider: setattr(provider, "issuer", "https://evil.example"),
+        lambda provider: setattr(
+            provider, "jwks_uri", "http://token.actions.githubusercontent.com/keys"
+        ),
+        lambda provider: setattr(
+            provider, "jwks_uri", "https://token.actions.githubusercontent.com/none"
+        ),
+        lambda provider: setattr(provider, "jwks_uri", 7),
     ],
 )
 async def test_an_invalid_provider_configuration_gives_no_keys(
-    change: Callable[[Provider], None],
+    change: Callable[[FakeProvider], None],
 ) -> None:
-    gate = changed(change)
+    harness = make_harness()
+    change(harness.provider)
     with capture_logs(), pytest.raises(Unavailable):
-        await gate.oidc.authenticate(gate.token())
+        await harness.oidc.authenticate(harness.make_token())
 
 
 def test_only_public_rsa_keys_for_signatures_are_used() -> None:
@@ -430,21 +435,21 @@ def test_only_public_rsa_keys_for_signatures_are_used() -> None:
         jwt.algorithms.ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()).public_key())
     )
     private = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(KEY))
-    listed: list[Any] = [
-        jwk(small, "small"),
+    keys: list[Any] = [
+        make_jwk(small, "small"),
         curve | {"kid": "curve"},
         private | {"kid": "private"},
         {"kty": "oct", "k": "c2VjcmV0", "kid": "secret"},
-        jwk(KEY, "encrypts", use="enc"),
-        jwk(KEY, "other", alg="RS512"),
-        jwk(KEY, "broken", n="!"),
+        make_jwk(KEY, "encrypts", use="enc"),
+        make_jwk(KEY, "other", alg="RS512"),
+        make_jwk(KEY, "broken", n="!"),
         {"kty": "RSA", "kid": "empty"},
-        jwk(KEY) | {"kid": 7},
+        make_jwk(KEY) | {"kid": 7},
         "text",
         None,
-        jwk(KEY, "good"),
-        jwk(OTHER_KEY, "good"),
+        make_jwk(KEY, "good"),
+        make_jwk(OTHER_KEY, "good"),
     ]
-    result = select_usable_keys(listed)
+    result = select_usable_keys(keys)
     assert list(result) == ["good"]
     assert result["good"] == KEY.public_key()

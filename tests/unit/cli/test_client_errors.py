@@ -1,4 +1,4 @@
-"""Errors of a server on the command line."""
+"""How the command line reports a server's errors."""
 
 from foretell.cli.client import make_error
 from foretell.domain.errors import Forbidden

@@ -8,12 +8,11 @@ from typer.main import get_command
 
 from foretell.cli.app import COMMANDS, Commands, app, run
 
-LOADED = "import sys; from foretell.cli.app import run; run({}); print(*sys.modules)"
+PRINT_MODULES = "import sys; from foretell.cli.app import run; run({}); print(*sys.modules)"
 
 
-def modules_of(*arguments: str) -> set[str]:
-    """Return the modules that a command imports."""
-    code = LOADED.format(list(arguments))
+def list_imported_modules(*arguments: str) -> set[str]:
+    code = PRINT_MODULES.format(list(arguments))
     process = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True, check=True
     )
@@ -21,15 +20,15 @@ def modules_of(*arguments: str) -> set[str]:
 
 
 def test_a_command_loads_no_other_command() -> None:
-    loaded = modules_of("tfplan", "--help")
-    assert "foretell.cli.tfplan" in loaded
-    assert loaded.isdisjoint({"foretell.cli.plan.command", "foretell.settings", "httpx"})
+    modules = list_imported_modules("tfplan", "--help")
+    assert "foretell.cli.tfplan" in modules
+    assert modules.isdisjoint({"foretell.cli.plan.command", "foretell.settings", "httpx"})
 
 
 def test_a_command_without_a_server_does_not_import_one() -> None:
-    loaded = modules_of("agents")
-    assert "foretell.wiring.local" in loaded
-    assert loaded.isdisjoint({"fastapi", "uvicorn", "psycopg", "pgqueuer"})
+    modules = list_imported_modules("agents")
+    assert "foretell.wiring.local" in modules
+    assert modules.isdisjoint({"fastapi", "uvicorn", "psycopg", "pgqueuer"})
 
 
 def test_a_misspelled_command_gets_a_suggestion(capsys: pytest.CaptureFixture[str]) -> None:
@@ -38,9 +37,9 @@ def test_a_misspelled_command_gets_a_suggestion(capsys: pytest.CaptureFixture[st
 
 
 def test_the_help_imports_no_command() -> None:
-    loaded = modules_of("--help")
-    assert not [name for name in loaded if name.startswith(("foretell.domain.p", "foretell.kit"))]
-    assert loaded.isdisjoint({"rich", "pydantic", "foretell.cli.plan.command"})
+    modules = list_imported_modules("--help")
+    assert not [name for name in modules if name.startswith(("foretell.domain.p", "foretell.kit"))]
+    assert modules.isdisjoint({"rich", "pydantic", "foretell.cli.plan.command"})
 
 
 def test_the_help_has_the_summary_of_each_command() -> None:

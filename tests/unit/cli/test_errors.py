@@ -7,7 +7,7 @@ import pytest
 from foretell.cli import app
 
 
-def test_the_name_of_a_file_cannot_steer_the_terminal(capsys: pytest.CaptureFixture[str]) -> None:
+def test_control_characters_in_a_file_name_are_escaped(capsys: pytest.CaptureFixture[str]) -> None:
     code = app.run(["inventory", "validate", "no\x1b]0;owned\x07\nsuch.yaml"])
     output = capsys.readouterr()
     assert code == 1
@@ -23,7 +23,7 @@ def test_the_name_of_a_file_cannot_steer_the_terminal(capsys: pytest.CaptureFixt
         (["plna"], "Did you mean 'plan'"),
     ],
 )
-def test_wrong_usage_ends_with_1_and_says_what_to_do(
+def test_a_usage_error_exits_with_1_and_says_what_to_do(
     arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert app.run(arguments) == 1
@@ -35,13 +35,13 @@ def test_the_version_is_that_of_the_package(capsys: pytest.CaptureFixture[str]) 
     assert capsys.readouterr().out == f"foretell {version('foretell')}\n"
 
 
-def test_the_list_of_commands_has_whole_sentences(capsys: pytest.CaptureFixture[str]) -> None:
-    """The library cuts texts that are too long for 80 columns, and adds dots."""
+def test_command_summaries_are_not_truncated(capsys: pytest.CaptureFixture[str]) -> None:
+    """Typer truncates summaries that don't fit in 80 columns."""
     for group in ([], ["inventory"], ["policy"], ["tfplan"], ["token"]):
         assert app.run([*group, "--help"]) == 0
-        listed = capsys.readouterr().out.partition("Commands:")[2]
-        assert listed
-        assert "..." not in listed
+        commands = capsys.readouterr().out.partition("Commands:")[2]
+        assert commands
+        assert "..." not in commands
 
 
 def test_a_bug_is_reported_in_one_line_without_its_message(

@@ -20,7 +20,7 @@ def test_files_and_rule_files_become_one_text_with_the_same_inventory(tmp_path: 
     (tmp_path / "b.yml").write_text(
         'workspace: acme\nenvironments:\n  - {name: staging}\nresources:\n  - {identifier: "on"}\n'
     )
-    read = load_inventory([tmp_path])
-    sent = parse_inventory({"inventory.yaml": merge_files([tmp_path], read.inventory)})
+    loaded = load_inventory([tmp_path])
+    sent = parse_inventory({"inventory.yaml": merge_files([tmp_path], loaded.inventory)})
     assert sent.workspace == "acme"
-    assert sent.inventory == read.inventory
+    assert sent.inventory == loaded.inventory

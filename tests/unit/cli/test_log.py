@@ -11,26 +11,26 @@ from foretell.settings import Settings
 
 
 @pytest.fixture(autouse=True)
-def as_before() -> Iterator[None]:
+def reset_logging() -> Iterator[None]:
     yield
     structlog.reset_defaults()
 
 
-def failing(token: str) -> None:
+def reject_token(token: str) -> None:
     raise ValueError(f"a token of {len(token)} characters is refused")
 
 
-@pytest.mark.parametrize("form", ["console", "json"])
+@pytest.mark.parametrize("log_format", ["console", "json"])
 def test_a_traceback_has_no_local_variables(
-    form: Literal["console", "json"], capsys: pytest.CaptureFixture[str]
+    log_format: Literal["console", "json"], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    configure_logging(Settings(log_format=form))
+    configure_logging(Settings(log_format=log_format))
     try:
-        failing("".join(["s3", "cr3t"]))
+        reject_token("".join(["s3", "cr3t"]))
     except ValueError:
         structlog.get_logger().warning("job.failed", exc_info=True)
     output = capsys.readouterr()
-    assert "in failing" in output.err
+    assert "in reject_token" in output.err
     assert "is refused" in output.err
     assert "s3cr3t" not in output.err + output.out
 
@@ -43,11 +43,13 @@ def test_logs_are_written_to_standard_error(capsys: pytest.CaptureFixture[str]) 
     assert "queue.lost" in output.err
 
 
-@pytest.mark.parametrize("form", ["console", "json"])
+@pytest.mark.parametrize("log_format", ["console", "json"])
 def test_logs_have_no_secret_settings_or_credentials(
-    form: Literal["console", "json"], capsys: pytest.CaptureFixture[str]
+    log_format: Literal["console", "json"], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    configure_logging(Settings.model_validate({"log_format": form, "github_token": "canary-71"}))
+    configure_logging(
+        Settings.model_validate({"log_format": log_format, "github_token": "canary-71"})
+    )
     error = ValueError("canary-71 is refused")
     structlog.get_logger().warning("job.failed", url="https://u:canary-72@host/", exc_info=error)
     structlog.get_logger().warning("job.failed", request="canary-71")

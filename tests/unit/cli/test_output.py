@@ -25,7 +25,7 @@ from tests.unit.formats.golden_plans import SCENARIOS
 from tests.unit.formats.manifests import config_map, diff
 
 
-def test_a_long_error_is_cut_in_the_table_and_complete_below_it(
+def test_a_long_error_is_truncated_in_the_table_and_complete_below_it(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     message = f"the chart needs {'this and ' * 20}that"
@@ -37,10 +37,10 @@ def test_a_long_error_is_cut_in_the_table_and_complete_below_it(
         )
         for name in ("eu", "us", "ap")
     ]
-    named = replace(
+    report = replace(
         RandomValues(1).report(), deployment_name="Web", tag="1", status=PlanStatus.COMPLETED
     )
-    write_reports([replace(named, targets=aggregate_targets(targets))], Output.TABLE)
+    write_reports([replace(report, targets=aggregate_targets(targets))], Output.TABLE)
     table, _, below = capsys.readouterr().out.partition("\n\n")
     rows = [line for line in table.splitlines() if "Error" in line or line.startswith(" ")]
     assert [row.count("the chart needs this") for row in rows] == [1, 1, 1]

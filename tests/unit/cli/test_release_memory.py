@@ -1,4 +1,4 @@
-"""A server returns memory between plans."""
+"""A server releases memory between plans."""
 
 import gc
 import weakref

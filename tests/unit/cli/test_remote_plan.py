@@ -8,11 +8,11 @@ from foretell.domain.plan import CommitRef
 
 
 def test_the_request_names_the_pull_request() -> None:
-    wanted = RemotePlanOptions(
+    options = RemotePlanOptions(
         "acme", "api", "v2", github=make_github_ref("shop/platform", "3f9c1d2", 12)
     )
     github = {"owner": "shop", "repo": "platform", "sha": "3f9c1d2", "prNumber": 12}
-    assert wanted.make_body() == {"tag": "v2", "github": github}
+    assert options.make_body() == {"tag": "v2", "github": github}
 
 
 def test_a_plan_needs_neither_a_commit_nor_a_pull_request() -> None:
@@ -24,7 +24,7 @@ def test_a_plan_needs_neither_a_commit_nor_a_pull_request() -> None:
 
 
 @pytest.mark.parametrize(
-    ("repo", "sha", "pr", "words"),
+    ("repo", "sha", "pr", "message"),
     [
         ("", "3f9c1d2", None, "need a --repo"),
         ("", "", 12, "need a --repo"),
@@ -34,7 +34,7 @@ def test_a_plan_needs_neither_a_commit_nor_a_pull_request() -> None:
     ],
 )
 def test_an_incomplete_github_reference_is_refused(
-    repo: str, sha: str, pr: int | None, words: str
+    repo: str, sha: str, pr: int | None, message: str
 ) -> None:
-    with pytest.raises(InvalidRequest, match=words):
+    with pytest.raises(InvalidRequest, match=message):
         make_github_ref(repo, sha, pr)

@@ -13,35 +13,35 @@ from foretell.cli.options import CommandExit
 from foretell.domain.errors import InvalidRequest
 
 SECRET = "Canary-77-of-the-mine"
-Ran = tuple[int, str, str]
+CommandResult = tuple[int, str, str]
 
 
-def document(**change: object) -> str:
+def make_plan_json(**change: object) -> str:
     entry = {"address": "x.a", "type": "x", "name": "a", "change": change}
     return json.dumps({"format_version": "1.2", "resource_changes": [entry], "planned_values": {}})
 
 
-DELETE = document(actions=["delete"], before={"password": SECRET, "n": 1}, after=None)
-NOTHING = document(actions=["no-op"], before={"n": 1}, after={"n": 1})
+DELETE = make_plan_json(actions=["delete"], before={"password": SECRET, "n": 1}, after=None)
+NO_CHANGES = make_plan_json(actions=["no-op"], before={"n": 1}, after={"n": 1})
 FAILED = json.dumps({**json.loads(DELETE), "errored": True})
 
 
 @pytest.fixture
 def foretell(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> Callable[..., Ran]:
+) -> Callable[..., CommandResult]:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path))
-    for name, text in {"delete": DELETE, "nothing": NOTHING, "failed": FAILED}.items():
+    for name, text in {"delete": DELETE, "nothing": NO_CHANGES, "failed": FAILED}.items():
         (tmp_path / f"{name}.json").write_text(text)
     (tmp_path / "key").write_bytes(b"k" * 32)
 
-    def run(*arguments: str) -> Ran:
+    def run(*arguments: str) -> CommandResult:
         code = 0
         try:
             tfplan.app(args=arguments, standalone_mode=False)
-        except CommandExit as ending:
-            code = ending.code
+        except CommandExit as error:
+            code = error.code
         output = capsys.readouterr()
         return code, output.out, output.err
 
@@ -148,12 +148,16 @@ def test_compare_exits_with_2_for_differences(foretell) -> None:
 
 
 def test_applies_masks_from_options(foretell, monkeypatch: pytest.MonkeyPatch) -> None:
-    Path("m.json").write_text(document(actions=["create"], after={"a": f"u:{SECRET}@h acct-12"}))
+    Path("m.json").write_text(
+        make_plan_json(actions=["create"], after={"a": f"u:{SECRET}@h acct-12"})
+    )
     monkeypatch.setenv("MY_DB_PASS", SECRET)
     stdout = foretell("show", "m.json", "--mask-env", "MY_DB_PASS", "--mask", r"acct-\d+")[1]
     assert 'a = "u:***@h ***"' in stdout
     monkeypatch.setenv("PIN", "4711")
-    Path("pin.json").write_text(document(actions=["create"], after={"a": 4711, "b": "x 4711"}))
+    Path("pin.json").write_text(
+        make_plan_json(actions=["create"], after={"a": 4711, "b": "x 4711"})
+    )
     assert "4711" not in foretell("show", "pin.json", "--mask-env", "PIN")[1]
     assert "NOT_SET is not set" in foretell("show", "m.json", "--mask-env", "NOT_SET")[2]
     assert SECRET not in foretell("show", "m.json", "--hide", "x.a")[1]

@@ -42,7 +42,7 @@ layers = st.recursive(
     lambda inner: st.dictionaries(keys, scalars | st.none() | inner, max_size=3),
     max_leaves=6,
 )
-# Without null, and each key either always a map or never one.
+# Layers without nulls, in which a key is either always a map or never a map.
 plain_layers = st.fixed_dictionaries(
     {},
     optional={
@@ -54,7 +54,7 @@ plain_layers = st.fixed_dictionaries(
 
 
 @given(layers)
-def test_one_layer_is_itself_without_what_it_removes(layer: dict[str, Any]) -> None:
+def test_merging_a_single_layer_only_removes_nulls(layer: dict[str, Any]) -> None:
     def remove_nulls(value: Any) -> Any:
         if not isinstance(value, Mapping):
             return value
@@ -112,13 +112,13 @@ def test_maps_are_merged_deep_lists_replaced_and_null_removes() -> None:
 RESOURCE = Resource(ResourceId("r"), "eu-1", "eu-1", metadata={"tier": "prod"})
 
 
-def by_text(text: str, scope: Mapping[str, Any]) -> bool:
-    """A selector here is the tier it wants; "" matches all."""
+def matches_tier(text: str, scope: Mapping[str, Any]) -> bool:
+    """Treat the selector as the name of a tier. An empty selector matches every resource."""
     return not text or scope["resource"]["metadata"]["tier"] == text
 
 
-def resolved(definition: Variable, resource: Resource = RESOURCE) -> Any:
-    return resolve_variables([definition], resource, by_text)[definition.key]
+def resolve_variable(definition: Variable, resource: Resource = RESOURCE) -> Any:
+    return resolve_variables([definition], resource, matches_tier)[definition.key]
 
 
 values = st.lists(
@@ -133,41 +133,39 @@ values = st.lists(
 
 
 @given(values, st.booleans())
-def test_the_matching_value_of_highest_priority_wins_and_a_tie_has_no_winner(
-    given_values: list[VariableValue], has_default: bool
+def test_the_matching_value_of_highest_priority_wins_and_a_tie_is_an_error(
+    candidates: list[VariableValue], has_default: bool
 ) -> None:
-    definition = Variable("size", tuple(given_values), "default", has_default)
-    fitting = [
-        given_value for given_value in given_values if given_value.resource_selector in ("", "prod")
-    ]
-    top = max((value.priority for value in fitting), default=None)
-    best = [value for value in fitting if value.priority == top]
+    definition = Variable("size", tuple(candidates), "default", has_default)
+    matching = [value for value in candidates if value.resource_selector in ("", "prod")]
+    top_priority = max((value.priority for value in matching), default=None)
+    best = [value for value in matching if value.priority == top_priority]
     if len(best) == 1:
-        assert resolved(definition) == best[0].value
+        assert resolve_variable(definition) == best[0].value
     elif not best and has_default:
-        assert resolved(definition) == "default"
+        assert resolve_variable(definition) == "default"
     else:
         with pytest.raises(InvalidRequest, match="'size'"):
-            resolved(definition)
+            resolve_variable(definition)
 
 
 @given(values)
-def test_the_resources_own_value_beats_all(given_values: list[VariableValue]) -> None:
-    own = Resource(ResourceId("r"), "eu-1", "eu-1", variables={"size": None})
-    assert resolved(Variable("size", tuple(given_values)), own) is None
+def test_a_value_on_the_resource_takes_precedence(candidates: list[VariableValue]) -> None:
+    resource = Resource(ResourceId("r"), "eu-1", "eu-1", variables={"size": None})
+    assert resolve_variable(Variable("size", tuple(candidates)), resource) is None
 
 
 def test_null_is_a_valid_value_and_default() -> None:
-    assert resolved(Variable("size", (VariableValue(None),), "default", True)) is None
-    assert resolved(Variable("size", (), None, True)) is None
+    assert resolve_variable(Variable("size", (VariableValue(None),), "default", True)) is None
+    assert resolve_variable(Variable("size", (), None, True)) is None
     with pytest.raises(InvalidRequest, match="has no value"):
-        resolved(Variable("size"))
+        resolve_variable(Variable("size"))
 
 
 def test_a_tie_names_both_selectors() -> None:
     tied = Variable("size", (VariableValue(1, "prod", 2), VariableValue(2, "", 2)))
     with pytest.raises(InvalidRequest, match=r"prod and \(all resources\)"):
-        resolved(tied)
+        resolve_variable(tied)
 
 
 def test_a_side_separates_the_config_of_the_request_from_the_inventory() -> None:
@@ -176,7 +174,7 @@ def test_a_side_separates_the_config_of_the_request_from_the_inventory() -> None
     )
     target = Target(Environment(EnvironmentId("e"), "production"), RESOURCE)
     agent = AgentSpec(AgentId("a"), "agent", "scripted", {"a": "agent", "b": "agent", "c": "agent"})
-    side = SideBuilder(deployment, by_text).build_side(
+    side = SideBuilder(deployment, matches_tier).build_side(
         target, agent, Version("v1"), request_config={"c": "request"}
     )
     assert side.agent_config == {"a": "agent", "b": "deployment", "c": "deployment"}
@@ -186,7 +184,7 @@ def test_a_side_separates_the_config_of_the_request_from_the_inventory() -> None
 def test_templates_see_the_version_under_both_of_its_names() -> None:
     target = Target(Environment(EnvironmentId("e"), "production"), RESOURCE)
     agent = AgentSpec(AgentId("a"), "agent", "scripted")
-    side = SideBuilder(Deployment(DeploymentId("d"), "web", "Web"), by_text).build_side(
+    side = SideBuilder(Deployment(DeploymentId("d"), "web", "Web"), matches_tier).build_side(
         target, agent, Version("v1"), variables={"x": 1}
     )
     variables = side.build_template_variables()
@@ -198,16 +196,16 @@ def test_templates_see_the_version_under_both_of_its_names() -> None:
 def test_a_context_uses_the_side_that_exists() -> None:
     target = Target(Environment(EnvironmentId("e"), "production"), RESOURCE)
     agent = AgentSpec(AgentId("a"), "agent", "scripted")
-    scope = SideBuilder(Deployment(DeploymentId("d"), "web", "Web"), by_text)
-    old, new = (scope.build_side(target, agent, Version(tag)) for tag in ("v1", "v2"))
+    builder = SideBuilder(Deployment(DeploymentId("d"), "web", "Web"), matches_tier)
+    old, new = (builder.build_side(target, agent, Version(tag)) for tag in ("v1", "v2"))
 
-    def context(proposed: Any, current: Any) -> DispatchContext:
+    def make_context(proposed: Any, current: Any) -> DispatchContext:
         ref = AgentRef(agent.id, agent.name, agent.type)
         return DispatchContext(
             InvocationId("i"), PlanId("p"), WorkspaceId("w"), ref, proposed, current
         )
 
-    assert context(new, old).side is new
-    assert context(None, old).side is old
+    assert make_context(new, old).side is new
+    assert make_context(None, old).side is old
     with pytest.raises(InvalidRequest):
-        _ = context(None, None).side
+        _ = make_context(None, None).side

@@ -32,7 +32,7 @@ APPROXIMATE = DiffLimits(max_cells=0, block_lines=2)
 LIMITS = st.sampled_from([DiffLimits(), APPROXIMATE])
 
 
-def common_length(old: Sequence[str], new: Sequence[str]) -> int:
+def count_common_lines(old: Sequence[str], new: Sequence[str]) -> int:
     """Return the length of a longest common subsequence, by the simplest algorithm."""
     row = [0] * (len(new) + 1)
     for line in old:
@@ -60,7 +60,7 @@ def test_diff_turns_current_into_proposed(
 @given(TEXTS, TEXTS)
 def test_diff_is_the_smallest(current: str, proposed: str) -> None:
     old, new = split_lines(current), split_lines(proposed)
-    common = common_length(old, new)
+    common = count_common_lines(old, new)
 
     diff = diff_texts(current, proposed)
 
@@ -70,7 +70,7 @@ def test_diff_is_the_smallest(current: str, proposed: str) -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_diff_of_long_texts_with_unique_lines_is_the_smallest(seed: int) -> None:
-    """Few equal pairs on long sides use another algorithm than many."""
+    """Long texts with few pairs of equal lines use a different algorithm."""
     random = Random(seed)
     old = [f"{random.randrange(20_000)}" for _ in range(6_000)]
     new = sorted(old, key=lambda line: int(line) // random.randrange(1, 40))
@@ -93,13 +93,13 @@ def test_counts_match_the_lines_of_the_diff(
 
 @given(TEXTS, TEXTS)
 def test_swapping_the_sides_swaps_the_counts(current: str, proposed: str) -> None:
-    forward, back = diff_texts(current, proposed), diff_texts(proposed, current)
+    forward, backward = diff_texts(current, proposed), diff_texts(proposed, current)
 
-    assert (forward.additions, forward.deletions) == (back.deletions, back.additions)
+    assert (forward.additions, forward.deletions) == (backward.deletions, backward.additions)
 
 
 @given(TEXTS, TEXTS)
-def test_blocks_cover_both_sides_by_turns(current: str, proposed: str) -> None:
+def test_blocks_alternate_and_cover_both_sides(current: str, proposed: str) -> None:
     old, new = split_lines(current), split_lines(proposed)
     blocks = list(compare_lines(old, new))
     assert [i for block in blocks for i in block.current] == list(range(len(old)))
@@ -111,7 +111,7 @@ def test_blocks_cover_both_sides_by_turns(current: str, proposed: str) -> None:
         assert not block.equal or lines == [new[j] for j in block.proposed]
 
 
-def test_diff_looks_like_that_of_git() -> None:
+def test_diff_has_the_format_of_git() -> None:
     current = "a\nb\nc\nd\ne\nf\ng\nh\ni\nj\nk"
     proposed = "a\nB\nc\nd\ne\nf\ng\nh\ni\nj\nk\n"
 
@@ -125,7 +125,7 @@ def test_diff_looks_like_that_of_git() -> None:
 
 
 @pytest.mark.parametrize(
-    ("current", "proposed", "context", "head"),
+    ("current", "proposed", "context", "header"),
     [
         ("", "a\n", 3, "@@ -0,0 +1 @@"),
         ("a\nb\n", "", 3, "@@ -1,2 +0,0 @@"),
@@ -134,17 +134,17 @@ def test_diff_looks_like_that_of_git() -> None:
     ],
 )
 def test_empty_range_names_the_line_before_it(
-    current: str, proposed: str, context: int, head: str
+    current: str, proposed: str, context: int, header: str
 ) -> None:
-    assert diff_texts(current, proposed, context=context).text.split("\n")[2] == head
+    assert diff_texts(current, proposed, context=context).text.split("\n")[2] == header
 
 
 def test_changes_share_a_hunk_up_to_twice_the_context() -> None:
-    def hunks(gap: int) -> int:
+    def count_hunks(gap: int) -> int:
         between = "".join(f"{line}\n" for line in range(gap))
         return diff_texts(f"a\n{between}b\n", f"A\n{between}B\n", context=3).text.count("@@ -")
 
-    assert (hunks(6), hunks(7)) == (1, 2)
+    assert (count_hunks(6), count_hunks(7)) == (1, 2)
 
 
 def test_inserted_document_begins_with_its_separator() -> None:
@@ -163,7 +163,7 @@ def test_inserted_list_item_is_in_one_piece() -> None:
     assert diff.text.split("\n")[3:] == ["+  - name: b", "+    value: 1", ""]
 
 
-def test_approximate_diff_says_so() -> None:
+def test_approximate_diff_is_marked() -> None:
     old = "".join(f"{line % 7}\n" for line in range(100))
     new = "".join(f"{line % 5}\n" for line in range(100))
 
@@ -186,7 +186,7 @@ def test_texts_over_the_limits_differ_without_a_diff(limits: DiffLimits) -> None
     assert (diff.additions, diff.deletions, diff.approximate) == (2, 1, True)
 
 
-def test_other_order_over_the_limits_is_a_change() -> None:
+def test_reordering_over_the_limits_is_a_change() -> None:
     diff = diff_texts("a\nb\n", "b\na\n", limits=DiffLimits(max_bytes=1))
 
     assert diff.additions

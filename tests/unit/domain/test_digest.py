@@ -34,7 +34,7 @@ VALUES = st.recursive(
 )
 
 
-def told_apart(value: object) -> object:
+def tag_with_types(value: object) -> object:
     """Return a value that differs for 1, True and 1.0, which are equal in Python."""
     match value:
         case None | bool() | str() | bytes():
@@ -42,9 +42,9 @@ def told_apart(value: object) -> object:
         case int() | float() | Decimal():
             return ("number", str(value))
         case Mapping():
-            return {key: told_apart(member) for key, member in value.items()}
+            return {key: tag_with_types(member) for key, member in value.items()}
         case list() | tuple():
-            return [told_apart(member) for member in value]
+            return [tag_with_types(member) for member in value]
         case _:
             raise AssertionError(value)
 
@@ -53,20 +53,20 @@ def told_apart(value: object) -> object:
 def test_digests_are_equal_exactly_if_the_parts_are(
     first: list[object], second: list[object]
 ) -> None:
-    same = told_apart(first) == told_apart(second)
+    is_equal = tag_with_types(first) == tag_with_types(second)
 
-    assert (digest("v1", *first) == digest("v1", *second)) is same
-    assert (digest_with_key("v1", KEY, *first) == digest_with_key("v1", KEY, *second)) is same
+    assert (digest("v1", *first) == digest("v1", *second)) is is_equal
+    assert (digest_with_key("v1", KEY, *first) == digest_with_key("v1", KEY, *second)) is is_equal
 
 
 @given(st.text("ab:1s", max_size=8), st.integers(0, 8), st.integers(0, 8))
 def test_moving_a_boundary_changes_the_digest(text: str, first: int, second: int) -> None:
-    def parts(cut: int) -> tuple[str, str]:
+    def split_text(cut: int) -> tuple[str, str]:
         return text[:cut], text[cut:]
 
-    same = parts(first) == parts(second)
+    is_equal = split_text(first) == split_text(second)
 
-    assert (digest("v1", *parts(first)) == digest("v1", *parts(second))) is same
+    assert (digest("v1", *split_text(first)) == digest("v1", *split_text(second))) is is_equal
 
 
 @given(st.dictionaries(TEXTS, VALUES, max_size=6), st.randoms(use_true_random=False))
@@ -130,10 +130,10 @@ def test_the_scheme_is_part_of_the_digest() -> None:
 def test_the_encoding_never_changes_unnoticed() -> None:
     """New digests are compared with stored ones, so another encoding needs another scheme."""
     value = {"b": [None, True, False, -1, 1.5, Decimal("1E+2")], "a": "é", "": b"\x00"}
-    written = b"m3:s0:b1:\x00s1:as2:\xc3\xa9s1:bl6:ntf#2:-1#3:1.5#4:1E+2"
-    message = b"l2:s2:v1" + written
+    encoded = b"m3:s0:b1:\x00s1:as2:\xc3\xa9s1:bl6:ntf#2:-1#3:1.5#4:1E+2"
+    message = b"l2:s2:v1" + encoded
 
-    assert encode_canonically(value) == written
+    assert encode_canonically(value) == encoded
     assert digest("v1", value) == f"v1:{hashlib.sha256(message).hexdigest()}"
     assert digest_with_key("v1", KEY, value) == (
         f"v1:{hmac.new(KEY, message, hashlib.sha256).hexdigest()}"
@@ -149,10 +149,10 @@ def test_another_key_gives_another_digest() -> None:
 def test_a_short_key_is_refused_and_not_shown(length: int) -> None:
     key = (b"canary" * 6)[:length]
 
-    with pytest.raises(InvalidRequest, match=f"{length} bytes, at least 32") as refused:
+    with pytest.raises(InvalidRequest, match=f"{length} bytes, at least 32") as caught:
         digest_with_key("v1", key, "x")
 
-    assert "canary" not in str(refused.value)
+    assert "canary" not in str(caught.value)
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""What a change can do decides its place in a report."""
+"""The impact of a change determines its rank in a report."""
 
 from dataclasses import replace
 
@@ -9,7 +9,7 @@ from foretell.domain.impact import assess_change, determine_impact, list_new_ima
 from foretell.domain.result import KEPT_TAG, Action, Impact, ResourceChange
 
 
-def update(kind: str, before: str, after: str, *tags: str) -> ResourceChange:
+def make_update(kind: str, before: str, after: str, *tags: str) -> ResourceChange:
     diff = diff_texts(before, after).text
     return assess_change(ResourceChange(kind, "x", Action.MODIFY, diff=diff, tags=tags))
 
@@ -41,41 +41,49 @@ def test_a_delete_ranks_by_what_is_lost(kind: str, impact: Impact) -> None:
     ("change", "impact", "summary"),
     [
         (
-            update("Deployment", "spec:\n  replicas: 3\n", "spec:\n  replicas: 1\n"),
+            make_update("Deployment", "spec:\n  replicas: 3\n", "spec:\n  replicas: 1\n"),
             Impact.WORKLOAD,
             "replicas 3 → 1",
         ),
         (
-            update("Deployment", "spec:\n  a: 1\n  image: x:1\n", "spec:\n  a: 2\n  image: x:2\n"),
+            make_update(
+                "Deployment", "spec:\n  a: 1\n  image: x:1\n", "spec:\n  a: 2\n  image: x:2\n"
+            ),
             Impact.IMAGE,
             "image x:1 → x:2 and 1 more",
         ),
         (
-            update("NetworkPolicy", "spec:\n  cidr: 10.0.0.0/8\n", "spec:\n  cidr: 0.0.0.0/0\n"),
+            make_update(
+                "NetworkPolicy", "spec:\n  cidr: 10.0.0.0/8\n", "spec:\n  cidr: 0.0.0.0/0\n"
+            ),
             Impact.ACCESS,
             "cidr 10.0.0.0/8 → 0.0.0.0/0",
         ),
         (
-            update("Service", "spec:\n  type: ClusterIP\n", "spec:\n  type: LoadBalancer\n"),
+            make_update("Service", "spec:\n  type: ClusterIP\n", "spec:\n  type: LoadBalancer\n"),
             Impact.ACCESS,
             "type ClusterIP → LoadBalancer",
         ),
         (
-            update("ConfigMap", "metadata:\n  labels:\n    v: 1\n", "metadata:\n  labels: {}\n"),
+            make_update(
+                "ConfigMap", "metadata:\n  labels:\n    v: 1\n", "metadata:\n  labels: {}\n"
+            ),
             Impact.METADATA,
             "v 1 → none",
         ),
         (
-            update("aws_sqs_queue", 'tags = {\n  git = "a"\n}\n', 'tags = {\n  git = "b"\n}\n'),
+            make_update(
+                "aws_sqs_queue", 'tags = {\n  git = "a"\n}\n', 'tags = {\n  git = "b"\n}\n'
+            ),
             Impact.METADATA,
             "git a → b",
         ),
         (
-            update("Secret", "key: (sensitive value)\n", "key: (sensitive value, changed)\n"),
+            make_update("Secret", "key: (sensitive value)\n", "key: (sensitive value, changed)\n"),
             Impact.CONFIGURATION,
             "key changes",
         ),
-        (update("Job", "a: 1\n", "a: 2\n", "hook: test"), Impact.HOOK, "a 1 → 2"),
+        (make_update("Job", "a: 1\n", "a: 2\n", "hook: test"), Impact.HOOK, "a 1 → 2"),
     ],
 )
 def test_an_update_ranks_by_its_fields(
@@ -101,23 +109,26 @@ def test_a_change_of_another_agent_has_a_rank() -> None:
 )
 def test_lists_new_images(before: str, after: str, images: str) -> None:
     sides = (f"containers:\n- image: {image}\n  name: c\n" for image in (before, after))
-    assert [*list_new_images(update("Deployment", *sides))] == [images]
+    assert [*list_new_images(make_update("Deployment", *sides))] == [images]
 
 
 def test_lists_images_in_arguments() -> None:
     sides = (f"args:\n- --sidecar=quay.io/a/reloader:v{number}\n" for number in (1, 2))
-    assert [*list_new_images(update("Deployment", *sides))] == ["reloader v1 → v2"]
+    assert [*list_new_images(make_update("Deployment", *sides))] == ["reloader v1 → v2"]
 
 
 def test_an_annotation_that_opens_an_ingress_is_not_metadata() -> None:
     text = "metadata:\n  annotations:\n    nginx.ingress.kubernetes.io/whitelist-source-range: {}\n"
-    assert update("Ingress", *map(text.format, ("10.0.0.0/8", "0.0.0.0/0"))).impact is Impact.ACCESS
+    assert (
+        make_update("Ingress", *map(text.format, ("10.0.0.0/8", "0.0.0.0/0"))).impact
+        is Impact.ACCESS
+    )
 
 
 def test_a_version_that_is_no_longer_served_outranks_many_schema_changes() -> None:
     schema = "".join(f"      field{number}: {{0}}\n" for number in range(1_100))
     text = f"spec:\n  versions:\n  - name: v1\n    schema:\n{schema}    served: {{0}}\n"
-    change = update("CustomResourceDefinition", text.format("true"), text.format("false"))
+    change = make_update("CustomResourceDefinition", text.format("true"), text.format("false"))
     assert change.impact is Impact.CONFIGURATION
     assert change.summary.startswith("served true → false")
 
@@ -147,7 +158,7 @@ def test_a_regenerated_config_map_is_not_a_deletion() -> None:
 )
 def test_metadata_with_an_effect_is_not_minor(key: str, impact: Impact) -> None:
     sides = (f"metadata:\n  annotations:\n    {key}: {value}\n" for value in "ab")
-    assert update("Thing", *sides).impact is impact
+    assert make_update("Thing", *sides).impact is impact
 
 
 @pytest.mark.parametrize(
@@ -164,11 +175,13 @@ def test_metadata_with_an_effect_is_not_minor(key: str, impact: Impact) -> None:
 )
 def test_a_label_does_not_hide_another_field(before: str, after: str, summary: str) -> None:
     text = "metadata:\n  labels:\n    v: {}\n{}\n"
-    change = update("NetworkPolicy", text.format(1, before), text.format(2, after))
+    change = make_update("NetworkPolicy", text.format(1, before), text.format(2, after))
     assert (change.impact, change.summary) == (Impact.ACCESS, summary)
 
 
 def test_new_load_balancers_and_the_permissions_of_hooks_rank_as_access() -> None:
     diff = diff_texts("", "spec:\n  type: LoadBalancer\n").text
     assert determine_impact(ResourceChange("Service", "x", Action.ADD, diff=diff)) is Impact.ACCESS
-    assert update("ClusterRole", "a: 1\n", "a: 2\n", "hook: pre-upgrade").impact is Impact.ACCESS
+    assert (
+        make_update("ClusterRole", "a: 1\n", "a: 2\n", "hook: pre-upgrade").impact is Impact.ACCESS
+    )

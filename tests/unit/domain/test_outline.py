@@ -1,4 +1,4 @@
-"""Where the lines of a diff are, and which fields they change."""
+"""The paths of the fields that a diff changes."""
 
 import pytest
 from hypothesis import given
@@ -74,11 +74,11 @@ def test_finds_the_path_of_a_changed_field(
     assert [*find_changed_fields(diff.text)] == [FieldChange(*field)]
 
 
-def test_the_head_of_a_hunk_says_where_it_is() -> None:
+def test_a_hunk_header_has_the_field_path() -> None:
     diff = diff_texts(DEPLOYMENT, DEPLOYMENT.replace("768Mi", "1Gi"), context=1).text
     assert f"@@ -16,3 +16,3 @@ {CONTAINERS}[web].resources.limits\n" in diff
-    at_the_top = diff_texts("a: 1\nb: 2\n", "a: 1\nb: 3\n").text
-    assert "@@ -1,2 +1,2 @@\n" in at_the_top
+    top_level_diff = diff_texts("a: 1\nb: 2\n", "a: 1\nb: 3\n").text
+    assert "@@ -1,2 +1,2 @@\n" in top_level_diff
 
 
 def test_follows_a_hunk_that_leaves_an_element() -> None:
@@ -94,7 +94,7 @@ LINES = st.lists(st.text(alphabet=' -:={}["]a.\\\n', max_size=12), max_size=12)
 
 
 @given(LINES, LINES)
-def test_reads_every_text(before: list[str], after: list[str]) -> None:
+def test_handles_arbitrary_text(before: list[str], after: list[str]) -> None:
     diff = diff_texts("\n".join(before), "\n".join(after)).text
     for field in find_changed_fields(diff):
         assert field.before != field.after or (field.before and field.is_partial)

@@ -20,16 +20,16 @@ from foretell.domain.summary import describe_overrides, summarize
 from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from tests.random_reports import RandomValues
 
-AT = datetime(2026, 1, 1, tzinfo=UTC)
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
 NAMES = st.lists(st.sampled_from(["kim", "Kim", " kim ", "lee", "ann"]), max_size=5)
 
 
-def by(*names: str) -> tuple[Override, ...]:
-    return tuple(Override(name, "planned", AT) for name in names)
+def make_overrides(*names: str) -> tuple[Override, ...]:
+    return tuple(Override(name, "planned", NOW) for name in names)
 
 
 @pytest.mark.parametrize(
-    ("terms", "names", "enough"),
+    ("requirement", "names", "is_sufficient"),
     [
         (OverrideRequirement("admin"), (), False),
         (OverrideRequirement("admin"), ("kim",), True),
@@ -41,16 +41,20 @@ def by(*names: str) -> tuple[Override, ...]:
         (OverrideRequirement("", 1), ("kim", "lee"), False),
     ],
 )
-def test_it_takes_as_many_distinct_people_as_the_policy_says(
-    terms: OverrideRequirement, names: tuple[str, ...], enough: bool
+def test_an_override_needs_the_required_number_of_distinct_users(
+    requirement: OverrideRequirement, names: tuple[str, ...], is_sufficient: bool
 ) -> None:
-    assert is_overridden(terms, by(*names)) is enough
+    assert is_overridden(requirement, make_overrides(*names)) is is_sufficient
 
 
 @given(NAMES)
 def test_two_overrides_of_one_person_count_once(names: list[str]) -> None:
-    assert len(list_overriders(by(*names))) == len({name.strip().lower() for name in names})
-    assert list_overriders(by(*names, *names)) == list_overriders(by(*names))
+    assert len(list_overriders(make_overrides(*names))) == len(
+        {name.strip().lower() for name in names}
+    )
+    assert list_overriders(make_overrides(*names, *names)) == list_overriders(
+        make_overrides(*names)
+    )
 
 
 @given(st.integers(0, 10_000), NAMES)
@@ -69,16 +73,18 @@ def test_an_overridden_denial_stays_visible(seed: int, names: list[str]) -> None
     )
     before = summarize(aggregate_targets(targets))
     after = summarize(
-        aggregate_targets(add_overrides(targets, [PlanOverride(o, "p", "r") for o in by(*names)]))
+        aggregate_targets(
+            add_overrides(targets, [PlanOverride(o, "p", "r") for o in make_overrides(*names)])
+        )
     )
-    enough = len(list_overriders(by(*names))) >= 2
+    is_sufficient = len(list_overriders(make_overrides(*names))) >= 2
     assert (after.violations, after.validation_errors) == (before.violations, 0)
-    assert after.blocking == (0 if enough else before.blocking)
-    assert after.overridden == (before.violations if enough else 0)
+    assert after.blocking == (0 if is_sufficient else before.blocking)
+    assert after.overridden == (before.violations if is_sufficient else 0)
 
 
 def test_an_override_applies_to_one_rule_and_target() -> None:
-    (override,) = by("kim")
+    (override,) = make_overrides("kim")
     everywhere = PlanOverride(override, "p", "r")
     on_target = replace(everywhere, target_id=TargetId("t"))
     assert everywhere.applies_to("p", "r", TargetId("t"))
@@ -91,15 +97,21 @@ def test_an_override_applies_to_one_rule_and_target() -> None:
 
 @pytest.mark.parametrize("status", [VerdictStatus.ERRORED, VerdictStatus.PASSED])
 def test_only_denials_can_be_overridden(status: VerdictStatus) -> None:
-    verdict = Verdict("p", "r", status, terms=OverrideRequirement("admin"), overrides=by("kim"))
+    verdict = Verdict(
+        "p", "r", status, terms=OverrideRequirement("admin"), overrides=make_overrides("kim")
+    )
     assert verdict.overridden_by == ()
     assert verdict.blocks is (status is VerdictStatus.ERRORED)
 
 
-def test_override_words_name_people_and_missing_approvals() -> None:
+def test_the_description_names_users_and_missing_approvals() -> None:
     verdict = Verdict(
-        "p", "r", VerdictStatus.DENIED, terms=OverrideRequirement("admin", 2), overrides=by("kim")
+        "p",
+        "r",
+        VerdictStatus.DENIED,
+        terms=OverrideRequirement("admin", 2),
+        overrides=make_overrides("kim"),
     )
     assert describe_overrides(verdict) == "override by 1 of 2, still in force: kim: planned"
-    both = replace(verdict, overrides=by("kim", "lee"))
+    both = replace(verdict, overrides=make_overrides("kim", "lee"))
     assert describe_overrides(both) == "overridden by kim: planned; lee: planned"

@@ -1,4 +1,4 @@
-"""Which job agent of the proposed inventory continues which one of the current inventory."""
+"""Pairing the job agents of the proposed inventory with those of the current inventory."""
 
 from collections.abc import Sequence
 
@@ -7,12 +7,14 @@ from foretell.domain.plan import AgentId
 from foretell.domain.target import pair_agents
 
 
-def agent(name: str, type: str = "helm", **config: str) -> AgentSpec:
+def make_agent(name: str, type: str = "helm", **config: str) -> AgentSpec:
     return AgentSpec(AgentId(f"id of {name}"), name, type, config)
 
 
-def pairs(proposed: Sequence[AgentSpec], current: Sequence[AgentSpec]) -> list[tuple[str, str]]:
-    """The names of each pair, "" for no agent and "?" for an unclear one."""
+def list_pairs(
+    proposed: Sequence[AgentSpec], current: Sequence[AgentSpec]
+) -> list[tuple[str, str]]:
+    """Return the names of each pair: "" for no agent, "?" for an ambiguous one."""
     return [
         (
             pair.proposed.name if pair.proposed else "",
@@ -22,35 +24,37 @@ def pairs(proposed: Sequence[AgentSpec], current: Sequence[AgentSpec]) -> list[t
     ]
 
 
-def test_an_agent_continues_its_namesake() -> None:
-    before = [agent("a", chart="x"), agent("b", chart="y")]
-    after = [agent("a", chart="y"), agent("b", chart="x")]
-    assert pairs(after, before) == [("a", "a"), ("b", "b")]
+def test_agents_with_the_same_name_are_paired() -> None:
+    before = [make_agent("a", chart="x"), make_agent("b", chart="y")]
+    after = [make_agent("a", chart="y"), make_agent("b", chart="x")]
+    assert list_pairs(after, before) == [("a", "a"), ("b", "b")]
 
 
-def test_a_renamed_agent_continues_the_old_one_even_if_its_config_changes() -> None:
-    assert pairs([agent("new")], [agent("old")]) == [("new", "old")]
-    assert pairs([agent("new", chart="y")], [agent("old", chart="x")]) == [("new", "old")]
+def test_a_renamed_agent_is_paired_even_if_its_config_changes() -> None:
+    assert list_pairs([make_agent("new")], [make_agent("old")]) == [("new", "old")]
+    assert list_pairs([make_agent("new", chart="y")], [make_agent("old", chart="x")]) == [
+        ("new", "old")
+    ]
 
 
-def test_agents_with_the_config_of_a_split_or_merged_agent_change_nothing() -> None:
-    single, two = [agent("all")], [agent("eu"), agent("us")]
-    assert pairs(two, single) == [("eu", "all"), ("us", "all")]
-    assert pairs(single, two) == [("all", "eu")]
+def test_split_or_merged_agents_with_the_same_config_are_paired() -> None:
+    single, two = [make_agent("all")], [make_agent("eu"), make_agent("us")]
+    assert list_pairs(two, single) == [("eu", "all"), ("us", "all")]
+    assert list_pairs(single, two) == [("all", "eu")]
 
 
-def test_an_agent_is_new_or_removed_only_if_no_other_can_be_the_same() -> None:
-    both = [agent("app", chart="x"), agent("extras", chart="y")]
-    assert pairs(both, both[:1]) == [("app", "app"), ("extras", "")]
-    assert pairs(both[:1], both) == [("app", "app"), ("", "extras")]
+def test_an_agent_is_new_or_removed_only_if_it_has_no_possible_match() -> None:
+    both = [make_agent("app", chart="x"), make_agent("extras", chart="y")]
+    assert list_pairs(both, both[:1]) == [("app", "app"), ("extras", "")]
+    assert list_pairs(both[:1], both) == [("app", "app"), ("", "extras")]
 
 
-def test_an_agent_of_another_type_is_compared_with_nothing() -> None:
-    assert pairs([agent("a", "argo-cd")], [agent("a", "helm")]) == [("a", "?")]
+def test_agents_of_different_types_are_not_paired() -> None:
+    assert list_pairs([make_agent("a", "argo-cd")], [make_agent("a", "helm")]) == [("a", "?")]
 
 
-def test_several_agents_that_all_changed_are_not_guessed() -> None:
-    after = [agent("c", chart="3"), agent("d", chart="4")]
-    assert pairs(after, [agent("a", chart="1")]) == [("c", "?"), ("d", "?")]
-    (pair, _) = pair_agents(after, [agent("a", chart="1")])
+def test_several_agents_that_all_changed_are_not_paired() -> None:
+    after = [make_agent("c", chart="3"), make_agent("d", chart="4")]
+    assert list_pairs(after, [make_agent("a", chart="1")]) == [("c", "?"), ("d", "?")]
+    (pair, _) = pair_agents(after, [make_agent("a", chart="1")])
     assert pair.unpaired == "a (helm) -> c (helm), d (helm)"

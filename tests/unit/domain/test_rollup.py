@@ -35,13 +35,13 @@ def test_how_flags_are_grouped_does_not_matter(groups: list[list[bool | None]]) 
 
 
 @given(st.lists(flags, max_size=6), st.randoms())
-def test_the_order_of_flags_does_not_matter(given_flags: list[bool | None], random: Random) -> None:
-    shuffled = sorted(given_flags, key=lambda _: random.random())
-    assert aggregate_has_changes(shuffled) is aggregate_has_changes(given_flags)
+def test_the_order_of_flags_does_not_matter(values: list[bool | None], random: Random) -> None:
+    shuffled = sorted(values, key=lambda _: random.random())
+    assert aggregate_has_changes(shuffled) is aggregate_has_changes(values)
 
 
 @pytest.mark.parametrize(
-    ("first", "second", "both"),
+    ("first", "second", "expected"),
     [
         (True, True, True),
         (True, None, True),
@@ -52,10 +52,10 @@ def test_the_order_of_flags_does_not_matter(given_flags: list[bool | None], rand
     ],
 )
 def test_unknown_is_neither_true_nor_false(
-    first: bool | None, second: bool | None, both: bool | None
+    first: bool | None, second: bool | None, expected: bool | None
 ) -> None:
-    assert aggregate_has_changes([first, second]) is both
-    assert aggregate_has_changes([second, first]) is both
+    assert aggregate_has_changes([first, second]) is expected
+    assert aggregate_has_changes([second, first]) is expected
 
 
 @given(st.lists(statuses, max_size=4))
@@ -83,20 +83,18 @@ def test_a_target_with_a_computing_agent_is_computing(others: list[Status]) -> N
 @given(seeds)
 def test_an_agent_without_all_results_never_means_no_changes(seed: int) -> None:
     state = RandomValues(seed).invocation()
-    rolled = aggregate_agent(state)
-    if rolled.status is not Status.COMPLETED or not state.results:
-        assert rolled.has_changes is not False
+    rollup = aggregate_agent(state)
+    if rollup.status is not Status.COMPLETED or not state.results:
+        assert rollup.has_changes is not False
     if any(result.has_changes is None for result in state.results):
-        assert rolled.has_changes is not False
+        assert rollup.has_changes is not False
 
 
 @given(seeds)
-def test_a_target_has_no_changes_only_if_every_result_has_none(
-    seed: int,
-) -> None:
+def test_a_target_has_no_changes_only_if_every_result_has_none(seed: int) -> None:
     target = RandomValues(seed).target()
-    rolled = aggregate_target(target)
-    proven = bool(target.invocations) and all(
+    rollup = aggregate_target(target)
+    is_unchanged = bool(target.invocations) and all(
         invocation.status is Status.COMPLETED
         and invocation.results
         and all(
@@ -105,43 +103,46 @@ def test_a_target_has_no_changes_only_if_every_result_has_none(
         )
         for invocation in target.invocations
     )
-    assert (rolled.has_changes is False) is proven
+    assert (rollup.has_changes is False) is is_unchanged
 
 
 @given(seeds)
 def test_a_change_in_one_result_is_never_lost(seed: int) -> None:
     target = RandomValues(seed).target()
-    saw = any(
+    has_changes = any(
         result.has_changes for invocation in target.invocations for result in invocation.results
     )
-    assert (aggregate_target(target).has_changes is True) is saw
+    assert (aggregate_target(target).has_changes is True) is has_changes
 
 
 @given(seeds)
-def test_the_order_of_agents_does_not_matter(
-    seed: int,
-) -> None:
+def test_the_order_of_agents_does_not_matter(seed: int) -> None:
     target = RandomValues(seed).target()
     forward = aggregate_target(target)
-    back = aggregate_target(replace(target, invocations=target.invocations[::-1]))
+    backward = aggregate_target(replace(target, invocations=target.invocations[::-1]))
     assert (forward.status, forward.settled, forward.has_changes) == (
-        back.status,
-        back.settled,
-        back.has_changes,
+        backward.status,
+        backward.settled,
+        backward.has_changes,
     )
 
 
 @given(seeds)
 def test_a_target_has_the_reason_of_its_worst_agent(seed: int) -> None:
     target = RandomValues(seed).target()
-    rolled = aggregate_target(target)
-    telling = [agent.invocation for agent in rolled.agents if agent.status is rolled.status]
-    if telling:
-        assert (rolled.reason, rolled.message) == (telling[0].reason, telling[0].message)
+    rollup = aggregate_target(target)
+    worst_invocations = [
+        agent.invocation for agent in rollup.agents if agent.status is rollup.status
+    ]
+    if worst_invocations:
+        assert (rollup.reason, rollup.message) == (
+            worst_invocations[0].reason,
+            worst_invocations[0].message,
+        )
 
 
 @given(seeds, st.randoms())
-def test_the_order_of_answers_does_not_matter(seed: int, random: Random) -> None:
+def test_the_order_of_targets_does_not_matter(seed: int, random: Random) -> None:
     targets = RandomValues(seed).targets()
     shuffled = sorted(targets, key=lambda _: random.random())
     assert summarize(aggregate_targets(shuffled)) == summarize(aggregate_targets(targets))

@@ -51,17 +51,17 @@ from foretell.domain.verdict import Denial, Verdict, VerdictStatus
 from foretell.inventory.selectors import compile_selector
 from tests.random_reports import HOSTILE_TEXTS, RandomValues
 
-GROUPS = ("changed", "unchanged", "unknown", "errored", "unsupported", "computing")
+CATEGORIES = ("changed", "unchanged", "unknown", "errored", "unsupported", "computing")
 seeds = st.integers(0, 2**32)
-DONE = PlanStatus.COMPLETED
+COMPLETED = PlanStatus.COMPLETED
 VERDICTS = {
-    "passes": Verdict("p", "r", VerdictStatus.PASSED),
-    "violates": Verdict("p", "r", VerdictStatus.DENIED, denials=(Denial("no"),)),
-    "errs": Verdict("p", "r", VerdictStatus.ERRORED, message="too slow"),
+    "passed": Verdict("p", "r", VerdictStatus.PASSED),
+    "denied": Verdict("p", "r", VerdictStatus.DENIED, denials=(Denial("no"),)),
+    "errored": Verdict("p", "r", VerdictStatus.ERRORED, message="too slow"),
 }
 
 
-def a_target(
+def make_target(
     name: str,
     *kinds: bool | None,
     verdict: Verdict | None = None,
@@ -70,13 +70,13 @@ def a_target(
 ) -> TargetState:
     results = tuple(
         ResultState(
-            ResultId(f"{name}-{place}"),
-            Kind(f"k{place}"),
+            ResultId(f"{name}-{index}"),
+            Kind(f"k{index}"),
             Status.COMPLETED,
             flag,
             resources=resources,
         )
-        for place, flag in enumerate(kinds)
+        for index, flag in enumerate(kinds)
     )
     invocation = InvocationState(
         id=InvocationId(f"i-{name}"),
@@ -104,73 +104,77 @@ def test_the_truth_table_of_changes_and_rules(
     flag: bool | None, verdict: str, targets: int, kinds: int
 ) -> None:
     """One result of one target differs, and all others are unchanged and pass."""
-    quiet = [a_target(f"q{n}", *[False] * kinds) for n in range(targets - 1)]
-    telling = a_target("z", *[False] * (kinds - 1), flag, verdict=VERDICTS[verdict])
-    rows = aggregate_targets([*quiet, telling])
+    unchanged_targets = [make_target(f"q{n}", *[False] * kinds) for n in range(targets - 1)]
+    last_target = make_target("z", *[False] * (kinds - 1), flag, verdict=VERDICTS[verdict])
+    rows = aggregate_targets([*unchanged_targets, last_target])
     summary = summarize(rows)
-    code = {"passes": 0, "violates": 3, "errs": 1}[verdict]
+    code = {"passed": 0, "denied": 3, "errored": 1}[verdict]
     expected = (
         Conclusion.FAILURE
-        if verdict != "passes"
+        if verdict != "passed"
         else Conclusion.SUCCESS
         if flag is False
         else Conclusion.NEUTRAL
     )
-    assert choose_conclusion(DONE, None, summary) is expected
-    assert choose_exit_code(DONE, summary) == code
-    detailed = 2 if verdict == "passes" and flag is not False else code
-    assert choose_exit_code(DONE, summary, detailed=True) == detailed
+    assert choose_conclusion(COMPLETED, None, summary) is expected
+    assert choose_exit_code(COMPLETED, summary) == code
+    detailed = 2 if verdict == "passed" and flag is not False else code
+    assert choose_exit_code(COMPLETED, summary, detailed=True) == detailed
     assert (summary.changed, summary.unknown) == (flag is True, flag is None)
     assert summary.unchanged == targets - (flag is not False)
 
 
-@given(seeds, st.sampled_from(["violates", "errs"]))
-def test_a_denial_is_never_lost(seed: int, how: str) -> None:
+@given(seeds, st.sampled_from(["denied", "errored"]))
+def test_a_denial_is_never_lost(seed: int, verdict: str) -> None:
     targets = RandomValues(seed).targets()
-    summary = summarize(aggregate_targets([*targets, a_target("one", True, verdict=VERDICTS[how])]))
-    assert choose_conclusion(DONE, None, summary) is Conclusion.FAILURE
-    assert choose_exit_code(DONE, summary) in (1, 3)
+    summary = summarize(
+        aggregate_targets([*targets, make_target("one", True, verdict=VERDICTS[verdict])])
+    )
+    assert choose_conclusion(COMPLETED, None, summary) is Conclusion.FAILURE
+    assert choose_exit_code(COMPLETED, summary) in (1, 3)
 
 
 @given(seeds)
 def test_a_denial_without_a_reason_is_counted(seed: int) -> None:
     targets = RandomValues(seed).targets()
-    silent = Verdict("p", "r", VerdictStatus.DENIED)
+    verdict = Verdict("p", "r", VerdictStatus.DENIED)
     before = summarize(aggregate_targets(targets))
-    after = summarize(aggregate_targets([*targets, a_target("one", False, verdict=silent)]))
+    after = summarize(aggregate_targets([*targets, make_target("one", False, verdict=verdict)]))
     assert after.violations == before.violations + 1
     assert after.blocking == before.blocking + 1
 
 
 def test_an_advisory_or_overridden_denial_is_counted_and_does_not_block() -> None:
-    advisory = replace(VERDICTS["violates"], mandatory=False)
+    advisory = replace(VERDICTS["denied"], mandatory=False)
     overridden = replace(
-        VERDICTS["violates"],
+        VERDICTS["denied"],
         terms=OverrideRequirement("admin"),
         overrides=(Override("kim", "planned", datetime(2026, 1, 1, tzinfo=UTC)),),
     )
     for verdict in (advisory, overridden):
-        summary = summarize(aggregate_targets([a_target("one", False, verdict=verdict)]))
+        summary = summarize(aggregate_targets([make_target("one", False, verdict=verdict)]))
         assert (summary.violations, summary.blocking) == (1, 0)
-        assert choose_conclusion(DONE, None, summary) is Conclusion.SUCCESS
-        assert choose_exit_code(DONE, summary) == 0
+        assert choose_conclusion(COMPLETED, None, summary) is Conclusion.SUCCESS
+        assert choose_exit_code(COMPLETED, summary) == 0
 
 
 @given(seeds)
 def test_an_errored_target_is_never_lost(seed: int) -> None:
     targets = RandomValues(seed).targets()
-    summary = summarize(aggregate_targets([*targets, a_target("one", status=Status.ERRORED)]))
-    assert choose_conclusion(DONE, None, summary) is Conclusion.FAILURE
-    assert choose_exit_code(DONE, summary, detailed=True) == 1
+    summary = summarize(aggregate_targets([*targets, make_target("one", status=Status.ERRORED)]))
+    assert choose_conclusion(COMPLETED, None, summary) is Conclusion.FAILURE
+    assert choose_exit_code(COMPLETED, summary, detailed=True) == 1
 
 
 @given(seeds)
-def test_each_target_is_in_exactly_one_group(seed: int) -> None:
+def test_each_target_is_in_exactly_one_category(seed: int) -> None:
     targets = RandomValues(seed).targets()
     rows = aggregate_targets(targets)
     summary = summarize(rows)
-    assert sum(getattr(summary, group) for group in GROUPS) == summary.total == len(targets)
-    assert {str(group) for group in TargetCategory} == set(GROUPS)
+    assert (
+        sum(getattr(summary, category) for category in CATEGORIES) == summary.total == len(targets)
+    )
+    assert {str(category) for category in TargetCategory} == set(CATEGORIES)
 
 
 @given(seeds)
@@ -179,7 +183,7 @@ def test_success_means_that_every_target_is_proven_unchanged(
 ) -> None:
     targets = RandomValues(seed).targets()
     rows = aggregate_targets(targets)
-    if choose_conclusion(DONE, None, summarize(rows)) is Conclusion.SUCCESS:
+    if choose_conclusion(COMPLETED, None, summarize(rows)) is Conclusion.SUCCESS:
         assert rows
         assert all(row.has_changes is False for row in rows)
         assert not any(verdict.blocks for row in rows for verdict in row.verdicts)
@@ -191,15 +195,15 @@ def test_only_proven_unchanged_targets_have_no_changes(
 ) -> None:
     targets = RandomValues(seed).targets()
     for row in aggregate_targets(targets):
-        words = describe_changes(row)
-        assert words
-        assert words.startswith("No changes") is (
+        description = describe_changes(row)
+        assert description
+        assert description.startswith("No changes") is (
             row.has_changes is False and row.status is Status.COMPLETED and row.settled
         )
 
 
-def test_a_target_with_only_hidden_changes_shows_their_number() -> None:
-    target = a_target("one", False)
+def test_a_target_with_only_suppressed_changes_shows_their_number() -> None:
+    target = make_target("one", False)
     (agent,) = target.invocations
     hidden = replace(agent, results=(replace(agent.results[0], suppressed=2),))
     (row,) = aggregate_targets([replace(target, invocations=(hidden,))])
@@ -209,62 +213,64 @@ def test_a_target_with_only_hidden_changes_shows_their_number() -> None:
 
 def test_a_plan_without_targets_is_neutral() -> None:
     empty = Summary()
-    assert choose_conclusion(DONE, None, empty) is Conclusion.NEUTRAL
+    assert choose_conclusion(COMPLETED, None, empty) is Conclusion.NEUTRAL
     assert format_summary_line((), empty) == "no target selected"
-    assert choose_exit_code(DONE, empty) == 1
-    assert choose_exit_code(DONE, empty, allow_empty=True) == 0
+    assert choose_exit_code(COMPLETED, empty) == 1
+    assert choose_exit_code(COMPLETED, empty, allow_empty=True) == 0
 
 
-def test_a_plan_that_no_agent_can_make_is_skipped() -> None:
-    rows = aggregate_targets([a_target("one", status=Status.UNSUPPORTED)])
-    assert choose_conclusion(DONE, None, summarize(rows)) is Conclusion.SKIPPED
-    mixed = aggregate_targets([a_target("one", status=Status.UNSUPPORTED), a_target("two", False)])
-    assert choose_conclusion(DONE, None, summarize(mixed)) is Conclusion.NEUTRAL
+def test_a_plan_with_only_unsupported_targets_is_skipped() -> None:
+    rows = aggregate_targets([make_target("one", status=Status.UNSUPPORTED)])
+    assert choose_conclusion(COMPLETED, None, summarize(rows)) is Conclusion.SKIPPED
+    mixed = aggregate_targets(
+        [make_target("one", status=Status.UNSUPPORTED), make_target("two", False)]
+    )
+    assert choose_conclusion(COMPLETED, None, summarize(mixed)) is Conclusion.NEUTRAL
 
 
 @pytest.mark.parametrize(
     ("targets", "expected"),
     [
-        ([a_target("one", False), a_target("two", True)], True),
-        ([a_target("one", False), a_target("two", None)], True),
-        ([a_target("one", True), a_target("two", status=Status.COMPUTING)], True),
-        ([a_target("one", status=Status.ERRORED)], True),
-        ([a_target("one", False, verdict=VERDICTS["violates"])], True),
-        ([a_target("one", False, verdict=VERDICTS["errs"])], True),
+        ([make_target("one", False), make_target("two", True)], True),
+        ([make_target("one", False), make_target("two", None)], True),
+        ([make_target("one", True), make_target("two", status=Status.COMPUTING)], True),
+        ([make_target("one", status=Status.ERRORED)], True),
+        ([make_target("one", False, verdict=VERDICTS["denied"])], True),
+        ([make_target("one", False, verdict=VERDICTS["errored"])], True),
         ([], False),
-        ([a_target("one", False), a_target("two", status=Status.COMPUTING)], False),
-        ([a_target("one", False), a_target("two", status=Status.UNSUPPORTED)], False),
-        ([a_target("one", False, verdict=replace(VERDICTS["violates"], mandatory=False))], False),
+        ([make_target("one", False), make_target("two", status=Status.COMPUTING)], False),
+        ([make_target("one", False), make_target("two", status=Status.UNSUPPORTED)], False),
+        ([make_target("one", False, verdict=replace(VERDICTS["denied"], mandatory=False))], False),
     ],
 )
-def test_effects_of_the_pull_request_are_noteworthy(
+def test_effects_of_the_pull_request_need_a_comment(
     targets: Sequence[TargetState], expected: bool
 ) -> None:
-    assert needs_comment(DONE, None, summarize(aggregate_targets(targets))) is expected
+    assert needs_comment(COMPLETED, None, summarize(aggregate_targets(targets))) is expected
 
 
-def test_unknown_changes_of_untouched_deployments_are_not_noteworthy() -> None:
+def test_unknown_changes_of_untouched_deployments_need_no_comment() -> None:
     for flag, expected in ((None, False), (True, True)):
-        summary = summarize(aggregate_targets([a_target("one", flag)]))
-        assert needs_comment(DONE, None, summary, is_untouched=True) is expected
+        summary = summarize(aggregate_targets([make_target("one", flag)]))
+        assert needs_comment(COMPLETED, None, summary, is_untouched=True) is expected
 
 
 @given(seeds)
-def test_failures_are_noteworthy(seed: int) -> None:
+def test_failures_need_a_comment(seed: int) -> None:
     summary = summarize(aggregate_targets(RandomValues(seed).targets()))
-    if choose_conclusion(DONE, None, summary) is Conclusion.FAILURE:
-        assert needs_comment(DONE, None, summary)
+    if choose_conclusion(COMPLETED, None, summary) is Conclusion.FAILURE:
+        assert needs_comment(COMPLETED, None, summary)
 
 
-def test_broken_plans_are_noteworthy_and_canceled_ones_are_not() -> None:
+def test_failed_plans_need_a_comment_unless_canceled_or_superseded() -> None:
     assert not needs_comment(PlanStatus.COMPUTING, None, None)
-    noteworthy = {reason for reason in PlanReason if needs_comment(PlanStatus.FAILED, reason, None)}
-    assert noteworthy == {PlanReason.DEADLINE, PlanReason.INTERNAL}
+    reasons = {reason for reason in PlanReason if needs_comment(PlanStatus.FAILED, reason, None)}
+    assert reasons == {PlanReason.DEADLINE, PlanReason.INTERNAL}
 
 
 @pytest.mark.parametrize("reason", list(PlanReason))
 def test_a_failed_plan_never_succeeds(reason: PlanReason) -> None:
-    unchanged = summarize(aggregate_targets([a_target("one", False)]))
+    unchanged = summarize(aggregate_targets([make_target("one", False)]))
     stopped = reason in (PlanReason.CANCELED, PlanReason.SUPERSEDED)
     for summary in (None, unchanged):
         conclusion = choose_conclusion(PlanStatus.FAILED, reason, summary)
@@ -273,8 +279,8 @@ def test_a_failed_plan_never_succeeds(reason: PlanReason) -> None:
 
 
 summaries = st.builds(
-    Summary, **{name: st.integers(0, 2) for name in (*GROUPS, "blocking", "validation_errors")}
-).map(lambda summary: replace(summary, total=sum(getattr(summary, name) for name in GROUPS)))
+    Summary, **{name: st.integers(0, 2) for name in (*CATEGORIES, "blocking", "validation_errors")}
+).map(lambda summary: replace(summary, total=sum(getattr(summary, name) for name in CATEGORIES)))
 
 
 @given(st.sampled_from(PlanStatus), st.none() | summaries, st.booleans(), st.booleans())
@@ -282,7 +288,7 @@ def test_the_exit_code_is_the_first_match_of_1_3_2_0(
     status: PlanStatus, summary: Summary | None, detailed: bool, allow_empty: bool
 ) -> None:
     code = choose_exit_code(status, summary, detailed=detailed, allow_empty=allow_empty)
-    if status is not DONE or summary is None:
+    if status is not COMPLETED or summary is None:
         assert code == 1
         return
     reasons: dict[int, Any] = {
@@ -297,35 +303,37 @@ def test_the_exit_code_is_the_first_match_of_1_3_2_0(
     assert code == next(number for number in (1, 3, 2, 0) if reasons[number])
 
 
-def a_change(action: Action, *tags: str) -> ResourceChange:
+def make_change(action: Action, *tags: str) -> ResourceChange:
     return ResourceChange("Deployment", "web", action, tags=tags)
 
 
 @pytest.mark.parametrize(
-    ("actions", "words"),
+    ("changes", "description"),
     [
-        ([a_change(Action.ADD), a_change(Action.MODIFY)], "1 added, 1 modified"),
-        ([a_change(Action.REPLACE)], "1 added, 1 deleted"),
-        ([a_change(Action.DELETE, "kept")], "1 kept"),
-        ([a_change(Action.NO_OP)], "Changed"),
+        ([make_change(Action.ADD), make_change(Action.MODIFY)], "1 added, 1 modified"),
+        ([make_change(Action.REPLACE)], "1 added, 1 deleted"),
+        ([make_change(Action.DELETE, "kept")], "1 kept"),
+        ([make_change(Action.NO_OP)], "Changed"),
         ([], "Changed"),
     ],
 )
-def test_a_changed_target_says_what_changes(actions: list[ResourceChange], words: str) -> None:
-    (row,) = aggregate_targets([a_target("one", True, resources=tuple(actions))])
-    assert describe_changes(row) == words
+def test_a_changed_target_says_what_changes(
+    changes: list[ResourceChange], description: str
+) -> None:
+    (row,) = aggregate_targets([make_target("one", True, resources=tuple(changes))])
+    assert describe_changes(row) == description
 
 
 @given(seeds)
 def test_counts_of_parts_add_up(seed: int) -> None:
-    anything = RandomValues(seed)
-    some, more = (anything.repeat(anything.change, 6) for _ in range(2))
-    assert count_changes(some) + count_changes(more) == count_changes([*some, *more])
+    random_values = RandomValues(seed)
+    first, second = (random_values.repeat(random_values.change, 6) for _ in range(2))
+    assert count_changes(first) + count_changes(second) == count_changes([*first, *second])
 
 
 def test_the_same_edit_on_many_targets_counts_once() -> None:
-    edit = replace(a_change(Action.MODIFY), diff="-a\n+b\n")
-    rows = aggregate_targets([a_target(f"t{n}", True, resources=(edit,)) for n in range(50)])
+    edit = replace(make_change(Action.MODIFY), diff="-a\n+b\n")
+    rows = aggregate_targets([make_target(f"t{n}", True, resources=(edit,)) for n in range(50)])
     assert count_distinct_changes(rows) == ResourceCounts(modify=1)
     line = format_summary_line(rows, summarize(rows))
     assert line == "50 of 50 targets affected (1 resource modified)"
@@ -334,21 +342,25 @@ def test_the_same_edit_on_many_targets_counts_once() -> None:
 def test_context_does_not_make_edits_different() -> None:
     head = "--- a\n+++ b\n@@ -1,2 +1,2 @@\n"
 
-    def rows(*diffs: str) -> Sequence[TargetRollup]:
-        edits = [replace(a_change(Action.MODIFY), diff=head + diff) for diff in diffs]
+    def make_rows(*diffs: str) -> Sequence[TargetRollup]:
+        edits = [replace(make_change(Action.MODIFY), diff=head + diff) for diff in diffs]
         return aggregate_targets(
-            [a_target(f"t{n}", True, resources=(edit,)) for n, edit in enumerate(edits)]
+            [make_target(f"t{n}", True, resources=(edit,)) for n, edit in enumerate(edits)]
         )
 
-    assert count_distinct_changes(rows(" host: eu\n-a\n+b\n", " host: us\n-a\n+b\n")).modify == 1
-    assert count_distinct_changes(rows(" host: eu\n-a\n+b\n", " host: eu\n-a\n+c\n")).modify == 2
+    assert (
+        count_distinct_changes(make_rows(" host: eu\n-a\n+b\n", " host: us\n-a\n+b\n")).modify == 1
+    )
+    assert (
+        count_distinct_changes(make_rows(" host: eu\n-a\n+b\n", " host: eu\n-a\n+c\n")).modify == 2
+    )
 
 
-ODD_NAMES = ("prod", "stage", "dev", 'q"u\\o', "é😀", "a\nb", "\x7f", *HOSTILE_TEXTS)
-HALF = "\ud800"  # half a character: no selector can name it
+UNUSUAL_NAMES = ("prod", "stage", "dev", 'q"u\\o', "é😀", "a\nb", "\x7f", *HOSTILE_TEXTS)
+LONE_SURROGATE = "\ud800"  # can't be written in a selector
 
 
-def selected(selector: str, targets: Sequence[TargetState]) -> set[str]:
+def select_target_ids(selector: str, targets: Sequence[TargetState]) -> set[str]:
     matches = compile_selector(selector)
     return {
         target.id
@@ -368,18 +380,22 @@ def selected(selector: str, targets: Sequence[TargetState]) -> set[str]:
 def test_the_suggested_selector_matches_exactly_the_affected_targets(
     seed: int,
 ) -> None:
-    targets = RandomValues(seed, [name for name in ODD_NAMES if name != HALF]).targets(12)
+    targets = RandomValues(
+        seed, [name for name in UNUSUAL_NAMES if name != LONE_SURROGATE]
+    ).targets(12)
     rows = aggregate_targets(targets)
     selector = suggest_selector(rows)
     assert selector is not None
-    assert selected(selector, targets) == {row.target.id for row in rows if row.has_changes}
+    assert select_target_ids(selector, targets) == {
+        row.target.id for row in rows if row.has_changes
+    }
 
 
 def test_a_selector_that_is_too_long_is_not_suggested() -> None:
-    rows = aggregate_targets([a_target(f"é-{n:04}", n % 2 == 0) for n in range(1000)])
+    rows = aggregate_targets([make_target(f"é-{n:04}", n % 2 == 0) for n in range(1000)])
     assert suggest_selector(rows) is None
-    fits = aggregate_targets([a_target(f"ü{n}", n % 2 == 0) for n in range(600)])
-    selector = suggest_selector(fits)
+    fewer_rows = aggregate_targets([make_target(f"ü{n}", n % 2 == 0) for n in range(600)])
+    selector = suggest_selector(fewer_rows)
     if selector is not None:
         assert len(selector.encode()) <= SELECTOR_LIMIT
         compile_selector(selector)
@@ -387,29 +403,32 @@ def test_a_selector_that_is_too_long_is_not_suggested() -> None:
 
 def test_a_selector_can_list_a_thousand_targets() -> None:
     prefix = "arn:aws:eks:eu-central-1:123456789012:cluster/shop"
-    targets = [a_target(f"{prefix}-{n:04}", n > 0) for n in range(1001)]
+    targets = [make_target(f"{prefix}-{n:04}", n > 0) for n in range(1001)]
     selector = build_selector(aggregate_targets(targets), lambda row: bool(row.has_changes))
     assert selector is not None
-    assert selected(selector, targets) == {target.id for target in targets[1:]}
+    assert select_target_ids(selector, targets) == {target.id for target in targets[1:]}
 
 
 def test_a_selector_of_a_partial_plan_matches_no_other_resource() -> None:
-    planned, other = a_target("a", True), a_target("b", True)
+    planned, other = make_target("a", True), make_target("b", True)
     selector = build_selector(aggregate_targets([planned]), lambda _: True, is_partial=True)
     assert selector is not None
-    assert selected(selector, [planned, other]) == {planned.id}
+    assert select_target_ids(selector, [planned, other]) == {planned.id}
 
 
 def test_a_selector_for_many_environments_is_valid() -> None:
     targets = [
-        replace(a_target(f"r{n}", n % 2 == 0), environment_name=f"e{n:02}") for n in range(60)
+        replace(make_target(f"r{n}", n % 2 == 0), environment_name=f"e{n:02}") for n in range(60)
     ]
     selector = suggest_selector(aggregate_targets(targets))
     assert selector is not None
-    assert selected(selector, targets) == {f"t-r{n}" for n in range(0, 60, 2)}
+    assert select_target_ids(selector, targets) == {f"t-r{n}" for n in range(0, 60, 2)}
 
 
 def test_targets_with_lone_surrogates_have_no_selector() -> None:
-    targets = [replace(a_target("one", True), environment_name=HALF), a_target("two", False)]
+    targets = [
+        replace(make_target("one", True), environment_name=LONE_SURROGATE),
+        make_target("two", False),
+    ]
     assert suggest_selector(aggregate_targets(targets)) is None
     assert summarize(aggregate_targets(targets)).changed == 1

@@ -43,7 +43,7 @@ CONTEXT = DispatchContext(
     current=replace(SIDE, version=Version("v1")),
 )
 ADMIN = OverrideRequirement("admin")
-KIM = Override("kim", "planned", datetime(2026, 1, 1, tzinfo=UTC))
+OVERRIDE = Override("kim", "planned", datetime(2026, 1, 1, tzinfo=UTC))
 DOCUMENT = KindDocument({"a": 1}, {"a": 2}, True, ({"kind": "Deployment"},))
 
 
@@ -83,7 +83,7 @@ def test_a_kind_cannot_replace_a_reserved_key(kinds: dict[str, KindDocument]) ->
     assert {key: document[key] for key in RESERVED_INPUT_KEYS} == build_rule_input(CONTEXT, {})
 
 
-def a_result(kind: str) -> KindResult:
+def make_result(kind: str) -> KindResult:
     return KindResult(Kind(kind), "", "", False)
 
 
@@ -91,14 +91,14 @@ def a_result(kind: str) -> KindResult:
     st.lists(st.sampled_from(["", "manifest", "plan", *sorted(RESERVED_INPUT_KEYS)]), max_size=4)
 )
 def test_kinds_are_non_empty_unique_and_none_is_reserved(kinds: list[str]) -> None:
-    fine = (
+    is_valid = (
         bool(kinds)
         and len(set(kinds)) == len(kinds)
         and not {"", *RESERVED_INPUT_KEYS} & set(kinds)
     )
     assert (
-        find_kind_problem([a_result(kind) for kind in kinds], RESERVED_INPUT_KEYS) is None
-    ) is fine
+        find_kind_problem([make_result(kind) for kind in kinds], RESERVED_INPUT_KEYS) is None
+    ) is is_valid
 
 
 @pytest.mark.parametrize(
@@ -107,10 +107,10 @@ def test_kinds_are_non_empty_unique_and_none_is_reserved(kinds: list[str]) -> No
         (Verdict("p", "r", VerdictStatus.PASSED), False),
         (Verdict("p", "r", VerdictStatus.DENIED), True),
         (Verdict("p", "r", VerdictStatus.DENIED, mandatory=False), False),
-        (Verdict("p", "r", VerdictStatus.DENIED, terms=ADMIN, overrides=(KIM,)), False),
+        (Verdict("p", "r", VerdictStatus.DENIED, terms=ADMIN, overrides=(OVERRIDE,)), False),
         (Verdict("p", "r", VerdictStatus.ERRORED), True),
         (Verdict("p", "r", VerdictStatus.ERRORED, mandatory=False), True),
-        (Verdict("p", "r", VerdictStatus.ERRORED, terms=ADMIN, overrides=(KIM,)), True),
+        (Verdict("p", "r", VerdictStatus.ERRORED, terms=ADMIN, overrides=(OVERRIDE,)), True),
     ],
 )
 def test_mandatory_denials_and_errors_block(verdict: Verdict, blocks: bool) -> None:

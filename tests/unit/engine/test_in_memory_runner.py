@@ -36,11 +36,11 @@ from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.fakes import FakeAgents, ScriptedValidator
 
 SECOND = timedelta(seconds=1)
-GATE = Policy("gate", "gate", "", (PolicyRule("rule", "package x"),))
+POLICY = Policy("gate", "gate", "", (PolicyRule("rule", "package x"),))
 
 
-class Plans:
-    """Plans of one deployment to some resources. Sleeping moves the clock."""
+class RunnerHarness:
+    """A plan runner for one deployment, with its fakes. Sleeping advances the clock."""
 
     def __init__(self, agent: ScriptedAgent, resources: int = 1, concurrency: int = 4) -> None:
         self.clock = ManualClock()
@@ -77,10 +77,10 @@ class Plans:
         return await runner.run("w", PlanRequest("v2"), inputs, policies, on_progress)
 
 
-async def test_an_unavailable_agent_is_asked_again_with_its_state() -> None:
+async def test_an_unavailable_agent_is_retried_with_its_state() -> None:
     agent = ScriptedAgent(Pending({"run": 1}, SECOND), AgentUnavailable("502"), CHANGED)
-    plans = Plans(agent)
-    plan = await plans.run()
+    harness = RunnerHarness(agent)
+    plan = await harness.run()
     assert [state for _, state in agent.plan_calls] == [None, {"run": 1}, {"run": 1}]
     assert plan.report.targets[0].status is Status.COMPLETED
 
@@ -88,7 +88,7 @@ async def test_an_unavailable_agent_is_asked_again_with_its_state() -> None:
 async def test_progress_names_what_a_slow_plan_waits_for() -> None:
     agent = ScriptedAgent(*[AgentUnavailable("the host is away")] * 5, CHANGED)
     calls: list[tuple[int, int, str]] = []
-    await Plans(agent).run(on_progress=lambda *call: calls.append(call))
+    await RunnerHarness(agent).run(on_progress=lambda *call: calls.append(call))
     assert calls == [
         *[(0, 1, "")] * 4,  # after 0, 1, 3 and 7 seconds
         (0, 1, "the host is away"),
@@ -97,47 +97,47 @@ async def test_progress_names_what_a_slow_plan_waits_for() -> None:
 
 
 async def test_a_canceled_plan_abandons_its_invocations() -> None:
-    working = asyncio.Event()
+    started = asyncio.Event()
 
     async def hang(context: DispatchContext, state: JsonObject | None) -> Outcome:
-        working.set()
+        started.set()
         await asyncio.Event().wait()
         raise AssertionError
 
     agent = ScriptedAgent(Pending({"run": 1}, SECOND), hang)
-    running = asyncio.create_task(Plans(agent, resources=2, concurrency=1).run())
-    await working.wait()
-    running.cancel()
+    task = asyncio.create_task(RunnerHarness(agent, resources=2, concurrency=1).run())
+    await started.wait()
+    task.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await running
-    planned = {invocation for invocation, _ in agent.plan_calls}
-    assert {invocation for invocation, _ in agent.abandoned} == planned
+        await task
+    invocations = {invocation for invocation, _ in agent.plan_calls}
+    assert {invocation for invocation, _ in agent.abandoned} == invocations
     assert all(state == {"run": 1} for _, state in agent.abandoned)
 
 
 async def test_the_number_of_simultaneous_agents_is_limited() -> None:
-    running, most = 0, 0
+    running, max_running = 0, 0
 
-    async def count(context: DispatchContext, state: JsonObject | None) -> Outcome:
-        nonlocal running, most
+    async def count_running(context: DispatchContext, state: JsonObject | None) -> Outcome:
+        nonlocal running, max_running
         running += 1
-        most = max(most, running)
+        max_running = max(max_running, running)
         await asyncio.sleep(0)
         running -= 1
         return CHANGED
 
-    plan = await Plans(ScriptedAgent(count), resources=9, concurrency=3).run()
-    assert most == 3
+    plan = await RunnerHarness(ScriptedAgent(count_running), resources=9, concurrency=3).run()
+    assert max_running == 3
     assert len(plan.report.targets) == 9
 
 
 async def test_a_permanently_failing_rule_engine_is_an_error() -> None:
-    plans = Plans(ScriptedAgent())
-    plans.validator = ScriptedValidator(None, *[Unavailable("gone")] * 2)
-    plan = await plans.run(GATE)
+    harness = RunnerHarness(ScriptedAgent())
+    harness.validator = ScriptedValidator(None, *[Unavailable("gone")] * 2)
+    plan = await harness.run(POLICY)
     assert choose_exit_code(plan.report.status, plan.report.summary) == 0, "the third attempt works"
-    plans.validator = ScriptedValidator(None, *[Unavailable("gone")] * 3)
-    plan = await plans.run(GATE)
+    harness.validator = ScriptedValidator(None, *[Unavailable("gone")] * 3)
+    plan = await harness.run(POLICY)
     (verdict,) = plan.report.targets[0].verdicts
     assert verdict.message == "the rule engine failed 3 times: Unavailable"
     assert choose_exit_code(plan.report.status, plan.report.summary) == 1

@@ -17,56 +17,58 @@ from foretell.formats.pull_request.event import PullRequest, PullRequestEvent
 from foretell.formats.pull_request.repository import make_repository
 from foretell.ports import Forks, PullRequestFilters, PullRequestState
 
-AT = datetime(2026, 3, 1, 12, tzinfo=UTC)
+NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
 SECOND = timedelta(seconds=1)
-PULL = PullRequest("github.com", "acme", "shop", 7, "a" * 40, "topic", "main", AT)
+PULL_REQUEST = PullRequest("github.com", "acme", "shop", 7, "a" * 40, "topic", "main", NOW)
 SHOP = make_repository("github.com", "acme", "shop")
 
 
-def moved(sha: str, before: str = "", later: int = 0, **more: Any) -> PullRequestEvent:
-    event = replace(PULL, sha=sha * 40, updated_at=AT + later * SECOND, **more)
-    return PullRequestEvent(event, before and before * 40)
+def make_event(sha: str, before: str = "", later: int = 0, **overrides: Any) -> PullRequestEvent:
+    pull_request = replace(PULL_REQUEST, sha=sha * 40, updated_at=NOW + later * SECOND, **overrides)
+    return PullRequestEvent(pull_request, before and before * 40)
 
 
-def known(sha: str, before: str = "", **more: Any) -> PullRequestState:
-    return update_state(None, moved(sha, before, **more))
+def make_state(sha: str, before: str = "", **overrides: Any) -> PullRequestState:
+    return update_state(None, make_event(sha, before, **overrides))
 
 
 @pytest.mark.parametrize(
-    ("state", "event", "newer"),
+    ("state", "event", "expected"),
     [
-        (known("a"), moved("b", later=1), True),
-        (known("a"), moved("b", later=-1), False),
-        (known("a"), moved("a"), True),
-        (known("a"), moved("b", before="a"), True),
-        (known("b", before="a"), moved("a"), False),
-        (known("c", before="b"), moved("b", before="a"), False),
-        (known("c", before="b"), moved("a"), None),
-        (known("a", before="b"), moved("b", before="a"), None),
-        (known("a"), moved("a", is_open=False), None),
-        (known("a"), moved("a", labels=("x",)), None),
+        (make_state("a"), make_event("b", later=1), True),
+        (make_state("a"), make_event("b", later=-1), False),
+        (make_state("a"), make_event("a"), True),
+        (make_state("a"), make_event("b", before="a"), True),
+        (make_state("b", before="a"), make_event("a"), False),
+        (make_state("c", before="b"), make_event("b", before="a"), False),
+        (make_state("c", before="b"), make_event("a"), None),
+        (make_state("a", before="b"), make_event("b", before="a"), None),
+        (make_state("a"), make_event("a", is_open=False), None),
+        (make_state("a"), make_event("a", labels=("x",)), None),
     ],
 )
 def test_the_newer_state_is_found_by_time_and_then_by_heads(
-    state: PullRequestState, event: PullRequestEvent, newer: bool | None
+    state: PullRequestState, event: PullRequestEvent, expected: bool | None
 ) -> None:
-    assert is_newer(state, event) is newer
+    assert is_newer(state, event) is expected
 
 
-def test_a_state_keeps_the_head_before_it_until_the_head_moves() -> None:
-    state = known("b", before="a")
-    assert update_state(state, moved("b", later=1)).before == "a" * 40
-    assert update_state(state, moved("c", before="b", later=1)).before == "b" * 40
+def test_a_state_keeps_the_previous_head_until_the_head_moves() -> None:
+    state = make_state("b", before="a")
+    assert update_state(state, make_event("b", later=1)).before == "a" * 40
+    assert update_state(state, make_event("c", before="b", later=1)).before == "b" * 40
 
 
 def test_if_the_order_is_unknown_a_closed_pull_request_stays_closed() -> None:
-    closed = known("a", is_open=False)
-    assert update_unless_closed(closed, moved("a")) == closed
-    assert not update_unless_closed(known("a"), moved("a", is_open=False)).pull_request.is_open
+    closed = make_state("a", is_open=False)
+    assert update_unless_closed(closed, make_event("a")) == closed
+    assert not update_unless_closed(
+        make_state("a"), make_event("a", is_open=False)
+    ).pull_request.is_open
 
 
 @pytest.mark.parametrize(
-    ("pattern", "path", "fits"),
+    ("pattern", "path", "expected"),
     [
         ("charts/**", "charts/web/values.yaml", True),
         ("charts/**", "charts", False),
@@ -91,17 +93,13 @@ def test_if_the_order_is_unknown_a_closed_pull_request_stays_closed() -> None:
         ("a/**/b", "a/x/y/b", True),
     ],
 )
-def test_patterns_match_paths_as_documented(pattern: str, path: str, fits: bool) -> None:
-    assert matches_any_file([pattern], [path]) is fits
-
-
-def state_of(**more: Any) -> PullRequestState:
-    return PullRequestState(replace(PULL, **more))
+def test_patterns_match_paths_as_documented(pattern: str, path: str, expected: bool) -> None:
+    assert matches_any_file([pattern], [path]) is expected
 
 
 def test_forks_are_planned_only_if_the_setting_allows_it() -> None:
-    fork = state_of(is_fork=True)
-    approved = replace(fork, requested_sha=PULL.sha)
+    fork = make_state("a", is_fork=True)
+    approved = replace(fork, requested_sha=PULL_REQUEST.sha)
     assert [may_plan_automatically(PullRequestFilters(forks=forks), fork) for forks in Forks] == [
         False,
         False,
@@ -114,22 +112,22 @@ def test_forks_are_planned_only_if_the_setting_allows_it() -> None:
         True,
         True,
     ]
-    assert may_plan_automatically(PullRequestFilters(), state_of())
+    assert may_plan_automatically(PullRequestFilters(), make_state("a"))
 
 
 def test_drafts_and_labels_are_independent_filters() -> None:
-    rules = PullRequestFilters(labels=("Plan",))
-    assert may_plan_automatically(rules, state_of(labels=("plan",)))
-    assert not may_plan_automatically(rules, state_of(labels=("planned",)))
-    assert not may_plan_automatically(rules, state_of(labels=("plan",), is_draft=True))
+    filters = PullRequestFilters(labels=("Plan",))
+    assert may_plan_automatically(filters, make_state("a", labels=("plan",)))
+    assert not may_plan_automatically(filters, make_state("a", labels=("planned",)))
+    assert not may_plan_automatically(filters, make_state("a", labels=("plan",), is_draft=True))
 
 
-def agent(name: str, config: Mapping[str, Any]) -> AgentSpec:
+def make_agent(name: str, config: Mapping[str, Any]) -> AgentSpec:
     return AgentSpec(AgentId(name), name, "argo-cd", config)
 
 
-def front(config: Mapping[str, Any], **more: Any) -> Deployment:
-    return Deployment(DeploymentId("front"), "front", "front", job_agent_config=config, **more)
+def make_deployment(config: Mapping[str, Any], **overrides: Any) -> Deployment:
+    return Deployment(DeploymentId("front"), "front", "front", job_agent_config=config, **overrides)
 
 
 def is_referring(deployment: Deployment, *agents: AgentSpec) -> bool:
@@ -145,43 +143,49 @@ def is_referring(deployment: Deployment, *agents: AgentSpec) -> bool:
         agents,
     )
     items: tuple[Deployment | AgentSpec, ...] = (deployment, *agents)
-    named = {item.id for item in items if "shop" in repr(item).lower()}
-    return list(find_referring_deployments(inventory, named, SHOP, matches)) == [deployment]
+    candidate_ids = {item.id for item in items if "shop" in repr(item).lower()}
+    return list(find_referring_deployments(inventory, candidate_ids, SHOP, matches)) == [deployment]
 
 
 def test_a_repository_is_named_by_the_deployment_its_agents_or_both() -> None:
     url = {"repoURL": "https://github.com/acme/shop"}
-    assert is_referring(front(url))
-    assert is_referring(front({}), agent("argo", url))
-    assert is_referring(front({"repo": "shop"}), agent("argo", {"owner": "acme"}))
-    assert is_referring(front({"owner": "acme"}), agent("argo", {"repo": "shop"}))
-    assert not is_referring(front({"repo": "shop"}), agent("argo", {"owner": "umbrella"}))
+    assert is_referring(make_deployment(url))
+    assert is_referring(make_deployment({}), make_agent("argo", url))
+    assert is_referring(make_deployment({"repo": "shop"}), make_agent("argo", {"owner": "acme"}))
+    assert is_referring(make_deployment({"owner": "acme"}), make_agent("argo", {"repo": "shop"}))
+    assert not is_referring(
+        make_deployment({"repo": "shop"}), make_agent("argo", {"owner": "umbrella"})
+    )
 
 
 def test_overridden_config_of_an_agent_does_not_count() -> None:
-    elsewhere = {"source": {"repoURL": "https://github.com/acme/elsewhere"}}
-    ours = {"source": {"repoURL": "https://github.com/acme/shop"}}
-    assert not is_referring(front(elsewhere), agent("argo", ours))
-    assert not is_referring(front({"source": None}), agent("argo", ours))
+    other_config = {"source": {"repoURL": "https://github.com/acme/elsewhere"}}
+    shop_config = {"source": {"repoURL": "https://github.com/acme/shop"}}
+    assert not is_referring(make_deployment(other_config), make_agent("argo", shop_config))
+    assert not is_referring(make_deployment({"source": None}), make_agent("argo", shop_config))
 
 
 def test_only_agents_of_the_deployment_count() -> None:
     url = {"repoURL": "https://github.com/acme/shop"}
-    agents = agent("argo", url), agent("helm", {})
-    assert is_referring(front({}, job_agent_selector="argo"), *agents)
-    assert not is_referring(front({}, job_agent_selector="helm"), *agents)
+    agents = make_agent("argo", url), make_agent("helm", {})
+    assert is_referring(make_deployment({}, job_agent_selector="argo"), *agents)
+    assert not is_referring(make_deployment({}, job_agent_selector="helm"), *agents)
 
 
 def test_a_selector_that_depends_on_targets_is_evaluated_on_them() -> None:
     url = {"repoURL": "https://github.com/acme/shop"}
-    assert is_referring(front({}, job_agent_selector="by target"), agent("argo", url))
+    assert is_referring(
+        make_deployment({}, job_agent_selector="by target"), make_agent("argo", url)
+    )
 
 
 def test_an_invalid_selector_is_reported_by_the_plan() -> None:
     url = {"repoURL": "https://github.com/acme/shop"}
-    assert is_referring(front({}, job_agent_selector="broken"), agent("argo", url))
+    assert is_referring(make_deployment({}, job_agent_selector="broken"), make_agent("argo", url))
 
 
 def test_the_metadata_can_name_a_repository() -> None:
-    assert is_referring(front({}, metadata={"github/owner": "ACME", "github/repo": "shop"}))
-    assert not is_referring(front({}, metadata={"github/repo": "shop"}))
+    assert is_referring(
+        make_deployment({}, metadata={"github/owner": "ACME", "github/repo": "shop"})
+    )
+    assert not is_referring(make_deployment({}, metadata={"github/repo": "shop"}))

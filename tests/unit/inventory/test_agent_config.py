@@ -1,6 +1,6 @@
 """Invalid configs of job agents are found when the inventory is loaded."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 import pytest
 
@@ -11,12 +11,13 @@ from foretell.domain.result import Outcome, Unsupported
 from foretell.inventory.load import parse_inventory
 from foretell.inventory.validation import FieldError
 from foretell.ports import Agent
+from tests.fakes import FakeAgents
 
 _KEYS = ("chart", "size")
 
 
-class Picky(Agent):
-    """Wants `chart` in the end, and nothing but it and `size`."""
+class PickyAgent(Agent):
+    """An agent whose merged config requires `chart`, allows `size`, and rejects other keys."""
 
     type = "picky"
     request_keys = frozenset({"size"})
@@ -31,18 +32,8 @@ class Picky(Agent):
         return [*unknown, *missing]
 
 
-class Installed:
-    def find(self, type: str) -> Agent | None:
-        return Picky() if type == "picky" else None
-
-    def list_types(self) -> Sequence[str]:
-        return ["picky"]
-
-    def list_problems(self) -> Mapping[str, str]:
-        return {}
-
-
-TEXT = """\
+AGENTS = FakeAgents(PickyAgent())
+INVENTORY = """\
 jobAgents:
   - name: one
     type: picky
@@ -55,60 +46,56 @@ deployments:
 """
 
 
-def text(agent: str = "{}", deployment: str = "{}") -> str:
-    return TEXT.replace("{AGENT}", agent).replace("{DEPLOYMENT}", deployment)
+def make_yaml(agent: str = "{}", deployment: str = "{}") -> str:
+    return INVENTORY.replace("{AGENT}", agent).replace("{DEPLOYMENT}", deployment)
 
 
 def test_unknown_config_keys_are_errors_in_agents_and_deployments() -> None:
     for content, field, line in [
-        (text(agent="{chrt: a}"), "jobAgents[0].config.chrt", 4),
-        (text(deployment="{chrt: a}"), "deployments[0].jobAgentConfig.chrt", 9),
+        (make_yaml(agent="{chrt: a}"), "jobAgents[0].config.chrt", 4),
+        (make_yaml(deployment="{chrt: a}"), "deployments[0].jobAgentConfig.chrt", 9),
     ]:
         with pytest.raises(InvalidRequest) as caught:
-            parse_inventory({"a.yaml": content}, agents=Installed())
+            parse_inventory({"a.yaml": content}, agents=AGENTS)
         (problem,) = caught.value.problems
         assert (problem.where, problem.field) == (f"a.yaml:{line}", field)
 
 
 def test_a_required_config_key_can_be_in_the_agent_or_the_deployment() -> None:
-    for content in (text(agent="{chart: a}"), text(deployment="{chart: a}")):
-        assert parse_inventory({"a.yaml": content}, agents=Installed()).warnings == ()
+    for content in (make_yaml(agent="{chart: a}"), make_yaml(deployment="{chart: a}")):
+        assert parse_inventory({"a.yaml": content}, agents=AGENTS).warnings == ()
 
 
 def test_a_missing_required_config_key_is_a_warning() -> None:
-    (warning,) = parse_inventory({"a.yaml": text()}, agents=Installed()).warnings
+    (warning,) = parse_inventory({"a.yaml": make_yaml()}, agents=AGENTS).warnings
     assert warning.message == "with job agent 'one': chart: missing"
 
 
 def test_an_unknown_type_is_an_error_that_suggests_the_nearest_one() -> None:
-    for written, suggestion in (("pciky", "did you mean 'picky'?"), ("x", "expected one of picky")):
+    for typo, suggestion in (("pciky", "did you mean 'picky'?"), ("x", "expected one of picky")):
         with pytest.raises(InvalidRequest) as caught:
             parse_inventory(
-                {"a.yaml": text().replace("type: picky", f"type: {written}")}, agents=Installed()
+                {"a.yaml": make_yaml().replace("type: picky", f"type: {typo}")}, agents=AGENTS
             )
         (problem,) = caught.value.problems
         assert str(problem) == (
-            f"a.yaml:3: jobAgents[0].type: no agent of type {written!r} is installed; {suggestion}"
+            f"a.yaml:3: jobAgents[0].type: no agent of type {typo!r} is installed; {suggestion}"
         )
 
 
 def test_a_type_that_deploys_without_a_plan_is_a_warning() -> None:
-    content = text().replace("type: picky", "type: github-actions")
-    (warning,) = parse_inventory({"a.yaml": content}, agents=Installed()).warnings
+    content = make_yaml().replace("type: picky", "type: github-actions")
+    (warning,) = parse_inventory({"a.yaml": content}, agents=AGENTS).warnings
     assert "its targets are unsupported" in str(warning)
 
 
-def test_an_inventory_opens_only_keys_that_the_agent_declares() -> None:
-    allowed = text("{chart: a}\n    requestKeys: [size, color]")
-    assert parse_inventory({"a.yaml": allowed}, agents=Installed()).inventory.agents[
-        0
-    ].request_keys == (
-        "size",
-        "color",
-    )
-    refused = text("{chart: a}\n    requestKeys: [size, chart]")
+def test_an_inventory_allows_only_request_keys_that_the_agent_declares() -> None:
+    allowed = make_yaml("{chart: a}\n    requestKeys: [size, color]")
+    inventory = parse_inventory({"a.yaml": allowed}, agents=AGENTS).inventory
+    assert inventory.agents[0].request_keys == ("size", "color")
+    refused = make_yaml("{chart: a}\n    requestKeys: [size, chart]")
     with pytest.raises(InvalidRequest) as error:
-        parse_inventory({"a.yaml": refused}, agents=Installed())
+        parse_inventory({"a.yaml": refused}, agents=AGENTS)
     message = str(error.value)
     assert "jobAgents[0].requestKeys[1]: a request can't set 'chart'" in message
     assert "allowed keys: color, size" in message

@@ -15,12 +15,12 @@ deployments: [{name: web, plan: {timeout: 1m}, variables: [{key: token, default:
 """
 
 
-def inventory(text: str) -> Inventory:
+def make_inventory(text: str) -> Inventory:
     return parse_inventory({"a.yaml": text}).inventory
 
 
 def test_changes_name_items_and_fields() -> None:
-    assert compare_inventories(inventory(BEFORE), inventory(AFTER)) == [
+    assert compare_inventories(make_inventory(BEFORE), make_inventory(AFTER)) == [
         ItemChange(InventoryKind.DEPLOYMENT, "web", ItemAction.MODIFY, ("plan", "variables.token")),
         ItemChange(InventoryKind.RESOURCE, "a", ItemAction.MODIFY, ("config.size",)),
         ItemChange(InventoryKind.RESOURCE, "b", ItemAction.DELETE),
@@ -30,7 +30,7 @@ def test_changes_name_items_and_fields() -> None:
 
 def test_fields_are_named_as_in_files() -> None:
     before, after = (
-        inventory(f"policies: [{{name: guard, selector: {selector}, overrides: {overrides}}}]")
+        make_inventory(f"policies: [{{name: guard, selector: {selector}, overrides: {overrides}}}]")
         for selector, overrides in (
             ("''", "{role: admin}"),
             ("'true'", "{role: planner, count: 2}"),
@@ -41,8 +41,8 @@ def test_fields_are_named_as_in_files() -> None:
 
 
 def test_equal_inventories_have_no_changes() -> None:
-    assert compare_inventories(inventory(BEFORE), inventory(BEFORE)) == []
+    assert compare_inventories(make_inventory(BEFORE), make_inventory(BEFORE)) == []
 
 
 def test_changes_contain_no_values() -> None:
-    assert "secret" not in repr(compare_inventories(inventory(BEFORE), inventory(AFTER)))
+    assert "secret" not in repr(compare_inventories(make_inventory(BEFORE), make_inventory(AFTER)))

@@ -1,11 +1,11 @@
-"""Probable mistakes in an inventory are warnings with their place."""
+"""Probable mistakes in an inventory are warnings with their location."""
 
 import pytest
 
 from foretell.inventory.load import parse_inventory
 from tests.fakes import FakeAgents
 
-TEXT = """\
+INVENTORY = """\
 jobAgents: [{name: one, type: github-actions}]
 environments:
   - name: staging
@@ -20,27 +20,27 @@ deployments:
 """
 
 
-def warnings(*replaced: tuple[str, str]) -> list[str]:
-    text = TEXT
-    for old, new in replaced:
+def list_warnings(*replacements: tuple[str, str]) -> list[str]:
+    text = INVENTORY
+    for old, new in replacements:
         assert old in text
         text = text.replace(old, new)
-    result = parse_inventory({"a.yaml": text}, agents=FakeAgents()).warnings
-    return [str(item) for item in result if "unsupported" not in item.message]
+    warnings = parse_inventory({"a.yaml": text}, agents=FakeAgents()).warnings
+    return [str(warning) for warning in warnings if "unsupported" not in warning.message]
 
 
 def test_a_correct_inventory_has_no_warnings() -> None:
-    assert warnings() == []
+    assert list_warnings() == []
 
 
 def test_an_environment_without_targets_is_a_warning() -> None:
-    (result,) = warnings(("resource.metadata.stage", "resource.metadata.stge"))
-    assert result == "a.yaml:4: environments[1]: no deployment has a target in this environment"
+    (warning,) = list_warnings(("resource.metadata.stage", "resource.metadata.stge"))
+    assert warning == "a.yaml:4: environments[1]: no deployment has a target in this environment"
 
 
 def test_a_deployment_without_targets_is_a_warning() -> None:
-    (result,) = warnings(("- name: Web\n", "- name: Web\n    resourceSelector: 'false'\n"))
-    assert result == "a.yaml:9: deployments[0]: has no targets: the selectors match no resource"
+    (warning,) = list_warnings(("- name: Web\n", "- name: Web\n    resourceSelector: 'false'\n"))
+    assert warning == "a.yaml:9: deployments[0]: has no targets: the selectors match no resource"
 
 
 POLICY = """\
@@ -53,7 +53,7 @@ deployments:
 
 
 @pytest.mark.parametrize(
-    ("selector", "idle"),
+    ("selector", "is_unused"),
     [
         ('environment.name == "production"', False),
         ('environment.name == "prodution"', True),
@@ -61,24 +61,26 @@ deployments:
         ('jobAgent.type == "other"', True),
     ],
 )
-def test_a_policy_without_targets_is_a_warning(selector: str, idle: bool) -> None:
+def test_a_policy_without_targets_is_a_warning(selector: str, is_unused: bool) -> None:
     policy = POLICY.replace('environment.name == "production"', selector)
-    result = warnings(("deployments:\n", policy))
-    assert len(result) == idle
-    assert all("policies[0].selector: matches no target" in warning for warning in result)
+    warnings = list_warnings(("deployments:\n", policy))
+    assert len(warnings) == is_unused
+    assert all("policies[0].selector: matches no target" in warning for warning in warnings)
 
 
 @pytest.mark.parametrize(
-    ("template", "output"),
+    ("template", "message"),
     [
         ("version.tga", "version has no key 'tga'; available: config, metadata, name, tag"),
         ("variables.replica", "variables has no key 'replica'; available: replicas"),
         ("resource.nmae", "resource has no key 'nmae'"),
     ],
 )
-def test_a_template_with_an_unknown_key_is_a_warning(template: str, output: str) -> None:
-    (result,) = warnings(("version.tag", template))
-    assert result.startswith(f"a.yaml:10: deployments[0].jobAgentConfig.image: template: {output}")
+def test_a_template_with_an_unknown_key_is_a_warning(template: str, message: str) -> None:
+    (warning,) = list_warnings(("version.tag", template))
+    assert warning.startswith(
+        f"a.yaml:10: deployments[0].jobAgentConfig.image: template: {message}"
+    )
 
 
 @pytest.mark.parametrize(
@@ -92,19 +94,19 @@ def test_a_template_with_an_unknown_key_is_a_warning(template: str, output: str)
     ],
 )
 def test_a_template_that_handles_missing_keys_has_no_warning(template: str) -> None:
-    assert warnings(("version.tag", template)) == []
+    assert list_warnings(("version.tag", template)) == []
 
 
 def test_a_policy_that_selects_only_a_part_is_a_warning() -> None:
     policy = POLICY.replace('environment.name == "production"', 'resource.name == "db"')
     resource = "resources:\n  - {identifier: db, metadata: {stage: production, %s: eu-1}}\n"
     for key, is_unused in (("other", False), ("foretell/part-of", True)):
-        result = warnings(("deployments:\n", policy), ("resources:\n", resource % key))
-        assert any("policies[0].selector" in warning for warning in result) is is_unused
+        warnings = list_warnings(("deployments:\n", policy), ("resources:\n", resource % key))
+        assert any("policies[0].selector" in warning for warning in warnings) is is_unused
 
 
 @pytest.mark.parametrize(("parent", "count"), [("eu-1", 0), ("typo", 1), ("db", 1)])
 def test_part_of_must_name_a_top_level_resource(parent: str, count: int) -> None:
     resource = "resources:\n  - {identifier: db, metadata: {foretell/part-of: %s}}\n"
-    result = warnings(("resources:\n", resource % parent))
-    assert sum("is itself a part" in warning for warning in result) == count
+    warnings = list_warnings(("resources:\n", resource % parent))
+    assert sum("is itself a part" in warning for warning in warnings) == count

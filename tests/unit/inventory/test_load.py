@@ -9,7 +9,7 @@ from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import CompareSettings, IgnoreEntry
 from foretell.inventory.load import LoadedInventory, load_inventory, parse_inventory
 
-WHOLE = """\
+INVENTORY = """\
 workspace: shop
 jobAgents:
   - name: helm
@@ -49,19 +49,19 @@ policies:
 """
 
 
-def problems(text: str, **extra: str) -> list[Problem]:
+def list_problems(text: str, **other_files: str) -> list[Problem]:
     with pytest.raises(InvalidRequest) as caught:
-        parse_inventory({"shop.yaml": text, **extra})
+        parse_inventory({"shop.yaml": text, **other_files})
     return list(caught.value.problems)
 
 
-def entry(text: str) -> Problem:
-    (problem,) = problems(text)
+def find_problem(text: str) -> Problem:
+    (problem,) = list_problems(text)
     return problem
 
 
 def test_a_file_is_loaded_completely() -> None:
-    loaded = parse_inventory({"shop.yaml": WHOLE})
+    loaded = parse_inventory({"shop.yaml": INVENTORY})
     inventory = loaded.inventory
     assert loaded.workspace == "shop"
     (deployment,) = inventory.deployments
@@ -81,63 +81,65 @@ def test_a_file_is_loaded_completely() -> None:
 
 
 def test_the_same_file_has_the_same_ids() -> None:
-    def ids(loaded: LoadedInventory) -> list[str]:
+    def list_ids(loaded: LoadedInventory) -> list[str]:
         return [str(item.id) for item in loaded.inventory.resources]
 
-    assert ids(parse_inventory({"shop.yaml": WHOLE})) == ids(
-        parse_inventory({"elsewhere.yaml": WHOLE})
+    assert list_ids(parse_inventory({"shop.yaml": INVENTORY})) == list_ids(
+        parse_inventory({"elsewhere.yaml": INVENTORY})
     )
-    other = parse_inventory({"shop.yaml": WHOLE.replace("workspace: shop", "workspace: other")})
-    assert not set(ids(other)) & set(ids(parse_inventory({"shop.yaml": WHOLE})))
+    other = parse_inventory({"shop.yaml": INVENTORY.replace("workspace: shop", "workspace: other")})
+    assert not set(list_ids(other)) & set(list_ids(parse_inventory({"shop.yaml": INVENTORY})))
 
 
 def test_ids_depend_only_on_the_ref() -> None:
-    renamed = WHOLE.replace("name: Web Shop", "name: The Shop\n    slug: web-shop")
-    before = parse_inventory({"shop.yaml": WHOLE}).inventory.deployments[0]
+    renamed = INVENTORY.replace("name: Web Shop", "name: The Shop\n    slug: web-shop")
+    before = parse_inventory({"shop.yaml": INVENTORY}).inventory.deployments[0]
     after = parse_inventory({"shop.yaml": renamed}).inventory.deployments[0]
     assert (before.id, before.name) != (after.id, after.name)
     assert before.id == after.id
 
 
 def test_json_that_is_not_yaml_is_accepted() -> None:
-    """JSON writes an emoji as two halves, which libyaml takes for none."""
+    """JSON writes an emoji as a surrogate pair, which libyaml rejects."""
     resource = r'{"identifier": "eu", "name": "\ud83d\ude00"}'
     (result,) = parse_inventory(
         {"shop.yaml": f'{{"resources": [\n{resource}]}}'}
     ).inventory.resources
     assert result.name == "\U0001f600"
-    assert entry(f'{{"resources": [\n{resource}],\n"workspace": 1}}').where == "shop.yaml:1"
+    assert find_problem(f'{{"resources": [\n{resource}],\n"workspace": 1}}').where == "shop.yaml:1"
 
 
 def test_an_unknown_key_is_reported_with_line_and_suggestion() -> None:
-    assert str(entry("deployments:\n  - name: web\n    resourceSelektor: ''\n")) == (
+    assert str(find_problem("deployments:\n  - name: web\n    resourceSelektor: ''\n")) == (
         "shop.yaml:3: deployments[0].resourceSelektor: unknown key; "
         "did you mean 'resourceSelector'?"
     )
 
 
-def test_a_key_that_resembles_none_is_answered_with_all_keys() -> None:
-    assert entry("environments: [{name: a, zzz: 1}]").message == (
+def test_an_unknown_key_without_a_suggestion_lists_all_keys() -> None:
+    assert find_problem("environments: [{name: a, zzz: 1}]").message == (
         "unknown key; expected one of metadata, name, resourceSelector"
     )
 
 
-def test_a_missing_key_is_reported_with_its_place() -> None:
-    problem = entry("deployments:\n  - name: a\n    variables:\n      - default: 1\n")
+def test_a_missing_key_is_reported_with_its_location() -> None:
+    problem = find_problem("deployments:\n  - name: a\n    variables:\n      - default: 1\n")
     assert str(problem) == ("shop.yaml:4: deployments[0].variables[0].key: missing, but required")
 
 
 def test_a_wrong_type_is_reported_with_the_expected_one() -> None:
-    assert str(entry("resources:\n- identifier: 1\n")) == (
+    assert str(find_problem("resources:\n- identifier: 1\n")) == (
         "shop.yaml:2: resources[0].identifier: expected a string, "
         "found a number (quote it to make it a string)"
     )
-    assert entry("resources: {identifier: x}").message == "expected a list, found a map"
+    assert find_problem("resources: {identifier: x}").message == "expected a list, found a map"
 
 
 def test_all_problems_are_reported_at_once() -> None:
-    result = problems("workspace: Not A Slug\nenvironments: [{}]\nresources: [{identifier: ''}]")
-    assert [problem.field for problem in result] == [
+    problems = list_problems(
+        "workspace: Not A Slug\nenvironments: [{}]\nresources: [{identifier: ''}]"
+    )
+    assert [problem.field for problem in problems] == [
         "workspace",
         "environments[0].name",
         "resources[0].identifier",
@@ -146,7 +148,7 @@ def test_all_problems_are_reported_at_once() -> None:
 
 @pytest.mark.parametrize("duration", ["10", "-1m", "m", "''", "25h", "0s", "1.5h", "10 m"])
 def test_an_invalid_duration_is_rejected(duration: str) -> None:
-    problem = entry(f"deployments: [{{name: a, plan: {{timeout: {duration}}}}}]")
+    problem = find_problem(f"deployments: [{{name: a, plan: {{timeout: {duration}}}}}]")
     assert problem.field == "deployments[0].plan.timeout"
     assert "expected a duration" in problem.message
 
@@ -176,14 +178,14 @@ def test_durations_are_parsed(text: str, seconds: int) -> None:
         ("deployments:\n- name: a\n  jobAgentConfig:", "deployments[0].jobAgentConfig"),
     ],
 )
-def test_an_invalid_template_is_reported_with_its_place(
+def test_an_invalid_template_is_reported_with_its_location(
     head: str, field: str, template: str, expected_text: str
 ) -> None:
-    result = entry(f'{head}\n    values:\n      list:\n      - ok\n      - "{template}"\n')
-    assert result.field == f"{field}.values.list[1]"
-    assert result.where.endswith(f":{head.count(chr(10)) + 5}")
-    assert result.message.startswith("template: ")
-    assert expected_text in result.message
+    problem = find_problem(f'{head}\n    values:\n      list:\n      - ok\n      - "{template}"\n')
+    assert problem.field == f"{field}.values.list[1]"
+    assert problem.where.endswith(f":{head.count(chr(10)) + 5}")
+    assert problem.message.startswith("template: ")
+    assert expected_text in problem.message
 
 
 def test_templates_that_only_a_plan_can_check_are_accepted() -> None:
@@ -192,13 +194,13 @@ def test_templates_that_only_a_plan_can_check_are_accepted() -> None:
 
 
 def test_a_selector_with_an_unknown_key_is_rejected() -> None:
-    result = entry('environments:\n- name: a\n  resourceSelector: resource.nme == "b"\n')
-    assert result.field == "environments[0].resourceSelector"
-    assert "resource has no 'nme'; did you mean 'name'?" in result.message
+    problem = find_problem('environments:\n- name: a\n  resourceSelector: resource.nme == "b"\n')
+    assert problem.field == "environments[0].resourceSelector"
+    assert "resource has no 'nme'; did you mean 'name'?" in problem.message
 
 
-def test_an_invalid_selector_is_reported_with_its_place() -> None:
-    problem = entry("environments:\n  - name: a\n    resourceSelector: 'resource.name =='\n")
+def test_an_invalid_selector_is_reported_with_its_location() -> None:
+    problem = find_problem("environments:\n  - name: a\n    resourceSelector: 'resource.name =='\n")
     assert problem.where == "shop.yaml:3"
     assert problem.field == "environments[0].resourceSelector"
 
@@ -213,7 +215,9 @@ def test_an_invalid_selector_is_reported_with_its_place() -> None:
         ("deployment", "deployments: [{name: A b}]", "deployments: [{name: x, slug: a-b}]"),
     ],
 )
-def test_a_duplicate_name_is_reported_with_both_places(kind: str, first: str, second: str) -> None:
+def test_a_duplicate_name_is_reported_with_both_locations(
+    kind: str, first: str, second: str
+) -> None:
     with pytest.raises(InvalidRequest) as caught:
         parse_inventory({"one.yaml": first, "two.yaml": second})
     (problem,) = caught.value.problems
@@ -224,8 +228,8 @@ def test_a_duplicate_name_is_reported_with_both_places(kind: str, first: str, se
 
 def test_a_rule_has_either_text_or_a_file() -> None:
     rule = "policies: [{name: p, rules: [{planValidationOpa: {name: r%s}}]}]"
-    assert "either rego" in entry(rule % "").message
-    assert "either rego" in entry(rule % ", rego: package a, file: a.rego").message
+    assert "either rego" in find_problem(rule % "").message
+    assert "either rego" in find_problem(rule % ", rego: package a, file: a.rego").message
 
 
 def test_a_rule_file_is_read_relative_to_the_file_that_names_it() -> None:
@@ -236,8 +240,8 @@ def test_a_rule_file_is_read_relative_to_the_file_that_names_it() -> None:
 
 def test_a_missing_rule_file_is_reported() -> None:
     text = "policies:\n- name: p\n  rules: [{planValidationOpa: {name: r, file: a.rego}}]"
-    assert "a.rego not found" in str(entry(text))
-    assert entry(text).where == "shop.yaml:3"
+    assert "a.rego not found" in str(find_problem(text))
+    assert find_problem(text).where == "shop.yaml:3"
 
 
 def test_a_rule_file_outside_the_folder_is_rejected(tmp_path: Path) -> None:
@@ -276,14 +280,16 @@ def test_charts_and_rule_examples_in_the_folder_are_ignored(tmp_path: Path) -> N
     assert load_inventory([tmp_path]).workspace == "shop"
 
 
-def test_files_that_are_no_inventory_are_reported_once() -> None:
-    result = problems("workspace: shop\n", **{"values.yaml": "image: x\nreplicas: 1\n"})
-    assert [(problem.where, "not part" in problem.message) for problem in result] == [
+def test_unrelated_yaml_files_are_reported_once() -> None:
+    problems = list_problems("workspace: shop\n", **{"values.yaml": "image: x\nreplicas: 1\n"})
+    assert [(problem.where, "not part" in problem.message) for problem in problems] == [
         ("values.yaml:1", True)
     ]
-    (misspelled,) = problems("workspace: shop\n", **{"b.yaml": "jobAgent: []\n"})
+    (misspelled,) = list_problems("workspace: shop\n", **{"b.yaml": "jobAgent: []\n"})
     assert "did you mean 'jobAgents'" in misspelled.message
-    (inner,) = problems("workspace: shop\n", **{"b.yaml": "environments: [{name: a, color: red}]"})
+    (inner,) = list_problems(
+        "workspace: shop\n", **{"b.yaml": "environments: [{name: a, color: red}]"}
+    )
     assert inner.field == "environments[0].color"
 
 
@@ -318,7 +324,7 @@ def test_missing_files_are_named(tmp_path: Path) -> None:
         load_inventory([tmp_path])
 
 
-IGNORING = """\
+WITH_IGNORE_RULES = """\
 ignore:
   - {kind: Secret, names: [caBundle]}
 maskNames: ["*password*"]
@@ -333,12 +339,12 @@ deployments:
 
 def test_global_ignore_rules_come_before_those_of_deployments() -> None:
     api, web = parse_inventory(
-        {"a.yaml": IGNORING, "b.yaml": "maskNames: [DSN]\n"}
+        {"a.yaml": WITH_IGNORE_RULES, "b.yaml": "maskNames: [DSN]\n"}
     ).inventory.deployments
-    everywhere = IgnoreEntry(names=("caBundle",), kind="Secret")
-    assert web.plan.compare == CompareSettings((everywhere,), ("*password*", "DSN"))
+    global_rule = IgnoreEntry(names=("caBundle",), kind="Secret")
+    assert web.plan.compare == CompareSettings((global_rule,), ("*password*", "DSN"))
     assert api.plan.compare == CompareSettings(
-        (everywhere, IgnoreEntry(jq=(".spec.replicas",), group="apps")),
+        (global_rule, IgnoreEntry(jq=(".spec.replicas",), group="apps")),
         ("*password*", "DSN", "*token*"),
     )
 
@@ -356,5 +362,5 @@ def test_global_ignore_rules_come_before_those_of_deployments() -> None:
         ("maskNames: ['*']", "shop.yaml:1: maskNames[0]: expected a name"),
     ],
 )
-def test_an_invalid_ignore_rule_is_reported_with_its_place(text: str, expected: str) -> None:
-    assert expected in str(entry(text))
+def test_an_invalid_ignore_rule_is_reported_with_its_location(text: str, expected: str) -> None:
+    assert expected in str(find_problem(text))

@@ -28,25 +28,31 @@ def test_a_reference_is_a_map_with_exactly_one_key(value: dict[str, Any]) -> Non
     assert not resolved.secrets
 
 
-def refused(value: dict[str, str], environ: dict[str, str], roots: list[Path] | None) -> str:
+def expect_rejection(
+    value: dict[str, str], environ: dict[str, str], roots: list[Path] | None
+) -> str:
     with pytest.raises(AgentRejected) as caught:
         SecretResolver(environ, roots).resolve({"deep": [value]})
     return caught.value.message
 
 
 def test_a_missing_secret_is_named() -> None:
-    assert "{env: TOKEN} is missing" in refused({"env": "TOKEN"}, {}, None)
-    assert "cannot read the secret {file: /nowhere/x}" in refused({"file": "/nowhere/x"}, {}, None)
+    assert "{env: TOKEN} is missing" in expect_rejection({"env": "TOKEN"}, {}, None)
+    assert "cannot read the secret {file: /nowhere/x}" in expect_rejection(
+        {"file": "/nowhere/x"}, {}, None
+    )
 
 
 def test_an_empty_secret_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "empty").write_text("\n")
-    assert "is empty" in refused({"env": "A"}, {"A": ""}, None)
-    assert "is empty" in refused({"file": str(tmp_path / "empty")}, {}, None)
+    assert "is empty" in expect_rejection({"env": "A"}, {"A": ""}, None)
+    assert "is empty" in expect_rejection({"file": str(tmp_path / "empty")}, {}, None)
 
 
 def test_variables_of_foretell_cannot_be_referenced() -> None:
-    message = refused({"env": "FORETELL_SECRET_KEY"}, {"FORETELL_SECRET_KEY": CANARY}, None)
+    message = expect_rejection(
+        {"env": "FORETELL_SECRET_KEY"}, {"FORETELL_SECRET_KEY": CANARY}, None
+    )
     assert "is not allowed" in message
     assert CANARY not in message
 
@@ -57,13 +63,15 @@ def test_files_outside_the_secret_folders_are_rejected(tmp_path: Path) -> None:
     (tmp_path / "other").write_text(CANARY)
     (allowed / "link").symlink_to(tmp_path / "other")
     for name in (tmp_path / "other", allowed / "link", allowed / ".." / "other"):
-        message = refused({"file": str(name)}, {}, [allowed])
+        message = expect_rejection({"file": str(name)}, {}, [allowed])
         assert "FORETELL_SECRET_ROOTS" in message
-    assert "is not allowed" in refused({"file": "relative"}, {}, None)
+    assert "is not allowed" in expect_rejection({"file": "relative"}, {}, None)
 
 
 def test_binary_and_large_files_are_rejected(tmp_path: Path) -> None:
     (tmp_path / "binary").write_bytes(b"\xff\x00")
     (tmp_path / "long").write_bytes(b"x" * (1024 * 1024 + 1))
-    assert "isn't UTF-8 text" in refused({"file": str(tmp_path / "binary")}, {}, None)
-    assert "is larger than 1,048,576 bytes" in refused({"file": str(tmp_path / "long")}, {}, None)
+    assert "isn't UTF-8 text" in expect_rejection({"file": str(tmp_path / "binary")}, {}, None)
+    assert "is larger than 1,048,576 bytes" in expect_rejection(
+        {"file": str(tmp_path / "long")}, {}, None
+    )

@@ -16,10 +16,10 @@ from foretell.domain.plan import AgentId, DeploymentId, EnvironmentId, ResourceI
 from foretell.inventory.selectors import KEYS, CelSelectors, check_selector, compile_selector
 
 PAGE = Path(__file__).parents[3] / "docs/reference/selectors.md"
-THOUSAND = {"resource": {"name": "x", "l": [f"item-{n}" for n in range(1000)]}}
+THOUSAND_ITEMS = {"resource": {"name": "x", "l": [f"item-{n}" for n in range(1000)]}}
 
 
-def with_resource(**resource: Any) -> dict[str, Any]:
+def make_variables(**resource: Any) -> dict[str, Any]:
     return {"deployment": {}, "environment": {}, "jobAgent": {}, "resource": resource}
 
 
@@ -28,9 +28,9 @@ def test_the_examples_in_the_docs_are_right() -> None:
     resource = json.loads(page.split("```json")[1].split("```")[0])
     rows = re.findall(r"^\| `(.*)` \| (yes|no) \|$", page, re.MULTILINE)
     assert len(rows) >= 10
-    for text, answer in rows:
+    for text, expected in rows:
         selector = compile_selector(text.replace(r"\|", "|"))
-        assert selector(with_resource(**resource)) is (answer == "yes"), text
+        assert selector(make_variables(**resource)) is (expected == "yes"), text
 
 
 @pytest.mark.parametrize("text", [None, "", " \n"])
@@ -56,11 +56,11 @@ def test_an_empty_selector_matches_everything(text: str | None) -> None:
     ],
 )
 def test_a_selector_that_depends_on_a_missing_key_does_not_match(text: str) -> None:
-    assert compile_selector(text)(with_resource(metadata={}, list=[{"z": 1}], config={})) is False
+    assert compile_selector(text)(make_variables(metadata={}, list=[{"z": 1}], config={})) is False
 
 
 def test_a_missing_key_is_ignored_if_the_other_side_decides() -> None:
-    variables = with_resource(kind="A", metadata={})
+    variables = make_variables(kind="A", metadata={})
     for text in ("resource.metadata.x == 1 || resource.kind == 'A'", "true || resource.nope"):
         assert compile_selector(text)(variables) is True
     assert compile_selector("!(resource.metadata.x == 1 && false)")(variables) is True
@@ -136,22 +136,22 @@ def test_an_expensive_selector_is_rejected(text: str, reason: str) -> None:
     ],
 )
 def test_a_selector_that_only_looks_expensive_is_allowed(text: str) -> None:
-    assert compile_selector(text)(THOUSAND) is True
+    assert compile_selector(text)(THOUSAND_ITEMS) is True
 
 
 def test_iterating_over_long_lists_is_rejected() -> None:
-    long = compile_selector("resource.l.all(x, x != '')")
+    selector = compile_selector("resource.l.all(x, x != '')")
     with pytest.raises(InvalidRequest, match=r"a list or map of 1,001 items, the limit is 1,000"):
-        long(with_resource(l=["a"] * 1001))
-    assert long(with_resource(l=["a"], other=["a"] * 1001)) is True
-    assert compile_selector("'b' in resource.l")(with_resource(l=["a"] * 5000 + ["b"])) is True
+        selector(make_variables(l=["a"] * 1001))
+    assert selector(make_variables(l=["a"], other=["a"] * 1001)) is True
+    assert compile_selector("'b' in resource.l")(make_variables(l=["a"] * 5000 + ["b"])) is True
 
 
 def test_too_many_comparisons_are_rejected() -> None:
     body = " && ".join(["x in resource.l"] * 9)
-    assert compile_selector(f"resource.l.all(x, {body})")(THOUSAND) is True
+    assert compile_selector(f"resource.l.all(x, {body})")(THOUSAND_ITEMS) is True
     with pytest.raises(InvalidRequest, match="it may compare too many values"):
-        compile_selector(f"resource.l.all(x, {body} && {body})")(THOUSAND)
+        compile_selector(f"resource.l.all(x, {body} && {body})")(THOUSAND_ITEMS)
 
 
 @pytest.mark.parametrize(
@@ -166,7 +166,7 @@ def test_too_many_comparisons_are_rejected() -> None:
 )
 def test_values_that_a_selector_cannot_handle_are_an_error(text: str, reason: str) -> None:
     with pytest.raises(InvalidRequest, match=f"^selector .*{reason}") as caught:
-        compile_selector(text)(with_resource(name="x", n=4, nothing=None))
+        compile_selector(text)(make_variables(name="x", n=4, nothing=None))
     assert "\n" not in str(caught.value)
 
 
@@ -191,7 +191,7 @@ def test_read_only_maps_and_tuples_work_like_maps_and_lists() -> None:
         ("true", set()),
     ],
 )
-def test_references_are_the_variables_that_the_answer_can_depend_on(
+def test_references_are_the_variables_that_the_result_can_depend_on(
     text: str, names: set[str]
 ) -> None:
     assert compile_selector(text).references == names
@@ -208,45 +208,45 @@ STEPS = st.lists(RANDOM_KEYS.map(lambda key: f"['{key}']" if "-" in key else f".
 
 @settings(max_examples=150)
 @given(st.dictionaries(RANDOM_KEYS, VALUES), st.lists(STEPS, min_size=1, max_size=3))
-def test_unused_keys_never_change_the_answer(
+def test_unused_keys_never_change_the_result(
     resource: dict[str, Any], paths: list[list[str]]
 ) -> None:
     text = " || ".join(f"resource{''.join(steps)} == 'v'" for steps in paths)
-    # In a list, all of the variable is used.
-    whole = text.replace("resource", "[resource][0]")
-    assert outcome(text, resource) == outcome(whole, resource)
+    # Wrapping the variable in a list makes the selector use all of its keys.
+    wrapped = text.replace("resource", "[resource][0]")
+    assert evaluate_selector(text, resource) == evaluate_selector(wrapped, resource)
 
 
-def outcome(text: str, resource: dict[str, Any]) -> bool | str:
+def evaluate_selector(text: str, resource: dict[str, Any]) -> bool | str:
     try:
         return compile_selector(text)({"resource": resource})
     except InvalidRequest as error:
         return error.message.split(": ")[-1]
 
 
-def scope(resource: str, environment: str, region: str = "eu") -> dict[str, Any]:
+def make_scope(resource: str, environment: str, region: str = "eu") -> dict[str, Any]:
     return {
         "resource": {"id": resource, "name": resource, "metadata": {"region": region}},
         "environment": {"id": environment, "name": environment},
     }
 
 
-def test_answers_are_remembered_per_resource_and_environment() -> None:
+def test_results_are_cached_per_resource_and_environment() -> None:
     matches = CelSelectors().make_matcher()
     assert matches("", {})
     region = 'resource.metadata.region == "eu"'
-    assert matches(region, scope("a", "prod"))
-    assert not matches(region, scope("b", "prod", region="us"))
+    assert matches(region, make_scope("a", "prod"))
+    assert not matches(region, make_scope("b", "prod", region="us"))
     both = 'environment.name == "prod" && resource.name == "a"'
     scopes = [("a", "prod"), ("a", "test"), ("b", "prod"), ("a", "prod")]
-    assert [matches(both, scope(*names)) for names in scopes] == [True, False, False, True]
+    assert [matches(both, make_scope(*names)) for names in scopes] == [True, False, False, True]
 
 
-def test_answers_are_not_remembered_for_another_inventory() -> None:
+def test_results_are_not_cached_across_inventories() -> None:
     selectors = CelSelectors()
     text = 'resource.metadata.region == "eu"'
-    assert selectors.make_matcher()(text, scope("a", "prod"))
-    assert not selectors.make_matcher()(text, scope("a", "prod", region="us"))
+    assert selectors.make_matcher()(text, make_scope("a", "prod"))
+    assert not selectors.make_matcher()(text, make_scope("a", "prod", region="us"))
 
 
 def test_a_key_that_no_variable_has_is_rejected_when_the_selector_is_saved() -> None:
@@ -268,7 +268,7 @@ def test_selectors_know_all_keys_of_their_variables() -> None:
     assert {name: frozenset(item.to_dict()) for name, item in items.items()} == KEYS
 
 
-def test_patterns_are_those_of_re2() -> None:
+def test_patterns_use_re2_syntax() -> None:
     selector = compile_selector(r"resource.name.matches(r'^\Qmatches(\E\w$')")
     assert selector({"resource": {"name": "matches(a"}})
     assert not selector({"resource": {"name": "matches(ä"}})
@@ -280,7 +280,9 @@ def test_only_a_slow_selector_is_stopped(
 ) -> None:
     clock = itertools.count(step=seconds)
     monkeypatch.setattr("foretell.inventory.selectors.thread_time", lambda: next(clock))
-    matches, answers = CelSelectors().make_matcher(), list[bool]()
+    matches, results = CelSelectors().make_matcher(), list[bool]()
     with suppress(InvalidRequest):
-        answers.extend(matches("resource.id != ''", scope(str(n), "prod")) for n in range(2_000))
-    assert len(answers) == calls
+        results.extend(
+            matches("resource.id != ''", make_scope(str(n), "prod")) for n in range(2_000)
+        )
+    assert len(results) == calls

@@ -29,35 +29,35 @@ async def templates() -> AsyncIterator[Templates]:
 
 
 @pytest.fixture
-async def impatient() -> AsyncIterator[Templates]:
+async def short_timeout_templates() -> AsyncIterator[Templates]:
     async with Templates(
         limits=replace(LIMITS, timeout=timedelta(seconds=0.5)), size=1
     ) as templates:
         yield templates
 
 
-def rows(after: str) -> list[tuple[str, str]]:
-    """The rows of the page's table whose second column is headed so."""
-    table = PAGE.read_text().split(f"| template | {after} |")[1].split("\n\n")[0]
+def read_doc_table(heading: str) -> list[tuple[str, str]]:
+    """Return the rows of the table whose second column has this heading."""
+    table = PAGE.read_text().split(f"| template | {heading} |")[1].split("\n\n")[0]
     cells = re.findall(r"^\| `(.*)` \| `(.*)` \|$", table, re.MULTILINE)
-    return [(first.replace(r"\|", "|"), right) for first, right in cells]
+    return [(template.replace(r"\|", "|"), expected) for template, expected in cells]
 
 
-def page_variables() -> Any:
+def read_doc_variables() -> Any:
     return json.loads(PAGE.read_text().split("```json")[1].split("```")[0])
 
 
 async def test_the_examples_in_the_docs_are_right(templates: Templates) -> None:
-    assert len(rows("value")) >= 10
-    for template, value in rows("value"):
-        assert await templates.render(template, page_variables()) == json.loads(value), template
+    assert len(read_doc_table("value")) >= 10
+    for template, value in read_doc_table("value"):
+        assert await templates.render(template, read_doc_variables()) == json.loads(value), template
 
 
 async def test_the_errors_in_the_docs_are_right(templates: Templates) -> None:
-    assert len(rows("error")) >= 4
-    for template, message in rows("error"):
+    assert len(read_doc_table("error")) >= 4
+    for template, message in read_doc_table("error"):
         with pytest.raises(AgentRejected, match=re.escape(message)):
-            await templates.render(template, page_variables(), where="values.image.tag")
+            await templates.render(template, read_doc_variables(), where="values.image.tag")
 
 
 async def test_strings_are_rendered_and_keys_are_not(templates: Templates) -> None:
@@ -192,13 +192,13 @@ async def test_templates_with_huge_results_are_stopped(
     ],
 )
 async def test_endless_templates_are_stopped_and_others_still_work(
-    impatient: Templates, template: str
+    short_timeout_templates: Templates, template: str
 ) -> None:
     with pytest.raises(AgentRejected, match=r"template a takes too much time or memory"):
-        await impatient.render({"a": template}, VARIABLES)
+        await short_timeout_templates.render({"a": template}, VARIABLES)
     with pytest.raises(AgentRejected, match=r"template a, or another one of this config, takes"):
-        await impatient.render({"a": "{{ 1 }}", "b": template}, VARIABLES)
-    assert await impatient.render("{{ release.name }}", VARIABLES) == "web"
+        await short_timeout_templates.render({"a": "{{ 1 }}", "b": template}, VARIABLES)
+    assert await short_timeout_templates.render("{{ release.name }}", VARIABLES) == "web"
 
 
 async def test_parallel_renders_use_their_own_variables() -> None:

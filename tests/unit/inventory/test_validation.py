@@ -1,4 +1,4 @@
-"""Error messages suggest the key that was meant."""
+"""Error messages suggest a similar key."""
 
 import pytest
 from pydantic import BaseModel, ConfigDict, ValidationError
@@ -15,11 +15,11 @@ class Version(BaseModel):
 
 
 @pytest.mark.parametrize(
-    ("written", "expected"),
+    ("typo", "expected"),
     [("tga", "tag"), ("metdata", "metadata"), ("selector", "resource_selector")],
 )
-def test_suggestions_prefer_whole_words(written: str, expected: str) -> None:
+def test_suggestions_prefer_whole_words(typo: str, expected: str) -> None:
     with pytest.raises(ValidationError) as error:
-        Version.model_validate({written: ""})
-    (result,) = describe_field_errors(error.value, Version)
-    assert result.message == f"unknown key; did you mean {expected!r}?"
+        Version.model_validate({typo: ""})
+    (field_error,) = describe_field_errors(error.value, Version)
+    assert field_error.message == f"unknown key; did you mean {expected!r}?"

@@ -27,7 +27,7 @@ def make_client(respond, **settings) -> Client:
     return Client(http, Context(SERVER, settings=settings))
 
 
-async def test_a_throttled_request_is_repeated_but_not_forever():
+async def test_a_throttled_request_is_retried_but_not_forever():
     statuses = iter([429, 429, 201])
     client = make_client(
         lambda _: httpx.Response(next(statuses, 429), headers={"Retry-After": "0"}, json={})

@@ -8,63 +8,63 @@ import pytest
 from foretell.kit.renders import MemoryCache, await_both_sides
 
 
-class Making:
-    """Counts its calls, and returns after `go` is set."""
+class FakeRenderer:
+    """A function that counts its calls, and returns after `can_finish` is set."""
 
     def __init__(self, *, fails: bool = False) -> None:
         self.calls = 0
         self.fails = fails
-        self.go = asyncio.Event()
+        self.can_finish = asyncio.Event()
 
     async def __call__(self) -> int:
         self.calls += 1
-        await self.go.wait()
+        await self.can_finish.wait()
         if self.fails:
             raise ValueError("no chart")
         return self.calls
 
 
 async def test_callers_with_the_same_key_share_one_call() -> None:
-    renders, making = MemoryCache(), Making()
-    waiting = [asyncio.create_task(renders.get_or_create("k", making)) for _ in range(5)]
-    making.go.set()
-    assert await asyncio.gather(*waiting) == [1] * 5
-    assert await renders.get_or_create("k", making) == 1
-    assert making.calls == 1
+    cache, renderer = MemoryCache(), FakeRenderer()
+    tasks = [asyncio.create_task(cache.get_or_create("k", renderer)) for _ in range(5)]
+    renderer.can_finish.set()
+    assert await asyncio.gather(*tasks) == [1] * 5
+    assert await cache.get_or_create("k", renderer) == 1
+    assert renderer.calls == 1
 
 
-async def test_another_key_is_another_call() -> None:
-    renders, making = MemoryCache(), Making()
-    making.go.set()
-    assert [await renders.get_or_create(key, making) for key in ("a", "b", "a")] == [1, 2, 1]
+async def test_each_key_has_its_own_call() -> None:
+    cache, renderer = MemoryCache(), FakeRenderer()
+    renderer.can_finish.set()
+    assert [await cache.get_or_create(key, renderer) for key in ("a", "b", "a")] == [1, 2, 1]
 
 
 async def test_errors_are_not_cached() -> None:
-    renders, making = MemoryCache(), Making(fails=True)
-    making.go.set()
+    cache, renderer = MemoryCache(), FakeRenderer(fails=True)
+    renderer.can_finish.set()
     with pytest.raises(ValueError, match="no chart"):
-        await renders.get_or_create("k", making)
-    making.fails = False
-    assert await renders.get_or_create("k", making) == 2
+        await cache.get_or_create("k", renderer)
+    renderer.fails = False
+    assert await cache.get_or_create("k", renderer) == 2
 
 
 async def test_canceling_one_caller_does_not_cancel_the_others() -> None:
-    renders, making = MemoryCache(), Making()
-    first = asyncio.create_task(renders.get_or_create("k", making))
-    second = asyncio.create_task(renders.get_or_create("k", making))
+    cache, renderer = MemoryCache(), FakeRenderer()
+    first = asyncio.create_task(cache.get_or_create("k", renderer))
+    second = asyncio.create_task(cache.get_or_create("k", renderer))
     await asyncio.sleep(0)
     first.cancel()
-    making.go.set()
+    renderer.can_finish.set()
     assert await second == 1
-    assert making.calls == 1
+    assert renderer.calls == 1
 
 
 async def test_only_the_latest_results_are_kept() -> None:
-    renders, making = MemoryCache(max_results=2), Making()
-    making.go.set()
+    cache, renderer = MemoryCache(max_results=2), FakeRenderer()
+    renderer.can_finish.set()
     for key in ("a", "b", "c", "a"):
-        await renders.get_or_create(key, making)
-    assert making.calls == 4
+        await cache.get_or_create(key, renderer)
+    assert renderer.calls == 4
 
 
 async def _fail(error: Exception) -> None:
@@ -90,14 +90,14 @@ async def test_the_error_of_one_side_is_raised() -> None:
 
 
 async def test_large_results_replace_older_ones() -> None:
-    renders, calls = MemoryCache(max_bytes=1_000), list[str]()
+    cache, calls = MemoryCache(max_bytes=1_000), list[str]()
 
     async def render(name: str, size: int) -> bytes:
         calls.append(name)
         return bytes(size)
 
     for name, size in (("a", 400), ("b", 400), ("c", 400), ("b", 400), ("a", 400), ("d", 2_000)):
-        await renders.get_or_create(name, partial(render, name, size))
+        await cache.get_or_create(name, partial(render, name, size))
     assert calls == ["a", "b", "c", "a", "d"]
-    await renders.get_or_create("d", partial(render, "d", 1))
+    await cache.get_or_create("d", partial(render, "d", 1))
     assert calls[-1] == "d"

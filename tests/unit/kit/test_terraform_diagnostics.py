@@ -8,7 +8,7 @@ from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.formats.secrets.names import SecretNames
 from foretell.kit.terraform.diagnostics import MAX_CHARS, make_error, read_diagnostics
 
-BOXED = """\
+FRAMED_OUTPUT = """\
 ╷
 │ Warning: Something old
 │\x20
@@ -23,11 +23,11 @@ BOXED = """\
 │ The argument "size" is required, but no definition was found.
 ╵
 """
-HOME = Path("/var/cache/foretell/terraform/plans/i-1-abc/tree/infra")
+WORKING_DIRECTORY = Path("/var/cache/foretell/terraform/plans/i-1-abc/tree/infra")
 
 
 def test_frames_and_warnings_are_removed() -> None:
-    message = read_diagnostics(BOXED, {})
+    message = read_diagnostics(FRAMED_OUTPUT, {})
     assert message.startswith("Missing required argument\n")
     assert "Nobody needs this" not in message
     assert "│" not in message
@@ -45,7 +45,10 @@ def test_errors_of_the_configuration_come_before_those_of_init() -> None:
 
 
 def test_errors_contain_no_local_paths() -> None:
-    message = read_diagnostics(f"Error: can't open {HOME}/main.tf in {HOME}", {HOME: ""})
+    message = read_diagnostics(
+        f"Error: can't open {WORKING_DIRECTORY}/main.tf in {WORKING_DIRECTORY}",
+        {WORKING_DIRECTORY: ""},
+    )
     assert message == "can't open main.tf in ."
 
 

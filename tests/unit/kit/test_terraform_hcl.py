@@ -11,7 +11,7 @@ from foretell.kit.terraform.hcl import format_backend_config, format_literal
 
 
 @pytest.mark.parametrize(
-    ("value", "written"),
+    ("value", "literal"),
     [
         ("abc", '"abc"'),
         ('a"b${file("/etc/passwd")}%{x}\n', r'"a\"b$${file(\"/etc/passwd\")}%%{x}\n"'),
@@ -31,9 +31,9 @@ from foretell.kit.terraform.hcl import format_backend_config, format_literal
         ({"a.b": {"${k}": None}}, '{ "a.b" = { "$${k}" = null } }'),
     ],
 )
-def test_values_are_written_as_literals(value: Any, written: str) -> None:
-    assert format_literal(value, "v") == written
-    assert format_backend_config({"x": value}) == f"x = {written}\n"
+def test_values_are_written_as_literals(value: Any, literal: str) -> None:
+    assert format_literal(value, "v") == literal
+    assert format_backend_config({"x": value}) == f"x = {literal}\n"
 
 
 @pytest.mark.parametrize(

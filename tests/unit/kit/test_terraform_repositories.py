@@ -18,19 +18,21 @@ from foretell.testing.agents import make_side
 PLAN = PlanId("p-1")
 
 
-def _repositories(
+def make_repositories(
     cache: Path, allowed: list[str] | None = None, checkouts: Checkouts | None = None
 ) -> Repositories:
-    """Return the repositories that a server may plan, or any for a command line (None)."""
+    """Allow only these addresses, as on a server. None allows all, as on the command line."""
     addresses = None if allowed is None else [parse_url_or_path(address) for address in allowed]
     return Repositories(checkouts or Checkouts(cache), AllowList(addresses), MemoryCache())
 
 
-async def _refused(
+async def expect_rejection(
     allowed: list[str] | None, url: str, side: Side, cache: Path, head: CommitRef | None = None
 ) -> str:
     with pytest.raises(AgentRejected) as caught:
-        await _repositories(cache, allowed).find_commit(RepositoryLocation(url), PLAN, side, head)
+        await make_repositories(cache, allowed).find_commit(
+            RepositoryLocation(url), PLAN, side, head
+        )
     return caught.value.message
 
 
@@ -53,7 +55,7 @@ async def _refused(
 async def test_only_allowed_repositories_are_planned(
     tmp_path: Path, allowed: list[str], url: str
 ) -> None:
-    message = await _refused(allowed, url, make_side({}, tag="a" * 40), tmp_path)
+    message = await expect_rejection(allowed, url, make_side({}, tag="a" * 40), tmp_path)
     assert "is not allowed" in message
 
 
@@ -63,21 +65,23 @@ async def test_a_link_does_not_allow_another_folder(tmp_path: Path) -> None:
     (tmp_path / "ours" / "link").symlink_to(tmp_path / "theirs")
     allowed = [str(tmp_path / "ours")]
     link = str(tmp_path / "ours" / "link")
-    assert "is not allowed" in await _refused(allowed, link, make_side({}, tag="a" * 40), tmp_path)
+    assert "is not allowed" in await expect_rejection(
+        allowed, link, make_side({}, tag="a" * 40), tmp_path
+    )
 
 
 async def test_a_server_has_no_local_repository(tmp_path: Path) -> None:
-    assert "Set the repository's URL" in await _refused(None, ".", make_side({}), tmp_path)
+    assert "Set the repository's URL" in await expect_rejection(None, ".", make_side({}), tmp_path)
 
 
 async def test_a_missing_commit_is_an_error(tmp_path: Path) -> None:
-    message = await _refused(None, str(tmp_path), make_side({}, tag="v1.2"), tmp_path)
+    message = await expect_rejection(None, str(tmp_path), make_side({}, tag="v1.2"), tmp_path)
     assert f"no commit of {tmp_path} is set for version v1.2" in message
     assert "git/sha" in message
 
 
 async def test_a_local_plan_reads_its_own_folder(tmp_path: Path) -> None:
-    repositories = _repositories(tmp_path / "cache")
+    repositories = make_repositories(tmp_path / "cache")
     side = make_side({}, source=Source(str(tmp_path), ""))
     commit = await repositories.find_commit(RepositoryLocation("."), PLAN, side, None)
     assert commit.name == "uncommitted"
@@ -90,11 +94,11 @@ def repository(tmp_path: Path) -> Path:
     folder = tmp_path / "acme" / "infra"
     folder.mkdir(parents=True)
     subprocess.run(["git", "init", "-qb", "main", str(folder)], check=True)
-    commit_again(folder)
+    add_commit(folder)
     return folder
 
 
-def commit_again(repository: Path) -> str:
+def add_commit(repository: Path) -> str:
     identity = ("-c", "user.name=t", "-c", "user.email=t@t.test")
     git = ("git", "-C", str(repository), *identity)
     subprocess.run([*git, "commit", "-qm", "x", "--allow-empty"], check=True)
@@ -105,11 +109,11 @@ def commit_again(repository: Path) -> str:
 async def test_the_head_counts_only_for_its_own_repository(
     tmp_path: Path, repository: Path
 ) -> None:
-    deployed, proposed = commit_again(repository), commit_again(repository)
+    deployed, proposed = add_commit(repository), add_commit(repository)
     side = make_side({}, tag=deployed)
     for name, sha in (("infra", proposed), ("web", deployed)):
         head = CommitRef("acme", name, proposed, 7)
-        commit = await _repositories(tmp_path).find_commit(
+        commit = await make_repositories(tmp_path).find_commit(
             RepositoryLocation(str(repository)), PLAN, side, head
         )
         assert commit.sha == sha
@@ -118,11 +122,11 @@ async def test_the_head_counts_only_for_its_own_repository(
 async def test_all_targets_of_a_plan_use_the_same_commit_of_a_branch(
     tmp_path: Path, repository: Path
 ) -> None:
-    repositories, url = _repositories(tmp_path), f"{repository}?ref=main"
+    repositories, url = make_repositories(tmp_path), f"{repository}?ref=main"
     first = await repositories.find_commit(
         RepositoryLocation(url), PLAN, make_side({}, resource={"id": "1"}), None
     )
-    newer = commit_again(repository)
+    newer = add_commit(repository)
     second = await repositories.find_commit(
         RepositoryLocation(url), PLAN, make_side({}, resource={"id": "2"}), None
     )
@@ -133,24 +137,24 @@ async def test_all_targets_of_a_plan_use_the_same_commit_of_a_branch(
 
 
 async def test_a_revision_in_the_config_takes_precedence(tmp_path: Path, repository: Path) -> None:
-    older, newer = commit_again(repository), commit_again(repository)
+    older, newer = add_commit(repository), add_commit(repository)
     side = make_side({}, source=Source(str(repository), older))
-    repositories = _repositories(tmp_path)
+    repositories = make_repositories(tmp_path)
     for url, sha in ((".", older), (".?ref=main", newer), (str(repository), older)):
         assert (
             await repositories.find_commit(RepositoryLocation(url), PLAN, side, None)
         ).sha == sha
 
 
-class Asked(Checkouts):
-    """Records the revisions that git would resolve."""
+class RecordingCheckouts(Checkouts):
+    """Checkouts that record addresses instead of running git."""
 
     def __init__(self, cache: Path) -> None:
         super().__init__(cache)
-        self.asked: list[UrlOrPath] = []
+        self.addresses: list[UrlOrPath] = []
 
     async def resolve(self, repository: UrlOrPath, revision: str) -> str:
-        self.asked.append(repository)
+        self.addresses.append(repository)
         return "a" * 40
 
     async def is_on_a_branch(self, repository: UrlOrPath, sha: str) -> bool:
@@ -168,19 +172,19 @@ class Asked(Checkouts):
 async def test_a_token_needs_https_and_is_in_no_repr(
     tmp_path: Path, url: str, expected: str
 ) -> None:
-    checkouts = Asked(tmp_path)
-    place = RepositoryLocation(f"{url}?ref=main", "t/k")
-    repositories = _repositories(tmp_path, checkouts=checkouts)
-    commit = await repositories.find_commit(place, PLAN, make_side({}), None)
-    assert checkouts.asked.pop() == parse_url_or_path(expected)
-    assert "t%2Fk" not in repr((place, commit))
+    checkouts = RecordingCheckouts(tmp_path)
+    location = RepositoryLocation(f"{url}?ref=main", "t/k")
+    repositories = make_repositories(tmp_path, checkouts=checkouts)
+    commit = await repositories.find_commit(location, PLAN, make_side({}), None)
+    assert checkouts.addresses.pop() == parse_url_or_path(expected)
+    assert "t%2Fk" not in repr((location, commit))
 
 
 async def test_a_token_is_sent_only_to_allowed_addresses(tmp_path: Path) -> None:
-    checkouts = Asked(tmp_path)
-    repositories = _repositories(tmp_path, ["https://git.test/acme"], checkouts)
+    checkouts = RecordingCheckouts(tmp_path)
+    repositories = make_repositories(tmp_path, ["https://git.test/acme"], checkouts)
     with pytest.raises(AgentRejected, match="is not allowed"):
         await repositories.find_commit(
             RepositoryLocation("https://evil.test/acme", "t"), PLAN, make_side({}), None
         )
-    assert checkouts.asked == []
+    assert checkouts.addresses == []

@@ -23,13 +23,13 @@ def test_denials_of_all_rules_are_sorted() -> None:
     assert parse_rule_result({"deny": [values[2:]], "deny_b": [values[:2]]}, {}).denials == expected
 
 
-def test_a_warning_is_no_denial() -> None:
+def test_a_warning_is_not_a_denial() -> None:
     result = parse_rule_result({"deny": []}, {"warn": [[{"msg": "look", "n": 1}, "here"]]})
     assert (result.denials, result.warnings) == ((), ("here", "look"))
     assert result.make_verdict(RULE).status is VerdictStatus.PASSED
 
 
-def test_an_error_counts_more_than_a_denial() -> None:
+def test_an_error_takes_precedence_over_a_denial() -> None:
     verdict = RuleResult((Denial("no"),), error="broken").make_verdict(RULE)
     assert (verdict.status, verdict.message) == (VerdictStatus.ERRORED, "broken")
     assert verdict.blocks

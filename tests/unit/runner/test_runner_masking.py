@@ -20,11 +20,13 @@ from tests.unit.formats.plan_samples import SECRET, change, plan
         ("AUTH", "correct horse battery", "correct horse\nbattery", "(sensitive)"),
     ],
 )
-def test_values_of_the_environment(name: str, value: str, printed: str, expected: str) -> None:
+def test_masks_values_of_the_environment(
+    name: str, value: str, printed: str, expected: str
+) -> None:
     assert Masker({name: value}).mask_errors(f"got {printed} here") == f"got {expected} here"
 
 
-def test_sensitive_values_of_the_plan_and_of_data_sources() -> None:
+def test_masks_sensitive_values_of_the_plan_and_of_data_sources() -> None:
     source = {"mode": "data", "values": {"v": "pear"}, "sensitive_values": {"v": True}}
     state = {"values": {"root_module": {"child_modules": [{"resources": [source]}]}}}
     nested = {"v": ["plum", "kiwi"]}
@@ -51,7 +53,7 @@ def test_secrets_in_an_address_are_masked_but_common_words_are_not() -> None:
         ("name = <<-END\n  pear\n  plum\n  END\n", "pear\nplum"),
     ],
 )
-def test_values_of_an_input_file(text: str, printed: str) -> None:
+def test_masks_values_of_an_input_file(text: str, printed: str) -> None:
     masker = Masker({})
     masker.add_input_file(text)
     assert masker.mask_errors(f"bad name {printed} here") == "bad name (sensitive) here"

@@ -11,12 +11,12 @@ from tests.unit.formats.plan_samples import change, plan
 def test_only_creations_and_deletions_run_provisioners(tmp_path: Path) -> None:
     resources = [{"address": "a.b", "provisioners": [{"type": "file"}]}, {"address": "a.plain"}]
     actions = "create", "delete", "update", "no-op", "forget"
-    planned = plan(
+    terraform_plan = plan(
         *(change(f'a.b["{action}"]', action) for action in actions),
         change("a.plain", "create"),
         configuration={"root_module": {"resources": resources}},
     )
-    assert find_resources_with_provisioners(planned, tmp_path, tmp_path) == [
+    assert find_resources_with_provisioners(terraform_plan, tmp_path, tmp_path) == [
         'a.b["create"]',
         'a.b["delete"]',
     ]
@@ -32,7 +32,9 @@ def test_only_creations_and_deletions_run_provisioners(tmp_path: Path) -> None:
         ("modules/modules.json", "unreadable", ["a.b"]),
     ],
 )
-def test_removed_blocks(tmp_path: Path, file: str, text: str, expected: list[str]) -> None:
+def test_finds_provisioners_in_removed_blocks(
+    tmp_path: Path, file: str, text: str, expected: list[str]
+) -> None:
     (tmp_path / "modules").mkdir()
     (tmp_path / file).write_text(text)
     assert (

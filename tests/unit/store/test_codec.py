@@ -26,7 +26,7 @@ from foretell.store.codec import (
     unescape_text,
 )
 
-VALUES = [
+STORED_TYPES = [
     PlanRequest,
     Side,
     DispatchContext,
@@ -57,7 +57,7 @@ json_values = st.recursive(
 )
 json_objects = st.dictionaries(texts, json_values, max_size=3)
 
-LEAVES: dict[Any, st.SearchStrategy[Any]] = {
+LEAF_STRATEGIES: dict[Any, st.SearchStrategy[Any]] = {
     Any: json_values,
     JsonObject: json_objects,
     str: texts,
@@ -71,39 +71,39 @@ LEAVES: dict[Any, st.SearchStrategy[Any]] = {
 
 
 @cache
-def values(type_: Any) -> st.SearchStrategy[Any]:
-    """Return every value of a type, with any JSON in its free-form fields."""
+def make_strategy(type_: Any) -> st.SearchStrategy[Any]:
+    """Return a strategy for values of a type, with any JSON in its free-form fields."""
     if isinstance(type_, NewType):
-        return values(type_.__supertype__)
-    if type_ in LEAVES:
-        return LEAVES[type_]
+        return make_strategy(type_.__supertype__)
+    if type_ in LEAF_STRATEGIES:
+        return LEAF_STRATEGIES[type_]
     if isinstance(type_, type) and is_dataclass(type_):
         hints = get_type_hints(type_)
-        return st.builds(type_, **{name: values(hint) for name, hint in hints.items()})
+        return st.builds(type_, **{name: make_strategy(hint) for name, hint in hints.items()})
     if isinstance(type_, EnumType):
         return st.sampled_from(list(type_))
-    inner, *more = get_args(type_)
+    first_type, *other_types = get_args(type_)
     if get_origin(type_) is tuple:
-        return st.lists(values(inner), max_size=2).map(tuple)
-    return st.one_of(values(inner), *map(values, more))
+        return st.lists(make_strategy(first_type), max_size=2).map(tuple)
+    return st.one_of(make_strategy(first_type), *map(make_strategy, other_types))
 
 
-@pytest.mark.parametrize("type_", VALUES, ids=lambda type_: type_.__name__)
+@pytest.mark.parametrize("type_", STORED_TYPES, ids=lambda type_: type_.__name__)
 def test_every_value_is_read_back_equal(type_: Any) -> None:
     @settings(max_examples=50)
-    @given(values(type_))
-    def survives(value: Any) -> None:
+    @given(make_strategy(type_))
+    def check_round_trip(value: Any) -> None:
         assert decode(type_, dump(value)) == value
         assert decode(type_, dump_jsonb(value)) == value
         assert decode_all(type_, dump([value, value])) == (value, value)
 
-    survives()
+    check_round_trip()
 
 
 @given(json_values)
 def test_json_keeps_types_of_numbers_and_the_order_of_keys(value: Any) -> None:
-    for read in (load(dump(value)), load(dump_jsonb(value))):
-        assert repr(read) == repr(value)
+    for loaded in (load(dump(value)), load(dump_jsonb(value))):
+        assert repr(loaded) == repr(value)
 
 
 @given(texts)

@@ -8,7 +8,7 @@ from foretell.cli import app
 from foretell.domain.errors import InvalidRequest
 from foretell.store.migrate import check_dsn
 
-WRONG = {
+ADVICE_BY_INVALID_DSN = {
     "postgresql://foretell:100%sure@db/foretell": "escape % as %25",
     "postgresql://foretell:hun@ter2@db/foretell": "escape @ in the user and the password as %40",
     "postgresql://foretell:hun/ter2@db/foretell": "escape / in the user and the password as %2F",
@@ -25,7 +25,7 @@ WRONG = {
 }
 
 
-@pytest.mark.parametrize(("dsn", "advice"), WRONG.items())
+@pytest.mark.parametrize(("dsn", "advice"), ADVICE_BY_INVALID_DSN.items())
 def test_the_error_for_a_wrong_address_does_not_contain_it(dsn: str, advice: str) -> None:
     with pytest.raises(InvalidRequest) as error:
         check_dsn(dsn)

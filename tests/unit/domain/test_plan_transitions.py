@@ -39,9 +39,9 @@ def test_a_plan_completes_once_and_only_after_it_was_fanned_out() -> None:
         NOW,
         None,
     )
-    for never in (PLAN, completed, FANNED_OUT.fail(PlanReason.CANCELED, NOW)):
+    for plan in (PLAN, completed, FANNED_OUT.fail(PlanReason.CANCELED, NOW)):
         with pytest.raises(IllegalTransition, match="p is"):
-            never.complete(NOW)
+            plan.complete(NOW)
 
 
 @pytest.mark.parametrize("reason", list(PlanReason))
@@ -60,35 +60,40 @@ def test_a_plan_fails_once_for_one_reason(reason: PlanReason) -> None:
         FANNED_OUT.complete(NOW).fail(reason, NOW)
 
 
-PULL = CommitRef("Acme", "shop", "abc", 7)
-REQUEST = PlanRequest("v1", github=PULL)
-D = DeploymentId("d")
+COMMIT = CommitRef("Acme", "shop", "abc", 7)
+REQUEST = PlanRequest("v1", github=COMMIT)
+DEPLOYMENT_ID = DeploymentId("d")
 
 
 def test_only_plans_of_pull_requests_are_superseded() -> None:
-    assert make_supersede_key(D, PlanRequest("v1")) is None
-    assert make_supersede_key(D, replace(REQUEST, github=replace(PULL, pr_number=None))) is None
-    assert make_supersede_key(D, REQUEST) is not None
+    assert make_supersede_key(DEPLOYMENT_ID, PlanRequest("v1")) is None
+    assert (
+        make_supersede_key(DEPLOYMENT_ID, replace(REQUEST, github=replace(COMMIT, pr_number=None)))
+        is None
+    )
+    assert make_supersede_key(DEPLOYMENT_ID, REQUEST) is not None
 
 
-def test_head_tag_and_case_do_not_matter_for_the_pull_request() -> None:
-    key = make_supersede_key(D, REQUEST)
-    for same in (
+def test_the_supersede_key_ignores_head_tag_and_case() -> None:
+    key = make_supersede_key(DEPLOYMENT_ID, REQUEST)
+    for request in (
         replace(REQUEST, tag="v2", config={"a": 1}),
-        replace(REQUEST, github=replace(PULL, sha="def")),
-        replace(REQUEST, github=replace(PULL, owner="ACME", repo="Shop")),
+        replace(REQUEST, github=replace(COMMIT, sha="def")),
+        replace(REQUEST, github=replace(COMMIT, owner="ACME", repo="Shop")),
     ):
-        assert make_supersede_key(D, same) == key
+        assert make_supersede_key(DEPLOYMENT_ID, request) == key
 
 
 def test_plans_of_other_scopes_deployments_or_pull_requests_are_kept() -> None:
-    others = [
-        make_supersede_key(D, REQUEST),
+    keys = [
+        make_supersede_key(DEPLOYMENT_ID, REQUEST),
         make_supersede_key(DeploymentId("d2"), REQUEST),
-        make_supersede_key(D, replace(REQUEST, environment_selector="x")),
-        make_supersede_key(D, replace(REQUEST, resource_selector="x")),
-        make_supersede_key(D, replace(REQUEST, github=replace(PULL, pr_number=8))),
-        make_supersede_key(D, replace(REQUEST, github=replace(PULL, repo="shop2"))),
-        make_supersede_key(D, replace(REQUEST, github=replace(PULL, owner='acme","shop'))),
+        make_supersede_key(DEPLOYMENT_ID, replace(REQUEST, environment_selector="x")),
+        make_supersede_key(DEPLOYMENT_ID, replace(REQUEST, resource_selector="x")),
+        make_supersede_key(DEPLOYMENT_ID, replace(REQUEST, github=replace(COMMIT, pr_number=8))),
+        make_supersede_key(DEPLOYMENT_ID, replace(REQUEST, github=replace(COMMIT, repo="shop2"))),
+        make_supersede_key(
+            DEPLOYMENT_ID, replace(REQUEST, github=replace(COMMIT, owner='acme","shop'))
+        ),
     ]
-    assert all(first != second for first, second in combinations(others, 2))
+    assert all(first != second for first, second in combinations(keys, 2))
