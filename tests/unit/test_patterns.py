@@ -33,7 +33,7 @@ FILLERS = ("a", "0", " ", "-", "\n", "/", "\\", "'", "A", ":")
 SOURCES = [path.read_text() for path in Path(foretell.__file__).parent.rglob("*.py")]
 
 
-def find_patterns() -> dict[str, re.Pattern[Any]]:
+def find_patterns() -> dict[str, list[re.Pattern[Any]]]:
     """Return the patterns that exist after importing the package, by module and name."""
     for module in pkgutil.walk_packages(foretell.__path__, "foretell."):
         if (
@@ -42,11 +42,11 @@ def find_patterns() -> dict[str, re.Pattern[Any]]:
         ):
             importlib.import_module(module.name)
     return {
-        f"{name}:{variable}": pattern
+        f"{name}:{variable}": patterns
         for name, module in sorted(sys.modules.items())
         if name.startswith("foretell.")
         for variable, value in vars(module).items()
-        for pattern in walk_patterns(value)
+        if (patterns := list(walk_patterns(value)))
     }
 
 
@@ -155,7 +155,7 @@ WITH_BOUNDED_INPUT = {
     "foretell.store.session:_COLUMNS",  # the package's own SQL
 }
 PATTERNS = {
-    name: pattern for name, pattern in find_patterns().items() if name not in WITH_BOUNDED_INPUT
+    name: patterns for name, patterns in find_patterns().items() if name not in WITH_BOUNDED_INPUT
 }
 
 
@@ -167,7 +167,8 @@ def find_slow_text(pattern: re.Pattern[Any], *, anchored: bool = False) -> tuple
 
 @pytest.mark.parametrize("name", PATTERNS)
 def test_a_pattern_takes_linear_time(name: str) -> None:
-    assert not find_slow_text(PATTERNS[name], anchored=is_anchored(name))
+    for pattern in PATTERNS[name]:
+        assert not find_slow_text(pattern, anchored=is_anchored(name))
 
 
 @pytest.mark.parametrize("quadratic", ["a+b", r"(?:sk-)?[\w-]{20,}\.", r"^\s*x", "'.*' to"])

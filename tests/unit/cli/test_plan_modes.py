@@ -32,7 +32,7 @@ def test_a_local_plan_ignores_the_server_in_the_environment(
 ) -> None:
     monkeypatch.setenv("FORETELL_URL", "http://x")
     assert run(["plan", "--local", "--file", "/nowhere/inventory.yaml"]) == 1
-    assert "does nothing" not in capsys.readouterr().err
+    assert "has no effect" not in capsys.readouterr().err
 
 
 def test_the_help_groups_options_by_mode(capsys: pytest.CaptureFixture[str]) -> None:

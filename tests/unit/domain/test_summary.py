@@ -396,9 +396,9 @@ def test_a_selector_that_is_too_long_is_not_suggested() -> None:
     assert suggest_selector(rows) is None
     fewer_rows = aggregate_targets([make_target(f"ü{n}", n % 2 == 0) for n in range(600)])
     selector = suggest_selector(fewer_rows)
-    if selector is not None:
-        assert len(selector.encode()) <= SELECTOR_LIMIT
-        compile_selector(selector)
+    assert selector is not None
+    assert len(selector.encode()) <= SELECTOR_LIMIT
+    compile_selector(selector)
 
 
 def test_a_selector_can_list_a_thousand_targets() -> None:

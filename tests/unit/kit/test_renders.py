@@ -100,4 +100,4 @@ async def test_large_results_replace_older_ones() -> None:
         await cache.get_or_create(name, partial(render, name, size))
     assert calls == ["a", "b", "c", "a", "d"]
     await cache.get_or_create("d", partial(render, "d", 1))
-    assert calls[-1] == "d"
+    assert calls.count("d") == 2, "a result that is larger than the cache isn't kept"
