@@ -1,8 +1,6 @@
-"""A clock and ids that tests control."""
+"""A clock that tests control."""
 
 from datetime import UTC, datetime, timedelta
-from itertools import count
-from uuid import UUID
 
 
 class ManualClock:
@@ -20,14 +18,3 @@ class ManualClock:
         if duration < timedelta(0):
             raise ValueError(f"a clock never goes back: {duration}")
         self._now += duration
-
-
-class SequentialIds:
-    """Ids that are UUIDs, in ascending order, the same in each run."""
-
-    def __init__(self, first: int = 1) -> None:
-        self._numbers = count(first)
-
-    def new(self) -> str:
-        """Return the next id."""
-        return str(UUID(int=next(self._numbers)))
