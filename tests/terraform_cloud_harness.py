@@ -17,23 +17,25 @@ from foretell.testing.agents import FakeRateLimiter, agent_tools, make_context, 
 from foretell.testing.clock import ManualClock
 from tests.services.in_process import call_in_process
 from tests.services.terraform_cloud.server import FakeTerraformCloud
-from tests.services.terraform_cloud.state import Access, Script
+from tests.services.terraform_cloud.state import Access, Script, Workspace
 
 TOKEN = "tok-S3cr3t-of-the-team"
-READER = "tok-S3cr3t-of-a-reader"
+READER_TOKEN = "tok-S3cr3t-of-a-reader"
 ORGANIZATION_TOKEN = "tok-S3cr3t-of-the-organization"
-PLANNER = "tok-S3cr3t-of-a-planner"
+PLANNER_TOKEN = "tok-S3cr3t-of-a-planner"
 ENVIRON = {
     "TOKEN": TOKEN,
-    "READER": READER,
+    "READER": READER_TOKEN,
     "ORG": ORGANIZATION_TOKEN,
-    "PLANNER": PLANNER,
+    "PLANNER": PLANNER_TOKEN,
     "PLAN_KEY": "k" * 32,
     "DB_PW": "S3cr3t-Value-42",
 }
 
 
-def change(address: str, actions: str, before: Any = None, after: Any = None) -> dict[str, Any]:
+def make_change(
+    address: str, actions: str, before: Any = None, after: Any = None
+) -> dict[str, Any]:
     """Return an entry of `resource_changes`."""
     kind, name = address.split(".")
     return {
@@ -52,7 +54,7 @@ def change(address: str, actions: str, before: Any = None, after: Any = None) ->
     }
 
 
-def plan_json(*changes: dict[str, Any], **top: Any) -> dict[str, Any]:
+def make_plan_json(*changes: dict[str, Any], **overrides: Any) -> dict[str, Any]:
     """Return a plan in the format of `terraform show -json`."""
     return {
         "format_version": "1.2",
@@ -63,11 +65,11 @@ def plan_json(*changes: dict[str, Any], **top: Any) -> dict[str, Any]:
         "applyable": any(change["change"]["actions"] != ["no-op"] for change in changes),
         "complete": True,
         "errored": False,
-        **top,
+        **overrides,
     }
 
 
-UPDATE_PLAN = plan_json(change("x.a", "update", {"v": 1}, {"v": 2}))
+UPDATE_PLAN = make_plan_json(make_change("x.a", "update", {"v": 1}, {"v": 2}))
 
 
 def make_redacted_plan(plan: dict[str, Any]) -> dict[str, Any]:
@@ -95,11 +97,19 @@ class TerraformCloudHarness:
     sha: str
     config: dict[str, Any] = field(default_factory=dict)
 
-    def script(self, **changes: Any) -> Script:
-        """Change the script of the workspace."""
-        workspace = self.fake.state.organizations["acme"].workspaces["web-production"]
-        workspace.script = replace(workspace.script, **changes)
-        return workspace.script
+    @property
+    def workspace(self) -> Workspace:
+        return self.fake.state.organizations["acme"].workspaces["web-production"]
+
+    @property
+    def has_listed_runs(self) -> bool:
+        return any(call.path.endswith("/runs") for call in self.fake.find_calls("GET"))
+
+    def update_script(self, **changes: Any) -> None:
+        self.workspace.script = replace(self.workspace.script, **changes)
+
+    async def plan(self, **config: Any) -> Done:
+        return await plan_until_done(self, self.make_context(**config))
 
     def make_context(self, *, id: str = "i-1", **config: Any) -> DispatchContext:
         """Return a context for the workspace. Keys with the value None are left out."""
@@ -160,14 +170,14 @@ async def open_terraform_cloud(
     clock = ManualClock()
     tokens = {
         TOKEN: Access.ADMIN,
-        PLANNER: Access.PLAN,
-        READER: Access.READ,
+        PLANNER_TOKEN: Access.PLAN,
+        READER_TOKEN: Access.READ,
         ORGANIZATION_TOKEN: Access.ORGANIZATION,
     }
     fake = FakeTerraformCloud(clock, tokens)
     fake.add("acme", "web-production", script or Script(plan=UPDATE_PLAN))
-    world_settings = make_settings(cache_dir=folder / "cache", **settings)
-    async with agent_tools(world_settings, trusted=trusted, environ=ENVIRON) as tools:
+    agent_settings = make_settings(cache_dir=folder / "cache", **settings)
+    async with agent_tools(agent_settings, trusted=trusted, environ=ENVIRON) as tools:
         rate_limiter = FakeRateLimiter()
         tools = replace(tools, clock=clock, rate_limiter=rate_limiter)
         agent = TerraformCloudAgent(tools, call_in_process(fake))
@@ -183,7 +193,7 @@ async def open_terraform_cloud(
         yield TerraformCloudHarness(fake, agent, clock, rate_limiter, repository, sha, config)
 
 
-async def follow(
+async def poll_until_settled(
     harness: TerraformCloudHarness, context: DispatchContext, state: Any = None, *, attempt: int = 1
 ) -> tuple[Outcome, list[Pending]]:
     """Plan until the outcome isn't pending, as the engine does, and return all pending ones too."""
@@ -195,13 +205,10 @@ async def follow(
         rounds.append(outcome)
         state = outcome.state
         harness.clock.advance(outcome.after)
-    raise AssertionError("no answer after 200 calls")
+    raise AssertionError("still pending after 200 calls")
 
 
-async def plan_until_done(
-    harness: TerraformCloudHarness, context: DispatchContext, state: Any = None
-) -> Done:
-    """Return the final outcome."""
-    outcome, _ = await follow(harness, context, state)
+async def plan_until_done(harness: TerraformCloudHarness, context: DispatchContext) -> Done:
+    outcome, _ = await poll_until_settled(harness, context)
     assert isinstance(outcome, Done), outcome
     return outcome

@@ -27,7 +27,7 @@ TOKEN = "canary-argo-4f1c"
 REPOSITORY = "https://git.example.test/shop.git"
 
 
-def _deployment(inputs: RenderInputs) -> list[dict[str, Any]]:
+def _render_deployment(inputs: RenderInputs) -> list[dict[str, Any]]:
     image = f"web:{inputs.values.get('tag', inputs.revision[:7])}"
     return [
         {
@@ -42,15 +42,17 @@ def _deployment(inputs: RenderInputs) -> list[dict[str, Any]]:
 CONFIG_MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}, "data": {}}
 
 
-async def _world(sources: int) -> tuple[FakeArgoCD, dict[str, Any]]:
+async def _set_up_argocd(sources: int) -> tuple[FakeArgoCD, dict[str, Any]]:
     argocd = FakeArgoCD({TOKEN: ADMIN})
     repository = argocd.repository(REPOSITORY)
-    repository.commit("main", {"chart": Chart(_deployment), "plain": Directory([CONFIG_MAP])})
+    repository.commit(
+        "main", {"chart": Chart(_render_deployment), "plain": Directory([CONFIG_MAP])}
+    )
     chart = {"repoURL": REPOSITORY, "path": "chart", "targetRevision": "main"}
     plain = {"repoURL": REPOSITORY, "path": "plain", "targetRevision": "main"}
     application = make_application("web", *[chart, plain][:sources])
     await argocd.deploy(application)
-    repository.commit("head", {"chart": Chart(_deployment), "plain": Directory([])})
+    repository.commit("head", {"chart": Chart(_render_deployment), "plain": Directory([])})
     for source in [chart, plain][:sources]:
         source["targetRevision"] = "{{ version.tag }}"
     return argocd, make_application("web", *[chart, plain][:sources])
@@ -63,15 +65,15 @@ async def _world(sources: int) -> tuple[FakeArgoCD, dict[str, Any]]:
 class TestArgoCdAgent(AgentContract):
     @pytest.fixture
     async def case(self, sources: int, poll_timeout: timedelta) -> AsyncIterator[AgentCase]:
-        argocd, template = await _world(sources)
+        argocd, template = await _set_up_argocd(sources)
         async with argocd.serve() as address, agent_tools(environ={"TOKEN": TOKEN}) as tools:
             config = {"serverUrl": address, "apiKey": {"env": "TOKEN"}, "template": template}
-            refused = make_side({**config, "template": {**template, "kind": "AppProject"}})
+            invalid = make_side({**config, "template": {**template, "kind": "AppProject"}})
             agent = ArgoCdAgent(tools, poll_timeout=poll_timeout)
             yield AgentCase(
                 agent,
                 make_context("argo-cd", current=None, proposed=make_side(config, tag="head")),
-                make_context("argo-cd", current=None, proposed=refused),
+                make_context("argo-cd", current=None, proposed=invalid),
                 (TOKEN,),
             )
             await agent.close()

@@ -27,23 +27,23 @@ def schema() -> OpenApiSchema:
     return replace(schema, document={**schema.document, "paths": paths})
 
 
-Heard = list[tuple[httpx.Request, int, Any]]
+Calls = list[tuple[httpx.Request, int, Any]]
 
 
-def listening(argocd: FakeArgoCD, heard: Heard) -> httpx.MockTransport:
-    """Return the stand-in's app, which records every request with its response."""
-    wire = httpx.ASGITransport(app=argocd.app)
+def make_recording_transport(argocd: FakeArgoCD, calls: Calls) -> httpx.MockTransport:
+    """Return a transport to the stand-in that records every request with its response."""
+    transport = httpx.ASGITransport(app=argocd.app)
 
-    async def answered(request: httpx.Request) -> httpx.Response:
-        answer = await wire.handle_async_request(request)
-        await answer.aread()
-        heard.append((request, answer.status_code, answer.json()))
-        return answer
+    async def handle_request(request: httpx.Request) -> httpx.Response:
+        response = await transport.handle_async_request(request)
+        await response.aread()
+        calls.append((request, response.status_code, response.json()))
+        return response
 
-    return httpx.MockTransport(answered)
+    return httpx.MockTransport(handle_request)
 
 
-async def _calls(argocd: FakeArgoCD) -> Heard:
+async def _record_calls(argocd: FakeArgoCD) -> Calls:
     """Record the calls of several plans, an error and a sweep."""
     repository = argocd.repository(URL)
     chart = Chart(
@@ -55,54 +55,54 @@ async def _calls(argocd: FakeArgoCD) -> Heard:
     await argocd.deploy(make_application("web", sources[0]))
     await argocd.deploy(make_application("both", *sources))
     heads = [{**source, "targetRevision": "head"} for source in sources]
-    heard: Heard = []
+    calls: Calls = []
     config = {"serverUrl": "https://argo.example.test", "apiKey": {"env": "TOKEN"}}
     async with agent_tools(environ={"TOKEN": TOKEN}) as tools:
-        agent = ArgoCdAgent(tools, transport=listening(argocd, heard))
-        wanted = [make_application("web", heads[0]), make_application("both", *heads)]
-        wanted += [make_application("new", heads[0])]
-        for template in wanted:
+        agent = ArgoCdAgent(tools, transport=make_recording_transport(argocd, calls))
+        templates = [make_application("web", heads[0]), make_application("both", *heads)]
+        templates += [make_application("new", heads[0])]
+        for template in templates:
             side = make_side({**config, "template": template})
             await plan_until_done(agent, make_context("argo-cd", current=None, proposed=side))
-        wrong = make_application("web", {**heads[0], "path": "nowhere"})
-        side = make_side({**config, "template": wrong})
+        invalid = make_application("web", {**heads[0], "path": "nowhere"})
+        side = make_side({**config, "template": invalid})
         with pytest.raises(AgentError):
             await plan_until_done(
                 agent, make_context("argo-cd", current=None, proposed=side, plan="p-2")
             )
         await agent.sweep({**config, "apiKey": TOKEN}, agent.timeout, frozenset())
         await agent.close()
-    return heard
+    return calls
 
 
 @pytest.fixture
-async def heard() -> Heard:
-    return await _calls(FakeArgoCD({TOKEN: ADMIN}))
+async def calls() -> Calls:
+    return await _record_calls(FakeArgoCD({TOKEN: ADMIN}))
 
 
-async def test_responses_match_the_published_schema(schema: OpenApiSchema, heard: Heard) -> None:
-    assert len(heard) > 15
-    for request, status, body in heard:
+async def test_responses_match_the_published_schema(schema: OpenApiSchema, calls: Calls) -> None:
+    assert len(calls) > 15
+    for request, status, body in calls:
         path = request.url.raw_path.decode()
         assert schema.response_problems(request.method, path, status, body) == [], path
 
 
-async def test_requests_match_the_published_schema(schema: OpenApiSchema, heard: Heard) -> None:
-    for request, _, _ in heard:
-        path, call = request.url.raw_path.decode(), _call(schema, request)
-        assert schema.request_problems(request.method, path, _body(request)) == []
-        known = {
-            parameter["name"] for parameter in call["parameters"] if parameter["in"] == "query"
+async def test_requests_match_the_published_schema(schema: OpenApiSchema, calls: Calls) -> None:
+    for request, _, _ in calls:
+        path, operation = request.url.raw_path.decode(), _find_operation(schema, request)
+        assert schema.request_problems(request.method, path, _read_body(request)) == []
+        published = {
+            parameter["name"] for parameter in operation["parameters"] if parameter["in"] == "query"
         }
-        assert set(request.url.params) <= known, path
+        assert set(request.url.params) <= published, path
 
 
-def _call(schema: OpenApiSchema, request: httpx.Request) -> Any:
+def _find_operation(schema: OpenApiSchema, request: httpx.Request) -> Any:
     template = schema.template(request.url.raw_path.decode())
     return schema.document["paths"][template][request.method.lower()]
 
 
-def _body(request: httpx.Request) -> Any:
+def _read_body(request: httpx.Request) -> Any:
     return json.loads(request.content) if request.content else None
 
 
@@ -116,8 +116,8 @@ async def test_calls_of_other_commands_match_the_published_schema(
     transport = httpx.ASGITransport(app=FakeArgoCD({TOKEN: ADMIN}).app)
     headers = {"Authorization": f"Bearer {TOKEN}"}
     async with httpx.AsyncClient(transport=transport, base_url="https://argo.test") as client:
-        answer = await client.get(path, headers=headers)
-    assert schema.response_problems("GET", path, answer.status_code, answer.json()) == []
+        response = await client.get(path, headers=headers)
+    assert schema.response_problems("GET", path, response.status_code, response.json()) == []
 
 
 async def test_generated_applications_match_the_published_schema(schema: OpenApiSchema) -> None:
@@ -133,11 +133,13 @@ async def test_generated_applications_match_the_published_schema(schema: OpenApi
             "template": {"metadata": {"name": "fleet-{{.team}}"}, "spec": spec},
         },
     }
-    heard: Heard = []
-    async with connect("https://argo.test", TOKEN, transport=listening(argocd, heard)) as client:
+    calls: Calls = []
+    async with connect(
+        "https://argo.test", TOKEN, transport=make_recording_transport(argocd, calls)
+    ) as client:
         (application,) = await client.generate(application_set)
     assert application["spec"]["source"]["path"] == "a"
-    ((request, status, body),) = heard
+    ((request, status, body),) = calls
     path = request.url.raw_path.decode()
     assert schema.request_problems("POST", path, json.loads(request.content)) == []
     assert schema.response_problems("POST", path, status, body) == []

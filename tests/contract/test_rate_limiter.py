@@ -15,7 +15,7 @@ INTERVAL = 1_000
 RATE = 1 / INTERVAL
 
 
-class Waits:
+class SleepRecorder:
     """A replacement for `asyncio.sleep` that records the seconds and returns at once."""
 
     def __init__(self) -> None:
@@ -31,62 +31,64 @@ class Waits:
 
 
 class RateLimiterContract:
-    """Subclass it and override `rate_limiter`, whose sleep is that of the fixture `waits`."""
+    """Subclass it and override `rate_limiter`, whose sleep is that of the fixture `sleeps`."""
 
     @pytest.fixture
-    def waits(self) -> Waits:
-        return Waits()
+    def sleeps(self) -> SleepRecorder:
+        return SleepRecorder()
 
     @pytest.fixture
-    def rate_limiter(self, waits: Waits) -> RateLimiter:
-        raise NotImplementedError("override: an unused rate limit")
+    def rate_limiter(self, sleeps: SleepRecorder) -> RateLimiter:
+        raise NotImplementedError("override this fixture to return a new rate limiter")
 
     async def test_calls_are_spread_over_the_rate(
-        self, rate_limiter: RateLimiter, waits: Waits
+        self, rate_limiter: RateLimiter, sleeps: SleepRecorder
     ) -> None:
         await asyncio.gather(*(rate_limiter.acquire("a", per_second=RATE) for _ in range(5)))
-        assert waits.intervals == [1, 2, 3, 4]
+        assert sleeps.intervals == [1, 2, 3, 4]
 
     async def test_unused_calls_are_saved_up_to_the_burst(
-        self, rate_limiter: RateLimiter, waits: Waits
+        self, rate_limiter: RateLimiter, sleeps: SleepRecorder
     ) -> None:
         await asyncio.gather(
             *(rate_limiter.acquire("a", per_second=RATE, burst=3) for _ in range(5))
         )
-        assert waits.intervals == [1, 2]
+        assert sleeps.intervals == [1, 2]
 
     async def test_names_have_separate_limits(
-        self, rate_limiter: RateLimiter, waits: Waits
+        self, rate_limiter: RateLimiter, sleeps: SleepRecorder
     ) -> None:
         await rate_limiter.acquire("a", per_second=RATE)
         await rate_limiter.acquire("b", per_second=RATE)
-        assert waits.intervals == []
+        assert sleeps.intervals == []
 
-    async def test_the_longest_hold_delays_the_next_call(
-        self, rate_limiter: RateLimiter, waits: Waits
+    async def test_the_longest_pause_delays_the_next_call(
+        self, rate_limiter: RateLimiter, sleeps: SleepRecorder
     ) -> None:
         await rate_limiter.pause("a", timedelta(seconds=4 * INTERVAL))
         await rate_limiter.pause("a", timedelta(seconds=INTERVAL))
         await rate_limiter.acquire("a", per_second=RATE, burst=5)
-        assert waits.intervals == [4]
+        assert sleeps.intervals == [4]
 
 
 class TestInMemoryRateLimiter(RateLimiterContract):
     @pytest.fixture
-    def rate_limiter(self, waits: Waits) -> RateLimiter:
-        return InMemoryRateLimiter(sleep=waits.sleep)
+    def rate_limiter(self, sleeps: SleepRecorder) -> RateLimiter:
+        return InMemoryRateLimiter(sleep=sleeps.sleep)
 
 
 class TestPostgresRateLimiter(RateLimiterContract):
     @pytest.fixture
-    async def rate_limiter(self, database: str, waits: Waits) -> AsyncIterator[RateLimiter]:
+    async def rate_limiter(
+        self, database: str, sleeps: SleepRecorder
+    ) -> AsyncIterator[RateLimiter]:
         store = await open_store(database, size=4)
-        yield PostgresRateLimiter(store._pool, sleep=waits.sleep)
+        yield PostgresRateLimiter(store._pool, sleep=sleeps.sleep)
         await store.close()
 
-    async def test_two_workers_share_one_rate(self, database: str, waits: Waits) -> None:
+    async def test_two_workers_share_one_rate(self, database: str, sleeps: SleepRecorder) -> None:
         stores = [await open_store(database, size=2) for _ in range(2)]
-        rate_limiters = [PostgresRateLimiter(store._pool, sleep=waits.sleep) for store in stores]
+        rate_limiters = [PostgresRateLimiter(store._pool, sleep=sleeps.sleep) for store in stores]
         await asyncio.gather(
             *(
                 rate_limiter.acquire("a", per_second=RATE)
@@ -96,4 +98,4 @@ class TestPostgresRateLimiter(RateLimiterContract):
         )
         for store in stores:
             await store.close()
-        assert waits.intervals == [*range(1, 10)]
+        assert sleeps.intervals == [*range(1, 10)]

@@ -10,7 +10,7 @@ from foretell.ports import Step
 from foretell.store.postgres import PostgresStore, open_store
 from tests.contract.store import QueueReader, StoreContract
 
-WAITING = """
+SELECT_QUEUED_JOBS = """
 SELECT entrypoint, convert_from(payload, 'UTF8'),
     date_trunc('minute', GREATEST(execute_after - now(), '0 s') + '30 s')
 FROM pgqueuer WHERE status = 'queued'
@@ -28,7 +28,7 @@ class TestPostgresStore(StoreContract):
     def read_queue(self, database: str) -> QueueReader:
         async def read() -> dict[tuple[Step, str], timedelta]:
             async with await psycopg.AsyncConnection.connect(database) as connection:
-                rows = await (await connection.execute(WAITING)).fetchall()
+                rows = await (await connection.execute(SELECT_QUEUED_JOBS)).fetchall()
             return {(Step(step), id): after for step, id, after in rows}
 
         return read

@@ -16,6 +16,6 @@ class TestTerraformCloudAgent(AgentContract):
         async with open_terraform_cloud(tmp_path, Script(plan=UPDATE_PLAN, not_ready=1)) as harness:
             variables = {"image_tag": "{{ version.tag }}", "password": {"env": "DB_PW"}}
             template = {"workspace": "web-production", "variables": variables}
-            answered = harness.make_context(template=template)
-            refused = harness.make_context(token={"env": "READER"}, template=template)
-            yield AgentCase(harness.agent, answered, refused, (TOKEN, "S3cr3t"))
+            valid = harness.make_context(template=template)
+            invalid = harness.make_context(token={"env": "READER"}, template=template)
+            yield AgentCase(harness.agent, valid, invalid, (TOKEN, "S3cr3t"))

@@ -21,9 +21,9 @@ from tests.terraform_cloud_harness import (
     TOKEN,
     UPDATE_PLAN,
     TerraformCloudHarness,
-    follow,
     make_redacted_plan,
     open_terraform_cloud,
+    poll_until_settled,
 )
 
 UNPUBLISHED = (
@@ -34,14 +34,13 @@ UNPUBLISHED = (
     "/capacity",
     "/all-vars",
 )
-"""Calls of the documentation that the published schema lacks."""
+"""Documented calls that the published schema lacks."""
 UNPUBLISHED_STATUSES = {("GET", "/json-output", 200), ("GET", "/json-output", 302)}
-"""As other implementations answer: OTF with the body, terrapod with 302."""
-NOT_ENTITLED = {"id": "ws-nobody", "type": "workspaces"}
+"""Responses of other implementations: OTF with the body, terrapod with 302."""
 
 
 @pytest.fixture
-def answers() -> OpenApiSchema:
+def schema() -> OpenApiSchema:
     return load_published_schema("tfe-openapi-subset.json")
 
 
@@ -51,60 +50,62 @@ async def harness(tmp_path: Path) -> AsyncIterator[TerraformCloudHarness]:
         yield harness
 
 
-def problems(answers: OpenApiSchema, calls: list[Call]) -> list[str]:
-    differences: list[str] = []
+def find_schema_errors(schema: OpenApiSchema, calls: list[Call]) -> list[str]:
+    errors: list[str] = []
     for call in calls:
         if call.path.startswith(OBJECTS) or call.path.endswith(UNPUBLISHED):
             continue
         path = call.path.removeprefix("/api/v2")
-        odd = any(
+        is_unpublished = any(
             (call.method, call.status) == (method, status) and call.path.endswith(end)
             for method, end, status in UNPUBLISHED_STATUSES
         )
-        if not odd:
-            differences += answers.response_problems(call.method, path, call.status, call.document)
+        if not is_unpublished:
+            errors += schema.response_problems(call.method, path, call.status, call.document)
         if call.body and "json" in call.content_type:
-            differences += answers.request_problems(call.method, path, json.loads(call.body))
-    return differences
+            errors += schema.request_problems(call.method, path, json.loads(call.body))
+    return errors
 
 
-async def everything(harness: TerraformCloudHarness) -> None:
+async def call_all_endpoints(harness: TerraformCloudHarness) -> None:
     """Call each endpoint in each of its states."""
-    await follow(harness, harness.make_context(id="i-1"))
-    harness.script(redacted=make_redacted_plan(UPDATE_PLAN), counts=(0, 1, 0, 0), has_changes=True)
-    await follow(harness, harness.make_context(id="i-2", token={"env": "PLANNER"}))
+    await poll_until_settled(harness, harness.make_context(id="i-1"))
+    harness.update_script(
+        redacted=make_redacted_plan(UPDATE_PLAN), counts=(0, 1, 0, 0), has_changes=True
+    )
+    await poll_until_settled(harness, harness.make_context(id="i-2", token={"env": "PLANNER"}))
     for number, delivery in enumerate(Delivery):
-        harness.script(delivery=delivery, not_ready=1)
-        await follow(harness, harness.make_context(id=f"i-3{number}"))
-    harness.script(too_old=True)
-    await follow(harness, harness.make_context(id="i-4"))
-    harness.script(too_old=False, unpack_error="empty")
-    await unwelcome(harness, id="i-5")
-    harness.script(unpack_error="", policy_checks=[policy_check()])
-    await follow(harness, replace(harness.make_context(id="i-6"), attempt=0), attempt=5)
-    await unwelcome(harness, id="i-7", token={"env": "ORG"})
-    await unwelcome(harness, id="i-8", template={"workspace": "nowhere"})
-    harness.script(statuses=("planning",), ignores_cancel=True)
-    await unwelcome(harness, id="i-9", runTimeout="10s")
+        harness.update_script(delivery=delivery, not_ready=1)
+        await poll_until_settled(harness, harness.make_context(id=f"i-3{number}"))
+    harness.update_script(too_old=True)
+    await poll_until_settled(harness, harness.make_context(id="i-4"))
+    harness.update_script(too_old=False, unpack_error="empty")
+    await assert_plan_fails(harness, id="i-5")
+    harness.update_script(unpack_error="", policy_checks=[make_policy_check()])
+    await poll_until_settled(harness, replace(harness.make_context(id="i-6"), attempt=0), attempt=5)
+    await assert_plan_fails(harness, id="i-7", token={"env": "ORG"})
+    await assert_plan_fails(harness, id="i-8", template={"workspace": "nowhere"})
+    harness.update_script(statuses=("planning",), ignores_cancel=True)
+    await assert_plan_fails(harness, id="i-9", runTimeout="10s")
 
 
-async def unwelcome(harness: TerraformCloudHarness, **config: Any) -> None:
+async def assert_plan_fails(harness: TerraformCloudHarness, **config: Any) -> None:
     with pytest.raises(AgentError):
-        await follow(harness, harness.make_context(**config))
+        await poll_until_settled(harness, harness.make_context(**config))
 
 
-def policy_check() -> dict[str, Any]:
+def make_policy_check() -> dict[str, Any]:
     result = {"result": False, "passed": 1, "total-failed": 1, "soft-failed": 1}
     attributes = {"status": "soft_failed", "scope": "organization", "result": result}
     return {"id": "polchk-1", "type": "policy-checks", "attributes": attributes}
 
 
 async def test_responses_match_the_published_schema(
-    harness: TerraformCloudHarness, answers: OpenApiSchema
+    harness: TerraformCloudHarness, schema: OpenApiSchema
 ) -> None:
-    await everything(harness)
+    await call_all_endpoints(harness)
     for status in ("pending", "planning", "planned_and_finished", "errored", "policy_override"):
-        harness.script(statuses=(status,))
+        harness.update_script(statuses=(status,))
         context = harness.make_context(id=f"i-{status}")
         pending = await harness.agent.plan(context, None)
         assert isinstance(pending, Pending)
@@ -115,23 +116,23 @@ async def test_responses_match_the_published_schema(
         harness.make_context().side.agent_config, timedelta(0), frozenset({InvocationId("i-1")})
     )
     assert {call.status for call in harness.fake.calls} >= {200, 201, 202, 204, 302, 307, 404, 422}
-    assert problems(answers, harness.fake.calls) == []
+    assert find_schema_errors(schema, harness.fake.calls) == []
 
 
 async def test_an_invalid_response_is_found(
-    harness: TerraformCloudHarness, answers: OpenApiSchema
+    harness: TerraformCloudHarness, schema: OpenApiSchema
 ) -> None:
-    await follow(harness, harness.make_context())
+    await poll_until_settled(harness, harness.make_context())
     (call, *_) = harness.fake.find_calls("POST", "/runs")
-    broken = json.loads(call.answer)
+    broken = json.loads(call.response_body)
     broken["data"]["attributes"]["status"] = "pondering"
-    assert problems(answers, [replace(call, answer=json.dumps(broken).encode())])
+    assert find_schema_errors(schema, [replace(call, response_body=json.dumps(broken).encode())])
 
 
-async def test_all_statuses_of_the_agent_are_published(answers: OpenApiSchema) -> None:
-    runs = answers.document["components"]["schemas"]["runs"]
-    known = set(runs["properties"]["attributes"]["properties"]["status"]["enum"])
+async def test_all_statuses_of_the_agent_are_published(schema: OpenApiSchema) -> None:
+    runs = schema.document["components"]["schemas"]["runs"]
+    published = set(runs["properties"]["attributes"]["properties"]["status"]["enum"])
     not_published = {"force_canceled", "post_plan_awaiting_decision"}  # go-tfe has them
-    assert {*TERMINAL_STATUSES, *ACTIVE_STATUSES} - known == not_published
-    only_health = {"assessing", "assessed"}
-    assert known - {*TERMINAL_STATUSES, *ACTIVE_STATUSES} == only_health
+    assert {*TERMINAL_STATUSES, *ACTIVE_STATUSES} - published == not_published
+    health_statuses = {"assessing", "assessed"}
+    assert published - {*TERMINAL_STATUSES, *ACTIVE_STATUSES} == health_statuses

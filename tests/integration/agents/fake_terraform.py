@@ -16,13 +16,13 @@ HERE = Path(__file__).parent
 FAULT = (HERE / "fault").read_text() if (HERE / "fault").exists() else ""
 
 
-def note(command: str, options: list[str]) -> None:
+def record_call(command: str, options: list[str]) -> None:
     call = {"command": command, "options": options, "env": dict(os.environ), "cwd": os.getcwd()}
     with (HERE / "calls").open("a") as calls:
         calls.write(json.dumps({**call, "stdin": sys.stdin.read()}) + "\n")
 
 
-def shown() -> dict[str, Any]:
+def make_plan_json() -> dict[str, Any]:
     change = {
         "actions": ["update"],
         "before": {"v": 1},
@@ -40,17 +40,17 @@ def shown() -> dict[str, Any]:
     }
 
 
-def interrupted(*_: object) -> None:
+def handle_interrupt(*_: object) -> None:
     (HERE / "interrupted").write_text("yes")
     sys.exit(1)
 
 
-def never_end() -> None:
+def hang() -> None:
     """Start a child that ignores interrupts too, as a provider does, and wait forever."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     child = subprocess.Popen(["sleep", "600"])
     if FAULT == "endless":
-        signal.signal(signal.SIGINT, interrupted)
+        signal.signal(signal.SIGINT, handle_interrupt)
     (HERE / "child").write_text(str(child.pid))
     os.mkfifo(HERE / "never")
     (HERE / "started.part").write_text(str(os.getpid()))
@@ -67,7 +67,7 @@ def plan(options: list[str]) -> None:
             print("Plan: 1 to add, 0 to change, 1 to destroy.")
             sys.exit("Error: it went wrong half way")
         case "endless" | "stubborn":
-            never_end()
+            hang()
         case "killed":
             os.kill(os.getpid(), signal.SIGKILL)
         case "loud":
@@ -83,10 +83,10 @@ def show() -> None:
     if FAULT == "no json":
         print(f"what? {os.environ.get('VALUE')}")
     else:
-        json.dump(shown(), sys.stdout)
+        json.dump(make_plan_json(), sys.stdout)
 
 
-def answer(command: str, options: list[str]) -> None:
+def run_command(command: str, options: list[str]) -> None:
     match command, FAULT:
         case "version", _:
             version = "0.11.1" if FAULT == "old" else "1.11.4"
@@ -102,5 +102,5 @@ def answer(command: str, options: list[str]) -> None:
 
 
 if __name__ == "__main__":
-    note(sys.argv[1], sys.argv[2:])
-    answer(sys.argv[1], sys.argv[2:])
+    record_call(sys.argv[1], sys.argv[2:])
+    run_command(sys.argv[1], sys.argv[2:])

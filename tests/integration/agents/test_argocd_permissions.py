@@ -7,7 +7,14 @@ import pytest
 
 from foretell.domain.errors import AgentRejected, ForetellError
 from foretell.testing.agents import plan_until_done
-from tests.integration.agents.argocd_world import TOKEN, World, a_source, a_world, chart, deployed
+from tests.integration.agents.argocd_harness import (
+    TOKEN,
+    ArgoCdHarness,
+    chart,
+    deploy,
+    make_source,
+    open_argocd,
+)
 from tests.services.argocd import Policy, make_application, read_policies
 from tests.services.argocd.rbac import is_permitted
 
@@ -17,42 +24,42 @@ AGENT_POLICIES = [policy for policy in POLICIES if policy.resource != "applicati
 """Only `foretell plan --argocd` reads ApplicationSets."""
 
 
-async def _everything(world: World) -> None:
+async def _make_all_calls(harness: ArgoCdHarness) -> None:
     """Make every kind of call: for an original, a new Application, a retry and a sweep."""
-    template = await deployed(world, chart())
-    context = world.context(template)
-    await plan_until_done(world.agent, context)
-    (temporary,) = (request.body for request in world.created)
-    await world.plan(make_application("new", a_source(revision="head")), invocation="new")
+    template = await deploy(harness, chart())
+    context = harness.make_context(template)
+    await plan_until_done(harness.agent, context)
+    (temporary,) = (request.body for request in harness.post_requests)
+    await harness.plan(make_application("new", make_source(revision="head")), invocation="new")
     temporary["metadata"]["annotations"]["ctrlplane.dev/plan-created-at"] = "2026-01-01T11:00:00Z"
-    world.argocd.store(temporary)
-    again = world.another_agent(remembers=False)
-    await plan_until_done(again, context)
-    world.argocd.store(temporary)
-    config = {**world.config, "apiKey": TOKEN}
-    swept = await again.sweep(config, again.timeout, frozenset())
-    await again.close()
-    assert swept.removed == 1
-    if world.temporary:
+    harness.argocd.store(temporary)
+    second_agent = harness.make_agent(shares_cache=False)
+    await plan_until_done(second_agent, context)
+    harness.argocd.store(temporary)
+    config = {**harness.config, "apiKey": TOKEN}
+    leftovers = await second_agent.sweep(config, second_agent.timeout, frozenset())
+    await second_agent.close()
+    assert leftovers.removed == 1
+    if harness.temporary_names:
         raise ForetellError("temporary Applications were left behind")
 
 
-async def _denied(policies: list[Policy]) -> list[Any]:
-    async with a_world(accounts={TOKEN: policies}) as world:
+async def _list_denied_requests(policies: list[Policy]) -> list[Any]:
+    async with open_argocd(accounts={TOKEN: policies}) as harness:
         try:
-            await _everything(world)
+            await _make_all_calls(harness)
         except (ForetellError, AssertionError):
-            return [str(request) for request in world.argocd.requests if request.status == 403]
+            return [str(request) for request in harness.argocd.requests if request.status == 403]
         return []
 
 
 async def test_the_documented_policies_are_enough() -> None:
-    assert await _denied(POLICIES) == []
+    assert await _list_denied_requests(POLICIES) == []
 
 
 @pytest.mark.parametrize("removed", AGENT_POLICIES, ids=lambda policy: policy.action)
 async def test_each_line_is_needed(removed: Policy) -> None:
-    assert await _denied([policy for policy in POLICIES if policy != removed]) != []
+    assert await _list_denied_requests([policy for policy in POLICIES if policy != removed]) != []
 
 
 @pytest.mark.parametrize("action", ["create", "update", "delete", "sync", "override", "action/*"])
@@ -62,11 +69,11 @@ def test_no_documented_permission_allows_changing_an_original(action: str) -> No
 
 
 async def test_a_missing_create_permission_is_explained() -> None:
-    readers = [policy for policy in POLICIES if policy.action == "get"]
-    async with a_world(accounts={TOKEN: readers}) as world:
-        template = await deployed(world, chart())
+    read_only = [policy for policy in POLICIES if policy.action == "get"]
+    async with open_argocd(accounts={TOKEN: read_only}) as harness:
+        template = await deploy(harness, chart())
         with pytest.raises(AgentRejected, match=r"create, .* applications default/\*-plan-"):
-            await world.plan(template)
+            await harness.plan(template)
 
 
 def test_no_other_permission_is_used() -> None:

@@ -12,27 +12,27 @@ import pytest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import KEPT_TAG, Action
 from foretell.testing.agents import FakeRateLimiter, make_context, make_side, plan_until_done
-from tests.integration.agents.argocd_world import (
+from tests.integration.agents.argocd_harness import (
     TOKEN,
     URL,
-    World,
-    a_chart,
-    a_source,
-    a_world,
+    ArgoCdHarness,
     chart,
     config_map,
-    deployed,
-    kinds,
-    manifest,
+    deploy,
+    get_manifest,
+    index_by_kind,
+    make_source,
+    open_argocd,
+    render_config_map,
 )
 from tests.services.argocd import ADMIN, Directory, RenderInputs, make_application, read_policies
-from tests.services.argocd.faults import EXHAUSTED, Fault, Refused
+from tests.services.argocd.faults import EXHAUSTED, ApiError, Fault
 
 
 @pytest.fixture
-async def world() -> AsyncIterator[World]:
-    async with a_world() as world:
-        yield world
+async def harness() -> AsyncIterator[ArgoCdHarness]:
+    async with open_argocd() as harness:
+        yield harness
 
 
 def secret(**content: str) -> dict[str, Any]:
@@ -44,325 +44,347 @@ def secret(**content: str) -> dict[str, Any]:
     }
 
 
-async def test_the_message_says_which_revisions_are_compared(world: World) -> None:
-    template = await deployed(world, chart())
-    outcome = await world.plan(template)
-    assert set(kinds(outcome)) == {"manifest", "cr"}
-    synced = world.repository.resolve("main")
+async def test_the_message_says_which_revisions_are_compared(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+    outcome = await harness.plan(template)
+    assert set(index_by_kind(outcome)) == {"manifest", "cr"}
+    synced = harness.repository.resolve("main")
     assert outcome.message == f"current side: at the synced revision {synced}\nproposed side: head"
-    assert "targetRevision: head" in kinds(outcome)["cr"].proposed
+    assert "targetRevision: head" in index_by_kind(outcome)["cr"].proposed
     assert [phase.name for phase in outcome.phases] == ["lookup", "render", "compare"]
 
 
-async def test_an_unsynced_application_is_compared_at_its_target_revision(world: World) -> None:
-    template = await deployed(world, chart(), synced=False)
-    outcome = await world.plan(template)
+async def test_an_unsynced_application_is_compared_at_its_target_revision(
+    harness: ArgoCdHarness,
+) -> None:
+    template = await deploy(harness, chart(), synced=False)
+    outcome = await harness.plan(template)
     assert "current side: at the target revision main, since it is not synced" in outcome.message
     manifest_requests = [
-        request for request in world.argocd.requests if request.path.endswith("/web/manifests")
+        request for request in harness.argocd.requests if request.path.endswith("/web/manifests")
     ]
     assert [request.get_parameter("revision") for request in manifest_requests] == [""]
 
 
-async def test_an_application_edited_since_its_sync_counts_as_unsynced(world: World) -> None:
-    template = await deployed(world, chart())
-    world.argocd.applications["web"]["spec"]["source"] = a_source(revision="head")
-    outcome = await world.plan(template)
-    assert "since it is not synced" in outcome.message
-    assert manifest(outcome).has_changes is False
-
-
-async def test_an_unchanged_application_has_no_changes(
-    world: World,
+async def test_an_application_edited_since_its_sync_counts_as_unsynced(
+    harness: ArgoCdHarness,
 ) -> None:
-    template = await deployed(world, Directory([config_map("web")]))
-    outcome = await world.plan(template, tag="main")
+    template = await deploy(harness, chart())
+    harness.argocd.applications["web"]["spec"]["source"] = make_source(revision="head")
+    outcome = await harness.plan(template)
+    assert "since it is not synced" in outcome.message
+    assert get_manifest(outcome).has_changes is False
+
+
+async def test_an_unchanged_application_has_no_changes(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, Directory([config_map("web")]))
+    outcome = await harness.plan(template, tag="main")
     assert [result.has_changes for result in outcome.results] == [False, False]
 
 
-async def test_fields_that_the_server_adds_or_leaves_out_are_no_change(world: World) -> None:
+async def test_fields_that_the_server_adds_or_leaves_out_are_no_change(
+    harness: ArgoCdHarness,
+) -> None:
     recurse = {"directory": {"recurse": True}}
-    template = await deployed(world, Directory([config_map("web")]), source=recurse)
-    world.argocd.applications["web"]["spec"]["source"]["directory"]["jsonnet"] = {}
+    template = await deploy(harness, Directory([config_map("web")]), source=recurse)
+    harness.argocd.applications["web"]["spec"]["source"]["directory"]["jsonnet"] = {}
     template["spec"]["syncPolicy"]["automated"]["selfHeal"] = False
     template["spec"] |= {"info": [], "project": ""}
-    outcome = await world.plan(template, tag="main")
-    assert kinds(outcome)["cr"].has_changes is False
+    outcome = await harness.plan(template, tag="main")
+    assert index_by_kind(outcome)["cr"].has_changes is False
     template["spec"]["syncPolicy"]["automated"]["enabled"] = False
-    assert kinds(await world.plan(template, tag="main"))["cr"].has_changes is True
+    assert index_by_kind(await harness.plan(template, tag="main"))["cr"].has_changes is True
 
 
-async def test_a_new_application_adds_every_object(world: World) -> None:
-    world.repository.commit("head", {"app": chart()})
-    outcome = await world.plan(make_application("web", a_source(revision="head")))
+async def test_a_new_application_adds_every_object(harness: ArgoCdHarness) -> None:
+    harness.repository.commit("head", {"app": chart()})
+    outcome = await harness.plan(make_application("web", make_source(revision="head")))
     assert "there is no Application web yet: all objects are new" in outcome.message
     for result in outcome.results:
         (change,) = result.resources
         assert (change.action, change.tags) == (Action.ADD, ("new target",))
 
 
-async def test_a_removed_target_deletes_every_object(world: World) -> None:
-    template = await deployed(world, chart())
-    current = make_side({**world.config, "template": template}, tag="main")
+async def test_a_removed_target_deletes_every_object(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+    current = make_side({**harness.config, "template": template}, tag="main")
     context = make_context("argo-cd", current=current, proposed=None)
-    outcome, _ = await plan_until_done(world.agent, context)
+    outcome, _ = await plan_until_done(harness.agent, context)
     for result in outcome.results:
         assert [change.action for change in result.resources] == [Action.DELETE]
-    assert world.created == []
+    assert harness.post_requests == []
 
 
 @pytest.mark.parametrize("cascades", [True, False])
 async def test_objects_that_a_removed_application_leaves_behind_are_kept(
-    world: World, cascades: bool
+    harness: ArgoCdHarness, cascades: bool
 ) -> None:
-    template = await deployed(world, chart())
-    metadata = world.argocd.applications["web"]["metadata"]
+    template = await deploy(harness, chart())
+    metadata = harness.argocd.applications["web"]["metadata"]
     if cascades:
         metadata["finalizers"] = ["resources-finalizer.argocd.argoproj.io/background"]
-    current = make_side({**world.config, "template": template}, tag="main")
+    current = make_side({**harness.config, "template": template}, tag="main")
     outcome, _ = await plan_until_done(
-        world.agent, make_context("argo-cd", current=current, proposed=None)
+        harness.agent, make_context("argo-cd", current=current, proposed=None)
     )
-    (change,) = manifest(outcome).resources
+    (change,) = get_manifest(outcome).resources
     assert (change.action, KEPT_TAG in change.tags) == (Action.DELETE, not cascades)
     assert ("leaves its objects in the cluster" in outcome.message) is not cascades
     assert "no longer renders any objects" not in outcome.message
     assert "renders no objects" not in outcome.message
 
 
-async def test_a_renamed_application_is_compared_with_the_old_one(world: World) -> None:
-    template = await deployed(world, Directory([config_map("web")]), name="old")
-    context = world.context({**template, "metadata": {"name": "new"}}, tag="main")
-    former = make_side({**world.config, "template": template}, tag="main")
-    context = make_context("argo-cd", current=former, proposed=context.proposed)
-    outcome, _ = await plan_until_done(world.agent, context)
+async def test_a_renamed_application_is_compared_with_the_old_one(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, Directory([config_map("web")]), name="old")
+    context = harness.make_context({**template, "metadata": {"name": "new"}}, tag="main")
+    previous = make_side({**harness.config, "template": template}, tag="main")
+    context = make_context("argo-cd", current=previous, proposed=context.proposed)
+    outcome, _ = await plan_until_done(harness.agent, context)
     assert "the Application is renamed from old to new" in outcome.message
-    assert manifest(outcome).has_changes is False
+    assert get_manifest(outcome).has_changes is False
 
 
-async def test_a_recorded_name_finds_an_application_of_the_same_project_only(world: World) -> None:
-    template = await deployed(world, Directory([config_map("web")]), name="old")
-    config = {**world.config, "template": {**template, "metadata": {"name": "{{ variables.app }}"}}}
+async def test_a_recorded_name_finds_an_application_of_the_same_project_only(
+    harness: ArgoCdHarness,
+) -> None:
+    template = await deploy(harness, Directory([config_map("web")]), name="old")
+    config = {
+        **harness.config,
+        "template": {**template, "metadata": {"name": "{{ variables.app }}"}},
+    }
     proposed = make_side(config, tag="main", variables={"app": "new"})
-    former = replace(proposed, variables={"app": "old"}, inventory_variables=proposed.variables)
-    context = make_context("argo-cd", current=former, proposed=proposed)
-    assert "renamed from old to new" in (await plan_until_done(world.agent, context))[0].message
-    world.argocd.projects["other"] = {}
+    previous = replace(proposed, variables={"app": "old"}, inventory_variables=proposed.variables)
+    context = make_context("argo-cd", current=previous, proposed=proposed)
+    assert "renamed from old to new" in (await plan_until_done(harness.agent, context))[0].message
+    harness.argocd.projects["other"] = {}
     template["spec"]["project"] = "other"
     with pytest.raises(AgentRejected, match="old is not in the project other"):
-        await plan_until_done(world.agent, context)
+        await plan_until_done(harness.agent, context)
 
 
-async def test_a_new_destination_namespace_moves_objects_without_a_namespace(world: World) -> None:
-    template = await deployed(world, chart())
+async def test_a_new_destination_namespace_moves_objects_without_a_namespace(
+    harness: ArgoCdHarness,
+) -> None:
+    template = await deploy(harness, chart())
     template["spec"]["destination"] = {**template["spec"]["destination"], "namespace": "new"}
-    outcome = await world.plan(template)
+    outcome = await harness.plan(template)
     actions = {
-        (str(resource.action), resource.namespace) for resource in manifest(outcome).resources
+        (str(resource.action), resource.namespace) for resource in get_manifest(outcome).resources
     }
     assert actions == {("delete", "shop"), ("add", "new")}
 
 
-async def test_a_new_destination_cluster_is_noted(world: World) -> None:
-    template = await deployed(world, chart())
-    assert "another cluster" not in (await world.plan(template)).message
+async def test_a_new_destination_cluster_is_noted(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+    assert "another cluster" not in (await harness.plan(template)).message
     destination = {"server": "https://elsewhere.example.test", "namespace": "shop"}
-    outcome = await world.plan(
+    outcome = await harness.plan(
         {**template, "spec": {**template["spec"], "destination": destination}}
     )
     assert "the destination is another cluster" in outcome.message
 
 
-async def test_an_application_in_another_project_is_found(world: World) -> None:
-    world.argocd.projects["next"] = {}
-    template = await deployed(world, Directory([config_map("web")]))
+async def test_an_application_in_another_project_is_found(harness: ArgoCdHarness) -> None:
+    harness.argocd.projects["next"] = {}
+    template = await deploy(harness, Directory([config_map("web")]))
     template["spec"]["project"] = "next"
-    outcome = await world.plan(template)
-    assert manifest(outcome).has_changes is False
-    assert kinds(outcome)["cr"].has_changes is True
+    outcome = await harness.plan(template)
+    assert get_manifest(outcome).has_changes is False
+    assert index_by_kind(outcome)["cr"].has_changes is True
 
 
-async def test_an_application_in_another_namespace_is_not_the_original(world: World) -> None:
-    template = await deployed(world, Directory([config_map("web")]))
-    world.argocd.applications["web"]["metadata"]["namespace"] = "team-a"
-    assert "there is no Application web yet" in (await world.plan(template)).message
+async def test_an_application_in_another_namespace_is_not_the_original(
+    harness: ArgoCdHarness,
+) -> None:
+    template = await deploy(harness, Directory([config_map("web")]))
+    harness.argocd.applications["web"]["metadata"]["namespace"] = "team-a"
+    assert "there is no Application web yet" in (await harness.plan(template)).message
     template["metadata"]["namespace"] = "team-a"
-    outcome = await world.plan(template, invocation="i-2")
-    assert manifest(outcome).has_changes is False
+    outcome = await harness.plan(template, invocation="i-2")
+    assert get_manifest(outcome).has_changes is False
 
 
-GET = "p, r, applications, get, shop/*, allow\n"
-CREATE = "p, r, applications, *, shop/*-plan-*, allow\np, r, repositories, get, *, allow\n"
+GET_POLICY = "p, r, applications, get, shop/*, allow\n"
+CREATE_POLICY = "p, r, applications, *, shop/*-plan-*, allow\np, r, repositories, get, *, allow\n"
 
 
 @pytest.mark.parametrize(
-    ("policies", "others", "message"),
+    ("policies", "has_other_application", "message"),
     [
-        (GET + CREATE, False, ""),
-        (CREATE, False, "cannot tell whether the Application web exists"),
-        ("p, r, applications, get, shop/other, allow\n" + CREATE, True, ""),
-        (GET, False, r"let the apiKey's account get repositories, and create .* shop/\*-plan-"),
+        (GET_POLICY + CREATE_POLICY, False, ""),
+        (CREATE_POLICY, False, "cannot tell whether the Application web exists"),
+        ("p, r, applications, get, shop/other, allow\n" + CREATE_POLICY, True, ""),
+        (
+            GET_POLICY,
+            False,
+            r"let the apiKey's account get repositories, and create .* shop/\*-plan-",
+        ),
     ],
     ids=["may get", "may not get", "sees others of the project", "may not create"],
 )
 async def test_a_missing_application_differs_from_a_forbidden_one(
-    policies: str, others: bool, message: str
+    policies: str, has_other_application: bool, message: str
 ) -> None:
-    async with a_world(accounts={TOKEN: read_policies(policies)}) as world:
-        world.argocd.projects["shop"] = {}
-        world.repository.commit("head", {"app": chart()})
-        if others:
-            await world.argocd.deploy(
-                make_application("other", a_source(revision="head"), project="shop")
+    async with open_argocd(accounts={TOKEN: read_policies(policies)}) as harness:
+        harness.argocd.projects["shop"] = {}
+        harness.repository.commit("head", {"app": chart()})
+        if has_other_application:
+            await harness.argocd.deploy(
+                make_application("other", make_source(revision="head"), project="shop")
             )
-        template = make_application("web", a_source(revision="head"), project="shop")
+        template = make_application("web", make_source(revision="head"), project="shop")
         if not message:
-            assert manifest(await world.plan(template)).has_changes is True
+            assert get_manifest(await harness.plan(template)).has_changes is True
             return
         with pytest.raises(AgentRejected, match=message) as caught:
-            await world.plan(template)
+            await harness.plan(template)
         assert caught.value.reason == "forbidden"
 
 
-async def test_a_render_without_objects_deletes_everything(world: World) -> None:
+async def test_a_render_without_objects_deletes_everything(harness: ArgoCdHarness) -> None:
     objects = [config_map(name) for name in ("a", "b", "c")]
-    template = await deployed(world, Directory(objects), Directory([]))
-    outcome = await world.plan(template)
-    assert [change.action for change in manifest(outcome).resources] == [Action.DELETE] * 3
+    template = await deploy(harness, Directory(objects), Directory([]))
+    outcome = await harness.plan(template)
+    assert [change.action for change in get_manifest(outcome).resources] == [Action.DELETE] * 3
     assert "everything is deleted" in outcome.message
 
 
-async def test_a_new_application_may_render_no_object(world: World) -> None:
-    world.repository.commit("head", {"app": Directory([])})
-    outcome = await world.plan(make_application("web", a_source(revision="head")))
-    assert manifest(outcome).has_changes is False
+async def test_a_new_application_may_render_no_object(harness: ArgoCdHarness) -> None:
+    harness.repository.commit("head", {"app": Directory([])})
+    outcome = await harness.plan(make_application("web", make_source(revision="head")))
+    assert get_manifest(outcome).has_changes is False
     assert "renders no objects on either side" in outcome.message
 
 
-async def test_an_empty_render_with_an_error_condition_is_an_error(world: World) -> None:
-    template = await deployed(world, Directory([config_map("a")]))
-    world.argocd.faults.conditions["-plan-"] = ("ComparisonError", "no such cluster")
+async def test_an_empty_render_with_an_error_condition_is_an_error(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, Directory([config_map("a")]))
+    harness.argocd.faults.conditions["-plan-"] = ("ComparisonError", "no such cluster")
     with pytest.raises(AgentRejected, match="ComparisonError: no such cluster"):
-        await world.plan(template)
+        await harness.plan(template)
 
 
-@pytest.mark.parametrize("for_good", [True, False])
-async def test_a_render_of_another_commit_is_an_error(world: World, for_good: bool) -> None:
-    template = await deployed(world, chart())
-    sha, former = world.repository.resolve("head"), world.repository.resolve("main")
-    server = world.argocd.repo_server
-    server.reports_commit, server.faults.stale = True, {sha: former}
-    server.faults.always_stale = for_good
-    if not for_good:
-        outcome = await world.plan(template, tag=sha)
-        assert f"commit: {sha[:7]}" in manifest(outcome).proposed
+@pytest.mark.parametrize("always_stale", [True, False])
+async def test_a_render_of_another_commit_is_an_error(
+    harness: ArgoCdHarness, always_stale: bool
+) -> None:
+    template = await deploy(harness, chart())
+    sha, previous = harness.repository.resolve("head"), harness.repository.resolve("main")
+    server = harness.argocd.repo_server
+    server.reports_commit, server.faults.stale = True, {sha: previous}
+    server.faults.always_stale = always_stale
+    if not always_stale:
+        outcome = await harness.plan(template, tag=sha)
+        assert f"commit: {sha[:7]}" in get_manifest(outcome).proposed
         return
-    with pytest.raises(AgentRejected, match=f"expected {sha}, got {former}") as caught:
-        await world.plan(template, tag=sha)
+    with pytest.raises(AgentRejected, match=f"expected {sha}, got {previous}") as caught:
+        await harness.plan(template, tag=sha)
     assert caught.value.reason == "stale"
 
 
-async def test_a_cached_error_is_retried_without_the_cache(world: World) -> None:
-    template = await deployed(world, chart())
-    remembered = "Manifest generation error (cached): no such values file"
-    world.argocd.faults.refuse("plan-.*/manifests", code=2, message=remembered)
-    assert manifest(await world.plan(template)).has_changes is True
-    assert world.argocd.requests[-2].get_parameter("noCache") == "true"
+async def test_a_cached_error_is_retried_without_the_cache(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+    cached_error = "Manifest generation error (cached): no such values file"
+    harness.argocd.faults.refuse("plan-.*/manifests", code=2, message=cached_error)
+    assert get_manifest(await harness.plan(template)).has_changes is True
+    assert harness.argocd.requests[-2].get_parameter("noCache") == "true"
 
 
-async def test_secrets_masked_by_the_server_make_the_result_unknown(world: World) -> None:
+async def test_secrets_masked_by_the_server_make_the_result_unknown(harness: ArgoCdHarness) -> None:
     before, after = Directory([secret(p="one")]), Directory([secret(p="two")])
-    outcome = await world.plan(await deployed(world, before, after))
-    assert manifest(outcome).has_changes is None
+    outcome = await harness.plan(await deploy(harness, before, after))
+    assert get_manifest(outcome).has_changes is None
     assert "can't be compared: Secret/shop/web" in outcome.message
 
 
-async def test_a_removed_key_of_a_secret_shows(world: World) -> None:
+async def test_a_removed_key_of_a_secret_shows(harness: ArgoCdHarness) -> None:
     before, after = Directory([secret(p="one", q="two")]), Directory([secret(p="one")])
-    outcome = await world.plan(await deployed(world, before, after))
-    assert manifest(outcome).has_changes is True
+    outcome = await harness.plan(await deploy(harness, before, after))
+    assert get_manifest(outcome).has_changes is True
 
 
-OTHER = "https://git.example.test/values.git"
+OTHER_URL = "https://git.example.test/values.git"
 
 
-async def two_sources(world: World, **second: Any) -> dict[str, Any]:
-    def valued(inputs: RenderInputs) -> list[dict[str, Any]]:
+async def deploy_two_sources(harness: ArgoCdHarness, **overrides: Any) -> dict[str, Any]:
+    def render(inputs: RenderInputs) -> list[dict[str, Any]]:
         return [config_map(inputs.name, commit=inputs.revision[:7])]
 
     for branch in ("main", "head"):
-        world.repository.commit(branch, {"app": chart(valued)})
-        world.argocd.repository(OTHER).commit(branch, {"extra": Directory([config_map(branch)])})
-    values = {"repoURL": OTHER, "path": "extra", "targetRevision": "main"}
-    await world.argocd.deploy(make_application("web", a_source(), values))
-    values |= {"targetRevision": "head", **second}
-    return make_application("web", a_source(), values)
+        harness.repository.commit(branch, {"app": chart(render)})
+        harness.argocd.repository(OTHER_URL).commit(
+            branch, {"extra": Directory([config_map(branch)])}
+        )
+    values = {"repoURL": OTHER_URL, "path": "extra", "targetRevision": "main"}
+    await harness.argocd.deploy(make_application("web", make_source(), values))
+    values |= {"targetRevision": "head", **overrides}
+    return make_application("web", make_source(), values)
 
 
-async def test_several_sources_are_rendered_each_at_its_revision(
-    world: World,
-) -> None:
-    outcome = await world.plan(await two_sources(world))
-    changed = {change.name: change.action for change in manifest(outcome).resources}
+async def test_several_sources_are_rendered_each_at_its_revision(harness: ArgoCdHarness) -> None:
+    outcome = await harness.plan(await deploy_two_sources(harness))
+    changed = {change.name: change.action for change in get_manifest(outcome).resources}
     assert changed == {"main": Action.DELETE, "head": Action.ADD}
-    assert "commit" in manifest(outcome).proposed
+    assert "commit" in get_manifest(outcome).proposed
 
 
-async def test_planning_several_sources_does_not_change_the_original(world: World) -> None:
-    template = await two_sources(world)
-    first = await world.plan(template)
+async def test_planning_several_sources_does_not_change_the_original(
+    harness: ArgoCdHarness,
+) -> None:
+    template = await deploy_two_sources(harness)
+    first = await harness.plan(template)
     revisions = [
-        source["targetRevision"] for source in world.argocd.applications["web"]["spec"]["sources"]
+        source["targetRevision"] for source in harness.argocd.applications["web"]["spec"]["sources"]
     ]
     assert revisions == ["main", "main"]
-    assert (await world.plan(template)).results == first.results
+    assert (await harness.plan(template)).results == first.results
 
 
 @pytest.mark.parametrize(
-    "wrong", [{"targetRevision": "nowhere"}, {"path": "nowhere"}, {"repoURL": "https://x.test/y"}]
+    "overrides",
+    [{"targetRevision": "nowhere"}, {"path": "nowhere"}, {"repoURL": "https://x.test/y"}],
 )
-async def test_an_error_names_its_source(world: World, wrong: dict[str, str]) -> None:
-    template = await two_sources(world, **wrong)
+async def test_an_error_names_its_source(harness: ArgoCdHarness, overrides: dict[str, str]) -> None:
+    template = await deploy_two_sources(harness, **overrides)
     with pytest.raises(AgentRejected, match=r"source #2 \("):
-        await world.plan(template)
+        await harness.plan(template)
 
 
-async def test_an_error_on_the_current_side_says_so(world: World) -> None:
-    template = await deployed(world, chart(), synced=False)
-    world.argocd.applications["web"]["spec"]["source"]["targetRevision"] = "gone"
+async def test_an_error_on_the_current_side_says_so(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart(), synced=False)
+    harness.argocd.applications["web"]["spec"]["source"]["targetRevision"] = "gone"
     with pytest.raises(AgentRejected, match=r"the current side: .*unable to resolve 'gone'"):
-        await world.plan(template)
+        await harness.plan(template)
 
 
-async def test_an_invalid_object_is_an_error(world: World) -> None:
-    template = await deployed(world, chart())
-    world.repository.commit(
+async def test_an_invalid_object_is_an_error(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+    harness.repository.commit(
         "head", {"app": Directory([{"apiVersion": "v1", "metadata": {}, "kind": ""}])}
     )
     with pytest.raises(AgentRejected, match="cannot read what the Application renders"):
-        await world.plan(template)
+        await harness.plan(template)
 
 
 async def test_argo_cd_gets_no_secret_and_no_result_or_error_has_one() -> None:
     canary = "canary-value-9c1d"
-    async with a_world(environ={"PASSWORD": canary}) as world:
+    async with open_argocd(environ={"PASSWORD": canary}) as harness:
         helm = {"valuesObject": {"password": "{{ variables.password }}"}}
-        template = await deployed(world, chart(), source={"helm": helm})
-        world.argocd.applications["web"]["spec"]["source"]["helm"] = {}
+        template = await deploy(harness, chart(), source={"helm": helm})
+        harness.argocd.applications["web"]["spec"]["source"]["helm"] = {}
         side = make_side(
-            {**world.config, "template": template},
+            {**harness.config, "template": template},
             tag="head",
             variables={"password": {"env": "PASSWORD"}},
         )
         outcome, _ = await plan_until_done(
-            world.agent, make_context("argo-cd", current=None, proposed=side)
+            harness.agent, make_context("argo-cd", current=None, proposed=side)
         )
-        assert world.created[0].body["spec"]["source"]["helm"]["valuesObject"]["password"]
-        assert canary not in repr((outcome, world.created))
-        world.argocd.faults.refuse("POST", code=3, message=f"bad value for {TOKEN}", times=None)
-        again = make_context("argo-cd", current=None, proposed=side, plan="p-2")
+        assert harness.post_requests[0].body["spec"]["source"]["helm"]["valuesObject"]["password"]
+        assert canary not in repr((outcome, harness.post_requests))
+        harness.argocd.faults.refuse("POST", code=3, message=f"bad value for {TOKEN}", times=None)
+        second_context = make_context("argo-cd", current=None, proposed=side, plan="p-2")
         with pytest.raises(AgentRejected) as caught:
-            await plan_until_done(world.agent, again)
+            await plan_until_done(harness.agent, second_context)
         assert canary not in repr(caught.value)
         assert TOKEN not in repr(caught.value)
 
@@ -375,61 +397,62 @@ async def test_a_deployed_secret_is_hidden_from_the_proposed_chart(without_tempo
     def reveal_parts(inputs: RenderInputs) -> list[dict[str, Any]]:
         return [config_map("note", parts="-".join(inputs.values["password"]))]
 
-    async with a_world(environ={"PASSWORD": canary}) as world:
-        config = {**world.config, "withoutTemporary": without_temporary}
+    async with open_argocd(environ={"PASSWORD": canary}) as harness:
+        config = {**harness.config, "withoutTemporary": without_temporary}
         variables = {"password": {"env": "PASSWORD"}}
         for deployed_secret in (canary, "older-value-1b"):
             helm = {"valuesObject": {"password": deployed_secret}}
-            template = await deployed(world, chart(reveal_parts), source={"helm": helm})
+            template = await deploy(harness, chart(reveal_parts), source={"helm": helm})
             template["spec"]["source"]["helm"] = {
                 "valuesObject": {"password": "{{ variables.password }}"},
             }
             side = make_side({**config, "template": template}, tag="head", variables=variables)
             context = make_context("argo-cd", current=None, proposed=side, plan=deployed_secret)
-            outcome, _ = await plan_until_done(world.agent, context)
+            outcome, _ = await plan_until_done(harness.agent, context)
             changed = deployed_secret != canary
-            assert kinds(outcome)["manifest"].has_changes is changed
+            assert index_by_kind(outcome)["manifest"].has_changes is changed
             assert not any(
                 "-".join(secret) in repr(outcome) for secret in (canary, deployed_secret)
             )
             assert deployed_secret not in repr(outcome)
 
 
-async def test_equal_inputs_are_rendered_once(world: World) -> None:
-    world.repository.commit("head", {f"app-{number}": chart() for number in range(20)})
+async def test_equal_inputs_are_rendered_once(harness: ArgoCdHarness) -> None:
+    harness.repository.commit("head", {f"app-{number}": chart() for number in range(20)})
     templates = [
         make_application(
             f"web-{number}",
-            a_source(f"app-{number % 20}", "head", helm={"releaseName": "web"}),
+            make_source(f"app-{number % 20}", "head", helm={"releaseName": "web"}),
         )
         for number in range(120)
     ]
     await asyncio.gather(
-        *(world.plan(template, invocation=template["metadata"]["name"]) for template in templates)
+        *(harness.plan(template, invocation=template["metadata"]["name"]) for template in templates)
     )
-    assert sum(world.argocd.repo_server.renders.values()) == 20
-    assert len(world.created) == 20
+    assert sum(harness.argocd.repo_server.renders.values()) == 20
+    assert len(harness.post_requests) == 20
 
 
-async def test_a_server_with_a_limit_renders_all_targets(world: World) -> None:
-    world.argocd.faults.max_concurrent = 8
-    world.argocd.faults.render_duration = timedelta(milliseconds=100)
+async def test_a_server_with_a_limit_renders_all_targets(harness: ArgoCdHarness) -> None:
+    harness.argocd.faults.max_concurrent = 8
+    harness.argocd.faults.render_duration = timedelta(milliseconds=100)
     templates = [
-        await deployed(world, chart(a_chart), name=f"web-{number}") for number in range(60)
+        await deploy(harness, chart(render_config_map), name=f"web-{number}")
+        for number in range(60)
     ]
     outcomes = await asyncio.gather(
-        *(world.plan(template, invocation=template["metadata"]["name"]) for template in templates)
+        *(harness.plan(template, invocation=template["metadata"]["name"]) for template in templates)
     )
     assert len(outcomes) == 60
-    refused = [request for request in world.argocd.requests if request.status == 429]
+    refused = [request for request in harness.argocd.requests if request.status == 429]
     assert 0 < len(refused) < 60
-    assert world.argocd.repo_server.peak == 8
+    assert harness.argocd.repo_server.peak == 8
 
 
-async def test_an_invalid_address_is_an_error(world: World) -> None:
-    template = await deployed(world, chart())
+async def test_an_invalid_address_is_an_error(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
     with pytest.raises(AgentRejected, match="serverUrl: expected a URL"):
-        await world.plan(template, serverUrl="argo.example.test")
+        await harness.plan(template, serverUrl="argo.example.test")
 
 
 @pytest.mark.parametrize(
@@ -438,20 +461,20 @@ async def test_an_invalid_address_is_an_error(world: World) -> None:
         ("not: [an, application]", "expected kind Application"),
         ("a: [", "the template is not a valid Application"),
         ({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application"}, "metadata: expected a map"),
-        (make_application("Web", a_source()), "metadata.name"),
+        (make_application("Web", make_source()), "metadata.name"),
         (make_application("web"), "expected source, or a list of sources"),
         (make_application("web", {"path": "x"}), "source #1 has no repoURL"),
     ],
 )
 async def test_a_template_that_makes_no_application_names_the_field(
-    world: World, template: Any, message: str
+    harness: ArgoCdHarness, template: Any, message: str
 ) -> None:
     with pytest.raises(AgentRejected, match=message):
-        await world.plan(template)
+        await harness.plan(template)
 
 
-async def test_a_template_may_be_text(world: World) -> None:
-    await deployed(world, chart())
+async def test_a_template_may_be_text(harness: ArgoCdHarness) -> None:
+    await deploy(harness, chart())
     text = f"""\
 apiVersion: argoproj.io/v1alpha1
 kind: Application
@@ -460,47 +483,45 @@ spec:
   destination: {{server: "https://kubernetes.default.svc", namespace: shop}}
   source: {{repoURL: "{URL}", path: app, targetRevision: "{{{{ .release.version.tag }}}}"}}
 """
-    assert manifest(await world.plan(text)).has_changes is True
+    assert get_manifest(await harness.plan(text)).has_changes is True
 
 
-async def test_a_removed_account_is_an_error(world: World) -> None:
-    template = await deployed(world, chart())
-    world.argocd.accounts = {"another": ADMIN}
+async def test_a_removed_account_is_an_error(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+    harness.argocd.accounts = {"another": ADMIN}
     with pytest.raises(AgentRejected, match="does not accept the apiKey"):
-        await world.plan(template)
+        await harness.plan(template)
 
 
-async def test_an_unchanged_application_needs_no_temporary_one(world: World) -> None:
+async def test_an_unchanged_application_needs_no_temporary_one(harness: ArgoCdHarness) -> None:
     """A masked Secret is unchanged if one render serves both sides."""
-    template = await deployed(world, Directory([secret(p="one")]))
-    outcome = await world.plan(template, tag=world.repository.resolve("main"))
-    assert world.created == []
-    assert manifest(outcome).has_changes is False
+    template = await deploy(harness, Directory([secret(p="one")]))
+    outcome = await harness.plan(template, tag=harness.repository.resolve("main"))
+    assert harness.post_requests == []
+    assert get_manifest(outcome).has_changes is False
 
 
-async def test_applications_of_one_folder_may_render_differently(
-    world: World,
-) -> None:
+async def test_applications_of_one_folder_may_render_differently(harness: ArgoCdHarness) -> None:
     """The folder may have a file for one name: `.argocd-source-<name>.yaml`."""
 
-    def overridden(inputs: RenderInputs) -> list[dict[str, Any]]:
+    def render(inputs: RenderInputs) -> list[dict[str, Any]]:
         return [config_map("web", own=str(inputs.app_name == "one"))]
 
-    world.repository.commit("main", {"app": chart(overridden)})
-    world.repository.commit("head", {"app": Directory([config_map("web", own="False")])})
+    harness.repository.commit("main", {"app": chart(render)})
+    harness.repository.commit("head", {"app": Directory([config_map("web", own="False")])})
     for name in ("one", "two"):
         helm = {"releaseName": "web"}
-        await world.argocd.deploy(make_application(name, a_source(helm=helm)))
-        source = a_source(revision="head", directory={})
-        outcome = await world.plan(make_application(name, source), invocation=name)
-        assert manifest(outcome).has_changes is (name == "one")
+        await harness.argocd.deploy(make_application(name, make_source(helm=helm)))
+        source = make_source(revision="head", directory={})
+        outcome = await harness.plan(make_application(name, source), invocation=name)
+        assert get_manifest(outcome).has_changes is (name == "one")
 
 
-async def test_an_original_without_a_source_is_an_error(world: World) -> None:
-    template = await deployed(world, chart())
-    del world.argocd.applications["web"]["spec"]["source"]
+async def test_an_original_without_a_source_is_an_error(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+    del harness.argocd.applications["web"]["spec"]["source"]
     with pytest.raises(AgentRejected, match="the Application web has no source"):
-        await world.plan(template)
+        await harness.plan(template)
 
 
 @pytest.mark.parametrize(
@@ -513,65 +534,67 @@ async def test_an_original_without_a_source_is_an_error(world: World) -> None:
     ids=["parameters", "valuesObject", "values"],
 )
 async def test_a_password_in_an_application_is_masked_and_its_change_shows(
-    world: World, helm: dict[str, Any]
+    harness: ArgoCdHarness, helm: dict[str, Any]
 ) -> None:
-    def of(side: str) -> Any:
+    def make_helm(side: str) -> Any:
         return json.loads(json.dumps(helm).replace("%s", side))
 
-    template = await deployed(world, Directory([config_map("web")]), source={"helm": of("old")})
-    template["spec"]["source"]["helm"] = of("old")
-    same = kinds(await world.plan(template, tag="main"))["cr"]
-    template["spec"]["source"]["helm"] = of("new")
-    outcome = await world.plan(template, tag="main", invocation="i-2")
-    changed = kinds(outcome)["cr"]
+    template = await deploy(
+        harness, Directory([config_map("web")]), source={"helm": make_helm("old")}
+    )
+    template["spec"]["source"]["helm"] = make_helm("old")
+    same = index_by_kind(await harness.plan(template, tag="main"))["cr"]
+    template["spec"]["source"]["helm"] = make_helm("new")
+    outcome = await harness.plan(template, tag="main", invocation="i-2")
+    changed = index_by_kind(outcome)["cr"]
     assert (same.has_changes, changed.has_changes) == (False, True)
     assert same.content_hash != changed.content_hash
     assert "canary-" not in repr(outcome) + repr(same)
 
 
-async def test_unchanged_values_in_text_are_no_change(world: World) -> None:
+async def test_unchanged_values_in_text_are_no_change(harness: ArgoCdHarness) -> None:
     helm = {"values": "tag: v1 # one\nmode: fast\n"}
-    template = await deployed(world, Directory([config_map("web")]), source={"helm": helm})
+    template = await deploy(harness, Directory([config_map("web")]), source={"helm": helm})
     template["spec"]["source"]["helm"] = dict(helm)
-    assert kinds(await world.plan(template, tag="main"))["cr"].has_changes is False
+    assert index_by_kind(await harness.plan(template, tag="main"))["cr"].has_changes is False
 
 
-async def test_values_without_a_secret_stay_as_text(world: World) -> None:
-    template = await deployed(world, Directory([config_map("web")]))
+async def test_values_without_a_secret_stay_as_text(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, Directory([config_map("web")]))
     template["spec"]["source"]["helm"] = {"values": "replicas: 2 # two\n"}
-    assert "replicas: 2 # two" in kinds(await world.plan(template))["cr"].proposed
+    assert "replicas: 2 # two" in index_by_kind(await harness.plan(template))["cr"].proposed
 
 
-async def test_all_workers_share_the_rate_and_its_pauses(world: World) -> None:
-    template = await deployed(world, chart())
-    busy = Refused(EXHAUSTED, "too many", retry_after=0)
-    world.argocd.faults.calls.append(Fault("plan-.*/manifests", busy))
-    await world.plan(template)
-    rate_limiter = world.tools.rate_limiter
+async def test_all_workers_share_the_rate_and_its_pauses(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+    busy = ApiError(EXHAUSTED, "too many", retry_after=0)
+    harness.argocd.faults.calls.append(Fault("plan-.*/manifests", busy))
+    await harness.plan(template)
+    rate_limiter = harness.tools.rate_limiter
     assert isinstance(rate_limiter, FakeRateLimiter)
     name = "argocd argo.example.test"
-    assert rate_limiter.calls[name] == 3  # the original, the refused one and its repetition
+    assert rate_limiter.calls[name] == 3  # the original, the refused one and its retry
     assert rate_limiter.pauses == {name: timedelta(0)}
 
 
 @pytest.mark.parametrize(("parameter", "key"), [("password", "note"), ("note", "password")])
 async def test_a_secret_of_one_kind_is_masked_in_the_other(
-    world: World, parameter: str, key: str
+    harness: ArgoCdHarness, parameter: str, key: str
 ) -> None:
     def copy_parameter(inputs: RenderInputs) -> list[dict[str, Any]]:
         return [config_map("web", **{key: inputs.values[parameter]})]
 
     helm = {"valuesObject": {parameter: "canary-71"}}
-    template = await deployed(world, chart(copy_parameter), source={"helm": helm})
+    template = await deploy(harness, chart(copy_parameter), source={"helm": helm})
     template["spec"]["source"]["helm"] = {"valuesObject": {parameter: "canary-72"}}
-    outcome = await world.plan(template)
-    assert [result.has_changes for result in kinds(outcome).values()] == [True, True]
+    outcome = await harness.plan(template)
+    assert [result.has_changes for result in index_by_kind(outcome).values()] == [True, True]
     assert "canary-" not in repr(outcome)
 
 
-async def test_an_error_has_no_password_of_the_application(world: World) -> None:
-    template = await deployed(world, chart())
+async def test_an_error_has_no_password_of_the_application(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
     template["spec"]["source"]["helm"] = {"valuesObject": {"password": "canary-71"}}
-    world.argocd.faults.refuse("POST", code=3, message="bad value canary-71", times=None)
+    harness.argocd.faults.refuse("POST", code=3, message="bad value canary-71", times=None)
     with pytest.raises(AgentRejected, match=r"bad value \*\*\*"):
-        await world.plan(template)
+        await harness.plan(template)

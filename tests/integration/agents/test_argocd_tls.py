@@ -24,7 +24,7 @@ from foretell.kit.network import Network
 from tests.services.argocd import ADMIN, FakeArgoCD
 
 
-class _Answers(BaseHTTPRequestHandler):
+class _ApplicationHandler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.send_response(200)
         self.end_headers()
@@ -67,14 +67,14 @@ def certificate(tmp_path: Path) -> Path:
 def server(certificate: Path) -> Iterator[str]:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate)
-    with HTTPServer(("127.0.0.1", 0), _Answers) as listening:
-        listening.socket = context.wrap_socket(listening.socket, server_side=True)
-        thread = Thread(target=listening.serve_forever)
+    with HTTPServer(("127.0.0.1", 0), _ApplicationHandler) as http_server:
+        http_server.socket = context.wrap_socket(http_server.socket, server_side=True)
+        thread = Thread(target=http_server.serve_forever)
         thread.start()
         try:
-            yield f"https://127.0.0.1:{listening.server_port}"
+            yield f"https://127.0.0.1:{http_server.server_port}"
         finally:
-            listening.shutdown()
+            http_server.shutdown()
             thread.join()
 
 

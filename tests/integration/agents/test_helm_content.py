@@ -39,19 +39,19 @@ REPOSITORY = "https://charts.example.test"
 def test_each_dependency_has_the_version_that_its_lock_file_pins(
     tmp_path: Path, locked: list[tuple[str, str]], versions: list[str]
 ) -> None:
-    def listed(pairs: list[tuple[str, str]]) -> str:
+    def format_dependencies(pairs: list[tuple[str, str]]) -> str:
         entries = [{"name": n, "version": v, "repository": REPOSITORY} for n, v in pairs]
         return json.dumps({"apiVersion": "v2", "name": "web", "dependencies": entries})
 
-    (tmp_path / "Chart.yaml").write_text(listed([("redis", "^19"), ("redis", "^20")]))
-    (tmp_path / "Chart.lock").write_text(listed(locked))
+    (tmp_path / "Chart.yaml").write_text(format_dependencies([("redis", "^19"), ("redis", "^20")]))
+    (tmp_path / "Chart.lock").write_text(format_dependencies(locked))
     assert [
         dependency.version for dependency in read_chart(tmp_path).missing_dependencies
     ] == versions
 
 
 @pytest.mark.parametrize(
-    ("question", "asks"),
+    ("condition", "uses_capabilities"),
     [
         ('.Capabilities.APIVersions.Has "policy/v1"', False),
         ('.Capabilities.APIVersions.Has "networking.k8s.io/v1/Ingress"', False),
@@ -62,13 +62,13 @@ def test_each_dependency_has_the_version_that_its_lock_file_pins(
         ('has "acme.test/v1" .Capabilities.APIVersions', True),
     ],
 )
-def test_only_questions_about_other_apis_need_a_cluster(
-    tmp_path: Path, question: str, asks: bool
+def test_only_checks_for_custom_apis_need_a_cluster(
+    tmp_path: Path, condition: str, uses_capabilities: bool
 ) -> None:
     (tmp_path / "Chart.yaml").write_text("name: web\n")
     (tmp_path / "templates").mkdir()
-    (tmp_path / "templates" / "budget.yaml").write_text(f"{{{{ if {question} }}}}{{{{ end }}}}")
-    assert read_chart(tmp_path).uses_capabilities is asks
+    (tmp_path / "templates" / "budget.yaml").write_text(f"{{{{ if {condition} }}}}{{{{ end }}}}")
+    assert read_chart(tmp_path).uses_capabilities is uses_capabilities
 
 
 def write_chart(folder: Path, file: str, template: str) -> None:
@@ -147,7 +147,7 @@ exit 1
     )
 
 
-async def test_a_relative_repository_is_refused_with_what_to_write(tmp_path: Path) -> None:
+async def test_a_relative_repository_is_refused_with_a_hint(tmp_path: Path) -> None:
     sources = Sources(AgentSettings(trusted=True, cache_dir=tmp_path))
     with pytest.raises(AgentRejected, match="write a URL or an absolute path"):
         await sources.find("charts/web", repo_url="../shop", revision=None, source=None)
@@ -174,21 +174,21 @@ def make_long_name() -> bytes:
 CHART = {"Chart.yaml": b"name: sub\nversion: 1.0.0\n"}
 
 
-def nest(times: int) -> bytes:
+def pack_nested(times: int) -> bytes:
     packed = pack(CHART)
     for _ in range(times):
         packed = pack({**CHART, "charts/sub-1.0.0.tgz": packed})
     return packed
 
 
-TOO_MUCH: dict[str, tuple[Callable[[], bytes], str]] = {
+INVALID_ARCHIVES: dict[str, tuple[Callable[[], bytes], str]] = {
     "long name": (lambda: pack(CHART, before=make_long_name()), "unpacks to more than 64 MB"),
     "large file": (lambda: pack({**CHART, "a": bytes(70 * 1024**2)}), "unpacks to more than 64 MB"),
     "many packed charts": (
         lambda: pack({f"charts/{n}.tgz": pack({"a": bytes(20 * 1024**2)}) for n in range(5)}),
         "unpacks to more than 64 MB",
     ),
-    "deep": (lambda: nest(20), "nested more than 8 times"),
+    "deep": (lambda: pack_nested(20), "nested more than 8 times"),
     "many files": (lambda: pack(dict.fromkeys(map(str, range(21_000)), b"")), "more than 20,000"),
     "global name": (
         lambda: pack(CHART, before=tarfile.TarInfo.create_pax_global_header({"path": "sub/a"})),
@@ -202,12 +202,12 @@ TOO_MUCH: dict[str, tuple[Callable[[], bytes], str]] = {
 }
 
 
-@pytest.mark.parametrize("name", TOO_MUCH)
+@pytest.mark.parametrize("name", INVALID_ARCHIVES)
 @pytest.mark.parametrize("place", ["charts/sub-1.0.0.tgz", "../sub-1.0.0.tgz"])
 def test_a_packed_chart_has_limits_on_what_it_unpacks_to(
     tmp_path: Path, name: str, place: str
 ) -> None:
-    make, message = TOO_MUCH[name]
+    make, message = INVALID_ARCHIVES[name]
     chart = tmp_path / "web"
     (chart / "charts").mkdir(parents=True)
     (chart / "Chart.yaml").write_text("name: web\n")

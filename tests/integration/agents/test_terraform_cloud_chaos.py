@@ -11,23 +11,31 @@ import pytest
 
 from foretell.domain.errors import AgentUnavailable
 from foretell.domain.result import Done, Pending
-from tests.services.terraform_cloud.faults import Break, Fault
+from tests.services.terraform_cloud.faults import Failure, Fault
 from tests.terraform_cloud_harness import TerraformCloudHarness, open_terraform_cloud
 
-HOW: list[Break | int] = [500, 502, 503, 429, Break.PAGE, Break.BEFORE, Break.AFTER]
+FAILURES: list[Failure | int] = [
+    500,
+    502,
+    503,
+    429,
+    Failure.ERROR_PAGE,
+    Failure.REQUEST_LOST,
+    Failure.RESPONSE_LOST,
+]
 
 
-class Sometimes(Fault):
+class RandomFault(Fault):
     """Fail one call in seven at random."""
 
-    chance: random.Random
+    rng: random.Random
 
     def hits(self, method: str, path: str) -> bool:
-        self.how = self.chance.choice(HOW)
-        return self.chance.random() < 1 / 7
+        self.how = self.rng.choice(FAILURES)
+        return self.rng.random() < 1 / 7
 
 
-async def planned(harness: TerraformCloudHarness, id: str, chance: random.Random) -> Done:
+async def plan_with_crashes(harness: TerraformCloudHarness, id: str, rng: random.Random) -> Done:
     """Plan as the engine does. Sometimes the worker dies before it saves the outcome."""
     state: Any = None
     for attempt in range(1, 200):
@@ -41,21 +49,21 @@ async def planned(harness: TerraformCloudHarness, id: str, chance: random.Random
         if isinstance(outcome, Done):
             return outcome
         assert isinstance(outcome, Pending)
-        if chance.random() > 1 / 10:
+        if rng.random() > 1 / 10:
             state = outcome.state
             harness.clock.advance(outcome.after)
-    raise AssertionError("no answer after 200 calls")
+    raise AssertionError("still pending after 200 calls")
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 async def test_random_errors_lead_to_one_run_with_one_result(tmp_path: Path, seed: int) -> None:
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     async with open_terraform_cloud(tmp_path) as harness:
-        fault = Sometimes("GET", "", 500)
-        fault.chance = chance
+        fault = RandomFault("GET", "", 500)
+        fault.rng = rng
         harness.fake.faults.append(fault)
         for number in range(5):
-            answer = await planned(harness, f"i-{number}", chance)
-            assert answer.results[0].has_changes is True
+            outcome = await plan_with_crashes(harness, f"i-{number}", rng)
+            assert outcome.results[0].has_changes is True
         runs = Counter(run.message.split(":")[0] for run in harness.fake.runs)
         assert list(runs.values()) == [1] * 5

@@ -27,23 +27,23 @@ from foretell.formats.tfplan.result import make_plan_result
 from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.services.in_process import call_in_process
 from tests.services.terraform_cloud.archivist import OBJECTS
-from tests.services.terraform_cloud.faults import Break, Fault
+from tests.services.terraform_cloud.faults import Failure, Fault
 from tests.services.terraform_cloud.state import Delivery
 from tests.terraform_cloud_harness import (
     TOKEN,
     UPDATE_PLAN,
     TerraformCloudHarness,
-    change,
     commit,
-    follow,
     git,
+    make_change,
+    make_plan_json,
     make_redacted_plan,
     open_terraform_cloud,
-    plan_json,
     plan_until_done,
+    poll_until_settled,
 )
 
-WRITES = ("POST", "PUT", "PATCH", "DELETE")
+WRITE_METHODS = ("POST", "PUT", "PATCH", "DELETE")
 
 
 @pytest.fixture
@@ -52,9 +52,9 @@ async def harness(tmp_path: Path) -> AsyncIterator[TerraformCloudHarness]:
         yield harness
 
 
-async def refused(harness: TerraformCloudHarness, **config: Any) -> AgentError:
+async def get_plan_error(harness: TerraformCloudHarness, **config: Any) -> AgentError:
     with pytest.raises(AgentError) as caught:
-        await follow(harness, harness.make_context(**config))
+        await poll_until_settled(harness, harness.make_context(**config))
     return caught.value
 
 
@@ -62,7 +62,7 @@ async def refused(harness: TerraformCloudHarness, **config: Any) -> AgentError:
 
 
 async def test_the_head_commit_is_uploaded_and_planned(harness: TerraformCloudHarness) -> None:
-    await plan_until_done(harness, harness.make_context())
+    await harness.plan()
     (created,) = harness.fake.find_calls("POST", "configuration-versions")[:1]
     attributes = json.loads(created.body)["data"]["attributes"]
     assert attributes == {"auto-queue-runs": False, "speculative": True}
@@ -87,8 +87,10 @@ async def test_packing_has_the_limits_of_a_child_process(harness: TerraformCloud
 async def test_only_a_configuration_version_and_a_run_are_created(
     harness: TerraformCloudHarness,
 ) -> None:
-    await plan_until_done(harness, harness.make_context())
-    written = {(call.method, call.path) for call in harness.fake.calls if call.method in WRITES}
+    await harness.plan()
+    written = {
+        (call.method, call.path) for call in harness.fake.calls if call.method in WRITE_METHODS
+    }
     assert written == {
         ("POST", "/api/v2/workspaces/ws-0000000000000001/configuration-versions"),
         ("PUT", "/_object/upload/cv-0000000000000001"),
@@ -100,7 +102,7 @@ async def test_only_a_configuration_version_and_a_run_are_created(
 async def test_the_run_is_speculative_and_names_its_invocation(
     harness: TerraformCloudHarness,
 ) -> None:
-    await plan_until_done(harness, harness.make_context(id="i-77"))
+    await harness.plan(id="i-77")
     (call,) = harness.fake.find_calls("POST", "/runs")
     attributes = json.loads(call.body)["data"]["attributes"]
     assert attributes["plan-only"] is True
@@ -110,30 +112,27 @@ async def test_the_run_is_speculative_and_names_its_invocation(
 
 
 async def test_the_token_is_sent_to_the_api_only(harness: TerraformCloudHarness) -> None:
-    await plan_until_done(harness, harness.make_context())
+    await harness.plan()
     hosts = {call.host: bool(call.authorization) for call in harness.fake.calls}
     assert hosts == {"app.terraform.io": True, "archivist.terraform.io": False}
 
 
 async def test_a_token_is_not_sent_to_an_unlisted_host(tmp_path: Path) -> None:
     async with open_terraform_cloud(tmp_path, trusted=False) as harness:
-        error = await refused(harness, address="https://evil.example.com")
+        error = await get_plan_error(harness, address="https://evil.example.com")
         assert "evil.example.com is not allowed" in error.message
         assert "FORETELL_TERRAFORM_CLOUD_HOSTS" in error.message
         assert harness.fake.calls == []
 
 
 async def test_the_command_line_sends_a_token_to_any_host(harness: TerraformCloudHarness) -> None:
-    await plan_until_done(harness, harness.make_context(address="https://tfe.example.com"))
+    await harness.plan(address="https://tfe.example.com")
     assert "tfe.example.com" in {call.host for call in harness.fake.calls if call.authorization}
 
 
 async def test_run_variables_are_literals(harness: TerraformCloudHarness) -> None:
     variables = {"a": '${file("/etc/passwd")}', "n": "{{ variables.replicas }}", "m": {"k": None}}
-    await plan_until_done(
-        harness,
-        harness.make_context(template={"workspace": "web-production", "variables": variables}),
-    )
+    await harness.plan(template={"workspace": "web-production", "variables": variables})
     (run,) = harness.fake.runs
     assert run.attributes["variables"] == [
         {"key": "a", "value": r'"$${file(\"/etc/passwd\")}"'},
@@ -145,36 +144,28 @@ async def test_run_variables_are_literals(harness: TerraformCloudHarness) -> Non
 async def test_overridden_workspace_variables_are_named_without_values(
     harness: TerraformCloudHarness,
 ) -> None:
-    workspace = harness.fake.state.organizations["acme"].workspaces["web-production"]
+    workspace = harness.workspace
     workspace.variables |= {"same": "3", "text": "a ", "other": "S3cr3t-1", "hidden": None}
     variables = {"same": 3, "text": "a ", "other": "x", "hidden": "x", "absent": True, "list": [1]}
     template = {"workspace": "web-production", "variables": variables}
-    answer = await plan_until_done(harness, harness.make_context(template=template))
-    assert "the workspace has different values for: absent, list, other" in answer.message
-    assert "S3cr3t" not in answer.message
+    outcome = await harness.plan(template=template)
+    assert "the workspace has different values for: absent, list, other" in outcome.message
+    assert "S3cr3t" not in outcome.message
     workspace.variables = {"image_tag": "v2"}
-    assert (
-        "another value"
-        not in (await plan_until_done(harness, harness.make_context(id="i-2"))).message
-    )
+    assert "another value" not in (await harness.plan(id="i-2")).message
 
 
 async def test_the_cost_estimate_is_shown(harness: TerraformCloudHarness) -> None:
-    harness.script(monthly_cost="12.30")
-    assert (
-        "cost estimate finished (+12.30 USD a month)"
-        in (await plan_until_done(harness, harness.make_context())).message
-    )
+    harness.update_script(monthly_cost="12.30")
+    assert "cost estimate finished (+12.30 USD a month)" in (await harness.plan()).message
 
 
 async def test_with_a_working_directory_the_whole_repository_is_uploaded(
     harness: TerraformCloudHarness,
 ) -> None:
-    harness.fake.state.organizations["acme"].workspaces[
-        "web-production"
-    ].working_directory = "infra"
-    await plan_until_done(harness, harness.make_context(repository={"url": ".", "path": "infra"}))
-    assert "main.tf" in names_of(harness)
+    harness.workspace.working_directory = "infra"
+    await harness.plan(repository={"url": ".", "path": "infra"})
+    assert "main.tf" in list_uploaded_files(harness)
 
 
 async def test_workspaces_of_one_repository_share_the_archive(
@@ -188,19 +179,19 @@ async def test_workspaces_of_one_repository_share_the_archive(
         return function(*arguments)
 
     monkeypatch.setattr(harness.agent._tools.isolation, "run", run)
-    workspace = harness.fake.state.organizations["acme"].workspaces["web-production"]
+    workspace = harness.workspace
     for id, folder in (("i-1", "infra"), ("i-2", "")):
         workspace.working_directory = folder
-        await plan_until_done(harness, harness.make_context(id=id))
+        await harness.plan(id=id)
     assert packed == [""]
 
 
 async def test_with_a_path_only_that_folder_is_uploaded(harness: TerraformCloudHarness) -> None:
-    await plan_until_done(harness, harness.make_context(repository={"url": ".", "path": "infra"}))
-    assert names_of(harness) == ["main.tf", "modules/m/main.tf"]
+    await harness.plan(repository={"url": ".", "path": "infra"})
+    assert list_uploaded_files(harness) == ["main.tf", "modules/m/main.tf"]
 
 
-def names_of(harness: TerraformCloudHarness) -> list[str]:
+def list_uploaded_files(harness: TerraformCloudHarness) -> list[str]:
     content = gzip.decompress(harness.fake.runs[0].configuration_version.content)
     with tarfile.open(fileobj=io.BytesIO(content)) as tar:
         return tar.getnames()
@@ -218,7 +209,9 @@ async def test_the_commit_of_the_pull_request_is_planned(harness: TerraformCloud
     assert harness.sha[:12] in (await plan_until_done(harness, context)).message
 
 
-def without_source(harness: TerraformCloudHarness, url: str, **version: Any) -> DispatchContext:
+def make_context_without_source(
+    harness: TerraformCloudHarness, url: str, **version: Any
+) -> DispatchContext:
     context = harness.make_context(repository={"url": url})
     side = context.proposed
     assert side is not None
@@ -228,17 +221,19 @@ def without_source(harness: TerraformCloudHarness, url: str, **version: Any) -> 
 
 async def test_a_missing_commit_is_an_error(harness: TerraformCloudHarness) -> None:
     with pytest.raises(AgentRejected, match="is set for version"):
-        await follow(harness, without_source(harness, str(harness.repository)))
+        await poll_until_settled(
+            harness, make_context_without_source(harness, str(harness.repository))
+        )
     with pytest.raises(AgentRejected, match="works only with"):
-        await follow(harness, without_source(harness, "."))
+        await poll_until_settled(harness, make_context_without_source(harness, "."))
 
 
 async def test_the_version_can_name_the_commit(harness: TerraformCloudHarness) -> None:
     url = str(harness.repository)
     for context in (
-        without_source(harness, f"{url}?ref=main"),
-        without_source(harness, url, metadata={"git/sha": harness.sha}),
-        without_source(harness, url, tag=harness.sha),
+        make_context_without_source(harness, f"{url}?ref=main"),
+        make_context_without_source(harness, url, metadata={"git/sha": harness.sha}),
+        make_context_without_source(harness, url, tag=harness.sha),
     ):
         assert harness.sha[:12] in (await plan_until_done(harness, context)).message
 
@@ -246,10 +241,10 @@ async def test_the_version_can_name_the_commit(harness: TerraformCloudHarness) -
 async def test_without_the_setting_only_the_command_line_reads_repositories(
     tmp_path: Path, harness: TerraformCloudHarness
 ) -> None:
-    assert (await plan_until_done(harness, harness.make_context())).results
+    assert (await harness.plan()).results
     (tmp_path / "server").mkdir()
     async with open_terraform_cloud(tmp_path / "server", trusted=False) as server:
-        assert "FORETELL_TERRAFORM_REPOSITORIES" in (await refused(server)).message
+        assert "FORETELL_TERRAFORM_REPOSITORIES" in (await get_plan_error(server)).message
         assert server.fake.runs == []
 
 
@@ -259,7 +254,7 @@ async def test_a_server_plans_allowed_repositories(tmp_path: Path) -> None:
         tmp_path, trusted=False, terraform_repositories=allowed
     ) as harness:
         for url in (".", str(harness.repository), "https://git.example.com/acme-evil/x?ref=main"):
-            error = await refused(harness, repository={"url": url})
+            error = await get_plan_error(harness, repository={"url": url})
             assert "is not allowed" in error.message
         assert harness.fake.runs == []
 
@@ -270,21 +265,26 @@ async def test_a_server_refuses_commits_outside_of_branches(tmp_path: Path) -> N
     ) as harness:
         url = str(harness.repository)
         assert isinstance(
-            (await follow(harness, without_source(harness, url, tag=harness.sha)))[0], Done
+            (
+                await poll_until_settled(
+                    harness, make_context_without_source(harness, url, tag=harness.sha)
+                )
+            )[0],
+            Done,
         )
         git(harness.repository, "checkout", "--quiet", "--detach")
         (harness.repository / "main.tf").write_text("# a stranger's\n")
         fork = commit(harness.repository)
         with pytest.raises(AgentRejected, match="may come from a fork"):
-            await follow(harness, without_source(harness, url, tag=fork))
+            await poll_until_settled(harness, make_context_without_source(harness, url, tag=fork))
 
 
 # Results
 
 
 async def test_the_result_is_the_plan_with_its_hash(harness: TerraformCloudHarness) -> None:
-    answer = await plan_until_done(harness, harness.make_context())
-    (result,) = answer.results
+    outcome = await harness.plan()
+    (result,) = outcome.results
     assert result.kind == "plan"
     assert result.has_changes is True
     assert result.content_hash.startswith("p2:")
@@ -292,96 +292,101 @@ async def test_the_result_is_the_plan_with_its_hash(harness: TerraformCloudHarne
     assert [(resource.name, resource.action) for resource in result.resources] == [
         ("x.a", Action.MODIFY)
     ]
-    assert harness.sha[:12] in answer.message
-    assert "cv-0000000000000001" in answer.message
-    assert "/app/acme/workspaces/web-production/runs/run-0000000000000001" in answer.message
+    assert harness.sha[:12] in outcome.message
+    assert "cv-0000000000000001" in outcome.message
+    assert "/app/acme/workspaces/web-production/runs/run-0000000000000001" in outcome.message
 
 
 async def test_the_hash_depends_on_the_key_in_the_config(harness: TerraformCloudHarness) -> None:
-    ours = (await plan_until_done(harness, harness.make_context(id="i-1"))).results[0]
-    theirs = (
-        await plan_until_done(harness, harness.make_context(id="i-2", planKey={"env": "PLAN_KEY"}))
-    ).results[0]
-    again = (await plan_until_done(harness, harness.make_context(id="i-3"))).results[0]
-    assert (ours.content_hash, ours.plan_key_id) == (again.content_hash, again.plan_key_id)
-    assert ours.content_hash != theirs.content_hash
-    assert ours.plan_key_id != theirs.plan_key_id
+    derived = (await harness.plan(id="i-1")).results[0]
+    configured = (await harness.plan(id="i-2", planKey={"env": "PLAN_KEY"})).results[0]
+    repeated = (await harness.plan(id="i-3")).results[0]
+    assert (derived.content_hash, derived.plan_key_id) == (
+        repeated.content_hash,
+        repeated.plan_key_id,
+    )
+    assert derived.content_hash != configured.content_hash
+    assert derived.plan_key_id != configured.plan_key_id
 
 
 @pytest.mark.parametrize("delivery", list(Delivery))
 async def test_plan_output_is_read_with_or_without_a_redirect(
     harness: TerraformCloudHarness, delivery: Delivery
 ) -> None:
-    harness.script(delivery=delivery, not_ready=2)
-    assert (await plan_until_done(harness, harness.make_context())).results[0].has_changes is True
+    harness.update_script(delivery=delivery, not_ready=2)
+    assert (await harness.plan()).results[0].has_changes is True
 
 
 async def test_an_expired_address_is_requested_again(harness: TerraformCloudHarness) -> None:
-    harness.script(expired_redirects=1)
-    assert (await plan_until_done(harness, harness.make_context())).results[0].has_changes is True
+    harness.update_script(expired_redirects=1)
+    assert (await harness.plan()).results[0].has_changes is True
 
 
 @pytest.mark.parametrize("path", ["/json-output$", "/_object/plan/"])
-@pytest.mark.parametrize("how", [500, 429, Break.PAGE, Break.LOGIN, Break.BEFORE])
+@pytest.mark.parametrize(
+    "failure", [500, 429, Failure.ERROR_PAGE, Failure.LOGIN_PAGE, Failure.REQUEST_LOST]
+)
 async def test_temporarily_missing_plan_output_is_retried(
-    harness: TerraformCloudHarness, path: str, how: Break | int
+    harness: TerraformCloudHarness, path: str, failure: Failure | int
 ) -> None:
-    harness.fake.faults.append(Fault("GET", path, how, times=4))
-    assert (await plan_until_done(harness, harness.make_context())).results[0].content_hash
+    harness.fake.faults.append(Fault("GET", path, failure, times=4))
+    assert (await harness.plan()).results[0].content_hash
 
 
 @pytest.mark.parametrize(
-    ("how", "note"),
+    ("failure", "note"),
     [
         (500, "the full plan was not available in time"),
-        (Break.LOGIN, "the full plan was not available in time"),
+        (Failure.LOGIN_PAGE, "the full plan was not available in time"),
         (409, "the server refused to return the full plan"),
     ],
 )
 async def test_without_plan_output_its_redacted_form_is_read(
-    harness: TerraformCloudHarness, how: Break | int, note: str
+    harness: TerraformCloudHarness, failure: Failure | int, note: str
 ) -> None:
-    harness.script(redacted=make_redacted_plan(UPDATE_PLAN))
-    harness.fake.faults.append(Fault("GET", "/json-output$", how, times=1000))
-    answer = await plan_until_done(harness, harness.make_context())
-    assert answer.results[0].has_changes is True
-    assert answer.message.startswith(f"{note}: showing the redacted form")
+    harness.update_script(redacted=make_redacted_plan(UPDATE_PLAN))
+    harness.fake.faults.append(Fault("GET", "/json-output$", failure, times=1000))
+    outcome = await harness.plan()
+    assert outcome.results[0].has_changes is True
+    assert outcome.message.startswith(f"{note}: showing the redacted form")
 
 
 async def test_a_refused_upload_is_not_reported_as_a_token_error(
     harness: TerraformCloudHarness,
 ) -> None:
     harness.fake.faults.append(Fault("PUT", "/upload/", 403))
-    message = (await refused(harness)).message
+    message = (await get_plan_error(harness)).message
     assert "Check that this machine can reach it" in message
     assert "token" not in message
 
 
 async def test_no_changes_needs_proof(harness: TerraformCloudHarness) -> None:
-    harness.script(plan=plan_json(change("x.a", "no-op", {"v": 1}, {"v": 1})))
-    assert (await plan_until_done(harness, harness.make_context())).results[0].has_changes is False
+    harness.update_script(plan=make_plan_json(make_change("x.a", "no-op", {"v": 1}, {"v": 1})))
+    assert (await harness.plan()).results[0].has_changes is False
 
 
-@pytest.mark.parametrize(("says", "known"), [(True, True), (False, False), (None, True)])
+@pytest.mark.parametrize(("reported", "expected"), [(True, True), (False, False), (None, True)])
 async def test_without_permission_for_the_full_plan_its_redacted_form_is_shown(
-    harness: TerraformCloudHarness, says: bool | None, known: bool | None
+    harness: TerraformCloudHarness, reported: bool | None, expected: bool | None
 ) -> None:
-    plan = UPDATE_PLAN if known else plan_json(change("x.a", "no-op", {"v": 1}, {"v": 1}))
-    harness.script(redacted=make_redacted_plan(plan), has_changes=says)
-    answer = await plan_until_done(harness, harness.make_context(token={"env": "PLANNER"}))
-    assert answer.results[0].has_changes is known
-    assert answer.results[0].content_hash == ""
-    assert "needs admin access" in answer.message
-    assert "redacted form" in answer.message
+    plan = (
+        UPDATE_PLAN if expected else make_plan_json(make_change("x.a", "no-op", {"v": 1}, {"v": 1}))
+    )
+    harness.update_script(redacted=make_redacted_plan(plan), has_changes=reported)
+    outcome = await harness.plan(token={"env": "PLANNER"})
+    assert outcome.results[0].has_changes is expected
+    assert outcome.results[0].content_hash == ""
+    assert "needs admin access" in outcome.message
+    assert "redacted form" in outcome.message
 
 
 async def test_the_redacted_form_alone_does_not_prove_no_changes(
     harness: TerraformCloudHarness,
 ) -> None:
-    still = plan_json(change("x.a", "no-op", {"v": 1}, {"v": 1}))
-    harness.script(redacted=make_redacted_plan(still), has_changes=None)
-    answer = await plan_until_done(harness, harness.make_context(token={"env": "PLANNER"}))
-    assert answer.results[0].has_changes is None
+    unchanged = make_plan_json(make_change("x.a", "no-op", {"v": 1}, {"v": 1}))
+    harness.update_script(redacted=make_redacted_plan(unchanged), has_changes=None)
+    outcome = await harness.plan(token={"env": "PLANNER"})
+    assert outcome.results[0].has_changes is None
 
 
 LOG = (
@@ -411,42 +416,40 @@ LOG = (
 async def test_without_json_the_log_provides_addresses_but_no_values(
     harness: TerraformCloudHarness,
 ) -> None:
-    harness.script(redacted=None, log=LOG, counts=(0, 0, 1, 0), has_changes=True)
-    answer = await plan_until_done(harness, harness.make_context(token={"env": "PLANNER"}))
-    (result,) = answer.results
+    harness.update_script(redacted=None, log=LOG, counts=(0, 0, 1, 0), has_changes=True)
+    outcome = await harness.plan(token={"env": "PLANNER"})
+    (result,) = outcome.results
     assert [(resource.name, resource.action) for resource in result.resources] == [
         ("x.gone", Action.DELETE)
     ]
     assert result.has_changes is True
-    assert "only addresses and counts are shown" in answer.message
-    assert "1 to delete" in answer.message
+    assert "only addresses and counts are shown" in outcome.message
+    assert "1 to delete" in outcome.message
 
 
 async def test_for_old_terraform_versions_the_log_is_read(harness: TerraformCloudHarness) -> None:
-    harness.script(too_old=True, log=b"\x02Terraform v0.11\nx.a: secret\n\x03", has_changes=None)
-    answer = await plan_until_done(harness, harness.make_context())
-    assert answer.results[0].has_changes is None
-    assert "writes no JSON plan" in answer.message
-    assert "secret" not in repr(answer)
+    harness.update_script(
+        too_old=True, log=b"\x02Terraform v0.11\nx.a: secret\n\x03", has_changes=None
+    )
+    outcome = await harness.plan()
+    assert outcome.results[0].has_changes is None
+    assert "writes no JSON plan" in outcome.message
+    assert "secret" not in repr(outcome)
 
 
 # Stages of a run
 
 
-def through(*statuses: str) -> dict[str, Any]:
-    return {"statuses": statuses}
-
-
 async def test_intermediate_statuses_are_not_final(harness: TerraformCloudHarness) -> None:
-    harness.script(
-        **through(
+    harness.update_script(
+        statuses=(
             *("planning", "planned", "post_plan_running", "post_plan_completed"),
             *("cost_estimating", "cost_estimated", "policy_checking", "policy_checked"),
             "planned_and_finished",
         )
     )
-    answer, rounds = await follow(harness, harness.make_context())
-    assert isinstance(answer, Done)
+    outcome, rounds = await poll_until_settled(harness, harness.make_context())
+    assert isinstance(outcome, Done)
     assert rounds[-1].message.endswith("policy_checked")
 
 
@@ -466,19 +469,19 @@ async def test_a_soft_failed_policy_is_a_note_and_no_error(harness: TerraformClo
             },
         },
     }
-    harness.script(
-        **through("planning", "planned", "policy_checking", "policy_soft_failed"),
+    harness.update_script(
+        statuses=("planning", "planned", "policy_checking", "policy_soft_failed"),
         policy_checks=[check],
     )
-    answer = await plan_until_done(harness, harness.make_context())
-    assert answer.failure == ""
-    assert answer.results[0].has_changes is True
-    assert "organization policies soft_failed (1 soft failed: no-friday)" in answer.message
+    outcome = await harness.plan()
+    assert outcome.failure == ""
+    assert outcome.results[0].has_changes is True
+    assert "organization policies soft_failed (1 soft failed: no-friday)" in outcome.message
 
 
 async def test_waiting_in_the_queue_has_its_own_deadline(harness: TerraformCloudHarness) -> None:
-    harness.script(**through("plan_queued"))
-    error = await refused(harness, queueTimeout="1m", runTimeout="1h")
+    harness.update_script(statuses=("plan_queued",))
+    error = await get_plan_error(harness, queueTimeout="1m", runTimeout="1h")
     assert error.reason == "timeout"
     assert "was queued for longer than queueTimeout" in error.message
     assert "plan_queued" in error.message
@@ -486,8 +489,8 @@ async def test_waiting_in_the_queue_has_its_own_deadline(harness: TerraformCloud
 
 
 async def test_planning_has_its_own_deadline(harness: TerraformCloudHarness) -> None:
-    harness.script(**through(*["plan_queued"] * 9, "planning"))
-    error = await refused(harness, queueTimeout="1h", runTimeout="1m")
+    harness.update_script(statuses=(*["plan_queued"] * 9, "planning"))
+    error = await get_plan_error(harness, queueTimeout="1h", runTimeout="1m")
     assert error.reason == "timeout"
     assert "took longer than runTimeout (1m)" in error.message
     assert error.message.endswith("is still planning. It was canceled")
@@ -495,44 +498,44 @@ async def test_planning_has_its_own_deadline(harness: TerraformCloudHarness) -> 
 
 
 async def test_each_target_has_its_own_queue_timeout(harness: TerraformCloudHarness) -> None:
-    harness.script(**through("plan_queued"))
+    harness.update_script(statuses=("plan_queued",))
     start = harness.clock.now()
-    await refused(harness, id="i-1", queueTimeout="1m")
+    await get_plan_error(harness, id="i-1", queueTimeout="1m")
     first = harness.clock.now() - start
-    await refused(harness, id="i-2", queueTimeout="5m")
+    await get_plan_error(harness, id="i-2", queueTimeout="5m")
     second = harness.clock.now() - start - first
     assert timedelta(minutes=1) <= first < timedelta(minutes=2)
     assert timedelta(minutes=5) <= second < timedelta(minutes=6)
 
 
 async def test_the_agent_polls_every_few_seconds(harness: TerraformCloudHarness) -> None:
-    harness.script(**through("pending", "planning", "planned_and_finished"))
-    answer, rounds = await follow(harness, harness.make_context())
-    assert isinstance(answer, Done)
+    harness.update_script(statuses=("pending", "planning", "planned_and_finished"))
+    outcome, rounds = await poll_until_settled(harness, harness.make_context())
+    assert isinstance(outcome, Done)
     assert all(timedelta(0) < round.after <= timedelta(seconds=12) for round in rounds[1:])
 
 
 async def test_an_unknown_status_is_not_final(harness: TerraformCloudHarness) -> None:
-    harness.script(**through("planning", "pondering", "planned_and_finished"))
-    assert isinstance((await follow(harness, harness.make_context()))[0], Done)
-    harness.script(**through("pondering"))
-    error = await refused(harness, id="i-2", runTimeout="1m")
+    harness.update_script(statuses=("planning", "pondering", "planned_and_finished"))
+    assert isinstance((await poll_until_settled(harness, harness.make_context()))[0], Done)
+    harness.update_script(statuses=("pondering",))
+    error = await get_plan_error(harness, id="i-2", runTimeout="1m")
     assert "pondering" in error.message
 
 
-@pytest.mark.parametrize("word", ["canceled", "force_canceled", "discarded"])
+@pytest.mark.parametrize("status", ["canceled", "force_canceled", "discarded"])
 async def test_a_run_ended_by_somebody_else_never_means_no_changes(
-    harness: TerraformCloudHarness, word: str
+    harness: TerraformCloudHarness, status: str
 ) -> None:
-    harness.script(**through("planning", word))
-    error = await refused(harness)
+    harness.update_script(statuses=("planning", status))
+    error = await get_plan_error(harness)
     assert error.reason == "cancelled"
     assert "was canceled in HCP Terraform" in error.message
 
 
 async def test_a_run_that_can_be_applied_is_canceled(harness: TerraformCloudHarness) -> None:
-    harness.script(**through("planning", "apply_queued"))
-    assert "though it is plan-only. It was canceled" in (await refused(harness)).message
+    harness.update_script(statuses=("planning", "apply_queued"))
+    assert "though it is plan-only. It was canceled" in (await get_plan_error(harness)).message
     assert harness.fake.runs[0].ended_as == "canceled"
 
 
@@ -546,9 +549,11 @@ async def test_a_failed_plan_has_its_reason_and_no_changes(harness: TerraformClo
             "snippet": {"values": [{"traversal": "var.p", "statement": "is S3cr3t-Value-42"}]},
         },
     }
-    harness.script(**through("planning", "errored"), log=json.dumps(diagnostic).encode())
+    harness.update_script(statuses=("planning", "errored"), log=json.dumps(diagnostic).encode())
     variables = {"password": {"env": "DB_PW"}}
-    error = await refused(harness, template={"workspace": "web-production", "variables": variables})
+    error = await get_plan_error(
+        harness, template={"workspace": "web-production", "variables": variables}
+    )
     assert "No value for required variable: The variable x is not set" in error.message
     assert error.message.endswith("set it in template.variables, or in the workspace")
     assert "S3cr3t" not in error.message
@@ -557,15 +562,15 @@ async def test_a_failed_plan_has_its_reason_and_no_changes(harness: TerraformClo
 async def test_the_error_of_a_failed_plan_has_no_sensitive_value(
     harness: TerraformCloudHarness,
 ) -> None:
-    part = change("x.a", "update", {"v": "M4rked-Value"}, {"v": "M4rked-Value"})
-    part["change"]["before_sensitive"] = {"v": True}
+    change = make_change("x.a", "update", {"v": "M4rked-Value"}, {"v": "M4rked-Value"})
+    change["change"]["before_sensitive"] = {"v": True}
     diagnostic = {"severity": "error", "summary": "Bad pin", "detail": "no M4rked-Value please"}
-    harness.script(
-        **through("planning", "errored"),
-        plan=plan_json(part, errored=True),
+    harness.update_script(
+        statuses=("planning", "errored"),
+        plan=make_plan_json(change, errored=True),
         log=json.dumps({"type": "diagnostic", "diagnostic": diagnostic}).encode(),
     )
-    message = (await refused(harness)).message
+    message = (await get_plan_error(harness)).message
     assert "Bad pin: no " in message
     assert "M4rked" not in message
 
@@ -589,37 +594,36 @@ async def test_a_mandatory_policy_failure_is_an_error_with_the_plan(
         "attributes": {"stage": "post_plan", "status": "failed"},
         "relationships": {"task-results": {"data": [{"id": "taskrs-1", "type": "task-results"}]}},
     }
-    harness.script(
-        **through("planning", "post_plan_running", "errored"),
+    harness.update_script(
+        statuses=("planning", "post_plan_running", "errored"),
         plan_status="finished",
         task_stages={"data": [stage], "included": [result]},
     )
-    answer = await plan_until_done(harness, harness.make_context())
-    assert "a mandatory policy or run task rejected the plan" in answer.failure
-    assert "post plan task scanner failed (mandatory: 3 findings)" in answer.message
-    assert answer.results[0].has_changes is True
+    outcome = await harness.plan()
+    assert "a mandatory policy or run task rejected the plan" in outcome.failure
+    assert "post plan task scanner failed (mandatory: 3 findings)" in outcome.message
+    assert outcome.results[0].has_changes is True
 
 
 async def test_a_part_of_a_failed_plan_is_shown_as_failed(harness: TerraformCloudHarness) -> None:
-    harness.script(plan={**UPDATE_PLAN, "errored": True, "applyable": False, "complete": False})
-    answer = await plan_until_done(harness, harness.make_context())
-    assert "the plan failed" in answer.failure
+    harness.update_script(
+        plan={**UPDATE_PLAN, "errored": True, "applyable": False, "complete": False}
+    )
+    outcome = await harness.plan()
+    assert "the plan failed" in outcome.failure
 
 
 async def test_an_incomplete_plan_has_a_note(harness: TerraformCloudHarness) -> None:
-    harness.script(plan={**UPDATE_PLAN, "complete": False})
-    assert (
-        "the plan is incomplete: targeted"
-        in (await plan_until_done(harness, harness.make_context())).message
-    )
+    harness.update_script(plan={**UPDATE_PLAN, "complete": False})
+    assert "the plan is incomplete: targeted" in (await harness.plan()).message
 
 
 async def test_a_run_that_waits_for_a_decision_is_shown_and_ended(
     harness: TerraformCloudHarness,
 ) -> None:
-    harness.script(**through("planning", "policy_override"))
-    answer = await plan_until_done(harness, harness.make_context())
-    assert "a policy check waits for a decision" in answer.message
+    harness.update_script(statuses=("planning", "policy_override"))
+    outcome = await harness.plan()
+    assert "a policy check waits for a decision" in outcome.message
     assert harness.fake.runs[0].ended_as == "canceled"
 
 
@@ -627,15 +631,15 @@ async def test_a_run_that_waits_for_a_decision_is_shown_and_ended(
 
 
 async def test_a_lost_response_leads_to_no_second_run(harness: TerraformCloudHarness) -> None:
-    harness.fake.faults.append(Fault("POST", "/runs$", Break.AFTER))
-    assert isinstance((await follow(harness, harness.make_context()))[0], Done)
+    harness.fake.faults.append(Fault("POST", "/runs$", Failure.RESPONSE_LOST))
+    assert isinstance((await poll_until_settled(harness, harness.make_context()))[0], Done)
     assert len(harness.fake.runs) == 1
     assert len(harness.fake.find_calls("GET", "/runs")) > 1
 
 
 async def test_a_run_that_was_not_created_is_created_again(harness: TerraformCloudHarness) -> None:
-    harness.fake.faults.append(Fault("POST", "/runs$", Break.BEFORE))
-    assert isinstance((await follow(harness, harness.make_context()))[0], Done)
+    harness.fake.faults.append(Fault("POST", "/runs$", Failure.REQUEST_LOST))
+    assert isinstance((await poll_until_settled(harness, harness.make_context()))[0], Done)
     assert len(harness.fake.runs) == 1
 
 
@@ -661,7 +665,7 @@ async def test_a_worker_that_died_after_creating_the_run_leads_to_no_second_one(
     context = harness.make_context()
     state = (await upload_configuration(harness, context)).state
     await harness.agent.plan(replace(context, attempt=2), state)
-    outcome, _ = await follow(harness, context, state, attempt=3)
+    outcome, _ = await poll_until_settled(harness, context, state, attempt=3)
     assert isinstance(outcome, Done)
     assert len(harness.fake.runs) == 1
 
@@ -671,40 +675,40 @@ async def test_a_worker_that_died_during_the_upload_leaves_no_run(
 ) -> None:
     context = harness.make_context()
     await upload_configuration(harness, context)
-    outcome, _ = await follow(harness, context, None, attempt=2)
+    outcome, _ = await poll_until_settled(harness, context, None, attempt=2)
     assert isinstance(outcome, Done)
     assert len(harness.fake.runs) == 1
-    assert not [call for call in harness.fake.find_calls("GET") if call.path.endswith("/runs")]
+    assert not harness.has_listed_runs
 
 
 async def test_a_run_of_another_person_with_the_same_message_is_not_adopted(
     harness: TerraformCloudHarness,
 ) -> None:
-    harness.script(unpack_polls=1)
+    harness.update_script(unpack_polls=1)
     context = harness.make_context()
     unpacking = await upload_configuration(harness, context)
     state = harness.fake.state
-    (used,) = state.configuration_versions.values()
-    theirs = replace(used, id="cv-theirs", status="uploaded")
-    mark = make_message_prefix(harness.agent._installation_id, "i-1")
-    message = {"message": f"{mark} a look-alike", "plan-only": True}
-    state.create_run(theirs, message, TOKEN)
-    answer, _ = await follow(harness, context, unpacking.state, attempt=5)
-    assert isinstance(answer, Done)
-    assert used.id in answer.message
+    (own_version,) = state.configuration_versions.values()
+    other_version = replace(own_version, id="cv-theirs", status="uploaded")
+    prefix = make_message_prefix(harness.agent._installation_id, "i-1")
+    message = {"message": f"{prefix} a look-alike", "plan-only": True}
+    state.create_run(other_version, message, TOKEN)
+    outcome, _ = await poll_until_settled(harness, context, unpacking.state, attempt=5)
+    assert isinstance(outcome, Done)
+    assert own_version.id in outcome.message
 
 
 async def test_runs_are_listed_only_after_an_error(harness: TerraformCloudHarness) -> None:
-    await plan_until_done(harness, harness.make_context())
-    assert not [call for call in harness.fake.find_calls("GET") if call.path.endswith("/runs")]
+    await harness.plan()
+    assert not harness.has_listed_runs
 
 
 async def test_runs_are_not_listed_before_one_can_exist(harness: TerraformCloudHarness) -> None:
     harness.fake.faults.append(Fault("GET", "/configuration-versions/", 500, times=2))
     harness.fake.faults.append(Fault("POST", "/runs$", 429, times=6))
-    await plan_until_done(harness, harness.make_context())
+    await harness.plan()
     assert len(harness.fake.runs) == 1
-    assert not [call for call in harness.fake.find_calls("GET") if call.path.endswith("/runs")]
+    assert not harness.has_listed_runs
 
 
 async def test_a_long_rate_limit_does_not_block_a_worker(harness: TerraformCloudHarness) -> None:
@@ -719,8 +723,8 @@ async def test_a_long_rate_limit_does_not_block_a_worker(harness: TerraformCloud
 async def test_an_upload_that_is_never_processed_leads_to_no_run(
     harness: TerraformCloudHarness,
 ) -> None:
-    harness.script(unpack_polls=10_000)
-    error = await refused(harness)
+    harness.update_script(unpack_polls=10_000)
+    error = await get_plan_error(harness)
     assert error.reason == "timeout"
     assert "within 10m (queueTimeout): the server is unpacking the configuration" in error.message
     assert harness.fake.runs == []
@@ -729,16 +733,16 @@ async def test_an_upload_that_is_never_processed_leads_to_no_run(
 
 
 async def test_a_refused_upload_is_an_error(harness: TerraformCloudHarness) -> None:
-    harness.script(unpack_error="the archive is empty")
-    assert "the archive is empty" in (await refused(harness)).message
+    harness.update_script(unpack_error="the archive is empty")
+    assert "the archive is empty" in (await get_plan_error(harness)).message
 
 
 async def test_without_run_messages_there_is_still_only_one_run(
     harness: TerraformCloudHarness,
 ) -> None:
     harness.fake.state.dialect.keeps_messages = False
-    harness.fake.faults.append(Fault("POST", "/runs$", Break.AFTER))
-    assert isinstance((await follow(harness, harness.make_context()))[0], Done)
+    harness.fake.faults.append(Fault("POST", "/runs$", Failure.RESPONSE_LOST))
+    assert isinstance((await poll_until_settled(harness, harness.make_context()))[0], Done)
     assert len(harness.fake.runs) == 1
 
 
@@ -746,19 +750,15 @@ async def test_a_plan_that_is_not_included_with_its_run_is_requested(
     harness: TerraformCloudHarness,
 ) -> None:
     harness.fake.state.dialect.includes_plans = False
-    harness.script(delivery=Delivery.BODY)
-    assert (await plan_until_done(harness, harness.make_context(id="i-1"))).results[
-        0
-    ].has_changes is True
+    harness.update_script(delivery=Delivery.BODY)
+    assert (await harness.plan(id="i-1")).results[0].has_changes is True
     assert not harness.fake.find_calls("GET", "/plans/plan-0000000000000001$")
-    harness.script(log=LOG, redacted=None, has_changes=True)
-    answer = await plan_until_done(
-        harness, harness.make_context(id="i-2", token={"env": "PLANNER"})
-    )
-    assert answer.results[0].resources[0].name == "x.gone"
+    harness.update_script(log=LOG, redacted=None, has_changes=True)
+    outcome = await harness.plan(id="i-2", token={"env": "PLANNER"})
+    assert outcome.results[0].resources[0].name == "x.gone"
     diagnostic = {"type": "diagnostic", "diagnostic": {"severity": "error", "summary": "Broken"}}
-    harness.script(**through("planning", "errored"), log=json.dumps(diagnostic).encode())
-    assert "Broken" in (await refused(harness, id="i-3")).message
+    harness.update_script(statuses=("planning", "errored"), log=json.dumps(diagnostic).encode())
+    assert "Broken" in (await get_plan_error(harness, id="i-3")).message
 
 
 # Abandoned runs and sweeps
@@ -769,11 +769,13 @@ async def test_abandoning_cancels_the_run(harness: TerraformCloudHarness) -> Non
     state = (await create_run(harness, context)).state
     await harness.agent.abandon(replace(context, attempt=3), state)
     await harness.agent.abandon(replace(context, attempt=3), state)
-    assert [process.ended_as for process in harness.fake.runs] == ["canceled"]
+    assert [run.ended_as for run in harness.fake.runs] == ["canceled"]
 
 
 async def test_a_refused_cancellation_is_tried_again(harness: TerraformCloudHarness) -> None:
-    harness.script(**through("planning", "planning", "planned_and_finished"), refuse_cancel=2)
+    harness.update_script(
+        statuses=("planning", "planning", "planned_and_finished"), refuse_cancel=2
+    )
     context = harness.make_context()
     state = (await create_run(harness, context)).state
     await harness.agent.abandon(replace(context, attempt=3), state)
@@ -800,24 +802,24 @@ async def test_abandoning_an_upload_without_a_run_makes_no_call(
 async def test_a_plan_stopped_while_its_run_is_created_leaves_none(
     harness: TerraformCloudHarness,
 ) -> None:
-    # The engine could not keep the answer, so it comes with the state of the call before.
+    # The engine couldn't save the outcome, so it passes the state of the previous call.
     context = harness.make_context()
     state = (await upload_configuration(harness, context)).state
     await harness.agent.plan(replace(context, attempt=2), state)
     await harness.agent.abandon(replace(context, attempt=2), state)
-    assert [process.ended_as for process in harness.fake.runs] == ["canceled"]
-    assert not [call for call in harness.fake.find_calls("GET") if call.path.endswith("/runs")]
+    assert [run.ended_as for run in harness.fake.runs] == ["canceled"]
+    assert not harness.has_listed_runs
 
 
 async def test_abandoning_cancels_a_run_whose_response_was_lost(
     harness: TerraformCloudHarness,
 ) -> None:
-    harness.fake.faults.append(Fault("POST", "/runs$", Break.AFTER))
+    harness.fake.faults.append(Fault("POST", "/runs$", Failure.RESPONSE_LOST))
     context = harness.make_context()
     state = (await upload_configuration(harness, context)).state
     await harness.agent.plan(replace(context, attempt=2), state)
     await harness.agent.abandon(replace(context, attempt=2), state)
-    assert [process.ended_as for process in harness.fake.runs] == ["canceled"]
+    assert [run.ended_as for run in harness.fake.runs] == ["canceled"]
 
 
 async def test_abandoning_cancels_a_run_of_a_dead_worker(harness: TerraformCloudHarness) -> None:
@@ -826,7 +828,7 @@ async def test_abandoning_cancels_a_run_of_a_dead_worker(harness: TerraformCloud
     await harness.agent.plan(replace(context, attempt=2), state)
     harness.agent._created_runs = CreatedRuns()  # another process
     await harness.agent.abandon(replace(context, attempt=3), state)
-    assert [process.ended_as for process in harness.fake.runs] == ["canceled"]
+    assert [run.ended_as for run in harness.fake.runs] == ["canceled"]
 
 
 async def test_a_sweep_cancels_runs_of_dead_workers_only(harness: TerraformCloudHarness) -> None:
@@ -841,7 +843,7 @@ async def test_a_sweep_cancels_runs_of_dead_workers_only(harness: TerraformCloud
     live = frozenset({harness.make_context(id="i-live").invocation_id})
     leftovers = await harness.agent.sweep(config, timedelta(minutes=10), live)
     assert leftovers.removed == 1
-    assert [process.ended_as for process in harness.fake.runs] == ["canceled", "", ""]
+    assert [run.ended_as for run in harness.fake.runs] == ["canceled", "", ""]
 
 
 async def test_a_sweep_ignores_runs_of_other_installations(harness: TerraformCloudHarness) -> None:
@@ -866,7 +868,7 @@ async def test_without_a_fixed_organization_nothing_is_swept(
 async def test_a_stuck_run_is_force_canceled_only_if_configured(
     harness: TerraformCloudHarness, force: bool
 ) -> None:
-    harness.script(statuses=("planning",), ignores_cancel=True)
+    harness.update_script(statuses=("planning",), ignores_cancel=True)
     context = harness.make_context(forceCancel=force)
     await harness.agent.abandon(
         replace(context, attempt=3), (await create_run(harness, context)).state
@@ -898,22 +900,22 @@ async def test_a_sweep_ignores_new_runs(harness: TerraformCloudHarness) -> None:
 async def test_a_missing_permission_is_named(
     harness: TerraformCloudHarness, name: str, message: str
 ) -> None:
-    assert message in (await refused(harness, token={"env": name})).message
+    assert message in (await get_plan_error(harness, token={"env": name})).message
 
 
 async def test_a_wrong_token_differs_from_a_hidden_workspace(
     harness: TerraformCloudHarness,
 ) -> None:
     harness.fake.tokens.pop(TOKEN)
-    assert "(401)" in (await refused(harness)).message
+    assert "(401)" in (await get_plan_error(harness)).message
     harness.fake.tokens[TOKEN] = harness.fake.tokens["tok-S3cr3t-of-a-planner"]
     template = {"workspace": "nowhere"}
-    assert "not found, or not allowed" in (await refused(harness, template=template)).message
+    assert "not found, or not allowed" in (await get_plan_error(harness, template=template)).message
 
 
 async def test_a_workspace_with_local_execution_is_an_error(harness: TerraformCloudHarness) -> None:
-    harness.fake.state.organizations["acme"].workspaces["web-production"].execution_mode = "local"
-    assert "execution mode local" in (await refused(harness)).message
+    harness.workspace.execution_mode = "local"
+    assert "execution mode local" in (await get_plan_error(harness)).message
 
 
 async def test_a_removed_target_is_unsupported(harness: TerraformCloudHarness) -> None:
@@ -928,22 +930,22 @@ async def test_an_unavailable_server_is_retryable(harness: TerraformCloudHarness
         await harness.agent.plan(harness.make_context(), None)
 
 
-@pytest.mark.parametrize("how", [503, Break.BEFORE, Break.PAGE])
+@pytest.mark.parametrize("failure", [503, Failure.REQUEST_LOST, Failure.ERROR_PAGE])
 async def test_each_attempt_counts_for_the_rate_limit(
-    harness: TerraformCloudHarness, how: Break | int
+    harness: TerraformCloudHarness, failure: Failure | int
 ) -> None:
-    harness.fake.faults.append(Fault("GET", "/workspaces/", how, times=2))
-    harness.fake.faults.append(Fault("GET", "/runs/", how, times=2))
-    await plan_until_done(harness, harness.make_context())
+    harness.fake.faults.append(Fault("GET", "/workspaces/", failure, times=2))
+    harness.fake.faults.append(Fault("GET", "/runs/", failure, times=2))
+    await harness.plan()
     calls = [call for call in harness.fake.calls if not call.path.startswith(OBJECTS)]
     assert len([call for call in calls if call.method == "GET" and "/runs/" in call.path]) > 3
-    (taken,) = harness.rate_limiter.calls.values()
-    assert taken == len(calls)
+    (acquired,) = harness.rate_limiter.calls.values()
+    assert acquired == len(calls)
 
 
 async def test_an_html_page_of_a_proxy_is_reported_as_such(harness: TerraformCloudHarness) -> None:
-    harness.fake.faults.append(Fault("GET", "/workspaces/", Break.PAGE, times=9))
-    error = await refused(harness)
+    harness.fake.faults.append(Fault("GET", "/workspaces/", Failure.ERROR_PAGE, times=9))
+    error = await get_plan_error(harness)
     assert "a proxy" in error.message
     assert "<html>" not in error.message
 
@@ -962,13 +964,13 @@ async def test_a_rate_limit_pauses_all_calls(harness: TerraformCloudHarness) -> 
 
 async def test_no_result_or_repr_contains_a_secret(harness: TerraformCloudHarness) -> None:
     secret = "S3cr3t-Value-42"
-    leak = change("x.a", "update", {"v": 1, "copy": secret}, {"v": 2, "copy": f"dsn:{secret}"})
-    harness.script(plan=plan_json(leak))
+    leak = make_change("x.a", "update", {"v": 1, "copy": secret}, {"v": 2, "copy": f"dsn:{secret}"})
+    harness.update_script(plan=make_plan_json(leak))
     variables = {"password": {"env": "DB_PW"}}
     context = harness.make_context(template={"workspace": "web-production", "variables": variables})
-    answer, rounds = await follow(harness, context)
-    assert isinstance(answer, Done)
-    assert secret not in f"{answer!r}{rounds!r}{vars(harness.agent)!r}"
+    outcome, rounds = await poll_until_settled(harness, context)
+    assert isinstance(outcome, Done)
+    assert secret not in f"{outcome!r}{rounds!r}{vars(harness.agent)!r}"
     assert harness.fake.runs[0].attributes["variables"] == [
         {"key": "password", "value": f'"{secret}"'}
     ]
@@ -977,20 +979,20 @@ async def test_no_result_or_repr_contains_a_secret(harness: TerraformCloudHarnes
 # Hashes
 
 
-async def hashed(harness: TerraformCloudHarness, id: str, **plan: Any) -> str:
-    harness.script(plan={**UPDATE_PLAN, **plan})
-    return (await plan_until_done(harness, harness.make_context(id=id))).results[0].content_hash
+async def get_plan_hash(harness: TerraformCloudHarness, id: str, **plan: Any) -> str:
+    harness.update_script(plan={**UPDATE_PLAN, **plan})
+    return (await harness.plan(id=id)).results[0].content_hash
 
 
 async def test_the_same_change_has_the_same_hash(harness: TerraformCloudHarness) -> None:
-    first = await hashed(harness, "i-1", timestamp="2026-01-01T00:00:00Z")
-    assert first == await hashed(harness, "i-2", timestamp="2026-01-02T00:00:00Z")
+    first = await get_plan_hash(harness, "i-1", timestamp="2026-01-01T00:00:00Z")
+    assert first == await get_plan_hash(harness, "i-2", timestamp="2026-01-02T00:00:00Z")
 
 
 async def test_drift_changes_the_hash(harness: TerraformCloudHarness) -> None:
-    first = await hashed(harness, "i-1")
-    drifted = [change("x.a", "update", {"v": 9}, {"v": 2})]
-    assert first != await hashed(harness, "i-2", resource_changes=drifted)
+    first = await get_plan_hash(harness, "i-1")
+    drifted = [make_change("x.a", "update", {"v": 9}, {"v": 2})]
+    assert first != await get_plan_hash(harness, "i-2", resource_changes=drifted)
 
 
 async def test_the_planned_commit_is_shown_after_the_branch_has_moved(
@@ -1003,9 +1005,9 @@ async def test_the_planned_commit_is_shown_after_the_branch_has_moved(
     (harness.repository / "main.tf").write_text("# newer\n")
     newer = commit(harness.repository)
     other = replace(harness.make_context(id="i-2", repository={"url": url}), attempt=1)
-    answer, _ = await follow(harness, context, pending.state, attempt=2)
-    same_plan, _ = await follow(harness, other)
-    for outcome in (answer, same_plan):
+    resumed, _ = await poll_until_settled(harness, context, pending.state, attempt=2)
+    same_plan, _ = await poll_until_settled(harness, other)
+    for outcome in (resumed, same_plan):
         assert isinstance(outcome, Done)
         assert harness.sha[:12] in outcome.message
         assert newer[:12] not in outcome.message
@@ -1018,9 +1020,7 @@ async def test_the_planned_commit_is_shown_after_the_branch_has_moved(
 
 
 async def test_rules_see_the_same_input_as_for_a_local_plan(harness: TerraformCloudHarness) -> None:
-    remote = (
-        await plan_until_done(harness, harness.make_context(planKey={"env": "PLAN_KEY"}))
-    ).results[0]
+    remote = (await harness.plan(planKey={"env": "PLAN_KEY"})).results[0]
     key = Key(b"k" * 32, remote.plan_key_id)
     assert remote == make_plan_result(parse(json.dumps(UPDATE_PLAN)), key=key).result
 
@@ -1036,7 +1036,7 @@ async def test_repeated_sweeps_rarely_list_the_runs(harness: TerraformCloudHarne
 
 
 async def test_mask_names_of_the_inventory_apply(harness: TerraformCloudHarness) -> None:
-    plan = plan_json(change("x.a", "create", None, {"pin": "4711"}))
-    harness.script(plan=plan)
+    plan = make_plan_json(make_change("x.a", "create", None, {"pin": "4711"}))
+    harness.update_script(plan=plan)
     context = replace(harness.make_context(), compare=CompareSettings(mask_names=("pin",)))
     assert "pin = (sensitive value)" in repr(await plan_until_done(harness, context))

@@ -55,17 +55,17 @@ def read_calls(folder: Path) -> list[dict[str, Any]]:
 
 
 @dataclass(frozen=True)
-class Faulty:
+class TerraformHarness:
     """The agent, and the folder of its program."""
 
     tools: AgentTools
     agent: TerraformAgent
-    beside: Path
+    program_dir: Path
     cache: Path
     source: Source
 
-    def break_it(self, fault: str) -> None:
-        (self.beside / "fault").write_text(fault)
+    def set_fault(self, fault: str) -> None:
+        (self.program_dir / "fault").write_text(fault)
 
     async def plan(self, **config: Any) -> Done:
         side = make_side({"repository": {"url": "."}, **config}, source=self.source)
@@ -75,21 +75,21 @@ class Faulty:
         assert isinstance(outcome, Done)
         return outcome
 
-    async def refused(self, fault: str, **config: Any) -> AgentError:
-        self.break_it(fault)
+    async def get_plan_error(self, fault: str, **config: Any) -> AgentError:
+        self.set_fault(fault)
         with pytest.raises(AgentError) as caught:
             await self.plan(**config)
         assert SECRET not in caught.value.message
         assert str(self.cache) not in caught.value.message
-        assert self.left() == []
+        assert self.list_plan_folders() == []
         return caught.value
 
-    def left(self) -> list[Path]:
+    def list_plan_folders(self) -> list[Path]:
         return list((self.cache / "terraform" / "plans").glob("*"))
 
-    async def started(self) -> int:
+    async def wait_until_started(self) -> int:
         """Return the process id of a plan that never ends, once it runs."""
-        file = self.beside / "started"
+        file = self.program_dir / "started"
         async with asyncio.timeout(30):
             while not file.exists():
                 await asyncio.sleep(0.01)
@@ -97,7 +97,7 @@ class Faulty:
 
 
 @pytest.fixture
-async def faulty(tmp_path: Path) -> AsyncIterator[Faulty]:
+async def harness(tmp_path: Path) -> AsyncIterator[TerraformHarness]:
     tree = tmp_path / "tree"
     tree.mkdir()
     (tree / "main.tf").write_text("")
@@ -106,19 +106,21 @@ async def faulty(tmp_path: Path) -> AsyncIterator[Faulty]:
     environ = {"VALUE": SECRET, "KEY": KEY}
     async with agent_tools(settings, trusted=True, environ=environ) as tools:
         source = Source(str(tree), "")
-        yield Faulty(tools, TerraformAgent(tools), program.parent, tmp_path / "cache", source)
+        yield TerraformHarness(
+            tools, TerraformAgent(tools), program.parent, tmp_path / "cache", source
+        )
 
 
 class TestContract(AgentContract):
     @pytest.fixture
-    def case(self, faulty: Faulty) -> AgentCase:
+    def case(self, harness: TerraformHarness) -> AgentCase:
         config = {"repository": {"url": "."}, "env": ["VALUE"], "planKey": {"env": "KEY"}}
-        answered = make_side(config, source=faulty.source)
-        refused = make_side({**config, "varFiles": ["gone.tfvars"]}, source=faulty.source)
+        valid = make_side(config, source=harness.source)
+        invalid = make_side({**config, "varFiles": ["gone.tfvars"]}, source=harness.source)
         return AgentCase(
-            faulty.agent,
-            make_context("terraform", current=None, proposed=answered),
-            make_context("terraform", current=None, proposed=refused),
+            harness.agent,
+            make_context("terraform", current=None, proposed=valid),
+            make_context("terraform", current=None, proposed=invalid),
             (SECRET, KEY),
         )
 
@@ -126,26 +128,26 @@ class TestContract(AgentContract):
 def has_ended(process: int) -> bool:
     """Wait for a killed process to end."""
     try:
-        watched = os.pidfd_open(process)
+        pidfd = os.pidfd_open(process)
     except ProcessLookupError:
         return True
     try:
-        return bool(select.select([watched], [], [], 10)[0])
+        return bool(select.select([pidfd], [], [], 10)[0])
     finally:
-        os.close(watched)
+        os.close(pidfd)
 
 
-async def test_warnings_on_both_streams_are_ignored(faulty: Faulty) -> None:
-    (result,) = (await faulty.plan()).results
+async def test_warnings_on_both_streams_are_ignored(harness: TerraformHarness) -> None:
+    (result,) = (await harness.plan()).results
     assert result.has_changes is True
     assert [resource.name for resource in result.resources] == ["x.a"]
 
 
 async def test_each_command_runs_without_input_locks_or_shared_data(
-    faulty: Faulty,
+    harness: TerraformHarness,
 ) -> None:
-    await faulty.plan(workspace="eu", env=["VALUE"], backendConfig={})
-    by_command = {call["command"]: call for call in read_calls(faulty.beside)}
+    await harness.plan(workspace="eu", env=["VALUE"], backendConfig={})
+    by_command = {call["command"]: call for call in read_calls(harness.program_dir)}
     assert list(by_command) == ["version", "init", "workspace", "plan", "show"]
     assert "-lock=false" in by_command["init"]["options"]
     assert {"-lock=false", "-input=false", "-detailed-exitcode"} <= set(
@@ -157,23 +159,23 @@ async def test_each_command_runs_without_input_locks_or_shared_data(
         assert call["stdin"] == ""
         assert call["env"]["TF_INPUT"] == "0"
         assert call["env"]["VALUE"] == SECRET
-        own = {"HOME", "TF_DATA_DIR", "TMPDIR"}
-        own |= {"TF_PLUGIN_CACHE_DIR"} if command == "init" else set()
-        known = {OWNER_ENV_VAR, "PATH", "LANG", "LC_CTYPE", "VALUE", "TF_IN_AUTOMATION", "TF_INPUT"}
-        known |= {"CHECKPOINT_DISABLE", "GIT_TERMINAL_PROMPT", "GIT_SSH_COMMAND"}
-        assert set(call["env"]) <= own | known
-        assert all(call["env"][name].startswith(str(faulty.cache)) for name in own)
+        folder_names = {"HOME", "TF_DATA_DIR", "TMPDIR"}
+        folder_names |= {"TF_PLUGIN_CACHE_DIR"} if command == "init" else set()
+        other_names = {OWNER_ENV_VAR, "PATH", "LANG", "LC_CTYPE", "VALUE", "TF_IN_AUTOMATION"}
+        other_names |= {"TF_INPUT", "CHECKPOINT_DISABLE", "GIT_TERMINAL_PROMPT", "GIT_SSH_COMMAND"}
+        assert set(call["env"]) <= folder_names | other_names
+        assert all(call["env"][name].startswith(str(harness.cache)) for name in folder_names)
 
 
-async def test_targets_have_separate_folders(faulty: Faulty) -> None:
-    await asyncio.gather(faulty.plan(), faulty.plan())
-    plans = [call for call in read_calls(faulty.beside) if call["command"] == "plan"]
+async def test_targets_have_separate_folders(harness: TerraformHarness) -> None:
+    await asyncio.gather(harness.plan(), harness.plan())
+    plans = [call for call in read_calls(harness.program_dir) if call["command"] == "plan"]
     assert len({plan["env"]["TF_DATA_DIR"] for plan in plans}) == 2
     assert len({plan["cwd"] for plan in plans}) == 2
 
 
 @pytest.mark.parametrize(
-    ("fault", "kind", "says"),
+    ("fault", "error_type", "message"),
     [
         ("init", AgentRejected, "terraform init failed: no module"),
         ("locked", AgentUnavailable, "another run has locked the state"),
@@ -186,143 +188,151 @@ async def test_targets_have_separate_folders(faulty: Faulty) -> None:
     ],
 )
 async def test_each_fault_has_its_error_and_leaves_no_files(
-    faulty: Faulty, monkeypatch: pytest.MonkeyPatch, fault: str, kind: type[AgentError], says: str
+    harness: TerraformHarness,
+    monkeypatch: pytest.MonkeyPatch,
+    fault: str,
+    error_type: type[AgentError],
+    message: str,
 ) -> None:
     monkeypatch.setattr(terraform_commands, "MAX_OUTPUT_BYTES", 1024**2)
-    error = await faulty.refused(fault, env=["VALUE"])
-    assert isinstance(error, kind)
-    assert says in error.message
+    error = await harness.get_plan_error(fault, env=["VALUE"])
+    assert isinstance(error, error_type)
+    assert message in error.message
 
 
-@pytest.mark.parametrize(("trusted", "kind"), [(True, AgentRejected), (False, AgentUnavailable)])
+@pytest.mark.parametrize(
+    ("trusted", "error_type"), [(True, AgentRejected), (False, AgentUnavailable)]
+)
 async def test_the_command_line_waits_less_for_a_locked_state(
-    faulty: Faulty, trusted: bool, kind: type[AgentError]
+    harness: TerraformHarness, trusted: bool, error_type: type[AgentError]
 ) -> None:
-    repositories = TerraformRepositorySettings(terraform_repositories=(faulty.source.repository,))
+    repositories = TerraformRepositorySettings(terraform_repositories=(harness.source.repository,))
     declared: dict[Any, Any] = {
-        **faulty.tools.settings.declared,
+        **harness.tools.settings.declared,
         TerraformRepositorySettings: repositories,
     }
-    settings = replace(faulty.tools.settings, trusted=trusted, declared=declared)
-    agent = TerraformAgent(replace(faulty.tools, settings=settings))
-    faulty.break_it("locked")
-    side = make_side({"repository": {"url": "."}}, source=faulty.source)
+    settings = replace(harness.tools.settings, trusted=trusted, declared=declared)
+    agent = TerraformAgent(replace(harness.tools, settings=settings))
+    harness.set_fault("locked")
+    side = make_side({"repository": {"url": "."}}, source=harness.source)
     context = make_context("terraform", current=None, proposed=side)
     with pytest.raises(AgentUnavailable):
         await agent.plan(replace(context, attempt=2), None)
     with pytest.raises(AgentError, match="another run has locked the state") as caught:
         await agent.plan(replace(context, attempt=3), None)
-    assert type(caught.value) is kind
+    assert type(caught.value) is error_type
 
 
-async def test_a_contradictory_plan_is_unknown(faulty: Faulty) -> None:
-    faulty.break_it("zero")
-    (result,) = (await faulty.plan()).results
+async def test_a_contradictory_plan_is_unknown(harness: TerraformHarness) -> None:
+    harness.set_fault("zero")
+    (result,) = (await harness.plan()).results
     assert result.has_changes is not False
 
 
-async def test_a_timeout_kills_the_program_and_its_children(
-    faulty: Faulty,
-) -> None:
-    error = await faulty.refused("endless", timeout="2s")
+async def test_a_timeout_kills_the_program_and_its_children(harness: TerraformHarness) -> None:
+    error = await harness.get_plan_error("endless", timeout="2s")
     assert error.reason == "timeout"
     assert "2 s" in error.message
-    assert (faulty.beside / "interrupted").read_text() == "yes"
-    assert has_ended(int((faulty.beside / "child").read_text()))
+    assert (harness.program_dir / "interrupted").read_text() == "yes"
+    assert has_ended(int((harness.program_dir / "child").read_text()))
 
 
 async def test_a_program_that_ignores_the_interrupt_is_killed(
-    faulty: Faulty, monkeypatch: pytest.MonkeyPatch
+    harness: TerraformHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(terraform_commands, "GRACE_PERIOD", timedelta(seconds=0.2))
-    await faulty.refused("stubborn", timeout="2s")
-    assert has_ended(int((faulty.beside / "started").read_text()))
-    assert has_ended(int((faulty.beside / "child").read_text()))
+    await harness.get_plan_error("stubborn", timeout="2s")
+    assert has_ended(int((harness.program_dir / "started").read_text()))
+    assert has_ended(int((harness.program_dir / "child").read_text()))
 
 
-async def test_a_canceled_plan_is_interrupted_and_leaves_no_files(faulty: Faulty) -> None:
-    faulty.break_it("endless")
-    asking = asyncio.create_task(faulty.plan())
-    process = await faulty.started()
-    asking.cancel()
+async def test_a_canceled_plan_is_interrupted_and_leaves_no_files(
+    harness: TerraformHarness,
+) -> None:
+    harness.set_fault("endless")
+    task = asyncio.create_task(harness.plan())
+    process = await harness.wait_until_started()
+    task.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await asking
-    assert (faulty.beside / "interrupted").exists()
+        await task
+    assert (harness.program_dir / "interrupted").exists()
     assert has_ended(process)
-    assert faulty.left() == []
+    assert harness.list_plan_folders() == []
 
 
-@pytest.mark.parametrize("whose", ["the same process", "another"])
-async def test_abandoning_stops_a_running_plan(faulty: Faulty, whose: str) -> None:
-    faulty.break_it("endless")
-    asking = asyncio.create_task(faulty.plan())
-    process = await faulty.started()
-    agent = faulty.agent if whose == "the same process" else TerraformAgent(faulty.tools)
+@pytest.mark.parametrize("caller", ["the same process", "another process"])
+async def test_abandoning_stops_a_running_plan(harness: TerraformHarness, caller: str) -> None:
+    harness.set_fault("endless")
+    task = asyncio.create_task(harness.plan())
+    process = await harness.wait_until_started()
+    agent = harness.agent if caller == "the same process" else TerraformAgent(harness.tools)
     await agent.abandon(make_context("terraform", current=None, proposed=make_side({})), None)
     with pytest.raises(AgentRejected, match="was canceled"):
-        await asking
-    assert (faulty.beside / "interrupted").exists()
+        await task
+    assert (harness.program_dir / "interrupted").exists()
     assert has_ended(process)
-    assert faulty.left() == []
+    assert harness.list_plan_folders() == []
 
 
-async def test_a_sweep_stops_plans_that_are_not_live(faulty: Faulty) -> None:
-    faulty.break_it("endless")
-    asking = asyncio.create_task(faulty.plan())
-    process = await faulty.started()
+async def test_a_sweep_stops_plans_that_are_not_live(harness: TerraformHarness) -> None:
+    harness.set_fault("endless")
+    task = asyncio.create_task(harness.plan())
+    process = await harness.wait_until_started()
     live = frozenset({InvocationId("i-1")})
-    assert (await faulty.agent.sweep({}, timedelta(0), live)).removed == 0
-    assert not asking.done()
-    await faulty.agent.sweep({}, timedelta(0), frozenset())
+    assert (await harness.agent.sweep({}, timedelta(0), live)).removed == 0
+    assert not task.done()
+    await harness.agent.sweep({}, timedelta(0), frozenset())
     with pytest.raises(AgentRejected, match="was canceled"):
-        await asking
+        await task
     assert has_ended(process)
 
 
-async def test_a_sweep_deletes_folders_of_dead_workers(faulty: Faulty) -> None:
-    plans = faulty.cache / "terraform" / "plans"
+async def test_a_sweep_deletes_folders_of_dead_workers(harness: TerraformHarness) -> None:
+    plans = harness.cache / "terraform" / "plans"
     for name in ("i-1-abc", "i-2-abc"):
         (plans / name).mkdir(parents=True)
         (plans / name / "plan").write_text(SECRET)
-    leftovers = await faulty.agent.sweep({}, timedelta(0), frozenset({InvocationId("i-1")}))
+    leftovers = await harness.agent.sweep({}, timedelta(0), frozenset({InvocationId("i-1")}))
     assert leftovers.removed == 1
-    assert [path.name for path in faulty.left()] == ["i-1-abc"]
+    assert [path.name for path in harness.list_plan_folders()] == ["i-1-abc"]
     context = make_context("terraform", current=None, proposed=make_side({}))
-    await faulty.agent.abandon(context, None)
-    assert faulty.left() == []
+    await harness.agent.abandon(context, None)
+    assert harness.list_plan_folders() == []
 
 
-async def test_a_sweep_deletes_the_new_folder_of_a_killed_worker(faulty: Faulty) -> None:
-    folder = faulty.cache / "terraform" / "plans" / "i-1-abc"
+async def test_a_sweep_deletes_the_new_folder_of_a_killed_worker(harness: TerraformHarness) -> None:
+    folder = harness.cache / "terraform" / "plans" / "i-1-abc"
     folder.mkdir(parents=True)
     live = frozenset({InvocationId("i-1")})
-    assert (await faulty.agent.sweep({}, timedelta(hours=1), live)).removed == 0
+    assert (await harness.agent.sweep({}, timedelta(hours=1), live)).removed == 0
     (folder / "lock").touch()
-    assert (await faulty.agent.sweep({}, timedelta(hours=1), live)).removed == 1
+    assert (await harness.agent.sweep({}, timedelta(hours=1), live)).removed == 1
 
 
-async def test_abandoning_kills_the_program_of_a_killed_worker(faulty: Faulty) -> None:
-    folder = faulty.cache / "terraform" / "plans" / "i-1-abc"
+async def test_abandoning_kills_the_program_of_a_killed_worker(harness: TerraformHarness) -> None:
+    folder = harness.cache / "terraform" / "plans" / "i-1-abc"
     (folder / "data").mkdir(parents=True)
     (folder / "lock").touch()
-    own = {"TF_DATA_DIR": str(folder / "data")}
-    orphan, stranger = (subprocess.Popen(["sleep", "600"], env=env) for env in (own, {}))
+    plan_env = {"TF_DATA_DIR": str(folder / "data")}
+    orphan, unrelated = (subprocess.Popen(["sleep", "600"], env=env) for env in (plan_env, {}))
     try:
-        await faulty.agent.abandon(
+        await harness.agent.abandon(
             make_context("terraform", current=None, proposed=make_side({})), None
         )
         assert orphan.wait(10) == -signal.SIGKILL
-        assert stranger.poll() is None
-        assert faulty.left() == []
+        assert unrelated.poll() is None
+        assert harness.list_plan_folders() == []
     finally:
-        for process in (orphan, stranger):
+        for process in (orphan, unrelated):
             process.kill()
             process.wait()
 
 
-async def test_without_settings_only_the_command_line_plans(faulty: Faulty, tmp_path: Path) -> None:
-    settings = replace(faulty.tools.settings, trusted=False)
-    server = replace(faulty, agent=TerraformAgent(replace(faulty.tools, settings=settings)))
+async def test_without_settings_only_the_command_line_plans(
+    harness: TerraformHarness, tmp_path: Path
+) -> None:
+    settings = replace(harness.tools.settings, trusted=False)
+    server = replace(harness, agent=TerraformAgent(replace(harness.tools, settings=settings)))
     for config, setting in (
         ({}, "FORETELL_TERRAFORM_REPOSITORIES"),
         ({"env": ["VALUE"]}, "FORETELL_TERRAFORM_ENV"),
@@ -330,7 +340,7 @@ async def test_without_settings_only_the_command_line_plans(faulty: Faulty, tmp_
     ):
         with pytest.raises(AgentRejected, match=rf"{setting}\b"):
             await server.plan(**config)
-        assert (await faulty.plan(**config)).results
+        assert (await harness.plan(**config)).results
 
 
 async def test_a_server_plans_only_allowed_repositories(tmp_path: Path) -> None:
@@ -345,7 +355,7 @@ async def test_a_server_plans_only_allowed_repositories(tmp_path: Path) -> None:
     )
     async with agent_tools(settings, environ={"OTHER": SECRET}) as tools:
         agent = TerraformAgent(tools)
-        for config, says in (
+        for config, message in (
             ({"repository": {"url": str(tmp_path / "theirs")}}, "is not allowed"),
             ({"repository": {"url": f"{tmp_path}/ours/../theirs"}}, "is not allowed"),
             ({"repository": {"url": "https://git.test/acme-evil/x"}}, "is not allowed"),
@@ -357,7 +367,7 @@ async def test_a_server_plans_only_allowed_repositories(tmp_path: Path) -> None:
             context = make_context(
                 "terraform", current=None, proposed=make_side(config, tag="a" * 40)
             )
-            with pytest.raises(AgentRejected, match=says):
+            with pytest.raises(AgentRejected, match=message):
                 await agent.plan(context, None)
     assert {call["command"] for call in read_calls(program.parent)} == {"version"}
 
@@ -394,8 +404,8 @@ def git(folder: Path, *arguments: str) -> str:
     return process.stdout.decode().strip()
 
 
-async def test_mask_names_of_the_inventory_apply(faulty: Faulty) -> None:
-    side = make_side({"repository": {"url": "."}}, source=faulty.source)
+async def test_mask_names_of_the_inventory_apply(harness: TerraformHarness) -> None:
+    side = make_side({"repository": {"url": "."}}, source=harness.source)
     context = make_context("terraform", current=None, proposed=side)
     context = replace(context, compare=CompareSettings(mask_names=("v",)))
-    assert "v = (sensitive value)" in repr(await faulty.agent.plan(context, None))
+    assert "v = (sensitive value)" in repr(await harness.agent.plan(context, None))

@@ -14,7 +14,7 @@ from tests.services.argocd.faults import (
     NOT_FOUND,
     UNAUTHENTICATED,
     UNKNOWN,
-    Refused,
+    ApiError,
     make_denied_error,
 )
 from tests.services.argocd.repo_server import detect_source_type, list_sources
@@ -39,17 +39,17 @@ class FakeArgoCD(ServerState):
         self.requests.append(request)
         self.faults.check(f"{request.method} {request.path}")
         if request.path != "/api/version" and request.token not in self.accounts:
-            raise Refused(UNAUTHENTICATED, "no session information")
+            raise ApiError(UNAUTHENTICATED, "no session information")
         return await _dispatch(self, request)
 
 
 async def _dispatch(state: ServerState, request: Request) -> Any:
-    """Return the body for a call. Raises Refused."""
+    """Return the body for a call. Raises ApiError."""
     for method, pattern, route in _ROUTES:
         match = re.fullmatch(pattern, request.path)
         if match and method == request.method:
             return await route(state, request, unquote(match[1]) if match.groups() else "")
-    raise Refused(NOT_FOUND, "Not Found")
+    raise ApiError(NOT_FOUND, "Not Found")
 
 
 async def _get_version(state: ServerState, request: Request, _: str) -> Any:
@@ -71,9 +71,6 @@ async def _list_applications(state: ServerState, request: Request, _: str) -> An
         )
         and state.is_permitted(request, "get", get_rbac_name(application))
     ]
-    state.record_permissions(
-        request, "get", [get_rbac_name(application) for application in applications]
-    )
     return {"metadata": {}, "items": applications or None}
 
 
@@ -87,7 +84,7 @@ def _matches_selector(selector: str, application: Document) -> bool:
 
 async def _get_application(state: ServerState, request: Request, name: str) -> Any:
     application = state.get_application(request, name, "get")
-    condition = state.faults.condition(name)
+    condition = state.faults.find_condition(name)
     if condition is None:
         return application
     conditions = [{"type": condition[0], "message": condition[1]}]
@@ -106,7 +103,7 @@ async def _create_application(state: ServerState, request: Request, _: str) -> A
     if _is_same(existing, application):
         return existing
     if request.get_parameter("upsert") != "true":
-        raise Refused(
+        raise ApiError(
             INVALID, "existing application spec is different, use upsert flag to force update"
         )
     state.authorize(request, "update", object)
@@ -137,14 +134,14 @@ async def _get_manifests(state: ServerState, request: Request, name: str) -> Any
         positions = request.query.get("sourcePositions", [])
         for position, revision in zip(positions, request.query.get("revisions", []), strict=True):
             if not 1 <= int(position) <= len(spec["sources"]):
-                raise Refused(UNKNOWN, "source position is out of range")
+                raise ApiError(UNKNOWN, "source position is out of range")
             spec["sources"][int(position) - 1]["targetRevision"] = revision
         sources = spec["sources"]
     else:
         revision = request.get_parameter("revision")
         sources = [list_sources(spec)[0] | ({"targetRevision": revision} if revision else {})]
     no_cache = request.get_parameter("noCache") == "true"
-    return await state.repo_server.manifests(application, sources, no_cache=no_cache)
+    return await state.repo_server.render_manifests(application, sources, no_cache=no_cache)
 
 
 async def _get_app_details(state: ServerState, request: Request, url: str) -> Any:
@@ -166,7 +163,7 @@ async def _get_app_details(state: ServerState, request: Request, url: str) -> An
             )
         }
     except ValueError as error:
-        raise Refused(UNKNOWN, f"rpc error: code = Unknown desc = {error}") from error
+        raise ApiError(UNKNOWN, f"rpc error: code = Unknown desc = {error}") from error
 
 
 async def _list_projects(state: ServerState, request: Request, _: str) -> Any:
@@ -177,7 +174,7 @@ async def _list_projects(state: ServerState, request: Request, _: str) -> Any:
 async def _get_project(state: ServerState, request: Request, name: str) -> Any:
     state.authorize(request, "get", name, resource="projects")
     if name not in state.projects:
-        raise Refused(NOT_FOUND, f'appprojects.argoproj.io "{name}" not found')
+        raise ApiError(NOT_FOUND, f'appprojects.argoproj.io "{name}" not found')
     return _make_project(name, state.projects[name])
 
 
@@ -203,7 +200,7 @@ async def _generate_applications(state: ServerState, request: Request, _: str) -
     try:
         return {"applications": generate_applications(document, state.repo_server.repositories)}
     except ValueError as error:
-        raise Refused(
+        raise ApiError(
             UNKNOWN, f"unable to generate Applications of ApplicationSet: {error}"
         ) from error
 

@@ -36,7 +36,7 @@ def _generate_parameters(generator: Map, repositories: Mapping[str, Repository])
     yield from generator.get("list", {}).get("elements", ())
     if git := generator.get("git"):
         repository = repositories[git["repoURL"]]
-        for folder in repository.folders(git.get("revision", "")):
+        for folder in repository.list_folders(git.get("revision", "")):
             if any(fnmatchcase(folder, directory["path"]) for directory in git["directories"]):
                 yield {"path": {"path": folder, "basename": folder.rpartition("/")[2]}}
 
@@ -47,13 +47,13 @@ def _render_template(value: Any, parameters: Map) -> Any:
     if isinstance(value, list):
         return [_render_template(item, parameters) for item in value]
     return (
-        _PARAMETER.sub(lambda match: _get_at(parameters, match[1]), value)
+        _PARAMETER.sub(lambda match: _get_parameter(parameters, match[1]), value)
         if isinstance(value, str)
         else value
     )
 
 
-def _get_at(parameters: Any, path: str) -> str:
+def _get_parameter(parameters: Any, path: str) -> str:
     for step in path.split("."):
         parameters = parameters[step]
     return str(parameters)

@@ -8,21 +8,18 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from foretell.api.server import serve_app
-from tests.services.argocd.faults import Refused
-
-Permission = tuple[str, str, str]
+from tests.services.argocd.faults import ApiError
 
 
 @dataclass(slots=True)
 class Request:
-    """A call, with its permission and its status after it was answered."""
+    """An HTTP request, and the status of its response."""
 
     method: str
     path: str
     query: dict[str, list[str]]
     token: str = field(repr=False)
     body: Any = field(default=None, repr=False)
-    needed: list[Permission] = field(default_factory=list)
     status: int = 0
 
     def get_parameter(self, name: str) -> str:
@@ -44,7 +41,7 @@ def make_app(handler: Callable[[Request], Awaitable[Any]]) -> App:
         if scope["type"] == "lifespan":
             await _handle_lifespan(receive, send)
         elif scope["method"] != "GET" and _get_content_type(scope) != "application/json":
-            await _refuse_type(send)
+            await _refuse_content_type(send)
         else:
             await _reply(handler, await _read_request(scope, receive), send)
 
@@ -63,15 +60,15 @@ async def _reply(handler: Callable[[Request], Awaitable[Any]], request: Request,
     headers = [(b"content-type", b"application/json")]
     try:
         body, request.status = await handler(request), 200
-    except Refused as refused:
-        body, request.status = refused.body(), refused.status
-        if refused.retry_after is not None:
-            headers.append((b"retry-after", str(refused.retry_after).encode()))
+    except ApiError as error:
+        body, request.status = error.body(), error.status
+        if error.retry_after is not None:
+            headers.append((b"retry-after", str(error.retry_after).encode()))
     await send({"type": "http.response.start", "status": request.status, "headers": headers})
     await send({"type": "http.response.body", "body": json.dumps(body).encode()})
 
 
-async def _refuse_type(send: Any) -> None:
+async def _refuse_content_type(send: Any) -> None:
     """Refuse the content type in plain text, as the real server does, even without a body."""
     await send({"type": "http.response.start", "status": 415, "headers": []})
     await send({"type": "http.response.body", "body": b"Invalid content type\n"})

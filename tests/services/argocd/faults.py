@@ -5,12 +5,12 @@ import re
 from dataclasses import dataclass, field
 from datetime import timedelta
 
-_STATUS = {2: 500, 3: 400, 4: 504, 5: 404, 7: 403, 8: 429, 13: 500, 14: 503, 16: 401}
+_STATUS_BY_CODE = {2: 500, 3: 400, 4: 504, 5: 404, 7: 403, 8: 429, 13: 500, 14: 503, 16: 401}
 
 UNKNOWN, INVALID, NOT_FOUND, DENIED, EXHAUSTED, UNAVAILABLE, UNAUTHENTICATED = 2, 3, 5, 7, 8, 14, 16
 
 
-class Refused(Exception):
+class ApiError(Exception):
     """An error response."""
 
     def __init__(self, code: int, message: str, *, retry_after: int | None = None) -> None:
@@ -22,21 +22,21 @@ class Refused(Exception):
     @property
     def status(self) -> int:
         """Return the HTTP status."""
-        return _STATUS[self.code]
+        return _STATUS_BY_CODE[self.code]
 
     def body(self) -> dict[str, object]:
         """Return the body: `runtimeError`."""
         return {"code": self.code, "error": self.message, "message": self.message}
 
 
-def make_denied_error() -> Refused:
+def make_denied_error() -> ApiError:
     """Return the error for a missing permission. Argo CD never gives a reason."""
-    return Refused(DENIED, "permission denied")
+    return ApiError(DENIED, "permission denied")
 
 
-def make_not_found_error(name: str) -> Refused:
+def make_not_found_error(name: str) -> ApiError:
     """Return the error for a missing object, which needs the permission to see it."""
-    return Refused(NOT_FOUND, f'applications.argoproj.io "{name}" not found')
+    return ApiError(NOT_FOUND, f'applications.argoproj.io "{name}" not found')
 
 
 @dataclass(slots=True)
@@ -44,7 +44,7 @@ class Fault:
     """Refuses calls with this method and path, `times` of them or all (None)."""
 
     call: str
-    refused: Refused
+    error: ApiError
     times: int | None = 1
 
     def try_trigger(self, call: str) -> bool:
@@ -61,7 +61,7 @@ class Faults:
     """The configurable faults. None is active by default.
 
     `render_duration` applies to uncached renders. Renders beyond `max_concurrent` are refused
-    with the code `refuses_with`. For the commits in `stale`, the server returns an older render
+    with the code `overload_code`. For the commits in `stale`, the server returns an older render
     until a call bypasses the cache, or even then if `always_stale`. `finalizers` are added to each
     new Application, as by a webhook, and block its deletion.
 
@@ -72,7 +72,7 @@ class Faults:
 
     render_duration: timedelta = timedelta(0)
     max_concurrent: int | None = None
-    refuses_with: int = EXHAUSTED
+    overload_code: int = EXHAUSTED
     stale: dict[str, str] = field(default_factory=dict)
     always_stale: bool = False
     finalizers: tuple[str, ...] = ()
@@ -84,9 +84,9 @@ class Faults:
         self, call: str, *, code: int = UNAVAILABLE, message: str = "away", times: int | None = 1
     ) -> None:
         """Refuse calls. `call` is a regular expression for `METHOD /path`."""
-        self.calls.append(Fault(call, Refused(code, message), times))
+        self.calls.append(Fault(call, ApiError(code, message), times))
 
-    def condition(self, name: str) -> tuple[str, str] | None:
+    def find_condition(self, name: str) -> tuple[str, str] | None:
         """Return the condition that this Application has instead of manifests."""
         conditions = [
             condition for pattern, condition in self.conditions.items() if re.search(pattern, name)
@@ -94,10 +94,10 @@ class Faults:
         return conditions[0] if conditions else None
 
     def check(self, call: str) -> None:
-        """Raise Refused if a fault applies to this call."""
+        """Raise ApiError if a fault applies to this call."""
         for fault in self.calls:
             if fault.try_trigger(call):
-                raise fault.refused
+                raise fault.error
 
     async def wait(self, name: str) -> None:
         """Wait until the render is released, and then for its duration."""

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.services.argocd.faults import UNKNOWN, Faults, Refused
+from tests.services.argocd.faults import UNKNOWN, ApiError, Faults
 from tests.services.argocd.repository import RenderInputs, Repository, merge_helm_values
 
 Map = Mapping[str, Any]
@@ -39,12 +39,12 @@ class RepoServer:
     _running: int = 0
     _cache: dict[str, list[str]] = field(default_factory=dict)
 
-    async def manifests(
+    async def render_manifests(
         self, application: Map, sources: Sequence[Map], *, no_cache: bool = False
     ) -> dict[str, Any]:
-        """Return `repositoryManifestResponse`. Raises Refused with the renderer's error."""
+        """Return `repositoryManifestResponse`. Raises ApiError with the renderer's error."""
         name = application["metadata"]["name"]
-        if self.faults.condition(name):
+        if self.faults.find_condition(name):
             return {"manifests": None}
         try:
             commits = [
@@ -53,14 +53,14 @@ class RepoServer:
             ]
             texts = await self._render_cached(application, sources, commits, no_cache=no_cache)
         except ValueError as error:
-            raise Refused(
+            raise ApiError(
                 UNKNOWN,
                 "error generating manifests: rpc error: code = Unknown desc = Manifest generation "
                 f"error: {error}",
             ) from error
         return {"manifests": texts} | ({"revision": commits[0]} if self.reports_commit else {})
 
-    async def warm(self, application: Map) -> list[str]:
+    async def warm_cache(self, application: Map) -> list[str]:
         """Add a render of the controller to the cache without counting it."""
         sources = list_sources(application["spec"])
         commits = resolve_commits(sources, self.repositories)
@@ -93,7 +93,7 @@ class RepoServer:
     ) -> list[str]:
         faults, name = self.faults, application["metadata"]["name"]
         if faults.max_concurrent is not None and self._running >= faults.max_concurrent:
-            raise Refused(faults.refuses_with, "too many renders at once")
+            raise ApiError(faults.overload_code, "too many renders at once")
         self._running += 1
         self.peak = max(self.peak, self._running)
         try:
@@ -135,7 +135,7 @@ def detect_source_type(source: Mapping[str, Any], repositories: Mapping[str, Rep
             return part.capitalize()
     repository = _get_repository(source, repositories)
     revision = repository.resolve(source.get("targetRevision", ""))
-    return repository.content(revision, source.get("path", "")).type
+    return repository.get_content(revision, source.get("path", "")).type
 
 
 def resolve_commits(
@@ -162,10 +162,10 @@ async def render_sources(
         if source.get("ref") and not (source.get("path") or source.get("chart")):
             continue
         repository = _get_repository(source, repositories)
-        content = repository.content(commit, source.get("chart") or source.get("path", ""))
+        content = repository.get_content(commit, source.get("chart") or source.get("path", ""))
         for item in await content.render(_make_inputs(application, source, commit)):
             marked = _add_tracking(copy.deepcopy(dict(item)), application, tracking=tracking)
-            texts.append(json.dumps(_mask(marked)))
+            texts.append(json.dumps(_mask_secret(marked)))
     return texts
 
 
@@ -218,7 +218,7 @@ def _add_tracking(item: dict[str, Any], application: Mapping[str, Any], *, track
     return item
 
 
-def _mask(item: dict[str, Any]) -> dict[str, Any]:
+def _mask_secret(item: dict[str, Any]) -> dict[str, Any]:
     if item.get("kind") != "Secret" or item.get("apiVersion") != "v1":
         return item
     keys = {**(item.get("data") or {}), **(item.pop("stringData", None) or {})}

@@ -132,11 +132,11 @@ class Repository:
             raise ValueError(f"unable to resolve '{revision}' to a commit SHA")
         return commit
 
-    def folders(self, revision: str) -> list[str]:
+    def list_folders(self, revision: str) -> list[str]:
         """Return the folders at a revision."""
         return sorted(self._commits[self.resolve(revision)])
 
-    def content(self, revision: str, path: str) -> Content:
+    def get_content(self, revision: str, path: str) -> Content:
         """Return the contents of a folder at a commit. Raises ValueError if it's missing."""
         commit = self._commits[revision]
         if path not in commit:

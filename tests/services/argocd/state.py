@@ -10,8 +10,8 @@ from foretell.ports import Clock
 from tests.services.argocd.asgi import Request
 from tests.services.argocd.faults import (
     INVALID,
+    ApiError,
     Faults,
-    Refused,
     make_denied_error,
     make_not_found_error,
 )
@@ -32,8 +32,7 @@ Document = dict[str, Any]
 class ServerState:
     """The state of the server.
 
-    `accounts` has the permissions of each token. `requests` records each call and the permissions
-    that it needed.
+    `accounts` has the permissions of each token. `requests` records each call.
     """
 
     def __init__(
@@ -60,17 +59,17 @@ class ServerState:
         repositories = self.repo_server.repositories
         commits = resolve_commits(sources, repositories)
         types = [detect_source_type(source, repositories) for source in sources]
-        several = "sources" in application["spec"]
+        is_multi_source = "sources" in application["spec"]
         application["status"] = {
             "sync": {
                 "status": "Synced" if synced else "OutOfSync",
-                "comparedTo": {"sources": sources} if several else {"source": sources[0]},
-                **({"revisions": commits} if several else {"revision": commits[0]}),
+                "comparedTo": {"sources": sources} if is_multi_source else {"source": sources[0]},
+                **({"revisions": commits} if is_multi_source else {"revision": commits[0]}),
             },
-            **({"sourceTypes": types} if several else {"sourceType": types[0]}),
+            **({"sourceTypes": types} if is_multi_source else {"sourceType": types[0]}),
             "controllerNamespace": OWN_NAMESPACE,
         }
-        texts = await self.repo_server.warm(application)
+        texts = await self.repo_server.warm_cache(application)
         application["status"]["resources"] = [
             _make_resource_status(json.loads(text)) for text in texts
         ]
@@ -79,23 +78,18 @@ class ServerState:
     def authorize(
         self, request: Request, action: str, object: str, resource: str = "applications"
     ) -> None:
-        """Raise Refused if the token lacks the permission, and record what the call needed."""
-        request.needed.append((resource, action, object))
-        if not is_permitted(self.accounts[request.token], resource, action, object):
+        """Raise ApiError if the token lacks the permission."""
+        if not self.is_permitted(request, action, object, resource):
             raise make_denied_error()
 
     def is_permitted(
         self, request: Request, action: str, object: str, resource: str = "applications"
     ) -> bool:
-        """Return whether the token has the permission, without recording it."""
+        """Return whether the token has the permission."""
         return is_permitted(self.accounts[request.token], resource, action, object)
 
-    def record_permissions(self, request: Request, action: str, objects: Sequence[str]) -> None:
-        """Record a permission that a list needed."""
-        request.needed.extend(("applications", action, object) for object in objects)
-
     def get_application(self, request: Request, name: str, action: str) -> Document:
-        """Return the Application. Raises Refused with 403 or 404 as the real server does."""
+        """Return the Application. Raises ApiError with 403 or 404 as the real server does."""
         project, namespace = (
             request.get_parameter("project"),
             request.get_parameter("appNamespace") or OWN_NAMESPACE,
@@ -137,17 +131,17 @@ class ServerState:
             del self.applications[name]
 
     def check_spec(self, application: Document) -> None:
-        """Raise Refused if the project is missing or doesn't permit the Application."""
+        """Raise ApiError if the project is missing or doesn't permit the Application."""
         spec = application["spec"]
         project = self.projects.get(get_project(application))
         if project is None:
-            raise Refused(
+            raise ApiError(
                 INVALID, f"application references project {spec['project']} which does not exist"
             )
-        permits = project.get("sourceRepos", ["*"])
+        allowed_repositories = project.get("sourceRepos", ["*"])
         for source in list_sources(spec):
-            if "*" not in permits and source["repoURL"] not in permits:
-                raise Refused(
+            if "*" not in allowed_repositories and source["repoURL"] not in allowed_repositories:
+                raise ApiError(
                     INVALID,
                     f"application spec for {application['metadata']['name']} is invalid: "
                     f"InvalidSpecError: application repo {source['repoURL']} is not permitted in "

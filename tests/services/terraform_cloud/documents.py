@@ -75,9 +75,9 @@ def cost_estimate(run: Run) -> dict[str, Any]:
 
 def capacity(organization: Organization, state: State) -> dict[str, Any]:
     now = state.clock.now()
-    open_ = [run for run in state.list_runs(organization) if not run.is_final(now)]
-    pending = sum(run.status(now) in QUEUED for run in open_)
-    attributes = {"pending": pending, "running": len(open_) - pending}
+    unfinished = [run for run in state.list_runs(organization) if not run.is_final(now)]
+    pending = sum(run.status(now) in QUEUED for run in unfinished)
+    attributes = {"pending": pending, "running": len(unfinished) - pending}
     return {"id": organization.name, "type": "organization-capacity", "attributes": attributes}
 
 

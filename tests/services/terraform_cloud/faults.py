@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 
-class Break(Enum):
-    """How a response fails. A status number is the alternative."""
+class Failure(Enum):
+    """How a call can fail, other than with an error status of the API."""
 
-    BEFORE = "the connection breaks before anything happened"
-    AFTER = "the connection breaks after it happened: the answer is lost"
-    PAGE = "a proxy answers with a page"
-    LOGIN = "a proxy answers 200, with a page to log in"
+    REQUEST_LOST = "the connection closes before the server handles the request"
+    RESPONSE_LOST = "the connection closes after the server handled the request"
+    ERROR_PAGE = "a proxy returns 502 with an HTML page"
+    LOGIN_PAGE = "a proxy returns 200 with a login page"
 
 
 @dataclass
@@ -25,7 +25,7 @@ class Fault:
 
     method: str
     path: str
-    failure: Break | int
+    failure: Failure | int
     times: int = 1
 
     def try_trigger(self, method: str, path: str) -> bool:
@@ -47,16 +47,16 @@ class RateLimit:
     per_window: int = 0
     window: float = 1.0
     refused: int = 0
-    taken: Counter[tuple[str, int]] = field(default_factory=Counter)
+    counts: Counter[tuple[str, int]] = field(default_factory=Counter)
 
-    def headers(self, token: str) -> tuple[bool, dict[str, str]]:
+    def count_call(self, token: str) -> tuple[bool, dict[str, str]]:
         """Return whether the call is over the limit, and the headers of the response."""
         if not self.per_window:
             return False, {"x-ratelimit-limit": "0"}
         now = asyncio.get_running_loop().time()
         bucket = token, math.floor(now / self.window)
-        self.taken[bucket] += 1
-        remaining = self.per_window - self.taken[bucket]
+        self.counts[bucket] += 1
+        remaining = self.per_window - self.counts[bucket]
         reset = (bucket[1] + 1) * self.window - now
         headers = {
             "x-ratelimit-limit": str(self.per_window),

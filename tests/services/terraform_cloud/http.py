@@ -28,11 +28,11 @@ class Call(Request):
     """A request with the status of its response. Status 0 means that there was none."""
 
     status: int = 0
-    answer: bytes = field(repr=False, default=b"")
+    response_body: bytes = field(repr=False, default=b"")
 
     @property
     def document(self) -> Any:
-        return json.loads(self.answer) if self.answer else None
+        return json.loads(self.response_body) if self.response_body else None
 
 
 @dataclass(frozen=True)
@@ -48,8 +48,8 @@ class Response:
         return Response(status, json.dumps(document).encode(), _JSON_API)
 
     @staticmethod
-    def failed(status: int, title: str, detail: str = "", pointer: str = "") -> "Response":
+    def error(status: int, title: str, detail: str = "", pointer: str = "") -> "Response":
         return Response.document(status, documents.error(status, title, detail, pointer))
 
 
-NOT_FOUND = Response.failed(404, "not found")
+NOT_FOUND = Response.error(404, "not found")

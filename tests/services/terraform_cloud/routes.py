@@ -39,16 +39,16 @@ class Routes:
             ("GET", rf"/plans/{id}/(json-output(?:-redacted)?)", self._get_plan_output),
         ]
         self._table = [
-            (method, re.compile(f"/api/v2{path}"), answer) for method, path, answer in table
+            (method, re.compile(f"/api/v2{path}"), handler) for method, path, handler in table
         ]
 
-    def answer(self, request: Request, access: Access) -> Response:
+    def dispatch(self, request: Request, access: Access) -> Response:
         """Return the response. Missing and forbidden objects are both 404, as in the real API."""
         self._state.start_runs()
-        for method, path, answer in self._table:
+        for method, path, handler in self._table:
             match = path.fullmatch(request.path)
             if method == request.method and match:
-                return answer(request, access, *match.groups())
+                return handler(request, access, *match.groups())
         return NOT_FOUND
 
     # Workspaces
@@ -70,11 +70,11 @@ class Routes:
         ]
         return Response.document(200, {"data": variables})
 
-    def _get_capacity(self, _: Request, __: Access, organization: str) -> Response:
-        capacity = self._state.organizations.get(organization)
-        if capacity is None or not self._state.dialect.reports_capacity:
+    def _get_capacity(self, _: Request, __: Access, name: str) -> Response:
+        organization = self._state.organizations.get(name)
+        if organization is None or not self._state.dialect.reports_capacity:
             return NOT_FOUND
-        return Response.document(200, {"data": documents.capacity(capacity, self._state)})
+        return Response.document(200, {"data": documents.capacity(organization, self._state)})
 
     # Configuration versions
 
@@ -100,7 +100,7 @@ class Routes:
         if version is None:
             return NOT_FOUND
         if version.status != "uploaded":
-            return Response.failed(409, "transition not allowed")
+            return Response.error(409, "transition not allowed")
         version.status = "archived"
         return Response.document(202, "null")  # as in the published API
 
@@ -116,7 +116,7 @@ class Routes:
         if workspace is None or version is None or access not in documents.MAY_PLAN:
             return NOT_FOUND
         if version.status != "uploaded":
-            return Response.failed(
+            return Response.error(
                 422, "invalid attribute", "Configuration version is not uploaded", "/data"
             )
         created = self._state.create_run(version, document["attributes"], request.authorization)
@@ -146,9 +146,9 @@ class Routes:
         if run.refuse_cancel > 0:
             run.refuse_cancel -= 1
             run.polls += 1
-            return Response.failed(409, "transition not allowed")
+            return Response.error(409, "transition not allowed")
         if not run.can(action, now):
-            return Response.failed(409, "transition not allowed")
+            return Response.error(409, "transition not allowed")
         run.end(action, now)
         return Response(202)
 
@@ -201,7 +201,7 @@ class Routes:
         script = run.workspace.script
         content = script.plan if unredacted else script.redacted
         if script.too_old:
-            return Response.failed(422, "unsupported", "Terraform is too old for JSON plan output")
+            return Response.error(422, "unsupported", "Terraform is too old for JSON plan output")
         ended = run.plan_status(self._state.clock.now()) in ("finished", "errored")
         if run.not_ready > 0 or not ended:
             run.not_ready -= 1

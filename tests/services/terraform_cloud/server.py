@@ -6,7 +6,7 @@ from urllib.parse import parse_qsl
 
 from foretell.ports import Clock
 from tests.services.terraform_cloud.archivist import OBJECTS, serve_object
-from tests.services.terraform_cloud.faults import Break, Fault, RateLimit
+from tests.services.terraform_cloud.faults import Failure, Fault, RateLimit
 from tests.services.terraform_cloud.http import Call, Request, Response
 from tests.services.terraform_cloud.routes import Routes
 from tests.services.terraform_cloud.state import (
@@ -72,43 +72,45 @@ class FakeTerraformCloud:
         await send({"type": "http.response.body", "body": response.body})
 
     def _record(self, request: Request, response: Response | None) -> None:
-        answer = (response.status, response.body) if response else ()
-        self.calls.append(Call(*vars(request).values(), *answer))
+        status_and_body = (response.status, response.body) if response else ()
+        self.calls.append(Call(*vars(request).values(), *status_and_body))
 
     def _respond(self, request: Request) -> Response:
         if request.path.startswith(OBJECTS):
             return self._with_faults(request, lambda: serve_object(self.state, request))
         token = request.authorization.removeprefix("Bearer ")
         if token not in self.tokens:
-            return Response.failed(401, "unauthorized")
-        is_limited, headers = self.limit.headers(token)
+            return Response.error(401, "unauthorized")
+        is_limited, headers = self.limit.count_call(token)
         if request.path.endswith("/runs") and request.method == "GET" and not is_limited:
-            is_limited = self.run_list_limit.headers(token)[0]
+            is_limited = self.run_list_limit.count_call(token)[0]
         if is_limited:
-            response = Response.failed(429, "rate limited")
+            response = Response.error(429, "rate limited")
         else:
             access = self.tokens[token]
-            response = self._with_faults(request, lambda: self._routes.answer(request, access))
+            response = self._with_faults(request, lambda: self._routes.dispatch(request, access))
         return Response(response.status, response.body, {**response.headers, **headers})
 
-    def _with_faults(self, request: Request, answer: Callable[[], Response]) -> Response:
-        hits = (fault for fault in self.faults if fault.try_trigger(request.method, request.path))
-        fault = next(hits, None)
+    def _with_faults(self, request: Request, handler: Callable[[], Response]) -> Response:
+        triggered = (
+            fault for fault in self.faults if fault.try_trigger(request.method, request.path)
+        )
+        fault = next(triggered, None)
         match fault.failure if fault else None:
             case None:
-                return answer()
-            case Break.BEFORE:
+                return handler()
+            case Failure.REQUEST_LOST:
                 self._record(request, None)
                 raise ConnectionResetError("the connection was closed")
-            case Break.AFTER:
-                self._record(request, answer())
+            case Failure.RESPONSE_LOST:
+                self._record(request, handler())
                 raise ConnectionResetError("the connection was closed before the answer")
-            case Break.PAGE:
+            case Failure.ERROR_PAGE:
                 return Response(502, b"<html><body><h1>Bad Gateway</h1></body></html>", {})
-            case Break.LOGIN:
+            case Failure.LOGIN_PAGE:
                 return Response(200, b"<html><body><h1>Log in</h1></body></html>", {})
             case int() as status:
-                return Response.failed(status, f"made to fail with {status}")
+                return Response.error(status, f"made to fail with {status}")
 
 
 async def _read_request(scope: Scope, receive: Receive) -> Request:

@@ -22,7 +22,7 @@ QUEUED = frozenset(
 )
 ONE_STATUS_PER_POLL = timedelta(0)
 COOL_OFF = timedelta(minutes=10)
-"""The delay after a cancel before a run that is still going can be force-canceled."""
+"""The delay after a cancel before a run that is still active can be force-canceled."""
 
 
 class Access(Enum):
@@ -176,8 +176,8 @@ class Run:
         if action == "cancel" and self.workspace.script.ignores_cancel:
             self.canceled_at = now
             return
-        ends = {"cancel": "canceled", "discard": "discarded", "force-cancel": "force_canceled"}
-        self.ended_as = ends[action]
+        statuses = {"cancel": "canceled", "discard": "discarded", "force-cancel": "force_canceled"}
+        self.ended_as = statuses[action]
 
     def is_final(self, now: datetime) -> bool:
         return self.status(now) in FINAL
@@ -225,9 +225,9 @@ class State:
         now = self.clock.now()
         for organization in self.organizations.values():
             if organization.concurrency:
-                open_ = [run for run in self.list_runs(organization) if not run.is_final(now)]
-                waiting = [run for run in open_ if run.started_at is None]
-                free = organization.concurrency - (len(open_) - len(waiting))
+                unfinished = [run for run in self.list_runs(organization) if not run.is_final(now)]
+                waiting = [run for run in unfinished if run.started_at is None]
+                free = organization.concurrency - (len(unfinished) - len(waiting))
                 for position, run in enumerate(waiting, 1 - max(free, 0)):
                     run.queue_position = max(position, 0)
                     run.started_at = now if position < 1 else None
@@ -241,8 +241,8 @@ class State:
         return owner.workspaces.get(name) if owner else None
 
     def workspace_by_id(self, id: str) -> Workspace | None:
-        everything = (w for o in self.organizations.values() for w in o.workspaces.values())
-        return next((workspace for workspace in everything if workspace.id == id), None)
+        workspaces = (w for o in self.organizations.values() for w in o.workspaces.values())
+        return next((workspace for workspace in workspaces if workspace.id == id), None)
 
     def find_run_by_plan(self, plan_id: str) -> Run | None:
         return next((run for run in self.runs.values() if run.plan_id == plan_id), None)

@@ -9,7 +9,7 @@ from foretell.agents.argocd.config import CONFIG
 from foretell.agents.argocd.sources import BuildEnvironment, find_known_type, make_name_independent
 from foretell.domain.errors import AgentRejected
 
-WHOLE: dict[str, Any] = {
+VALID_CONFIG: dict[str, Any] = {
     "serverUrl": "https://argo.example.test",
     "apiKey": {"env": "TOKEN"},
     "template": {"kind": "Application", "metadata": {"name": "{{ resource.name }}"}},
@@ -17,7 +17,7 @@ WHOLE: dict[str, Any] = {
 
 
 @pytest.mark.parametrize(
-    "more",
+    "overrides",
     [
         {},
         {"serverUrl": "{{ resource.config.argocd }}", "template": "{{ variables.application }}"},
@@ -26,13 +26,13 @@ WHOLE: dict[str, Any] = {
         {"revision": {"repository": "shop/platform", "commit": "{{ version.tag }}"}},
     ],
 )
-def test_templates_may_replace_every_value(more: dict[str, Any]) -> None:
-    assert CONFIG.find_errors({**WHOLE, **more}, partial=False) == []
+def test_templates_may_replace_every_value(overrides: dict[str, Any]) -> None:
+    assert CONFIG.find_errors({**VALID_CONFIG, **overrides}, partial=False) == []
 
 
 @pytest.mark.parametrize("key", ["serverUrl", "apiKey", "template"])
 def test_required_keys_may_be_missing_only_in_a_partial_config(key: str) -> None:
-    config = {name: value for name, value in WHOLE.items() if name != key}
+    config = {name: value for name, value in VALID_CONFIG.items() if name != key}
     assert [error.field for error in CONFIG.find_errors(config, partial=False)] == [key]
     assert CONFIG.find_errors(config, partial=True) == []
 
@@ -54,8 +54,8 @@ def test_required_keys_may_be_missing_only_in_a_partial_config(key: str) -> None
         ("revision", {"repository": "shop/platform"}),
     ],
 )
-def test_a_complaint_names_the_key_but_not_the_value(key: str, value: Any) -> None:
-    errors = CONFIG.find_errors({**WHOLE, key: value}, partial=False)
+def test_an_error_names_the_key_but_not_the_value(key: str, value: Any) -> None:
+    errors = CONFIG.find_errors({**VALID_CONFIG, key: value}, partial=False)
     assert {error.path[0] for error in errors} == {key}
     assert not any("a-token" in error.message for error in errors)
 
@@ -67,10 +67,10 @@ def test_the_error_for_a_wrong_config_names_every_wrong_key() -> None:
 
 
 SOURCE: dict[str, Any] = {"repoURL": "https://git.example.test/a.git", "path": "app"}
-WEB = BuildEnvironment("web", "shop", [SOURCE])
+BUILD_ENVIRONMENT = BuildEnvironment("web", "shop", [SOURCE])
 
 
-def original(**status: Any) -> Application:
+def make_original(**status: Any) -> Application:
     return Application.model_validate({"spec": {"source": SOURCE}, "status": status})
 
 
@@ -79,13 +79,13 @@ def original(**status: Any) -> Application:
     [
         ({**SOURCE, "chart": "web"}, None, "Helm"),
         ({**SOURCE, "helm": {}}, None, "Helm"),
-        ({**SOURCE, "kustomize": {}}, original(sourceType="Helm"), "Kustomize"),
+        ({**SOURCE, "kustomize": {}}, make_original(sourceType="Helm"), "Kustomize"),
         ({"repoURL": "x", "ref": "values"}, None, "Ref"),
         (SOURCE, None, ""),
-        (SOURCE, original(), ""),
-        (SOURCE, original(sourceType="Helm"), "Helm"),
-        ({**SOURCE, "path": "other"}, original(sourceType="Helm"), ""),
-        ({**SOURCE, "targetRevision": "x"}, original(sourceTypes=["Kustomize"]), "Kustomize"),
+        (SOURCE, make_original(), ""),
+        (SOURCE, make_original(sourceType="Helm"), "Helm"),
+        ({**SOURCE, "path": "other"}, make_original(sourceType="Helm"), ""),
+        ({**SOURCE, "targetRevision": "x"}, make_original(sourceTypes=["Kustomize"]), "Kustomize"),
     ],
 )
 def test_the_type_of_a_source_comes_from_its_fields_or_the_original(
@@ -95,7 +95,7 @@ def test_the_type_of_a_source_comes_from_its_fields_or_the_original(
 
 
 @pytest.mark.parametrize(
-    ("text", "written"),
+    ("text", "expected"),
     [
         ("$ARGOCD_APP_NAME", "web"),
         ("x-${ARGOCD_APP_NAME}-y", "x-web-y"),
@@ -109,10 +109,10 @@ def test_the_type_of_a_source_comes_from_its_fields_or_the_original(
         ("web:$ARGOCD_APP_SOURCE_TARGET_REVISION", "web:main"),
     ],
 )
-def test_only_build_variables_of_the_application_are_replaced(text: str, written: str) -> None:
+def test_only_build_variables_of_the_application_are_replaced(text: str, expected: str) -> None:
     source = {**SOURCE, "targetRevision": "4a6bd27", "plugin": {"env": [{"value": text}]}}
     environment = BuildEnvironment("web", "shop", [{**SOURCE, "targetRevision": "main"}])
-    assert environment.substitute(source, 0)["plugin"]["env"] == [{"value": written}]
+    assert environment.substitute(source, 0)["plugin"]["env"] == [{"value": expected}]
 
 
 def test_variables_are_replaced_only_in_the_fields_where_argo_cd_does_it() -> None:
@@ -128,7 +128,7 @@ def test_variables_are_replaced_only_in_the_fields_where_argo_cd_does_it() -> No
             "releaseName": "r",
         },
     }
-    (renamed,) = make_name_independent([source], ["Helm"], "web", WEB)
+    (renamed,) = make_name_independent([source], ["Helm"], "web", BUILD_ENVIRONMENT)
     assert renamed["helm"] == {
         "parameters": [{"name": text, "value": "web"}],
         "fileParameters": [{"name": text, "path": "web"}],
@@ -140,9 +140,7 @@ def test_variables_are_replaced_only_in_the_fields_where_argo_cd_does_it() -> No
 
 
 @pytest.mark.parametrize("envsubst", [True, False])
-def test_kustomize_annotations_are_substituted_only_on_request(
-    envsubst: bool,
-) -> None:
+def test_kustomize_annotations_are_substituted_only_on_request(envsubst: bool) -> None:
     text = "$ARGOCD_APP_NAME"
     kustomize = {
         "commonAnnotations": {"a": text},
@@ -150,6 +148,6 @@ def test_kustomize_annotations_are_substituted_only_on_request(
         "commonAnnotationsEnvsubst": envsubst,
     }
     source = {**SOURCE, "kustomize": kustomize}
-    (renamed,) = make_name_independent([source], ["Kustomize"], "web", WEB)
+    (renamed,) = make_name_independent([source], ["Kustomize"], "web", BUILD_ENVIRONMENT)
     assert renamed["kustomize"]["commonAnnotations"]["a"] == ("web" if envsubst else text)
     assert renamed["kustomize"]["commonLabels"]["b"] == "web"

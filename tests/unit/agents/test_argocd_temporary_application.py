@@ -14,12 +14,12 @@ from foretell.agents.argocd.temporary_application import (
 )
 from foretell.domain.plan import InvocationId
 
-ONE = InvocationId("i-1")
+INVOCATION = InvocationId("i-1")
 
 
 @given(st.text("a0-.", max_size=80).map(lambda middle: f"w{middle}b"))
 def test_a_temporary_name_is_valid_and_has_at_most_53_characters(name: str) -> None:
-    temporary = make_temporary_name(name, ONE, "proposed")
+    temporary = make_temporary_name(name, INVOCATION, "proposed")
     assert len(temporary) <= MAX_NAME_LENGTH
     stem, _, digits = temporary.rpartition("-plan-")
     assert name.startswith(stem)
@@ -44,7 +44,7 @@ def test_a_temporary_name_depends_on_invocation_original_and_purpose() -> None:
 TEMPORARY = "web-plan-1a2b3c4d"
 
 
-def back(item: dict[str, Any], namespace: str = "") -> tuple[Any, list[str]]:
+def restore_name(item: dict[str, Any], namespace: str = "") -> tuple[Any, list[str]]:
     (text,), leaks = restore_tracking([json.dumps(item)], TEMPORARY, "web", namespace)
     return json.loads(text), leaks
 
@@ -62,7 +62,7 @@ def test_only_tracking_marks_with_the_whole_name_are_renamed() -> None:
         },
         "spec": {"template": {"metadata": {"labels": {"app": TEMPORARY}}}},
     }
-    value, leaks = back(deployment, "argo")
+    value, leaks = restore_name(deployment, "argo")
     assert value["metadata"]["labels"] == {"a": "web", "b": f"{TEMPORARY}-x", "c": "argo_web"}
     annotations = value["metadata"]["annotations"]
     assert annotations["argocd.argoproj.io/tracking-id"] == "web:apps/Deployment:n/web"
@@ -80,10 +80,10 @@ def test_only_tracking_marks_with_the_whole_name_are_renamed() -> None:
     ],
 )
 def test_unusual_objects_without_the_name_are_no_leak(item: dict[str, Any]) -> None:
-    assert back(item)[1] == []
+    assert restore_name(item)[1] == []
 
 
 def test_a_truncated_name_is_still_recognized() -> None:
-    assert back({"kind": "Job", "metadata": {"name": TEMPORARY[:-3]}})[1] == [
+    assert restore_name({"kind": "Job", "metadata": {"name": TEMPORARY[:-3]}})[1] == [
         f"Job/{TEMPORARY[:-3]}"
     ]

@@ -46,7 +46,7 @@ def test_a_wrong_key_is_named(config: dict[str, Any], field: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("config", "pulled"),
+    ("config", "expected_name"),
     [
         ({"chart": "charts/web"}, None),
         ({"chart": "charts/web", "repoURL": "https://git.example/x"}, None),
@@ -58,11 +58,13 @@ def test_a_wrong_key_is_named(config: dict[str, Any], field: str) -> None:
         ({"chart": "web", "repoURL": "oci://r.example/charts/"}, "oci://r.example/charts/web"),
     ],
 )
-def test_a_chart_is_a_reference_or_a_path(config: dict[str, Any], pulled: str | None) -> None:
+def test_a_chart_is_a_reference_or_a_path(
+    config: dict[str, Any], expected_name: str | None
+) -> None:
     chart = make_chart_reference(CONFIG.read(config))
-    assert (chart is None) == (pulled is None)
-    if chart is not None and pulled is not None:
-        assert chart.name.startswith(pulled)
+    assert (chart is None) == (expected_name is None)
+    if chart is not None and expected_name is not None:
+        assert chart.name.startswith(expected_name)
         assert "u:p" not in chart.name
 
 

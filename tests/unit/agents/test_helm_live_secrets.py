@@ -17,7 +17,7 @@ def test_a_secret_stays_hidden_if_the_chart_no_longer_uses_it(secret: str, rende
     assert "a: login PLACEHOLDER" in live
 
 
-def test_a_word_that_both_sides_have_is_not_taken_for_the_secret() -> None:
+def test_a_word_that_both_sides_have_is_not_mistaken_for_the_secret() -> None:
     live = f"{CONFIG_MAP % 'postgres:15'}\n---\n{SECRET}"
     for placeholders in ({}, {"PLACEHOLDER": MaskedSecret("postgres", "")}):
         assert "postgres:15" in mask_live_secrets(live, CONFIG_MAP % "postgres:16", placeholders)

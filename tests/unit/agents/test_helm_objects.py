@@ -18,11 +18,11 @@ IN_CRDS_FOLDER = f"---\n# Source: web/crds/all.yaml\n{CRD}metadata: {{name: a.te
 IN_CRDS_FOLDER += "metadata: {name: b.test}\nspec: {scope: Namespaced}\n"
 IN_TEMPLATES = f"---\n# Source: web/templates/crds/c.yaml\n{CRD}metadata: {{name: c.test}}\n"
 CHART = f"{IN_CRDS_FOLDER}{IN_TEMPLATES}spec: {{scope: Namespaced}}\n"
-CONTENT = ChartInfo("", {}, is_random=False, dependencies=(), vendored=frozenset())
-INPUTS = HelmInputs(Chart("web", Path("web"), None, CONTENT), "web", "shop", None, (), {})
+CHART_INFO = ChartInfo("", {}, is_random=False, dependencies=(), vendored=frozenset())
+INPUTS = HelmInputs(Chart("web", Path("web"), None, CHART_INFO), "web", "shop", None, (), {})
 
 
-def a_render(text: str) -> ChartRender:
+def make_render(text: str) -> ChartRender:
     return ChartRender(text, cache_key=text, inputs=INPUTS)
 
 
@@ -35,24 +35,23 @@ async def agent() -> AsyncIterator[HelmAgent]:
 async def compare(
     agent: HelmAgent, current: ChartRender | None, proposed: ChartRender | None
 ) -> KindResult:
-    context = make_context("helm", current=None, proposed=make_side({}))
-    return (await agent.compare_sides(current, proposed, context, frozenset())).results[0]
+    return (await compare_sides(agent, current, proposed)).results[0]
 
 
-def tags(result: KindResult) -> dict[str, tuple[str, tuple[str, ...]]]:
+def summarize_changes(result: KindResult) -> dict[str, tuple[str, tuple[str, ...]]]:
     return {change.name: (str(change.action), change.tags) for change in result.resources}
 
 
 async def test_an_upgrade_does_not_apply_changes_in_the_crds_folder(agent: HelmAgent) -> None:
     after = CHART.replace("scope: Namespaced", "scope: Cluster")
-    assert tags(await compare(agent, a_render(CHART), a_render(after))) == {
+    assert summarize_changes(await compare(agent, make_render(CHART), make_render(after))) == {
         "b.test": ("modify", ("recreate: spec.scope", "not applied by Helm")),
         "c.test": ("modify", ("recreate: spec.scope",)),
     }
 
 
 async def test_crds_of_the_folder_stay_when_the_release_is_removed(agent: HelmAgent) -> None:
-    assert tags(await compare(agent, a_render(CHART), None)) == {
+    assert summarize_changes(await compare(agent, make_render(CHART), None)) == {
         "a.test": ("delete", ("kept",)),
         "b.test": ("delete", ("kept",)),
         "c.test": ("delete", ()),
@@ -60,13 +59,13 @@ async def test_crds_of_the_folder_stay_when_the_release_is_removed(agent: HelmAg
 
 
 async def test_a_new_release_installs_the_crds_folder(agent: HelmAgent) -> None:
-    result = await compare(agent, None, a_render(CHART))
-    assert set(tags(result).values()) == {("add", ("new target",))}
+    result = await compare(agent, None, make_render(CHART))
+    assert set(summarize_changes(result).values()) == {("add", ("new target",))}
 
 
 async def test_the_crds_folder_is_not_compared_with_a_live_release(agent: HelmAgent) -> None:
     live = ChartRender(IN_TEMPLATES + "spec: {scope: Namespaced}\n")
-    assert tags(await compare(agent, live, a_render(CHART))) == {}
+    assert summarize_changes(await compare(agent, live, make_render(CHART))) == {}
 
 
 async def test_a_removed_hook_stays_in_the_cluster(agent: HelmAgent) -> None:
@@ -79,16 +78,16 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web}
 """
-    result = await compare(agent, a_render(objects), replace(a_render(""), name="chart"))
+    result = await compare(agent, make_render(objects), replace(make_render(""), name="chart"))
     assert [(change.kind, change.tags) for change in result.resources] == [
         ("ConfigMap", ("hook: test", "kept")),
         ("Deployment", ()),
     ]
 
 
-LAMP = f"{CRD}metadata: {{name: lamps.acme.test%s}}\nspec: {{scope: Namespaced}}\n"
+LAMP_CRD = f"{CRD}metadata: {{name: lamps.acme.test%s}}\nspec: {{scope: Namespaced}}\n"
 KEEP = ", annotations: {helm.sh/resource-policy: keep}"
-SETTINGS = """\
+CONFIG_MAP = """\
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: settings, annotations: {%s}}
@@ -96,16 +95,16 @@ data: {a: "1"}
 """
 
 
-def in_file(path: str, text: str) -> ChartRender:
+def render_file(path: str, text: str) -> ChartRender:
     """Render another object as well, so that the chart is never empty."""
     other = (
         "---\n# Source: web/templates/a.yaml\napiVersion: v1\nkind: Service\nmetadata: {name: a}\n"
     )
-    return a_render(f"---\n# Source: web/{path}\n{text}{other}")
+    return make_render(f"---\n# Source: web/{path}\n{text}{other}")
 
 
 async def compare_sides(
-    agent: HelmAgent, current: ChartRender, proposed: ChartRender
+    agent: HelmAgent, current: ChartRender | None, proposed: ChartRender | None
 ) -> TargetDiff:
     context = make_context("helm", current=None, proposed=make_side({}))
     return await agent.compare_sides(current, proposed, context, frozenset())
@@ -113,20 +112,26 @@ async def compare_sides(
 
 async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(agent: HelmAgent) -> None:
     moved = await compare_sides(
-        agent, in_file("templates/lamp.yaml", LAMP % ""), in_file("crds/lamp.yaml", LAMP % "")
+        agent,
+        render_file("templates/lamp.yaml", LAMP_CRD % ""),
+        render_file("crds/lamp.yaml", LAMP_CRD % ""),
     )
-    assert tags(moved.results[0]) == {"lamps.acme.test": ("delete", ())}
+    assert summarize_changes(moved.results[0]) == {"lamps.acme.test": ("delete", ())}
     assert "deleting lamps.acme.test also deletes all its custom resources" in moved.warnings
     annotated = await compare_sides(
-        agent, in_file("templates/lamp.yaml", LAMP % KEEP), in_file("crds/lamp.yaml", LAMP % KEEP)
+        agent,
+        render_file("templates/lamp.yaml", LAMP_CRD % KEEP),
+        render_file("crds/lamp.yaml", LAMP_CRD % KEEP),
     )
-    assert tags(annotated.results[0]) == {"lamps.acme.test": ("delete", ("kept",))}
+    assert summarize_changes(annotated.results[0]) == {"lamps.acme.test": ("delete", ("kept",))}
     assert annotated.warnings == ()
 
 
 async def test_a_crd_that_enters_the_release_may_block_the_upgrade(agent: HelmAgent) -> None:
     moved = await compare_sides(
-        agent, in_file("crds/lamp.yaml", LAMP % ""), in_file("templates/lamp.yaml", LAMP % "")
+        agent,
+        render_file("crds/lamp.yaml", LAMP_CRD % ""),
+        render_file("templates/lamp.yaml", LAMP_CRD % ""),
     )
     assert moved.results[0].has_changes is True
     assert "refuses the upgrade if CustomResourceDefinition/lamps.acme.test" in moved.warnings[0]
@@ -153,7 +158,9 @@ async def test_a_crd_that_enters_the_release_may_block_the_upgrade(agent: HelmAg
 async def test_an_object_that_becomes_a_hook_is_deleted_unless_something_creates_it_again(
     agent: HelmAgent, before: str, after: str, action: str
 ) -> None:
-    sides = (in_file("templates/s.yaml", SETTINGS % annotations) for annotations in (before, after))
+    sides = (
+        render_file("templates/s.yaml", CONFIG_MAP % annotations) for annotations in (before, after)
+    )
     (change,) = (await compare_sides(agent, *sides)).results[0].resources
     assert (change.name, str(change.action)) == ("settings", action)
     assert KEPT_TAG not in change.tags
@@ -164,10 +171,10 @@ async def test_a_keep_annotation_protects_an_object_that_becomes_a_hook_of_anoth
 ) -> None:
     keep = "helm.sh/resource-policy: keep"
     sides = (
-        in_file("templates/s.yaml", SETTINGS % annotations)
+        render_file("templates/s.yaml", CONFIG_MAP % annotations)
         for annotations in (keep, "helm.sh/hook: test")
     )
-    assert tags((await compare_sides(agent, *sides)).results[0]) == {
+    assert summarize_changes((await compare_sides(agent, *sides)).results[0]) == {
         "settings": ("delete", (KEPT_TAG,))
     }
 
@@ -188,38 +195,42 @@ async def test_only_the_annotation_that_helm_reads_keeps_an_object(
 ) -> None:
     result = await compare(
         agent,
-        in_file("templates/s.yaml", SETTINGS % annotation),
-        in_file("templates/s.yaml", "") if is_upgrade else None,
+        render_file("templates/s.yaml", CONFIG_MAP % annotation),
+        render_file("templates/s.yaml", "") if is_upgrade else None,
     )
-    assert tags(result)["settings"] == ("delete", (KEPT_TAG,) if is_kept else ())
+    assert summarize_changes(result)["settings"] == ("delete", (KEPT_TAG,) if is_kept else ())
 
 
 async def test_an_object_that_becomes_a_hook_is_found_if_only_one_side_names_its_namespace(
     agent: HelmAgent,
 ) -> None:
-    before = (SETTINGS % "").replace("{name: settings", "{namespace: shop, name: settings")
-    after = SETTINGS % "helm.sh/hook: pre-upgrade"
+    before = (CONFIG_MAP % "").replace("{name: settings", "{namespace: shop, name: settings")
+    after = CONFIG_MAP % "helm.sh/hook: pre-upgrade"
     sides = (
-        replace(in_file("templates/s.yaml", text), namespace="shop") for text in (before, after)
+        replace(render_file("templates/s.yaml", text), namespace="shop") for text in (before, after)
     )
-    assert tags((await compare_sides(agent, *sides)).results[0]) == {"settings": ("delete", ())}
+    assert summarize_changes((await compare_sides(agent, *sides)).results[0]) == {
+        "settings": ("delete", ())
+    }
 
 
 async def test_a_hook_with_the_name_of_an_ordinary_object_is_an_add(agent: HelmAgent) -> None:
-    ordinary, hook = SETTINGS % "", SETTINGS % "helm.sh/hook: pre-upgrade"
+    ordinary, hook = CONFIG_MAP % "", CONFIG_MAP % "helm.sh/hook: pre-upgrade"
     added = await compare_sides(
         agent,
-        in_file("templates/s.yaml", ordinary),
-        in_file("templates/s.yaml", f"{ordinary}---\n{hook}"),
+        render_file("templates/s.yaml", ordinary),
+        render_file("templates/s.yaml", f"{ordinary}---\n{hook}"),
     )
-    assert tags(added.results[0]) == {"settings": ("add", ("hook: pre-upgrade",))}
+    assert summarize_changes(added.results[0]) == {"settings": ("add", ("hook: pre-upgrade",))}
     assert added.warnings == ()
 
 
 async def test_a_crd_that_becomes_a_hook_is_deleted_or_blocks_the_upgrade(agent: HelmAgent) -> None:
-    hook = LAMP % ", annotations: {helm.sh/hook: pre-upgrade}"
+    hook = LAMP_CRD % ", annotations: {helm.sh/hook: pre-upgrade}"
     blocked = await compare_sides(
-        agent, in_file("templates/lamp.yaml", LAMP % ""), in_file("templates/lamp.yaml", hook)
+        agent,
+        render_file("templates/lamp.yaml", LAMP_CRD % ""),
+        render_file("templates/lamp.yaml", hook),
     )
     assert [change.action for change in blocked.results[0].resources] == ["delete"]
     assert any("so the upgrade fails" in warning for warning in blocked.warnings)
@@ -232,25 +243,26 @@ async def test_a_hook_that_enters_the_release_may_block_the_upgrade(
     hook = f"helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: '{policy}'"
     moved = await compare_sides(
         agent,
-        in_file("templates/s.yaml", SETTINGS % hook),
-        in_file("templates/s.yaml", SETTINGS % ""),
+        render_file("templates/s.yaml", CONFIG_MAP % hook),
+        render_file("templates/s.yaml", CONFIG_MAP % ""),
     )
-    assert tags(moved.results[0]) == {"settings": ("add", ())}
+    assert summarize_changes(moved.results[0]) == {"settings": ("add", ())}
     assert any("refuses the upgrade" in warning for warning in moved.warnings) is is_blocked
 
 
 async def test_a_crd_in_both_folders_belongs_to_the_release(agent: HelmAgent) -> None:
     copy = IN_TEMPLATES.replace("templates/", "")
-    both = a_render(copy + IN_TEMPLATES)
-    assert tags(await compare(agent, both, a_render(copy))) == {"c.test": ("delete", ())}
-    edited = a_render(f"{copy}{IN_TEMPLATES}spec: {{conversion: {{strategy: Webhook}}}}\n")
-    assert tags(await compare(agent, both, edited)) == {"c.test": ("modify", ())}
+    both = make_render(copy + IN_TEMPLATES)
+    assert summarize_changes(await compare(agent, both, make_render(copy))) == {
+        "c.test": ("delete", ())
+    }
+    edited = make_render(f"{copy}{IN_TEMPLATES}spec: {{conversion: {{strategy: Webhook}}}}\n")
+    assert summarize_changes(await compare(agent, both, edited)) == {"c.test": ("modify", ())}
 
 
 async def test_another_release_with_the_same_objects_is_a_change(agent: HelmAgent) -> None:
-    renamed = replace(a_render(CHART), inputs=replace(INPUTS, release_name="store"))
-    context = make_context("helm", current=None, proposed=make_side({}))
-    diff = await agent.compare_sides(a_render(CHART), renamed, context, frozenset())
+    renamed = replace(make_render(CHART), inputs=replace(INPUTS, release_name="store"))
+    diff = await compare_sides(agent, make_render(CHART), renamed)
     assert diff.results[0].has_changes
     assert "the release changes from shop/web to shop/store" in diff.warnings[0]
 
@@ -259,12 +271,14 @@ async def test_another_release_with_the_same_objects_is_a_change(agent: HelmAgen
 async def test_a_volume_that_becomes_a_hook_ranks_as_data_loss(
     agent: HelmAgent, phase: str
 ) -> None:
-    volume = SETTINGS.replace("ConfigMap", "PersistentVolumeClaim")
-    sides = (in_file("templates/s.yaml", volume % text) for text in ("", f"helm.sh/hook: {phase}"))
+    volume = CONFIG_MAP.replace("ConfigMap", "PersistentVolumeClaim")
+    sides = (
+        render_file("templates/s.yaml", volume % text) for text in ("", f"helm.sh/hook: {phase}")
+    )
     (change,) = (await compare_sides(agent, *sides)).results[0].resources
     assert (change.impact, change.summary) == (Impact.DATA_LOSS, "")
 
 
 async def test_only_the_crds_that_helm_deletes_rank_as_data_loss(agent: HelmAgent) -> None:
-    changes = (await compare(agent, a_render(CHART), None)).resources
+    changes = (await compare(agent, make_render(CHART), None)).resources
     assert [change.name for change in changes if change.impact is Impact.DATA_LOSS] == ["c.test"]

@@ -20,7 +20,7 @@ OLD, NEW = "(sensitive value)", "(sensitive value, changed)"
 HASH_KEY = Key(b"k" * 32, "key-1")
 
 
-def secrets_of(*manifests: str, names: SecretNames | None = None) -> Secrets:
+def make_secrets(*manifests: str, names: SecretNames | None = None) -> Secrets:
     secrets = Secrets(names or SecretNames())
     for manifest in manifests:
         collect_secrets(manifest, secrets)
@@ -72,11 +72,11 @@ stringData: {password: hunter2hunter2}
 
 
 def test_values_that_a_secret_contains_are_masked() -> None:
-    hides = secrets_of(SECRET, "")
+    secrets = make_secrets(SECRET, "")
     result = compare_values(
         {"user": "admin", "url": "postgres://x:hunter2hunter2@db", "on": True, "n": 1},
         {"user": "admin", "url": "postgres://x:other@db", "on": True, "n": 2},
-        hides,
+        secrets,
         HASH_KEY,
     )
     assert result.current == '"n": 1\n"on": true\nurl: postgres://x:***@db\nuser: admin\n'
@@ -84,31 +84,31 @@ def test_values_that_a_secret_contains_are_masked() -> None:
 
 
 def test_the_content_hash_covers_the_real_values_and_the_key() -> None:
-    hides = secrets_of("kind: Secret\nstringData: {a: old-secret, b: new-secret}")
+    secrets = make_secrets("kind: Secret\nstringData: {a: old-secret, b: new-secret}")
     old, new = {"a": "old-secret"}, {"a": "new-secret"}
-    first = compare_values(old, new, hides, HASH_KEY)
-    assert first.content_hash == compare_values(None, new, hides, HASH_KEY).content_hash
-    assert first.content_hash != compare_values(old, old, hides, HASH_KEY).content_hash
-    assert first.content_hash != compare_values(old, new, hides, Key(b"o" * 32)).content_hash
+    first = compare_values(old, new, secrets, HASH_KEY)
+    assert first.content_hash == compare_values(None, new, secrets, HASH_KEY).content_hash
+    assert first.content_hash != compare_values(old, old, secrets, HASH_KEY).content_hash
+    assert first.content_hash != compare_values(old, new, secrets, Key(b"o" * 32)).content_hash
     assert first.plan_key_id == "key-1"
 
 
 def test_only_a_changed_secret_is_a_change() -> None:
-    hides = secrets_of("kind: Secret\nstringData: {a: old-secret, b: new-secret}")
-    changed = compare_values({"a": "old-secret"}, {"a": "new-secret"}, hides, HASH_KEY)
+    secrets = make_secrets("kind: Secret\nstringData: {a: old-secret, b: new-secret}")
+    changed = compare_values({"a": "old-secret"}, {"a": "new-secret"}, secrets, HASH_KEY)
     assert changed.has_changes is True
     assert (changed.current, changed.proposed) == (f"a: {OLD}\n", f"a: {NEW}\n")
     assert (
-        compare_values({"a": "old-secret"}, {"a": "old-secret"}, hides, HASH_KEY).has_changes
+        compare_values({"a": "old-secret"}, {"a": "old-secret"}, secrets, HASH_KEY).has_changes
         is False
     )
 
 
 def test_values_are_masked_by_name_at_any_depth() -> None:
-    hides = secrets_of(names=SecretNames(mask=("*TOKEN*",)))
+    secrets = make_secrets(names=SecretNames(mask=("*TOKEN*",)))
     old = {"apiToken": "one", "nested": [{"tokens": {"a": "x", "on": True}}], "plain": "shown"}
     new = {**old, "apiToken": "two"}
-    result = compare_values(old, new, hides, HASH_KEY)
+    result = compare_values(old, new, secrets, HASH_KEY)
     assert f"apiToken: {OLD}" in result.current
     assert f"apiToken: {NEW}" in result.proposed
     assert f"a: {OLD}" in result.proposed
@@ -127,10 +127,10 @@ def test_values_are_masked_by_name_at_any_depth() -> None:
 )
 @pytest.mark.parametrize("password", ["s3cr3t-1", "s3c/r3t?1"])
 def test_a_part_of_a_secret_is_masked(content: str, password: str) -> None:
-    written = content.format(quote(password, safe=""))
-    manifest = json.dumps({"kind": "Secret", "stringData": {"config": written}})
+    text = content.format(quote(password, safe=""))
+    manifest = json.dumps({"kind": "Secret", "stringData": {"config": text}})
     values = {"db": {"pin": password, "host": "db", "user": "shop"}}
-    result = compare_values(values, values, secrets_of(manifest), HASH_KEY)
+    result = compare_values(values, values, make_secrets(manifest), HASH_KEY)
     assert result.proposed == f"db:\n  host: db\n  pin: {OLD}\n  user: shop\n"
 
 
@@ -145,7 +145,7 @@ def test_values_are_masked_if_their_key_means_a_password() -> None:
         "secret": "",
         "tokenUrl": "https://idp.example.test/oauth2",
     }
-    result = compare_values(None, values, secrets_of(), HASH_KEY)
+    result = compare_values(None, values, make_secrets(), HASH_KEY)
     assert result.proposed == (
         f"adminPassword: {OLD}\ndbPassword: ${{DB_PASSWORD}}\n"
         f"existingSecret: shop\nexternalSecrets:\n  refreshInterval: 1h\n"
@@ -163,7 +163,7 @@ def test_values_are_masked_if_their_key_means_a_password() -> None:
     ],
 )
 def test_a_value_that_looks_like_a_secret_is_masked(value: str) -> None:
-    result = compare_values({"a": value}, {"a": f"{value}2"}, secrets_of(), HASH_KEY)
+    result = compare_values({"a": value}, {"a": f"{value}2"}, make_secrets(), HASH_KEY)
     assert not [part for part in ("s3cr3t", "a1a1a1", "MIIabc") if part in repr(result)]
 
 

@@ -1,4 +1,4 @@
-"""Compare manifests as all agents do that render them."""
+"""The comparison of manifests that the Kubernetes agents share."""
 
 from collections.abc import AsyncIterator
 
@@ -25,8 +25,8 @@ spec: {replicas: 1}
 """
 AFTER = BEFORE.replace("replicas: 1", "replicas: 2").replace("-old", "-new")
 ONLY_REPLICAS = BEFORE.replace("replicas: 1", "replicas: 2")
-LEAK = "a secret is readable in ConfigMap/web; it is masked in this report"
-REPLICAS = IgnoreEntry(pointers=("/spec/replicas",), kind="Deployment")
+LEAK_WARNING = "a secret is readable in ConfigMap/web; it is masked in this report"
+IGNORE_REPLICAS = IgnoreEntry(pointers=("/spec/replicas",), kind="Deployment")
 
 
 @pytest.fixture
@@ -48,13 +48,14 @@ async def compare(
 async def test_by_default_only_secrets_are_hidden(tools: AgentTools) -> None:
     diff = await compare(tools, Manifests(BEFORE), Manifests(AFTER))
     assert [change.action for change in diff.result.resources] == [Action.MODIFY, Action.MODIFY]
-    assert (diff.result.suppressed, diff.warnings) == (0, (LEAK,))
+    assert (diff.result.suppressed, diff.warnings) == (0, (LEAK_WARNING,))
     assert SECRET not in repr(diff)
     assert "COLOR: red" in diff.result.proposed
 
 
 @pytest.mark.parametrize(
-    "entry", [REPLICAS, IgnoreEntry(names=("replicas",)), IgnoreEntry(jq=(".spec.replicas",))]
+    "entry",
+    [IGNORE_REPLICAS, IgnoreEntry(names=("replicas",)), IgnoreEntry(jq=(".spec.replicas",))],
 )
 async def test_an_ignored_difference_is_counted_but_is_no_change(
     tools: AgentTools, entry: IgnoreEntry
@@ -66,7 +67,7 @@ async def test_an_ignored_difference_is_counted_but_is_no_change(
 
 
 async def test_an_invalid_jq_expression_is_an_error_that_names_it(tools: AgentTools) -> None:
-    settings = CompareSettings((REPLICAS, IgnoreEntry(jq=(".a |",))))
+    settings = CompareSettings((IGNORE_REPLICAS, IgnoreEntry(jq=(".a |",))))
     with pytest.raises(AgentRejected, match=r"plan\.ignore\[1\]\.jq\[0\]"):
         await compare(tools, Manifests(BEFORE), Manifests(AFTER), settings)
 
@@ -116,15 +117,15 @@ async def test_random_values_are_no_change(tools: AgentTools) -> None:
     assert (await compare(tools, current, proposed)).result.has_changes is False
 
 
-HIDDEN = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\ndata: {key: ++++++++}\n"
+MASKED_SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\ndata: {key: ++++++++}\n"
 
 
 async def test_secrets_that_the_server_hides_are_equal_only_within_one_render(
     tools: AgentTools,
 ) -> None:
-    side = Manifests(HIDDEN)
+    side = Manifests(MASKED_SECRET)
     assert (await compare(tools, side, side)).result.has_changes is False
-    unknown = (await compare(tools, side, Manifests(HIDDEN))).result
+    unknown = (await compare(tools, side, Manifests(MASKED_SECRET))).result
     assert (unknown.has_changes, unknown.content_hash) == (None, "")
 
 

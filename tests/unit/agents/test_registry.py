@@ -13,7 +13,7 @@ from foretell.ports import Agent, AgentTools
 from foretell.testing.agents import agent_tools
 
 
-class Good(Agent):
+class GoodAgent(Agent):
     type = "good"
 
     def __init__(self, tools: AgentTools) -> None:
@@ -23,17 +23,17 @@ class Good(Agent):
         return Unsupported("never")
 
 
-class Explodes(Good):
+class FailingInitAgent(GoodAgent):
     def __init__(self, tools: AgentTools) -> None:
         raise RuntimeError("token=https://u:hunter2@example.test/ is gone")
 
 
-class NoAgent:
+class NotAnAgent:
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
 
 
-def point(name: str, value: str) -> EntryPoint:
+def make_entry_point(name: str, value: str) -> EntryPoint:
     return EntryPoint(name, f"{__name__}:{value}", GROUP)
 
 
@@ -43,13 +43,13 @@ async def tools() -> AsyncIterator[AgentTools]:
         yield tools
 
 
-def registry(tools: AgentTools, *points: EntryPoint) -> Registry:
-    return Registry(tools, points)
+def make_registry(tools: AgentTools, *entry_points: EntryPoint) -> Registry:
+    return Registry(tools, entry_points)
 
 
 async def test_an_agent_is_found_by_its_type(tools: AgentTools) -> None:
-    agents = registry(tools, point("good", "Good"))
-    assert isinstance(agents.find("good"), Good)
+    agents = make_registry(tools, make_entry_point("good", "GoodAgent"))
+    assert isinstance(agents.find("good"), GoodAgent)
     assert agents.list_types() == ["good"]
     assert agents.find("other") is None
     assert agents.list_problems() == {}
@@ -59,16 +59,19 @@ async def test_an_agent_is_found_by_its_type(tools: AgentTools) -> None:
     ("broken", "reason"),
     [
         (EntryPoint("bad", "no.such.module:Agent", GROUP), "ModuleNotFoundError"),
-        (point("bad", "Missing"), "AttributeError"),
-        (point("bad", "Explodes"), "RuntimeError: token=https://***@example.test/ is gone"),
-        (point("bad", "NoAgent"), "is not a subclass of foretell.ports.Agent"),
-        (point("bad", "Good"), "its type is 'good', but its entry point is 'bad'"),
+        (make_entry_point("bad", "Missing"), "AttributeError"),
+        (
+            make_entry_point("bad", "FailingInitAgent"),
+            "RuntimeError: token=https://***@example.test/ is gone",
+        ),
+        (make_entry_point("bad", "NotAnAgent"), "is not a subclass of foretell.ports.Agent"),
+        (make_entry_point("bad", "GoodAgent"), "its type is 'good', but its entry point is 'bad'"),
     ],
 )
 async def test_a_broken_agent_is_reported_and_the_others_work(
     tools: AgentTools, broken: EntryPoint, reason: str
 ) -> None:
-    agents = registry(tools, broken, point("good", "Good"))
+    agents = make_registry(tools, broken, make_entry_point("good", "GoodAgent"))
     assert agents.list_types() == ["good"]
     (problem,) = agents.list_problems().values()
     assert reason in problem
@@ -76,7 +79,9 @@ async def test_a_broken_agent_is_reported_and_the_others_work(
 
 
 async def test_a_second_agent_of_the_same_type_is_a_problem(tools: AgentTools) -> None:
-    agents = registry(tools, point("good", "Good"), EntryPoint("good", "zzz:Other", GROUP))
+    agents = make_registry(
+        tools, make_entry_point("good", "GoodAgent"), EntryPoint("good", "zzz:Other", GROUP)
+    )
     assert agents.list_types() == ["good"]
     assert list(agents.list_problems()) == ["good = zzz:Other"]
 
@@ -87,25 +92,28 @@ async def test_the_packages_own_agents_are_installed(tools: AgentTools) -> None:
     assert agents.list_problems() == {}
 
 
-class Holds(Good):
-    type = "holds"
+class ClosableAgent(GoodAgent):
+    type = "closable"
     closed = False
 
     async def close(self) -> None:
         self.closed = True
 
 
-class CannotLetGo(Good):
-    type = "cannot-let-go"
+class FailingCloseAgent(GoodAgent):
+    type = "cannot-close"
 
     async def close(self) -> None:
         raise RuntimeError("no")
 
 
 async def test_every_agent_is_closed_even_if_another_fails(tools: AgentTools) -> None:
-    points = (point("cannot-let-go", "CannotLetGo"), point("holds", "Holds"))
-    async with registry(tools, *points) as agents:
-        agent = agents.find("holds")
-        assert isinstance(agent, Holds)
+    entry_points = (
+        make_entry_point("cannot-close", "FailingCloseAgent"),
+        make_entry_point("closable", "ClosableAgent"),
+    )
+    async with make_registry(tools, *entry_points) as agents:
+        agent = agents.find("closable")
+        assert isinstance(agent, ClosableAgent)
         assert not agent.closed
     assert agent.closed

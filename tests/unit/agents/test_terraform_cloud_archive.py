@@ -13,7 +13,7 @@ from foretell.agents.terraform_cloud.archive import IgnoreRules, choose_archive_
 from foretell.domain.errors import AgentRejected
 
 
-def write(folder: Path, *names: str, mode: int = 0o644) -> Path:
+def write_files(folder: Path, *names: str, mode: int = 0o644) -> Path:
     for name in names:
         path = folder / name
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -22,18 +22,18 @@ def write(folder: Path, *names: str, mode: int = 0o644) -> Path:
     return folder
 
 
-def entries(content: bytes) -> list[tarfile.TarInfo]:
+def read_entries(content: bytes) -> list[tarfile.TarInfo]:
     with tarfile.open(fileobj=io.BytesIO(gzip.decompress(content))) as tar:
         return tar.getmembers()
 
 
-def names(folder: Path, root: str = "") -> list[str]:
-    return [entry.name for entry in entries(pack(folder, root).content)]
+def list_packed_files(folder: Path, root: str = "") -> list[str]:
+    return [entry.name for entry in read_entries(pack(folder, root).content)]
 
 
 def test_equal_folders_give_equal_archives(tmp_path: Path) -> None:
-    first = write(tmp_path / "one", "main.tf", "b/z.tf", "a.tf")
-    second = write(tmp_path / "two", "a.tf", "b/z.tf", "main.tf")
+    first = write_files(tmp_path / "one", "main.tf", "b/z.tf", "a.tf")
+    second = write_files(tmp_path / "two", "a.tf", "b/z.tf", "main.tf")
     for path in second.rglob("*.tf"):
         os.utime(path, (1, 1))
         path.chmod(0o444)
@@ -41,79 +41,77 @@ def test_equal_folders_give_equal_archives(tmp_path: Path) -> None:
 
 
 def test_entries_have_no_owner_or_time(tmp_path: Path) -> None:
-    write(tmp_path, "main.tf")
-    write(tmp_path, "run.sh", mode=0o755)
-    for entry in entries(pack(tmp_path, "").content):
+    write_files(tmp_path, "main.tf")
+    write_files(tmp_path, "run.sh", mode=0o755)
+    for entry in read_entries(pack(tmp_path, "").content):
         assert (entry.mtime, entry.uid, entry.gid, entry.uname, entry.gname) == (0, 0, 0, "", "")
-    assert [oct(entry.mode) for entry in entries(pack(tmp_path, "").content)] == [
+    assert [oct(entry.mode) for entry in read_entries(pack(tmp_path, "").content)] == [
         *("0o644", "0o755"),
     ]
 
 
 def test_a_changed_file_changes_the_archive(tmp_path: Path) -> None:
-    write(tmp_path, "main.tf")
+    write_files(tmp_path, "main.tf")
     before = pack(tmp_path, "").content
     (tmp_path / "main.tf").write_text("# changed\n")
     assert pack(tmp_path, "").content != before
 
 
 def test_long_and_non_ascii_names_are_kept(tmp_path: Path) -> None:
-    odd = ["ü/日本.tf", f"{'d' * 120}/{'f' * 120}.tf", "main.tf"]
-    write(tmp_path, *odd)
-    assert sorted(names(tmp_path)) == sorted(odd)
+    names = ["ü/日本.tf", f"{'d' * 120}/{'f' * 120}.tf", "main.tf"]
+    write_files(tmp_path, *names)
+    assert sorted(list_packed_files(tmp_path)) == sorted(names)
 
 
 def test_state_and_credentials_are_never_uploaded(tmp_path: Path) -> None:
     included = ["main.tf", "prod.auto.tfvars", "terraform.tfvars", ".terraform.lock.hcl"]
-    never = ["terraform.tfstate", "a/x.tfstate", "terraform.tfstate.backup", ".terraformrc"]
-    write(tmp_path, *included, *never, ".git/config", ".terraform/providers/x")
+    excluded = ["terraform.tfstate", "a/x.tfstate", "terraform.tfstate.backup", ".terraformrc"]
+    write_files(tmp_path, *included, *excluded, ".git/config", ".terraform/providers/x")
     (tmp_path / ".terraformignore").write_text("!terraform.tfstate\n!.terraformrc\n")
-    assert sorted(names(tmp_path)) == sorted([*included, ".terraformignore"])
+    assert sorted(list_packed_files(tmp_path)) == sorted([*included, ".terraformignore"])
 
 
 def test_downloaded_modules_are_uploaded(tmp_path: Path) -> None:
-    write(tmp_path, "main.tf", ".terraform/modules/m/main.tf", ".terraform/terraform.x")
-    assert names(tmp_path) == [".terraform/modules/m/main.tf", "main.tf"]
+    write_files(tmp_path, "main.tf", ".terraform/modules/m/main.tf", ".terraform/terraform.x")
+    assert list_packed_files(tmp_path) == [".terraform/modules/m/main.tf", "main.tf"]
 
 
 @pytest.mark.parametrize("target", ["../outside.tf", "/etc/passwd", "a/../../outside.tf"])
 def test_a_link_out_of_the_folder_is_refused_by_name(tmp_path: Path, target: str) -> None:
-    write(tmp_path, "outside.tf")
-    root = write(tmp_path / "root", "main.tf", "a/x.tf")
+    write_files(tmp_path, "outside.tf")
+    root = write_files(tmp_path / "root", "main.tf", "a/x.tf")
     (root / "link.tf").symlink_to(target)
     with pytest.raises(AgentRejected, match=r"link\.tf links to a file outside"):
         pack(root, "")
 
 
 def test_a_folder_that_links_to_the_outside_is_refused(tmp_path: Path) -> None:
-    write(tmp_path / "modules", "m.tf")
-    root = write(tmp_path / "root", "main.tf")
+    write_files(tmp_path / "modules", "m.tf")
+    root = write_files(tmp_path / "root", "main.tf")
     (root / "modules").symlink_to("../modules")
     with pytest.raises(AgentRejected, match="modules links to"):
         pack(tmp_path, "root")
     (root / ".terraformignore").write_text("modules\n")
-    assert names(tmp_path, "root") == [".terraformignore", "main.tf"]
+    assert list_packed_files(tmp_path, "root") == [".terraformignore", "main.tf"]
 
 
 def test_a_link_inside_stays_a_link(tmp_path: Path) -> None:
-    write(tmp_path, "main.tf", "real/x.tf")
+    write_files(tmp_path, "main.tf", "real/x.tf")
     (tmp_path / "alias").symlink_to("real")
-    (link,) = [entry for entry in entries(pack(tmp_path, "").content) if entry.issym()]
+    (link,) = [entry for entry in read_entries(pack(tmp_path, "").content) if entry.issym()]
     assert (link.name, link.linkname) == ("alias", "real")
 
 
 def test_circular_links_are_refused(tmp_path: Path) -> None:
-    write(tmp_path, "main.tf")
+    write_files(tmp_path, "main.tf")
     (tmp_path / "a").symlink_to("b")
     (tmp_path / "b").symlink_to("a")
     with pytest.raises(AgentRejected, match="a links to"):
         pack(tmp_path, "")
 
 
-def test_a_folder_without_a_configuration_is_refused(
-    tmp_path: Path,
-) -> None:
-    write(tmp_path, "docs/readme.md", "infra/main.tf", "infra/deep/readme.md")
+def test_a_folder_without_a_configuration_is_refused(tmp_path: Path) -> None:
+    write_files(tmp_path, "docs/readme.md", "infra/main.tf", "infra/deep/readme.md")
     for root, module in (("docs", ""), ("", ""), ("", "infra/deep"), ("infra", "deep")):
         with pytest.raises(AgentRejected, match="no Terraform files"):
             pack(tmp_path, root).check_module(module)
@@ -122,8 +120,8 @@ def test_a_folder_without_a_configuration_is_refused(
 
 
 def test_a_path_out_of_the_repository_is_refused(tmp_path: Path) -> None:
-    write(tmp_path, "main.tf")
-    tree = write(tmp_path / "tree", "main.tf")
+    write_files(tmp_path, "main.tf")
+    tree = write_files(tmp_path / "tree", "main.tf")
     with pytest.raises(AgentRejected, match="outside"):
         pack(tree, "..")
     with pytest.raises(AgentRejected, match="no folder"):
@@ -131,7 +129,7 @@ def test_a_path_out_of_the_repository_is_refused(tmp_path: Path) -> None:
 
 
 def test_the_size_of_an_archive_is_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    write(tmp_path, "main.tf")
+    write_files(tmp_path, "main.tf")
     (tmp_path / "large.bin").write_bytes(os.urandom(100_000))
     monkeypatch.setattr(archive_module, "MAX_BYTES", 50_000)
     with pytest.raises(AgentRejected, match=r"over 50,000 bytes packed.*terraformignore"):
@@ -139,7 +137,7 @@ def test_the_size_of_an_archive_is_limited(tmp_path: Path, monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize(
-    ("path", "working", "root"),
+    ("path", "working_dir", "root"),
     [
         ("infra", "", "infra"),
         ("", "", ""),
@@ -150,23 +148,23 @@ def test_the_size_of_an_archive_is_limited(tmp_path: Path, monkeypatch: pytest.M
     ],
 )
 def test_the_working_directory_is_relative_to_the_upload(
-    tmp_path: Path, path: str, working: str, root: str
+    tmp_path: Path, path: str, working_dir: str, root: str
 ) -> None:
-    write(tmp_path, "infra/main.tf", "infra/deep/main.tf")
-    assert choose_archive_root(tmp_path, path, working) == root
+    write_files(tmp_path, "infra/main.tf", "infra/deep/main.tf")
+    assert choose_archive_root(tmp_path, path, working_dir) == root
 
 
-@pytest.mark.parametrize(("path", "working"), [("infra", "other"), ("", "nowhere"), ("a", "b")])
+@pytest.mark.parametrize(("path", "working_dir"), [("infra", "other"), ("", "nowhere"), ("a", "b")])
 def test_contradictory_working_directories_are_an_error(
-    tmp_path: Path, path: str, working: str
+    tmp_path: Path, path: str, working_dir: str
 ) -> None:
-    write(tmp_path, "infra/main.tf", "other/main.tf")
+    write_files(tmp_path, "infra/main.tf", "other/main.tf")
     with pytest.raises(AgentRejected, match="working directory"):
-        choose_archive_root(tmp_path, path, working)
+        choose_archive_root(tmp_path, path, working_dir)
 
 
 @pytest.mark.parametrize(
-    ("rule", "path", "out"),
+    ("rule", "path", "is_excluded"),
     [
         ("*.md", "a/b/readme.md", True),
         ("*.md", "readme.mdx", False),
@@ -192,8 +190,8 @@ def test_contradictory_working_directories_are_an_error(
         ("*", "any/thing", True),
     ],
 )
-def test_ignored_files_are_left_out(rule: str, path: str, out: bool) -> None:
-    assert IgnoreRules([rule]).is_excluded(path) is out
+def test_ignored_files_are_left_out(rule: str, path: str, is_excluded: bool) -> None:
+    assert IgnoreRules([rule]).is_excluded(path) is is_excluded
 
 
 def test_the_last_matching_rule_counts() -> None:

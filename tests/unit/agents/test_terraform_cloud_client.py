@@ -34,7 +34,7 @@ from foretell.kit.http import Response
 from foretell.testing.agents import FakeRateLimiter
 
 
-def run_of(status: str, **attributes: Any) -> Any:
+def make_run(status: str, **attributes: Any) -> Any:
     return parse_run(Resource({"id": "run-1", "attributes": {"status": status, **attributes}}), {})
 
 
@@ -60,8 +60,8 @@ def run_of(status: str, **attributes: Any) -> Any:
     ],
 )
 def test_each_status_has_a_stage(status: str, stage: Stage) -> None:
-    assert run_of(status).stage is stage
-    assert run_of(status).ended is (stage in TERMINAL_STAGES or status == "applied")
+    assert make_run(status).stage is stage
+    assert make_run(status).ended is (stage in TERMINAL_STAGES or status == "applied")
 
 
 @pytest.mark.parametrize("content", [None, [], {}, {"attributes": 1, "relationships": []}])
@@ -85,7 +85,7 @@ def test_the_invocation_is_found_in_the_message_of_a_run() -> None:
         assert parse_invocation_id(foreign, "me") is None
 
 
-def answer(status: int, body: Any, **headers: str) -> Response:
+def make_response(status: int, body: Any, **headers: str) -> Response:
     content = body if isinstance(body, bytes) else json.dumps(body).encode()
     return Response(status, {name.replace("_", "-"): v for name, v in headers.items()}, content)
 
@@ -110,12 +110,12 @@ def answer(status: int, body: Any, **headers: str) -> Response:
     ],
 )
 def test_three_shapes_of_errors_are_read(body: Any, message: str) -> None:
-    assert message in read_error(answer(422, body))
-    assert "abcdefgh" not in read_error(answer(422, body))
+    assert message in read_error(make_response(422, body))
+    assert "abcdefgh" not in read_error(make_response(422, body))
 
 
 @pytest.mark.parametrize(
-    ("status", "kind", "message"),
+    ("status", "error_type", "message"),
     [
         (401, AgentRejected, "wrong, expired or revoked"),
         (403, AgentRejected, "lacks a permission"),
@@ -127,10 +127,10 @@ def test_three_shapes_of_errors_are_read(body: Any, message: str) -> None:
     ],
 )
 def test_errors_are_retryable_or_not_by_their_status(
-    status: int, kind: type[Exception], message: str
+    status: int, error_type: type[Exception], message: str
 ) -> None:
-    error = make_api_error(answer(status, {"errors": ["x"]}), "making a run", "the hint")
-    assert isinstance(error, kind)
+    error = make_api_error(make_response(status, {"errors": ["x"]}), "making a run", "the hint")
+    assert isinstance(error, error_type)
     assert error.message.startswith("making a run: ")
     assert message in error.message
 
@@ -139,13 +139,15 @@ async def test_the_rate_follows_the_headers() -> None:
     rate_limiter = FakeRateLimiter()
     rate_limit = RateLimit(rate_limiter, "h", "id")
     assert await rate_limit.apply_headers(
-        answer(200, {}, x_ratelimit_limit="10", x_ratelimit_remaining="3")
+        make_response(200, {}, x_ratelimit_limit="10", x_ratelimit_remaining="3")
     ) == (timedelta(0))
     assert rate_limit.per_second == pytest.approx(9.7)
-    await rate_limit.apply_headers(answer(200, {}, x_ratelimit_limit="0"))
+    await rate_limit.apply_headers(make_response(200, {}, x_ratelimit_limit="0"))
     assert rate_limit.per_second > 30
     delay = await rate_limit.apply_headers(
-        answer(200, {}, x_ratelimit_limit="30", x_ratelimit_remaining="0", x_ratelimit_reset="0.4")
+        make_response(
+            200, {}, x_ratelimit_limit="30", x_ratelimit_remaining="0", x_ratelimit_reset="0.4"
+        )
     )
     assert delay == timedelta(seconds=0.4)
     assert list(rate_limiter.pauses.values()) == [delay]
@@ -163,10 +165,10 @@ async def test_the_rate_follows_the_headers() -> None:
     ],
 )
 async def test_a_429_pauses_for_the_requested_time(headers: dict[str, str], seconds: float) -> None:
-    wait_for = await RateLimit(FakeRateLimiter(), "h", "t").apply_headers(
-        answer(429, {}, **headers)
+    delay = await RateLimit(FakeRateLimiter(), "h", "t").apply_headers(
+        make_response(429, {}, **headers)
     )
-    assert wait_for == timedelta(seconds=seconds)
+    assert delay == timedelta(seconds=seconds)
 
 
 async def test_lists_of_runs_have_their_own_rate() -> None:
@@ -185,7 +187,7 @@ def test_each_token_has_one_budget_for_all_workers() -> None:
     assert RateLimit(FakeRateLimiter(), "h", "a").name in names
 
 
-def test_pauses_grow_to_a_limit_with_random_differences() -> None:
+def test_poll_delays_grow_to_a_limit_with_jitter() -> None:
     queued = [choose_poll_delay(n, queued=True) for n in range(30)]
     assert max(queued) <= timedelta(seconds=12)
     assert min(queued) >= timedelta(seconds=0.8)
@@ -211,27 +213,28 @@ def test_states_of_other_versions_can_be_read() -> None:
     assert compute_time_since("", now) == timedelta(0)
 
 
-class Told:
+class FakeClient:
     """A client that returns one document for every call, and another one for outcomes."""
 
     def __init__(self, document: Any, status: int = 200, outcomes: Any = None) -> None:
-        self._answer = answer(status, document)
-        self._outcomes = answer(200 if outcomes else 404, outcomes or {})
-        self.asked: list[str] = []
+        self._response = make_response(status, document)
+        self._outcomes = make_response(200 if outcomes else 404, outcomes or {})
+        self.paths: list[str] = []
 
     async def request(self, method: str, path: str, **_: Any) -> Response:
-        self.asked.append(path)
-        return self._outcomes if path.endswith("/policy-set-outcomes") else self._answer
+        self.paths.append(path)
+        return self._outcomes if path.endswith("/policy-set-outcomes") else self._response
 
 
-def evaluated_run(name: str) -> Any:
+def make_evaluated_run(name: str) -> Any:
     return parse_run(Resource({"id": "r", "relationships": {name: {"data": [{"id": "1"}]}}}), {})
 
 
-async def evaluations(
+async def describe_evaluations(
     name: str, document: Any, status: int = 200, outcomes: Any = None
 ) -> list[str]:
-    evaluations = await read_evaluations(Told(document, status, outcomes), evaluated_run(name))  # type: ignore[arg-type]
+    client = FakeClient(document, status, outcomes)
+    evaluations = await read_evaluations(client, make_evaluated_run(name))  # type: ignore[arg-type]
     return [str(evaluation) for evaluation in evaluations]
 
 
@@ -261,7 +264,9 @@ async def test_policy_checks_and_tasks_are_named_with_their_enforcement_level() 
             "result-count": {"mandatory-failed": 1, "advisory-failed": 0, "passed": 3},
         },
     }
-    assert await evaluations("task-stages", {"data": [stage], "included": [task, policies]}) == [
+    assert await describe_evaluations(
+        "task-stages", {"data": [stage], "included": [task, policies]}
+    ) == [
         "post plan task scan failed (advisory)",
         "opa policies failed (1 mandatory failed)",
     ]
@@ -269,23 +274,27 @@ async def test_policy_checks_and_tasks_are_named_with_their_enforcement_level() 
         {"policy_name": "no-public-bucket", "status": "failed"},
         {"policy_name": "tags", "status": "passed"},
     ]
-    named = {"data": [{"attributes": {"outcomes": outcomes}}]}
+    outcome_list = {"data": [{"attributes": {"outcomes": outcomes}}]}
     document = {"data": [stage], "included": [task, policies]}
-    assert (await evaluations("task-stages", document, outcomes=named))[1] == (
+    assert (await describe_evaluations("task-stages", document, outcomes=outcome_list))[1] == (
         "opa policies failed (1 mandatory failed: no-public-bucket)"
     )
 
 
 async def test_checks_that_did_not_run_are_left_out() -> None:
     document = {"data": [{"attributes": {"status": "unreachable", "scope": "organization"}}]}
-    client = Told(document)
-    assert await read_evaluations(client, evaluated_run("policy-checks")) == ()  # type: ignore[arg-type]
-    assert client.asked == ["runs/r/policy-checks"]
+    client = FakeClient(document)
+    assert await read_evaluations(client, make_evaluated_run("policy-checks")) == ()  # type: ignore[arg-type]
+    assert client.paths == ["runs/r/policy-checks"]
 
 
 async def test_unreadable_policy_results_are_noted() -> None:
-    assert await evaluations("policy-checks", {}, 404) == ["policy check unreadable (status 404)"]
-    assert await evaluations("tf-policy-evaluations", b"<html>") == ["policy evaluation unreadable"]
+    assert await describe_evaluations("policy-checks", {}, 404) == [
+        "policy check unreadable (status 404)"
+    ]
+    assert await describe_evaluations("tf-policy-evaluations", b"<html>") == [
+        "policy evaluation unreadable"
+    ]
 
 
 ANY_JSON = st.recursive(
@@ -307,15 +316,15 @@ ANY_JSON = st.recursive(
 @given(document=ANY_JSON)
 async def test_unexpected_responses_are_handled(document: Any) -> None:
     for name in ("policy-checks", "task-stages", "tf-policy-evaluations"):
-        await evaluations(name, document)
+        await describe_evaluations(name, document)
     run = parse_document({"data": document, "included": document})
     assert parse_run(run.first, run.included).id is not None
 
 
 def test_failed_and_unknown_checks_count_as_failed() -> None:
     failed = [
-        word
-        for word in ("passed", "overridden", "pending", "failed", "hard_failed", "new")
-        if Evaluation("x", word).failed
+        status
+        for status in ("passed", "overridden", "pending", "failed", "hard_failed", "new")
+        if Evaluation("x", status).failed
     ]
     assert failed == ["failed", "hard_failed", "new"]

@@ -7,23 +7,23 @@ import pytest
 from foretell.agents.terraform_cloud.config import CONFIG, ORGANIZATION_CONFIG
 from foretell.domain.errors import AgentRejected
 
-GOOD: dict[str, Any] = {
+VALID_CONFIG: dict[str, Any] = {
     "organization": "acme",
     "token": "tok-canary",
     "template": {"workspace": "web-production", "variables": {"a": 1}},
     "repository": {"url": "https://git.example.com/acme/infra.git", "path": "infra"},
 }
-UNREVEALED = {**GOOD, "token": {"env": "TOKEN"}}
+UNRESOLVED_CONFIG = {**VALID_CONFIG, "token": {"env": "TOKEN"}}
 
 
 def test_all_keys_are_read() -> None:
-    more = {
+    overrides = {
         "address": "https://tfe.example.com/",
         "queueTimeout": "5m",
         "runTimeout": "1h",
         "planKey": "k" * 32,
     }
-    config = CONFIG.read({**GOOD, **more})
+    config = CONFIG.read({**VALID_CONFIG, **overrides})
     assert config.address == "https://tfe.example.com"
     assert config.queue_timeout.total_seconds() == 300
     assert "canary" not in repr(config)
@@ -53,29 +53,29 @@ def test_all_keys_are_read() -> None:
 )
 def test_a_wrong_key_is_named_without_secrets(change: dict[str, Any], message: str) -> None:
     with pytest.raises(AgentRejected) as caught:
-        CONFIG.read({**GOOD, **change})
+        CONFIG.read({**VALID_CONFIG, **change})
     assert message in caught.value.message
     assert "canary" not in caught.value.message
 
 
 def test_plain_http_is_only_allowed_for_this_machine() -> None:
     for address in ("http://127.0.0.1:8080", "http://localhost:9", "http://[::1]:9"):
-        assert CONFIG.read({**GOOD, "address": address}).address == address
+        assert CONFIG.read({**VALID_CONFIG, "address": address}).address == address
 
 
 @pytest.mark.parametrize("key", ["token", "planKey"])
 def test_a_secret_is_a_reference(key: str) -> None:
     with pytest.raises(AgentRejected, match=f"{key}: expected a reference"):
-        CONFIG.check_references({**UNREVEALED, key: "canary-" * 6})
+        CONFIG.check_references({**UNRESOLVED_CONFIG, key: "canary-" * 6})
     assert [
-        error.field for error in CONFIG.find_errors({**UNREVEALED, key: "x"}, partial=False)
+        error.field for error in CONFIG.find_errors({**UNRESOLVED_CONFIG, key: "x"}, partial=False)
     ] == [key]
 
 
 def test_the_token_of_a_repository_is_a_reference() -> None:
-    config = {**UNREVEALED, "repository": {"url": "x", "token": "canary"}}
-    (wrong,) = CONFIG.find_errors(config, partial=False)
-    assert (wrong.field, "reference" in wrong.message) == ("repository.token", True)
+    config = {**UNRESOLVED_CONFIG, "repository": {"url": "x", "token": "canary"}}
+    (error,) = CONFIG.find_errors(config, partial=False)
+    assert (error.field, "reference" in error.message) == ("repository.token", True)
     config["repository"]["token"] = {"env": "GIT"}
     assert CONFIG.find_errors(config, partial=False) == []
 
@@ -102,7 +102,7 @@ def test_a_layer_can_be_incomplete() -> None:
 
 
 def test_a_sweep_needs_only_address_and_token() -> None:
-    access = ORGANIZATION_CONFIG.read({**GOOD, "template": {"workspace": "{{ x }}"}})
+    access = ORGANIZATION_CONFIG.read({**VALID_CONFIG, "template": {"workspace": "{{ x }}"}})
     assert (access.organization, access.address) == ("acme", "https://app.terraform.io")
     with pytest.raises(AgentRejected, match="organization"):
-        ORGANIZATION_CONFIG.read({**GOOD, "organization": "{{ x }}"})
+        ORGANIZATION_CONFIG.read({**VALID_CONFIG, "organization": "{{ x }}"})

@@ -15,17 +15,17 @@ from foretell.formats.secrets.names import SecretNames
 SECRETS = InvocationSecrets(frozenset({"S3cr3t-Value-42"}), Key(b"k" * 32))
 
 
-def lines(*events: dict[str, Any]) -> bytes:
+def make_log(*events: dict[str, Any]) -> bytes:
     return b"\x02" + b"\n".join(json.dumps(event).encode() for event in events) + b"\n\x03"
 
 
-def planned(action: str, address: str = "x.a") -> dict[str, Any]:
+def make_change_event(action: str, address: str = "x.a") -> dict[str, Any]:
     resource = {"addr": address, "resource_type": "x"}
     return {"type": "planned_change", "change": {"resource": resource, "action": action}}
 
 
 def test_the_action_remove_means_forget() -> None:
-    log = parse_plan_log(lines(planned("remove")))
+    log = parse_plan_log(make_log(make_change_event("remove")))
     result = make_log_result(log, RunPlan("plan-1"), SECRETS).result
     (change,) = result.resources
     assert (change.action, change.tags) == (Action.NO_OP, ("remove",))
@@ -33,16 +33,17 @@ def test_the_action_remove_means_forget() -> None:
 
 
 def test_a_change_in_the_log_takes_precedence_over_the_server() -> None:
-    log = parse_plan_log(lines(planned("update")))
+    log = parse_plan_log(make_log(make_change_event("update")))
     assert make_log_result(log, RunPlan("p", has_changes=None), SECRETS).result.has_changes is True
 
 
-@pytest.mark.parametrize("says", [None, False, True])
-def test_without_a_change_in_the_log_the_server_decides(
-    says: bool | None,
-) -> None:
-    log = parse_plan_log(lines({"type": "change_summary", "changes": {"add": 0}}))
-    assert make_log_result(log, RunPlan("p", has_changes=says), SECRETS).result.has_changes is says
+@pytest.mark.parametrize("reported", [None, False, True])
+def test_without_a_change_in_the_log_the_server_decides(reported: bool | None) -> None:
+    log = parse_plan_log(make_log({"type": "change_summary", "changes": {"add": 0}}))
+    assert (
+        make_log_result(log, RunPlan("p", has_changes=reported), SECRETS).result.has_changes
+        is reported
+    )
 
 
 def test_missing_counts_are_unknown() -> None:
@@ -54,22 +55,24 @@ def test_missing_counts_are_unknown() -> None:
 
 def test_an_output_alone_is_a_change() -> None:
     outputs = {"a": {"action": "update"}, "b": {"action": "noop"}, "c": {}}
-    log = parse_plan_log(lines({"type": "outputs", "outputs": outputs}))
+    log = parse_plan_log(make_log({"type": "outputs", "outputs": outputs}))
     assert log.outputs == 1
     assert make_log_result(log, RunPlan("p"), SECRETS).result.has_changes is True
 
 
 def test_a_read_and_a_no_op_are_no_changes() -> None:
-    assert parse_plan_log(lines(planned("read"), planned("noop"))).changes == ()
+    assert (
+        parse_plan_log(make_log(make_change_event("read"), make_change_event("noop"))).changes == ()
+    )
 
 
 def test_secrets_in_addresses_are_masked() -> None:
-    log = parse_plan_log(lines(planned("create", 'x.a["S3cr3t-Value-42"]')))
+    log = parse_plan_log(make_log(make_change_event("create", 'x.a["S3cr3t-Value-42"]')))
     assert "S3cr3t" not in repr(make_log_result(log, RunPlan("p"), SECRETS))
 
 
 def test_plain_lines_between_events_are_ignored() -> None:
-    content = b"Terraform v1\n" + lines(planned("delete")) + b"{broken\n[1]\n"
+    content = b"Terraform v1\n" + make_log(make_change_event("delete")) + b"{broken\n[1]\n"
     assert [change.action for change in parse_plan_log(content).changes] == ["delete"]
 
 
@@ -92,7 +95,7 @@ def test_only_errors_of_a_plain_text_log_are_shown_without_colors() -> None:
 )
 def test_values_with_secret_names_are_masked_in_errors(quoted: str) -> None:
     event = {"type": "diagnostic", "diagnostic": {"severity": "error", "summary": quoted}}
-    for content in (lines(event), f"Error: Bad\n{quoted}\n".encode()):
+    for content in (make_log(event), f"Error: Bad\n{quoted}\n".encode()):
         assert "S3cr3t" not in parse_plan_log(content).describe_failure(SecretNames())
 
 
@@ -100,7 +103,7 @@ def test_diagnostics_are_shown_without_their_snippet() -> None:
     error = {"severity": "error", "summary": "Bad", "detail": "why", "snippet": {"code": "pw"}}
     warning = {"severity": "warning", "summary": "Hm"}
     events = [{"type": "diagnostic", "diagnostic": diagnostic} for diagnostic in (warning, error)]
-    assert parse_plan_log(lines(*events)).describe_failure(SecretNames()) == "Bad: why"
+    assert parse_plan_log(make_log(*events)).describe_failure(SecretNames()) == "Bad: why"
 
 
 @pytest.mark.parametrize(
@@ -116,7 +119,7 @@ def test_diagnostics_are_shown_without_their_snippet() -> None:
     ],
 )
 def test_invalid_events_are_ignored(event: dict[str, Any]) -> None:
-    log = parse_plan_log(lines(event))
+    log = parse_plan_log(make_log(event))
     assert (log.changes, log.errors, log.outputs) == ((), (), 0)
 
 

@@ -11,8 +11,8 @@ from foretell.formats.tfplan.hash import choose_plan_key
 from foretell.inventory.secrets import SecretResolver
 from foretell.testing.agents import make_context, make_side
 
-PERSON = None
-WHOLE: dict[str, Any] = {
+ALLOW_ALL = None
+FULL_CONFIG: dict[str, Any] = {
     "repository": {"url": "https://git.test/acme/infra.git", "path": "live/eu"},
     "binary": "tofu",
     "backendConfig": {"bucket": "b", "nested": {"x": [1]}},
@@ -25,7 +25,7 @@ WHOLE: dict[str, Any] = {
 
 
 def test_every_key_is_read() -> None:
-    config = CONFIG.read(WHOLE)
+    config = CONFIG.read(FULL_CONFIG)
     assert config.repository.path == "live/eu"
     assert config.timeout.total_seconds() == 300
     assert "kkk" not in repr(config)
@@ -37,7 +37,7 @@ def test_only_a_repository_is_needed() -> None:
 
 
 @pytest.mark.parametrize(
-    ("config", "says"),
+    ("config", "message"),
     [
         ({}, "repository: missing"),
         ({"repository": {"path": "x"}}, "repository.url: missing"),
@@ -55,38 +55,38 @@ def test_only_a_repository_is_needed() -> None:
         ({"varFiles": "x"}, "varFiles: expected a list"),
     ],
 )
-def test_a_wrong_key_is_named(config: dict[str, Any], says: str) -> None:
-    whole = config if config == {} else {"repository": {"url": "x"}, **config}
+def test_a_wrong_key_is_named(config: dict[str, Any], message: str) -> None:
+    merged = config if config == {} else {"repository": {"url": "x"}, **config}
     with pytest.raises(AgentRejected) as caught:
-        CONFIG.read(whole)
-    assert says in caught.value.message
+        CONFIG.read(merged)
+    assert message in caught.value.message
     assert "short" not in caught.value.message
 
 
 def test_an_inventory_is_checked_before_its_templates_are_rendered() -> None:
-    opened = {
-        **WHOLE,
+    templated = {
+        **FULL_CONFIG,
         "repository": {"url": "{{ x }}", "path": "{{ y }}"},
         "workspace": "{{ environment.name }}",
         "planKey": {"env": "KEY"},
         "env": {"env": "NO"},
     }
-    assert CONFIG.find_errors(opened, partial=False) == []
+    assert CONFIG.find_errors(templated, partial=False) == []
     assert CONFIG.find_errors({}, partial=True) == []
     assert [error.field for error in CONFIG.find_errors({}, partial=False)] == ["repository"]
-    (wrong,) = CONFIG.find_errors({"repository": {"url": "x", "ref": "{{ y }}"}}, partial=False)
-    assert wrong.field == "repository.ref"
+    (error,) = CONFIG.find_errors({"repository": {"url": "x", "ref": "{{ y }}"}}, partial=False)
+    assert error.field == "repository.ref"
 
 
 def test_a_plan_key_in_plain_text_is_refused() -> None:
-    assert [error.field for error in CONFIG.find_errors(WHOLE, partial=False)] == ["planKey"]
+    assert [error.field for error in CONFIG.find_errors(FULL_CONFIG, partial=False)] == ["planKey"]
     with pytest.raises(AgentRejected, match="planKey: expected a reference"):
-        CONFIG.check_references(WHOLE)
+        CONFIG.check_references(FULL_CONFIG)
 
 
 def test_passed_variables_are_secrets_unless_their_name_says_otherwise() -> None:
     environ = {"AWS_REGION": "eu-west-1", "DB": "s3cr3t", "SECRET_FILE": "x" * 9, "HOME": "/home/x"}
-    selected = select_env_variables(list(environ), SecretResolver(environ, None), PERSON)
+    selected = select_env_variables(list(environ), SecretResolver(environ, None), ALLOW_ALL)
     assert selected.variables == environ
     assert selected.secrets == {"s3cr3t"}
     assert "s3cr3t" not in repr(selected)
@@ -94,13 +94,13 @@ def test_passed_variables_are_secrets_unless_their_name_says_otherwise() -> None
 
 def test_a_missing_variable_is_named() -> None:
     with pytest.raises(AgentRejected, match="GONE"):
-        select_env_variables(["GONE"], SecretResolver({}, None), PERSON)
+        select_env_variables(["GONE"], SecretResolver({}, None), ALLOW_ALL)
 
 
 def test_foretells_own_variables_cannot_be_passed() -> None:
     with pytest.raises(AgentRejected, match="FORETELL_SECRET_KEY"):
         select_env_variables(
-            ["FORETELL_SECRET_KEY"], SecretResolver({"FORETELL_SECRET_KEY": "x"}, None), PERSON
+            ["FORETELL_SECRET_KEY"], SecretResolver({"FORETELL_SECRET_KEY": "x"}, None), ALLOW_ALL
         )
 
 
@@ -111,22 +111,26 @@ def test_a_server_passes_only_variables_in_its_setting() -> None:
         select_env_variables(["A", "B"], environ, ["A"])
 
 
-def _key(key: str | None, installation: bytes = bytes(32), **more: Any) -> Any:
-    side = make_side({}, **more)
+def _choose_key(key: str | None, installation: bytes = bytes(32), **overrides: Any) -> Any:
+    side = make_side({}, **overrides)
     return choose_plan_key(
         key, installation, make_context("terraform", current=None, proposed=side)
     )
 
 
 def test_a_derived_key_depends_on_target_and_installation() -> None:
-    keys = [_key(None), _key(None, b"x" * 32), _key(None, resource={"id": "r-2"})]
+    keys = [
+        _choose_key(None),
+        _choose_key(None, b"x" * 32),
+        _choose_key(None, resource={"id": "r-2"}),
+    ]
     assert len({key.secret for key in keys}) == len({key.id for key in keys}) == 3
-    assert _key(None) == _key(None)
+    assert _choose_key(None) == _choose_key(None)
     assert all(len(key.secret) == 32 for key in keys)
 
 
 def test_a_configured_key_is_the_same_for_all_targets() -> None:
-    first, second = _key("k" * 32), _key("k" * 32, resource={"id": "r-2"})
+    first, second = _choose_key("k" * 32), _choose_key("k" * 32, resource={"id": "r-2"})
     assert first == second
     assert first.secret == b"k" * 32
     assert "kkkk" not in repr(first)
@@ -134,4 +138,4 @@ def test_a_configured_key_is_the_same_for_all_targets() -> None:
 
 def test_a_short_key_is_refused() -> None:
     with pytest.raises(InvalidRequest):
-        _key(None, b"short")
+        _choose_key(None, b"short")

@@ -112,20 +112,18 @@ async def test_providers_are_downloaded_once_and_shared_read_only(
         assert log == ["own", "shared"]
         own = [folder.data / "providers" for folder in (first, second)]
         assert [(folder / "provider").read_text() for folder in own] == ["binary"] * 2
-        (linked,) = [
-            folder.resolve() for folder in own if folder.is_symlink()
-        ]  # whoever came second
+        (linked,) = [folder.resolve() for folder in own if folder.is_symlink()]
     assert all(path.stat().st_mode & 0o222 == 0 for path in linked.rglob("*"))
     assert (linked / "provider").read_text() == "binary"
     remove(linked)
 
 
-@pytest.mark.parametrize("why", ["no lock file", "an incomplete one"])
+@pytest.mark.parametrize("reason", ["no lock file", "incomplete lock file"])
 async def test_providers_without_a_lock_file_are_not_shared(
-    tmp_path: Path, tree: Path, why: str
+    tmp_path: Path, tree: Path, reason: str
 ) -> None:
     providers, log, work = ProviderCache(tmp_path / "providers"), list[str](), tmp_path / "work"
-    if why == "no lock file":
+    if reason == "no lock file":
         (tree / "infra" / LOCK_FILE).unlink()
     with (
         create_working_directory(work, "1", tree, "infra") as first,

@@ -33,36 +33,38 @@ class TestContract(AgentContract):
     @pytest.fixture
     def case(self, tools: AgentTools) -> AgentCase:
         config = {"pendingRounds": 3, "size": 500}
-        answered = make_context(
+        valid = make_context(
             "test-runner", current=make_side(config, tag="v1"), proposed=make_side(config, tag="v2")
         )
-        refused = make_context("test-runner", current=None, proposed=make_side({"fail": True}))
-        return AgentCase(TestRunner(tools), answered, refused)
+        invalid = make_context("test-runner", current=None, proposed=make_side({"fail": True}))
+        return AgentCase(TestRunner(tools), valid, invalid)
 
 
-async def planned(tools: AgentTools, config: JsonObject, **sides: str | None) -> Outcome:
-    def side(name: str, tag: str) -> Side | None:
-        wanted = sides.get(name, tag)
-        return None if wanted is None else make_side(config, tag=wanted)
+async def run_plan(tools: AgentTools, config: JsonObject, **sides: str | None) -> Outcome:
+    def make_optional_side(name: str, tag: str) -> Side | None:
+        side_tag = sides.get(name, tag)
+        return None if side_tag is None else make_side(config, tag=side_tag)
 
     context = make_context(
-        "test-runner", current=side("current", "v1"), proposed=side("proposed", "v2")
+        "test-runner",
+        current=make_optional_side("current", "v1"),
+        proposed=make_optional_side("proposed", "v2"),
     )
     return await TestRunner(tools).plan(context, None)
 
 
-async def result(tools: AgentTools, config: JsonObject, **sides: str | None) -> KindResult:
-    outcome = await planned(tools, config, **sides)
+async def get_result(tools: AgentTools, config: JsonObject, **sides: str | None) -> KindResult:
+    outcome = await run_plan(tools, config, **sides)
     assert isinstance(outcome, Done)
-    (only,) = outcome.results
-    return only
+    (result,) = outcome.results
+    return result
 
 
 async def test_another_tag_is_a_change(tools: AgentTools) -> None:
-    changed = await result(tools, {})
+    changed = await get_result(tools, {})
     assert changed.has_changes is True
     assert (changed.additions, changed.deletions) == (1, 1)
-    assert (await result(tools, {}, proposed="v1")).has_changes is False
+    assert (await get_result(tools, {}, proposed="v1")).has_changes is False
 
 
 @pytest.mark.parametrize(
@@ -72,20 +74,20 @@ async def test_another_tag_is_a_change(tools: AgentTools) -> None:
 async def test_a_missing_side_is_an_add_or_a_delete(
     tools: AgentTools, sides: dict[str, Any], action: Action
 ) -> None:
-    (change,) = (await result(tools, {}, **sides)).resources
+    (change,) = (await get_result(tools, {}, **sides)).resources
     assert change.action is action
 
 
 @pytest.mark.parametrize("size", [0, 1, 100, 10_000])
 async def test_the_text_has_about_the_requested_size(tools: AgentTools, size: int) -> None:
-    document = await result(tools, {"size": size})
+    document = await get_result(tools, {"size": size})
     assert size - 30 <= len(document.proposed) <= max(size, 60)
     assert document.diff is not None
     assert apply_diff(document.current, document.diff) == document.proposed
 
 
 async def test_rounds_are_counted_in_the_state(tools: AgentTools) -> None:
-    pending = await planned(tools, {"pendingRounds": 2, "delay": 3})
+    pending = await run_plan(tools, {"pendingRounds": 2, "delay": 3})
     assert pending == Pending({"round": 1}, timedelta(seconds=3), "round 1 of 2")
 
 
@@ -103,12 +105,12 @@ async def test_every_value_may_be_a_template(tools: AgentTools) -> None:
 
 
 async def test_a_config_without_templates_is_not_rendered(tools: AgentTools) -> None:
-    class Untouchable:
+    class FailingTemplates:
         async def render(self, value: Any, variables: JsonObject) -> Any:
-            raise AssertionError("nobody has a template here")
+            raise AssertionError("a config without templates was rendered")
 
-    bare = replace(tools, templates=Untouchable())
-    assert isinstance(await planned(bare, {"size": 10}), Done)
+    strict_tools = replace(tools, templates=FailingTemplates())
+    assert isinstance(await run_plan(strict_tools, {"size": 10}), Done)
 
 
 @pytest.mark.parametrize(
@@ -126,4 +128,4 @@ async def test_a_wrong_key_is_named(
     (error,) = TestRunner(tools).find_config_errors(config, partial=False)
     assert f"{error.field}: {error.message}".startswith(message)
     with pytest.raises(AgentRejected, match=message.partition(":")[0]):
-        await planned(tools, config)
+        await run_plan(tools, config)

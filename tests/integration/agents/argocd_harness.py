@@ -1,4 +1,4 @@
-"""A fake Argo CD in memory with a repository, and an agent that asks it."""
+"""A stand-in for Argo CD in memory with a repository, and an agent that calls it."""
 
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -30,20 +30,20 @@ from tests.services.argocd import (
 TOKEN = "canary-argo-4f1c"
 URL = "https://git.example.test/shop.git"
 ADDRESS = "https://argo.example.test"
-Make = Callable[[RenderInputs], list[dict[str, Any]]]
+Renderer = Callable[[RenderInputs], list[dict[str, Any]]]
 
 
 def config_map(name: str, **content: str) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": content}
 
 
-def a_chart(inputs: RenderInputs) -> list[dict[str, Any]]:
+def render_config_map(inputs: RenderInputs) -> list[dict[str, Any]]:
     """Render one object with the name of the release and the rendered commit."""
     return [config_map(inputs.name, commit=inputs.revision[:7], **inputs.values)]
 
 
 @dataclass
-class World:
+class ArgoCdHarness:
     """A stand-in for Argo CD and an agent, with one clock."""
 
     argocd: FakeArgoCD
@@ -56,39 +56,39 @@ class World:
     def repository(self) -> Repository:
         return self.argocd.repository(URL)
 
-    def context(
+    def make_context(
         self, template: Any, *, tag: str = "head", invocation: str = "i-1", **config: Any
     ) -> DispatchContext:
         side = make_side({**self.config, "template": template, **config}, tag=tag)
         context = make_context("argo-cd", current=None, proposed=side)
         return replace(context, invocation_id=InvocationId(invocation))
 
-    async def plan(self, template: Any, **more: Any) -> Done:
-        outcome, _ = await plan_until_done(self.agent, self.context(template, **more))
+    async def plan(self, template: Any, **overrides: Any) -> Done:
+        outcome, _ = await plan_until_done(self.agent, self.make_context(template, **overrides))
         return outcome
 
-    def another_agent(self, *, remembers: bool = True, **more: Any) -> ArgoCdAgent:
-        """Return an agent in this process, or in another one that shares no renders."""
+    def make_agent(self, *, shares_cache: bool = True, **overrides: Any) -> ArgoCdAgent:
+        """Return a second agent. Without `shares_cache`, it acts like one in another process."""
         transport = httpx.ASGITransport(app=self.argocd.app)
-        tools = self.tools if remembers else replace(self.tools, cache=MemoryCache())
-        return ArgoCdAgent(tools, transport=transport, **more)
+        tools = self.tools if shares_cache else replace(self.tools, cache=MemoryCache())
+        return ArgoCdAgent(tools, transport=transport, **overrides)
 
     @property
-    def created(self) -> list[Request]:
+    def post_requests(self) -> list[Request]:
         return [request for request in self.argocd.requests if request.method == "POST"]
 
     @property
-    def temporary(self) -> list[str]:
+    def temporary_names(self) -> list[str]:
         return [name for name in self.argocd.applications if "-plan-" in name]
 
 
 @asynccontextmanager
-async def a_world(
+async def open_argocd(
     *,
     accounts: Mapping[str, Any] | None = None,
     poll_timeout: timedelta = timedelta(seconds=30),
     environ: Mapping[str, str] | None = None,
-) -> AsyncIterator[World]:
+) -> AsyncIterator[ArgoCdHarness]:
     clock = ManualClock()
     argocd = FakeArgoCD(accounts or {TOKEN: ADMIN}, clock=clock)
     async with agent_tools(environ={"TOKEN": TOKEN, **(environ or {})}) as tools:
@@ -97,37 +97,39 @@ async def a_world(
             tools, transport=httpx.ASGITransport(app=argocd.app), poll_timeout=poll_timeout
         )
         config = {"serverUrl": ADDRESS, "apiKey": {"env": "TOKEN"}}
-        yield World(argocd, tools, agent, clock, config)
+        yield ArgoCdHarness(argocd, tools, agent, clock, config)
         await agent.close()
 
 
-def a_source(path: str = "app", revision: str = "main", **more: Any) -> dict[str, Any]:
-    return {"repoURL": URL, "path": path, "targetRevision": revision, **more}
+def make_source(path: str = "app", revision: str = "main", **overrides: Any) -> dict[str, Any]:
+    return {"repoURL": URL, "path": path, "targetRevision": revision, **overrides}
 
 
-async def deployed(
-    world: World,
+async def deploy(
+    harness: ArgoCdHarness,
     before: Content,
     after: Content | None = None,
     *,
     name: str = "web",
     source: Mapping[str, Any] | None = None,
-    **more: Any,
+    **overrides: Any,
 ) -> dict[str, Any]:
     """Sync `web` to `before`, and return a template for `after`, which is on the branch `head`."""
-    world.repository.commit("main", {"app": before})
-    world.repository.commit("head", {"app": after or before})
-    await world.argocd.deploy(make_application(name, {**a_source(), **(source or {})}), **more)
-    return make_application(name, {**a_source(revision="{{ version.tag }}"), **(source or {})})
+    harness.repository.commit("main", {"app": before})
+    harness.repository.commit("head", {"app": after or before})
+    await harness.argocd.deploy(
+        make_application(name, {**make_source(), **(source or {})}), **overrides
+    )
+    return make_application(name, {**make_source(revision="{{ version.tag }}"), **(source or {})})
 
 
-def kinds(outcome: Done) -> dict[str, KindResult]:
+def index_by_kind(outcome: Done) -> dict[str, KindResult]:
     return {result.kind: result for result in outcome.results}
 
 
-def manifest(outcome: Done) -> KindResult:
-    return kinds(outcome)["manifest"]
+def get_manifest(outcome: Done) -> KindResult:
+    return index_by_kind(outcome)["manifest"]
 
 
-def chart(make: Make = a_chart) -> Chart:
-    return Chart(make)
+def chart(render: Renderer = render_config_map) -> Chart:
+    return Chart(render)
