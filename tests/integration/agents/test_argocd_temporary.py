@@ -147,7 +147,7 @@ async def test_a_plug_in_sees_the_originals_name_if_only_the_revision_changes(
     outcome = await harness.plan(template)
     assert harness.post_requests == []
     assert "app: web\n" in get_manifest(outcome).proposed
-    assert "under a temporary name" not in outcome.message
+    assert "the name of the temporary Application" not in outcome.message
     assert get_manifest(outcome).has_changes is True
 
 

@@ -30,8 +30,8 @@ class RandomFault(Fault):
 
     rng: random.Random
 
-    def hits(self, method: str, path: str) -> bool:
-        self.how = self.rng.choice(FAILURES)
+    def try_trigger(self, method: str, path: str) -> bool:
+        self.failure = self.rng.choice(FAILURES)
         return self.rng.random() < 1 / 7
 
 
@@ -67,3 +67,4 @@ async def test_random_errors_lead_to_one_run_with_one_result(tmp_path: Path, see
             assert outcome.results[0].has_changes is True
         runs = Counter(run.message.split(":")[0] for run in harness.fake.runs)
         assert list(runs.values()) == [1] * 5
+        assert any(call.status in FAILURES for call in harness.fake.calls)

@@ -152,7 +152,7 @@ async def test_overridden_workspace_variables_are_named_without_values(
     assert "the workspace has different values for: absent, list, other" in outcome.message
     assert "S3cr3t" not in outcome.message
     workspace.variables = {"image_tag": "v2"}
-    assert "another value" not in (await harness.plan(id="i-2")).message
+    assert "different values" not in (await harness.plan(id="i-2")).message
 
 
 async def test_the_cost_estimate_is_shown(harness: TerraformCloudHarness) -> None:
@@ -752,7 +752,9 @@ async def test_a_plan_that_is_not_included_with_its_run_is_requested(
     harness.fake.state.dialect.includes_plans = False
     harness.update_script(delivery=Delivery.BODY)
     assert (await harness.plan(id="i-1")).results[0].has_changes is True
-    assert not harness.fake.find_calls("GET", "/plans/plan-0000000000000001$")
+    assert not any(
+        call.path.endswith("/plans/plan-0000000000000001") for call in harness.fake.calls
+    )
     harness.update_script(log=LOG, redacted=None, has_changes=True)
     outcome = await harness.plan(id="i-2", token={"env": "PLANNER"})
     assert outcome.results[0].resources[0].name == "x.gone"
