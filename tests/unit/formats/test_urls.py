@@ -81,7 +81,7 @@ def test_every_other_address_is_a_url(text: str, url: Url) -> None:
     ],
 )
 def test_ambiguous_and_dangerous_addresses_are_refused(text: str) -> None:
-    with pytest.raises(InvalidRequest, match="expected a path, or an address such as"):
+    with pytest.raises(InvalidRequest, match="expected a path, or a URL such as"):
         parse_url_or_path(text)
 
 
