@@ -99,14 +99,18 @@ INVALID = {
     "unsafe variable": BadRule("deny contains msg if input.x", "msg is unsafe", 2),
     "recursion": BadRule("f(x) := f(x)\ndeny contains f(1)", "recursive", 2),
     "unknown function": BadRule('deny contains "x" if {\n\tinput.a\n\tfoo.bar(1)\n}', "foo.bar", 4),
-    "http.send": BadRule('deny contains "x" if {\n\tinput.a\n\thttp.send({})\n}', "no network", 4),
+    "http.send": BadRule(
+        'deny contains "x" if {\n\tinput.a\n\thttp.send({})\n}', "access the network", 4
+    ),
     "http.send as a replacement": BadRule(
         'deny contains "x" if count([1]) == 1 with count as http["send"]', "http.send", 2
     ),
     "http.send behind a variable of that name": BadRule(
         'f(http) if http.send({"url": "http://127.0.0.1"})\ndeny contains "x" if f(1)'
     ),
-    "DNS lookup": BadRule('deny contains "x" if net.lookup_ip_addr("a.test")', "no network", 2),
+    "DNS lookup": BadRule(
+        'deny contains "x" if net.lookup_ip_addr("a.test")', "access the network", 2
+    ),
     "schema with a URL": BadRule(
         'deny contains "x" if json.verify_schema({"$ref": "file:///etc/passwd"})[0]', "schema", 2
     ),

@@ -23,7 +23,7 @@ from tests.unit.formats.plan_samples import KEY, SECRET
 HOWTO = (Path(__file__).parents[2] / "docs/howto/apply.md").read_text()
 MAIN, INVENTORY, PLAN_WORKFLOW, APPLY_WORKFLOW = re.findall(r"(?s)```(?:hcl|yaml)\n(.*?)```", HOWTO)
 MODULE, STATE = Path("infra/main.tf"), Path("infra/terraform.tfstate")
-DIFFERENCE = "  terraform_data.database: other values at input\n"
+DIFFERENCE = "  terraform_data.database: different values for input\n"
 Foretell = Callable[..., str]
 
 

@@ -137,7 +137,7 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
     [
         (application(repoURL="http://127.0.0.1:1/other.git"), "allowedSources"),
         (application(repoURL="file:///etc"), "isn't the URL of a server"),
-        (application(targetRevision="develop"), "it follows develop"),
+        (application(targetRevision="develop"), "it tracks develop"),
         (application(plugin={}), "plug-in"),
         (application(path="jsonnet"), "needs Jsonnet"),
         (application(path="updated"), ".argocd-source-web.yaml"),

@@ -227,7 +227,7 @@ async def test_an_unknown_current_side_is_a_new_target(tools: AgentTools, charts
     changes = index_by_kind(outcome)["manifest"].resources
     assert {change.action for change in changes} == {Action.ADD}
     assert all("new target" in change.tags for change in changes)
-    assert "unknown what is deployed" in outcome.message
+    assert "deployed version is unknown" in outcome.message
 
 
 async def test_a_removed_target_deletes_everything(tools: AgentTools, charts: Charts) -> None:

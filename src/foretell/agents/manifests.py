@@ -40,8 +40,8 @@ from foretell.ports import Agent, AgentTools, MaskedSecret
 C = TypeVar("C", bound=BaseModel)
 
 MANIFEST = Kind("manifest")
-REMOVED = "the deployment no longer reaches this target: everything is deleted"
-UNKNOWN_CURRENT = "it is unknown what is deployed here, so everything is an add"
+REMOVED = "the deployment no longer selects this target: everything is deleted"
+UNKNOWN_CURRENT = "the deployed version is unknown, so all objects show as added"
 _CURRENT_PREFIX = "the current side: "
 
 

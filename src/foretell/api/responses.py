@@ -173,8 +173,8 @@ _STATUS_BY_ERROR: Mapping[type[ForetellError], tuple[int, str]] = {
     IllegalTransition: (409, "illegal-transition"),
 }
 _DEFAULT_DETAILS = {
-    HTTPStatus.NOT_FOUND: "this address doesn't exist",
-    HTTPStatus.METHOD_NOT_ALLOWED: "this address doesn't support the method",
+    HTTPStatus.NOT_FOUND: "this URL doesn't exist",
+    HTTPStatus.METHOD_NOT_ALLOWED: "this URL doesn't support the method",
 }
 
 

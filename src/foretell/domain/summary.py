@@ -488,7 +488,8 @@ def describe_overrides(verdict: Verdict) -> str:
     if verdict.overridden_by or not verdict.overrides:
         return f"overridden by {reasons}"
     count = len(list_overriders(verdict.overrides))
-    return f"override by {count} of {verdict.override_requirement.count}, still in force: {reasons}"
+    required = verdict.override_requirement.count
+    return f"still denied, {count} of {required} required overrides: {reasons}"
 
 
 def format_target_name(rollup: TargetRollup) -> str:

@@ -354,7 +354,7 @@ def _check_part(part: Target, parent: Target | None, base: Target | None) -> Non
     if parent is None or parent.parent_key:
         raise InvalidRequest(
             f"{subject} is a part of {part.resource.metadata[PART_OF]!r}, which isn't a target of "
-            f"this deployment in {part.environment.name}, or is a part too: check {PART_OF}"
+            f"this deployment in {part.environment.name}, or sets {PART_OF} itself"
         )
     if base and not base.parent_key:
         raise InvalidRequest(

@@ -104,7 +104,7 @@ class RepositoryDeployments:
             raise InvalidRequest(message, [Problem("body", "github", message)])
         if deployment not in {other.id for _, other in deployments}:
             message = (
-                f"this deployment can't write to the repository {owner}/{name}: it has to name "
+                f"this deployment can't write to the repository {owner}/{name}: it must refer to "
                 f"it, for example with the metadata {OWNER_LABEL} and {REPO_LABEL}, and have plans "
                 "turned on"
             )

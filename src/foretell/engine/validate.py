@@ -44,7 +44,7 @@ async def validate(
         if invocation.plan_deadline_at is None or clock.now() < invocation.plan_deadline_at:
             raise
         verdicts = make_errored_verdicts(
-            rules, f"the rule engine failed until the deadline: {type(error).__name__}"
+            rules, f"the rule engine kept failing until the deadline: {type(error).__name__}"
         )
     async with store.begin() as tx:
         if await tx.save_verdicts(invocation.id, verdicts, clock.now()):

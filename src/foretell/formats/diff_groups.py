@@ -192,7 +192,9 @@ def _format_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
         f"({change.api_version})" if change.title in ambiguous_titles else "",
         PAST_TENSE.get(change.action) if change.is_object and KEPT_TAG not in change.tags else "",
         f"({', '.join(change.tags)})" if change.tags else "",
-        "(context of the first)" if any(v.diff != change.diff for v in shared.variants) else "",
+        "(context lines from one target)"
+        if any(v.diff != change.diff for v in shared.variants)
+        else "",
     )
     return " ".join(filter(None, parts))
 

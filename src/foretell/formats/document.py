@@ -591,7 +591,7 @@ def _parse_response(body: object, model: type[D]) -> D:
         return msgspec.convert(body, model)
     except msgspec.ValidationError as error:
         raise InvalidRequest(
-            f"cannot read the server's response: {error}. Check that the address points to a "
+            f"cannot read the server's response: {error}. Check that the URL points to a "
             "Foretell server, and that it isn't much older or newer than this command"
         ) from error
 

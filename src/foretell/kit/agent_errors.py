@@ -47,7 +47,7 @@ def reject_unreachable_hosts(enabled: bool) -> Iterator[None]:
         yield
     except AgentUnavailable as error:
         if enabled and _UNREACHABLE_HOST.search(error.message):
-            raise AgentRejected(f"{error.message}; check the address") from error
+            raise AgentRejected(f"{error.message}; check the URL") from error
         raise
 
 

@@ -18,8 +18,8 @@ _UNKNOWN: Final[RefPath] = ()
 """The path of a variable that isn't bound to a reference."""
 
 FORBIDDEN_FUNCTIONS: Final = {
-    "http.send": "rules have no network",
-    "net.lookup_ip_addr": "rules have no network",
+    "http.send": "rules can't access the network",
+    "net.lookup_ip_addr": "rules can't access the network",
     "json.match_schema": "a schema can refer to files and URLs",
     "json.verify_schema": "a schema can refer to files and URLs",
 }

@@ -217,7 +217,7 @@ CREATE_POLICY = "p, r, applications, *, shop/*-plan-*, allow\np, r, repositories
         (
             GET_POLICY,
             False,
-            r"let the apiKey's account get repositories, and create .* shop/\*-plan-",
+            r"allow the apiKey's account to get repositories, and create .* shop/\*-plan-",
         ),
     ],
     ids=["may get", "may not get", "sees others of the project", "may not create"],

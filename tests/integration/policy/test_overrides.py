@@ -143,7 +143,7 @@ async def test_two_overrides_by_one_person_count_once(gate: Gate, people: People
         assert answer.json() | {"given": 1, "needed": 2, "blocks": True} == answer.json()
     report, _ = await people.plan(plan)
     assert ending(report) == (3, Conclusion.FAILURE)
-    assert "override by 1 of 2, still in force: kim: the fix" in format_comment(report)
+    assert "still denied, 1 of 2 required overrides: kim: the fix" in format_comment(report)
     answer = await people.override(plan, "lee")
     assert answer.json() | {"given": 2, "needed": 2, "blocks": False} == answer.json()
     report, _ = await people.plan(plan)
@@ -316,8 +316,8 @@ async def test_the_override_command_prints_how_many_people_are_needed(
         codes.append(await asyncio.to_thread(run, ["policy", "override", plan.id, *where]))
     assert codes == [0, 0, 0, 1]
     assert [line for line in message.splitlines() if " overrides rule " in line] == [
-        "kim overrides rule freeze of policy guard: 1 of 2 people, it still blocks",
-        "lee overrides rule freeze of policy guard: 2 of 2 people, it no longer blocks",
+        "kim overrides rule freeze of policy guard: 1 of 2 required overrides, still denied",
+        "lee overrides rule freeze of policy guard: 2 of 2 required overrides, denial lifted",
     ]
     assert "denied by freeze: it is friday (overridden by kim: checked; lee: checked)" in report
     assert "--rule, --reason" in capsys.readouterr().err

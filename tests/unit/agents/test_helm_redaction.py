@@ -57,7 +57,7 @@ def test_only_errors_that_the_machine_may_recover_from_are_retried() -> None:
 def test_an_unreachable_host_is_retried_on_a_server_only(message: str) -> None:
     with pytest.raises(AgentUnavailable), reject_unreachable_hosts(False):
         raise AgentUnavailable(message)
-    with pytest.raises(AgentRejected, match="check the address"), reject_unreachable_hosts(True):
+    with pytest.raises(AgentRejected, match="check the URL"), reject_unreachable_hosts(True):
         raise AgentUnavailable(message)
     with pytest.raises(AgentUnavailable), reject_unreachable_hosts(True):
         raise AgentUnavailable("503 Service Unavailable")

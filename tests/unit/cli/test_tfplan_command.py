@@ -142,7 +142,7 @@ def test_compare_exits_with_2_for_differences(foretell) -> None:
     assert foretell("compare", "delete.json", "delete.json")[0] == 0
     code, stdout, _ = foretell("compare", "delete.json", "nothing.json")
     assert code == 2
-    assert stdout == "x.a: only in the first\n"
+    assert stdout == "x.a: only in the first plan\n"
     differences = json.loads(foretell("compare", "delete.json", "nothing.json", "-o", "json")[1])
     assert differences["differences"][0]["address"] == "x.a"
 

@@ -112,6 +112,6 @@ def test_the_description_names_users_and_missing_approvals() -> None:
         terms=OverrideRequirement("admin", 2),
         overrides=make_overrides("kim"),
     )
-    assert describe_overrides(verdict) == "override by 1 of 2, still in force: kim: planned"
+    assert describe_overrides(verdict) == "still denied, 1 of 2 required overrides: kim: planned"
     both = replace(verdict, overrides=make_overrides("kim", "lee"))
     assert describe_overrides(both) == "overridden by kim: planned; lee: planned"

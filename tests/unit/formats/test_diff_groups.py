@@ -48,7 +48,7 @@ def change_replicas(host: str, replicas: int) -> ResourceChange:
 
 def test_an_edit_with_different_context_is_shown_once() -> None:
     (group,) = group_replica_changes(("eu", 2), ("us", 2))
-    assert group.title.endswith("modified (context of the first)")
+    assert group.title.endswith("modified (context lines from one target)")
     assert group.target_names == ("prod / eu", "prod / us")
     assert " host: eu.example.com\n" in group.diff
 

@@ -19,53 +19,57 @@ def test_finds_no_difference_in_the_same_change() -> None:
 
 def test_names_addresses_and_paths_but_no_values() -> None:
     second = change("x.a", "update", {"v": 1, "l": [1, {"k": 1}]}, {"v": 3, "l": [1, {"k": 9}]})
-    assert list_differences(plan(BASE), plan(second)) == ["x.a: other values at l[1].k, v"]
+    assert list_differences(plan(BASE), plan(second)) == ["x.a: different values for l[1].k, v"]
 
 
 @pytest.mark.parametrize(
     ("first", "second", "line"),
     [
-        (plan(BASE), plan(), "x.a: only in the first"),
-        (plan(), plan(BASE), "x.a: only in the second"),
-        (plan(change("x.a", "delete")), plan(change("x.a", "create")), "x.a: other actions"),
+        (plan(BASE), plan(), "x.a: only in the first plan"),
+        (plan(), plan(BASE), "x.a: only in the second plan"),
+        (plan(change("x.a", "delete")), plan(change("x.a", "create")), "x.a: different actions"),
         (
             plan(change("x.a", "create", None, {"v": 1, "w": 1})),
             plan(change("x.a", "create", None, {"v": 2, "w": 1})),
-            "x.a: other values at v",
+            "x.a: different values for v",
         ),
         (
             plan(change("x.a", "create", None, {"v": 1})),
             plan(change("x.a", "create", None, {}, after_unknown={"v": True})),
-            "x.a: other values at v",
+            "x.a: different values for v",
         ),
         (
             plan(change("x.a", "create", None, {}, after_sensitive={"v": True})),
             plan(change("x.a", "create", None, {})),
-            "x.a: other values at v",
+            "x.a: different values for v",
         ),
         (
             plan(change("x.a", "no-op", {}, {}, importing={"id": "1"})),
             plan(change("x.a", "no-op", {}, {}, importing={"id": "2"})),
-            "x.a: other values at (import)",
+            "x.a: different values for (import)",
         ),
         (
             plan(outputs={"o": output("update", 1, 2)}),
             plan(outputs={"o": output("update", 1, 3)}),
-            "output.o: other values at (the whole value)",
+            "output.o: different values for (the whole value)",
         ),
-        (plan(BASE), plan(BASE, complete=False), "(the whole plan): incomplete only in the second"),
-        (plan(BASE, errored=True), plan(BASE), "(the whole plan): errored only in the first"),
+        (
+            plan(BASE),
+            plan(BASE, complete=False),
+            "(the whole plan): incomplete only in the second plan",
+        ),
+        (plan(BASE, errored=True), plan(BASE), "(the whole plan): errored only in the first plan"),
         (
             plan(action_invocations=[{"address": "action.a.b", "config_values": {"x": 1}}]),
             plan(),
-            "action action.a.b: only in the first",
+            "action action.a.b: only in the first plan",
         ),
         (
             plan(change("x.a", "delete", deposed="k1")),
             plan(change("x.a", "delete")),
-            "x.a: only in the first",
+            "x.a: only in the first plan",
         ),
-        (plan(BASE, BASE), plan(BASE), "x.a: only in the first"),
+        (plan(BASE, BASE), plan(BASE), "x.a: only in the first plan"),
     ],
 )
 def test_reports_each_kind_of_difference(first, second, line: str) -> None:
@@ -78,7 +82,7 @@ def test_reports_the_path_of_a_changed_secret() -> None:
     second = plan(
         change(f'x.a["{SECRET}"]', "update", {"p": "old-value-1"}, {"p": "else-22"}, **marks)
     )
-    assert list_differences(first, second) == ['x.a["***"]: other values at p']
+    assert list_differences(first, second) == ['x.a["***"]: different values for p']
 
 
 def test_refuses_redacted_plans() -> None:
@@ -96,4 +100,4 @@ def test_ends_paths_at_a_mark() -> None:
         )
         for name in ("carol", "dave")
     )
-    assert list_differences(first, second) == ["x.a: other values at by, l[1].by"]
+    assert list_differences(first, second) == ["x.a: different values for by, l[1].by"]

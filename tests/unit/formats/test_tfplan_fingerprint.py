@@ -28,8 +28,8 @@ def test_reports_each_kind_of_difference() -> None:
         "a.actions: replace instead of update",
         "a.gone: create is no longer planned",
         "a.new: delete was not approved",
-        "a.values: other values at n, tags",
-        "output.o: other values",
+        "a.values: different values for n, tags",
+        "output.o: different values",
     ]
 
 

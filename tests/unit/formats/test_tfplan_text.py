@@ -386,7 +386,7 @@ def test_shows_tags_that_change_everywhere_once_and_last(*, has_own_values: bool
     assert text.count('commit = "old"') == 2
     assert all(f"# x.queue[{n}] will be updated" in text for n in numbers)
     assert "(only these tags change, on 9 resources" in text
-    assert ("The values are those of the first" in text) is has_own_values
+    assert ("Values are from the first resource" in text) is has_own_values
     changes = make_plan_result(plan(*updates)).result.resources
     assert [item.impact for item in changes[:2]] == [Impact.CONFIGURATION, Impact.METADATA]
 
@@ -507,7 +507,7 @@ def test_objects_that_move_into_a_module_are_one_line() -> None:
     ]
     assert "  the root module -> module.m (2 objects)\n" in render(plan(*moves))
     drifted = render(plan(resource_drift=moves))
-    assert "# module.m.x.a has another address\n  # (moved from x.a)\n" in drifted
+    assert "# module.m.x.a has moved\n  # (moved from x.a)\n" in drifted
     assert "has changed" not in drifted
 
 
@@ -596,7 +596,7 @@ def test_markdown_fits_into_a_comment(limit: int) -> None:
     assert len(text) <= limit
     assert "200 to add" in text
     assert " more | | | |" in text
-    assert "more changes are not in this text" in text
+    assert "more changes are not shown" in text
     fence = next(line for line in text.split("\n") if line.startswith("```"))
     assert fence.removesuffix("diff") in text.split("\n")
 

@@ -286,4 +286,4 @@ def explain_forbidden(action: str) -> Iterator[None]:
     try:
         yield
     except Forbidden as error:
-        raise Forbidden(f"{error.message}; let the apiKey's account {action}") from error
+        raise Forbidden(f"{error.message}; allow the apiKey's account to {action}") from error

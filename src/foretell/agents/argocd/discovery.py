@@ -112,13 +112,13 @@ class _ApplicationFinder:
         for parent in self._select_parents(change):
             self._errors[APPLICATION, parent.key] = f"it is more than {MAX_DEPTH} levels deep"
         render_errors = {
-            name: f"it's unknown which Applications {name} would define: {error}"
+            name: f"cannot tell which Applications {name} would define: {error}"
             for (_kind, (_namespace, name)), error in sorted(self._errors.items())
         }
         applications = list(merge_renamed(self._list_applications(), self._existing))
         for index, application in enumerate(applications):
             if application.creator in render_errors and not application.definition_change:
-                note = f"it's unknown how {application.creator} would define it"
+                note = f"cannot tell how {application.creator} would define this Application"
                 applications[index] = replace(application, definition_change=note)
         return Discovery(find_affected_applications(applications, change), render_errors)
 

@@ -52,7 +52,7 @@ _NO_CACHE_SINCE = (3, 2)
 """The first version of Argo CD that can render without its cache."""
 _RANDOM_VALUES_WARNING = (
     "values that look random (a checksum, a password) may differ in each render: Argo CD before "
-    "3.2 can only tell with a temporary Application"
+    "3.2 needs a temporary Application to detect them"
 )
 
 # Charts generate passwords, certificates and checksums of them. A second render of every target

@@ -147,8 +147,8 @@ async def _find_live_app(client: ArgoCD, desired: DesiredApplication) -> Applica
         if visible and all(application.name != desired.name for application in visible):
             return None
         raise AgentRejected(
-            f"cannot tell whether the Application {desired.name} exists: {error.message}; let the "
-            f"apiKey's account get the applications of project {desired.project}",
+            f"cannot tell whether the Application {desired.name} exists: {error.message}; allow "
+            f"the apiKey's account to get the applications of project {desired.project}",
             reason="forbidden",
         ) from error
 

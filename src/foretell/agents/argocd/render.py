@@ -207,7 +207,7 @@ async def _get_checked_manifests(
         response = await _get_manifests(client, application, no_cache=True)
     if _is_wrong_commit(response.revision, commit):
         raise AgentRejected(
-            f"Argo CD rendered another commit of {application.name}: expected {commit}, got "
+            f"Argo CD rendered the wrong commit of {application.name}: expected {commit}, got "
             f"{response.revision}. Its cache is stale: refresh the Application and plan again",
             reason="stale",
         )

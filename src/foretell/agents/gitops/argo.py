@@ -124,7 +124,7 @@ def _read_release(
         chart = RemoteChart(url, source.get_str("chart"), location.revision)
     elif location.url.startswith("oci://"):
         if location.path != ".":
-            raise NotRenderable("of OCI artifacts, only charts are supported")
+            raise NotRenderable("OCI artifacts other than charts aren't supported")
         registry, _, chart_name = location.url.rpartition("/")
         chart = RemoteChart(registry, chart_name, location.revision)
     if isinstance(chart, RemoteChart) and files[:1] == ["values.yaml"]:

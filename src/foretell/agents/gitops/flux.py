@@ -44,7 +44,9 @@ class _ReferenceResolver:
                 return candidate.parse()
         if (kind, name) == ("GitRepository", _BOOTSTRAP_REPOSITORY):
             return Fields({})
-        reason = "Secrets aren't read" if kind == "Secret" else "the planned files don't have it"
+        reason = (
+            "Secrets aren't read" if kind == "Secret" else "none of the planned files defines it"
+        )
         raise NotRenderable(f"it needs {kind}/{namespace}/{name}, and {reason}")
 
     def resolve_path(self, reference: Fields, path: str) -> GitPath:

@@ -109,7 +109,7 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
         if _looks_pinned(location):
             return own_urls[0]
         raise NotRenderable(
-            f"it follows {location.revision}. If you merge into that branch, set it as `branch`"
+            f"it tracks {location.revision}. If you merge into that branch, set it as `branch`"
         )
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):

@@ -377,5 +377,5 @@ def check_size(size_bytes: int) -> None:
     """Raise AgentRejected if objects of this size are too large to compare."""
     if size_bytes > MAX_OUTPUT_BYTES:
         raise AgentRejected(
-            f"the objects have more than {MAX_OUTPUT_BYTES // 1024**2} MB: plan a smaller folder"
+            f"the rendered objects exceed {MAX_OUTPUT_BYTES // 1024**2} MB: plan a smaller folder"
         )

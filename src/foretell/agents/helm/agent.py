@@ -86,7 +86,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     config_reader = CONFIG
     subject = "the chart"
     unknown_current_hint = (
-        "record the current version, compare with a base revision, or give a kubeconfig"
+        "record the current version, compare with a base revision, or set a kubeconfig"
     )
 
     def __init__(self, tools: AgentTools) -> None:

@@ -148,7 +148,7 @@ async def _create_run_from_upload(invocation: Invocation, progress: Progress) ->
         return _retry_later(invocation, progress, error)
     except AgentUnavailable as error:
         # The run may exist. The next call looks for it first.
-        message = f"no response to creating the run ({error.message})"
+        message = f"the request to create the run got no response ({error.message})"
         return invocation.make_pending(replace(progress, is_run_lost=True), _LOOKUP_DELAY, message)
     if not run.plan_only:
         await cancel_run(invocation.client, run.id)

@@ -52,7 +52,7 @@ async def check_readiness(request: Request) -> Response:
             await tx.find_workspace("")
     except TimeoutError as error:
         raise Unavailable(
-            f"the database did not answer within {READINESS_TIMEOUT_SECONDS} s"
+            f"the database did not respond within {READINESS_TIMEOUT_SECONDS} s"
         ) from error
     return make_json_response(_OK)
 

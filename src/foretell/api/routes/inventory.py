@@ -204,7 +204,7 @@ def _check_deployed_version_size(body: DeployedVersionBody, possible_targets: in
     if len(body.model_dump_json().encode()) > limit:
         raise HTTPException(
             413,
-            f"a record can have {limit:,} bytes in an inventory of this size: send only the "
+            f"a recorded version is limited to {limit:,} bytes in this inventory: send only the "
             "config, metadata and variables that templates and rules use",
         )
 

@@ -360,7 +360,7 @@ async def get_policy_input(
 @router.get(
     "/plan/{planId}/results/{resultId}",
     operation_id="getResult",
-    summary="Get one result of a target with its full texts",
+    summary="Get one result of a target with its current and proposed content",
     responses={
         200: describe_success(ResultContentDocument, "The result.", "ETag"),
         304: _NOT_MODIFIED,

@@ -276,10 +276,10 @@ def override(  # noqa: PLR0913 - a command's options are its parameters
     result = asyncio.run(
         _send_override(Server(server, token), deployment_ref, PlanId(plan_id), body)
     )
-    state = "it still blocks" if result["blocks"] else "it no longer blocks"
+    state = "still denied" if result["blocks"] else "denial lifted"
     typer.echo(
         f"{result['by']} overrides rule {result['rule']} of policy {result['policy']}: "
-        f"{result['given']} of {result['needed']} people, {state}"
+        f"{result['given']} of {result['needed']} required overrides, {state}"
     )
 
 

@@ -124,7 +124,9 @@ def _describe_first_match(source_files: "SourceFiles", changed: Sequence[str]) -
     for file in changed:
         for path in sorted(source_files.paths):
             if _affects_path(file, path):
-                return f"{file} changed" if file == path else f"{file} changed, it reads {path}"
+                return (
+                    f"{file} changed" if file == path else f"{file} changed (in source path {path})"
+                )
     return ""
 
 
@@ -217,7 +219,7 @@ def _explain_unknown_files(source: Source, source_type: str, tree: FileTree | No
     if source_type == "Plugin" or "plugin" in source.fields:
         return "a plugin may read any file"
     if tree is None:
-        return "the repository is not available here"
+        return "there is no local clone to check"
     if any(name.endswith((".jsonnet", ".libsonnet")) for name in tree.list_files(source.path)):
         return "Jsonnet may import any file"
     return ""

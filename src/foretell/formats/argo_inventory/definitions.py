@@ -49,17 +49,17 @@ def apply_definitions(
     """
     applications = dict(existing)
     for definitions in parents:
-        reason = f"{definitions.parent} removes it"
+        reason = f"removed by its parent {definitions.parent}"
         for key in (definitions.before.keys() - definitions.after.keys()) & existing.keys():
             applications[key] = replace(existing[key], definition_change=reason, is_removed=True)
     # After the removals, because an Application may move to another parent.
     for definitions in parents:
         for key, document in definitions.after.items():
             if document != definitions.before.get(key):
-                verb = "changes" if key in existing else "adds"
+                verb = "changed" if key in existing else "added"
                 applications[key] = replace(
                     read_application(document["metadata"], document.get("spec") or {}, repository),
-                    definition_change=f"{definitions.parent} {verb} it",
+                    definition_change=f"{verb} by its parent {definitions.parent}",
                 )
     return [applications[key] for key in sorted(applications)]
 
@@ -82,6 +82,6 @@ def merge_renamed(
         if len(group) == 2 and group[0].is_removed != group[1].is_removed:
             new, old = sorted(group, key=lambda application: application.is_removed)
             del merged[old.key]
-            reason = f"it is renamed to {new.name}"
+            reason = f"renamed to {new.name}"
             merged[new.key] = replace(new, former_name=old.name, definition_change=reason)
     return list(merged.values())

@@ -238,8 +238,7 @@ def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
             if (shared := changes_by_id.get(id(change)))
         )
         diff = (
-            "".join(change.diff for change in changes)
-            or "# The diffs are among those of the common edit.\n"
+            "".join(change.diff for change in changes) or "# See the common edit for the diffs.\n"
         )
         return replace(result, resources=changes, diff=diff)
 

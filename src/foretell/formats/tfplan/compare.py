@@ -22,10 +22,10 @@ from foretell.formats.tfplan.plan import Change, Plan
 from foretell.formats.tfplan.plan_text import make_natural_sort_key
 from foretell.formats.tfplan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
 
-ONLY_FIRST: Final = "only in the first"
-ONLY_SECOND: Final = "only in the second"
-ACTIONS_DIFFER: Final = "other actions"
-VALUES_DIFFER: Final = "other values"
+ONLY_FIRST: Final = "only in the first plan"
+ONLY_SECOND: Final = "only in the second plan"
+ACTIONS_DIFFER: Final = "different actions"
+VALUES_DIFFER: Final = "different values"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Difference:
     paths: tuple[str, ...] = ()
 
     def __str__(self) -> str:
-        where = f" at {', '.join(self.paths)}" if self.paths else ""
+        where = f" for {', '.join(self.paths)}" if self.paths else ""
         return f"{self.address}: {self.description}{where}"
 
 

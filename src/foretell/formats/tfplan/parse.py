@@ -31,7 +31,7 @@ _OTHER_DOCUMENTS: Final = {
     "diagnostics": "what `validate -json` prints",
     "function_signatures": "what `metadata functions -json` prints",
     "lineage": "a state file",
-    "remote_plan_format": "the address of a plan in HCP Terraform",
+    "remote_plan_format": "a link to a plan in HCP Terraform",
     "encrypted_data": "an encrypted file",
 }
 """Other JSON documents of Terraform, by a field that identifies them. "" is a plan."""

@@ -352,7 +352,7 @@ def _format_similar_updates(
     if find_changed_tags(first):
         note = f"only these tags change, on {len(changes)} resources"
         if not _have_identical_diffs(changes):
-            note += ". The values are those of the first"
+            note += ". Values are from the first resource"
     yield from _format_heading(first, _ACTION_PHRASES[first.actions])
     yield Line(f"({note})", "#")
     if outliers := describe_outliers(set(list_changed_paths(first)), ungrouped_paths):
@@ -457,7 +457,7 @@ def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
         return
     for change in sorted(drifted, key=_make_action_sort_key):
         if change.is_no_op:
-            yield _format_heading(change, "has another address")
+            yield _format_heading(change, "has moved")
         else:
             action_phrase = "has been deleted" if change.is_destructive else "has changed"
             block = _format_resource_block(change, _SIGNS.get(change.actions, "~"))

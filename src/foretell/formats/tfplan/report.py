@@ -111,7 +111,7 @@ def _format_diff_block(text: str, limit: int) -> str:
         # A partial change could show removed lines without the added ones.
         truncated = f"{complete_changes}\n\n…"
     omitted = len(_HEADING.findall(text)) - len(_HEADING.findall(truncated))
-    note = f"\n\n{omitted} more changes are not in this text." if omitted else ""
+    note = f"\n\n{omitted} more changes are not shown." if omitted else ""
     return format_code_block(truncated, "diff") + note
 
 

@@ -151,7 +151,7 @@ def make_remote_error(
     details = tail(completed.stderr)
     message = f"git could not read {repository}: {details or 'no reason given'}"
     if any(part in details.lower() for part in _PERMANENT_ERRORS):
-        return AgentRejected(f"{message}; check the address and the credentials")
+        return AgentRejected(f"{message}; check the URL and the credentials")
     return AgentUnavailable(message)
 
 

@@ -28,7 +28,7 @@ SUPERSEDED_CHECK = Check(
     Conclusion.CANCELED,
 )
 REMOVED_TARGET_CHECK = Check(
-    "Not planned any more",
+    "No longer planned",
     "The newest plan of this commit has no check with this name: the target was removed, or is"
     " included in the combined check for all targets.",
     "",

@@ -131,9 +131,7 @@ class GithubReporter:
         async with self._store.begin() as tx:
             lease = await tx.acquire_lease(thread, plan, writer_id, LEASE_TIMEOUT)
         if lease is None:
-            raise RateLimited(
-                "another plan of this pull request is being shown", _LEASE_RETRY_DELAY
-            )
+            raise RateLimited("another worker is updating this pull request", _LEASE_RETRY_DELAY)
         try:
             yield lease, writer_id
         finally:

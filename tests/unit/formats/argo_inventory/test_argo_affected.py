@@ -275,7 +275,7 @@ def test_the_reason_names_the_changed_file_and_the_path_that_is_read() -> None:
     (affected,) = find_affected_applications(
         [app(CHART)], Change(("x", "charts/lib/y"), make_tree(), "")
     )
-    assert affected.reason == "charts/lib/y changed, it reads charts/lib"
+    assert affected.reason == "charts/lib/y changed (in source path charts/lib)"
 
 
 @pytest.mark.parametrize(
