@@ -60,24 +60,24 @@ class OpenApiSchema:
     nulls_are_absent: bool = False
 
     def response_problems(
-        self, method: str, path: str, status: int, body: Any, *, body_only: str = ""
+        self, method: str, path: str, status: int, body: Any, *, media_type: str = ""
     ) -> list[str]:
         """Return the differences between a response and the schema.
 
         `body` is parsed JSON, or None without a body. The query of `path` is ignored, and literal
-        segments of a template take precedence over placeholders. `body_only` names a media type if
+        segments of a template take precedence over placeholders. `media_type` selects a body if
         several are published.
         """
         template = self.template(path)
         if template is None:
             return [f"{method} {path}: no such path is published"]
-        call = self.document["paths"][template].get(method.lower())
-        if call is None:
+        operation = self.document["paths"][template].get(method.lower())
+        if operation is None:
             return [f"{method} {template}: no such method is published"]
-        response = call["responses"].get(str(status)) or call["responses"].get("default")
+        response = operation["responses"].get(str(status)) or operation["responses"].get("default")
         if response is None:
             return [f"{method} {template}: status {status} is not published"]
-        schema = self._get_body_schema(self._resolve(response), body_only)
+        schema = self._get_body_schema(self._resolve(response), media_type)
         where = f"{method} {template} {status}"
         if schema is None:
             return []
@@ -88,10 +88,10 @@ class OpenApiSchema:
     def request_problems(self, method: str, path: str, body: Any) -> list[str]:
         """Return the differences between the JSON body of a request and the schema."""
         template = self.template(path)
-        call = self.document["paths"].get(template or "", {}).get(method.lower())
-        if call is None:
+        operation = self.document["paths"].get(template or "", {}).get(method.lower())
+        if operation is None:
             return [f"{method} {path}: no such call is published"]
-        schema = self._get_request_schema(call)
+        schema = self._get_request_schema(operation)
         where = f"{method} {template}"
         if schema is None:
             return [] if body is None else [f"{where}: no body is published"]
@@ -112,18 +112,18 @@ class OpenApiSchema:
         folder = "definitions" if "definitions" in self.document else "components/schemas"
         return list(self._check({"$ref": f"#/{folder}/{name}"}, value, name))
 
-    def _get_body_schema(self, response: Mapping[str, Any], expected: str) -> Any:
+    def _get_body_schema(self, response: Mapping[str, Any], media_type: str) -> Any:
         if "schema" in response:  # Swagger 2
             return response["schema"]
         content = response.get("content") or {}
-        media = content.get(expected) or next(iter(content.values()), {})
+        media = content.get(media_type) or next(iter(content.values()), {})
         return media.get("schema")
 
-    def _get_request_schema(self, call: Mapping[str, Any]) -> Any:
-        for parameter in map(self._resolve, call.get("parameters", ())):
+    def _get_request_schema(self, operation: Mapping[str, Any]) -> Any:
+        for parameter in map(self._resolve, operation.get("parameters", ())):
             if parameter.get("in") == "body":  # Swagger 2
                 return parameter["schema"]
-        return self._get_body_schema(self._resolve(call.get("requestBody", {})), "")
+        return self._get_body_schema(self._resolve(operation.get("requestBody", {})), "")
 
     def _resolve(self, schema: Mapping[str, Any]) -> Mapping[str, Any]:
         # OpenAPI 3.0 and Swagger 2: siblings of a $ref are ignored.
@@ -150,9 +150,9 @@ class OpenApiSchema:
             yield from self._check_elements(schema, value, where)
 
     def _may_be_null(self, schema: Mapping[str, Any]) -> bool:
-        asserts = {"type", "enum", "allOf", "oneOf", "anyOf"} & set(schema)
+        constraints = {"type", "enum", "allOf", "oneOf", "anyOf"} & set(schema)
         nullable = schema.get("nullable") or schema.get("x-nullable")
-        return bool(nullable) or not asserts or self.nulls_are_absent
+        return bool(nullable) or not constraints or self.nulls_are_absent
 
     def _check_composition(
         self, schema: Mapping[str, Any], value: Any, where: str
@@ -168,7 +168,7 @@ class OpenApiSchema:
                 nearest = min(results, key=len)
                 yield f"{where}: fits none of {len(results)} ({keyword}); nearest: {nearest}"
             elif keyword == "oneOf" and matching > 1:
-                yield f"{where}: fits {matching} of {len(results)} where exactly one may (oneOf)"
+                yield f"{where}: fits {matching} of {len(results)} (oneOf); expected exactly one"
 
     def _check_members(
         self, schema: Mapping[str, Any], value: Mapping[str, Any], where: str
@@ -183,7 +183,7 @@ class OpenApiSchema:
             if name in properties:
                 yield from self._check(properties[name], member, member_path)
             elif schema.get("additionalProperties") is False:
-                yield f"{member_path}: is not published, and nothing else may be here"
+                yield f"{member_path}: is not published, and additionalProperties is false"
             elif isinstance(schema.get("additionalProperties"), Mapping):
                 yield from self._check(schema["additionalProperties"], member, member_path)
 
@@ -233,13 +233,13 @@ def _check_scalar(schema: Mapping[str, Any], value: Any, where: str) -> Iterator
 
 def _check_string(schema: Mapping[str, Any], value: str, where: str) -> Iterator[str]:
     if not schema.get("minLength", 0) <= len(value) <= schema.get("maxLength", len(value)):
-        yield f"{where}: {len(value)} characters are too few or too many"
+        yield f"{where}: length {len(value)} is out of range"
     if "pattern" in schema and not re.search(schema["pattern"], value):
         yield f"{where}: {value!r:.80} does not match {schema['pattern']}"
     if schema.get("format") == "date-time" and not _is_timestamp(value):
-        yield f"{where}: {value!r:.80} is no RFC 3339 time with an offset"
+        yield f"{where}: {value!r:.80} is not an RFC 3339 time with an offset"
     if schema.get("format") == "uri" and not urlsplit(value).scheme:
-        yield f"{where}: {value!r:.80} is no URI"
+        yield f"{where}: {value!r:.80} is not a URI"
 
 
 def _is_timestamp(text: str) -> bool:

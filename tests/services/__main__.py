@@ -28,7 +28,7 @@ _WORKFLOW_PERMISSIONS: Final = {"checks": "write", "metadata": "read", "pull_req
 
 
 @asynccontextmanager
-async def github(port: int, sha: str) -> AsyncIterator[str]:
+async def _serve_github(port: int, sha: str) -> AsyncIterator[str]:
     """Serve GitHub with the open pull request 1 of `acme/shop`, whose head is `sha`."""
     fake = FakeGithub(SystemClock())
     fake.add_repository(REPOSITORY)
@@ -43,7 +43,7 @@ async def github(port: int, sha: str) -> AsyncIterator[str]:
 
 
 @asynccontextmanager
-async def terraform_cloud(port: int, _: str) -> AsyncIterator[str]:
+async def _serve_terraform_cloud(port: int, _: str) -> AsyncIterator[str]:
     """Serve HCP Terraform with the workspace `web` of `acme`; every run plans the same update."""
     fake = FakeTerraformCloud(SystemClock(), {TOKEN: Access.ADMIN})
     fake.add("acme", "web", Script(plan=_make_terraform_plan()))
@@ -57,7 +57,7 @@ async def terraform_cloud(port: int, _: str) -> AsyncIterator[str]:
 
 
 @asynccontextmanager
-async def argo_cd(port: int, sha: str) -> AsyncIterator[str]:
+async def _serve_argo_cd(port: int, sha: str) -> AsyncIterator[str]:
     """Serve Argo CD with the Application `web` at v1 of a chart that also has v2 and `sha`."""
     fake = FakeArgoCD({TOKEN: ADMIN})
     url = f"https://github.com/{REPOSITORY}.git"
@@ -75,9 +75,9 @@ async def argo_cd(port: int, sha: str) -> AsyncIterator[str]:
 
 Service = Callable[[int, str], AbstractAsyncContextManager[str]]
 SERVICES: Final[Mapping[str, tuple[Service, int]]] = {
-    "github": (github, 9101),
-    "terraform-cloud": (terraform_cloud, 9102),
-    "argo-cd": (argo_cd, 9103),
+    "github": (_serve_github, 9101),
+    "terraform-cloud": (_serve_terraform_cloud, 9102),
+    "argo-cd": (_serve_argo_cd, 9103),
 }
 """Name -> the function that serves it, and its default port."""
 

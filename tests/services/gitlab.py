@@ -14,7 +14,7 @@ from pydantic import BaseModel, Field
 
 TOKEN = "gitlab-canary"
 PROJECT, IID, PIPELINE, USER, STATUS_CHECK = 42, 7, 900, 5, 3
-Short = Annotated[str, Field(max_length=255)]
+ShortText = Annotated[str, Field(max_length=255)]
 
 
 class Note(BaseModel, extra="forbid"):
@@ -23,9 +23,9 @@ class Note(BaseModel, extra="forbid"):
 
 class Status(BaseModel, extra="forbid"):
     state: Literal["pending", "running", "success", "failed", "canceled"]
-    name: Short = "default"
-    description: Short | None = None
-    target_url: Short | None = None
+    name: ShortText = "default"
+    description: ShortText | None = None
+    target_url: ShortText | None = None
     pipeline_id: int | None = None
 
 

@@ -1,11 +1,11 @@
-"""Fixtures: an installation with and without a worker."""
+"""Fixtures: the API with and without a worker."""
 
 from collections.abc import AsyncIterator
 
 import pytest
 
 from foretell.store.postgres import PostgresStore, open_store
-from tests.integration.api.harness import ApiHarness, make_api_harness, working
+from tests.integration.api.harness import ApiHarness, make_api_harness, run_worker
 
 
 @pytest.fixture
@@ -16,13 +16,13 @@ async def store(database: str) -> AsyncIterator[PostgresStore]:
 
 
 @pytest.fixture
-async def quiet_site(store: PostgresStore, database: str) -> ApiHarness:
-    """An installation whose worker is not running."""
+async def idle_api(store: PostgresStore, database: str) -> ApiHarness:
+    """The API without a worker: its plans never start."""
     return await make_api_harness(store, database)
 
 
 @pytest.fixture
-async def site(quiet_site: ApiHarness) -> AsyncIterator[ApiHarness]:
-    """An installation with a worker."""
-    async with working(quiet_site):
-        yield quiet_site
+async def api(idle_api: ApiHarness) -> AsyncIterator[ApiHarness]:
+    """The API with a running worker."""
+    async with run_worker(idle_api):
+        yield idle_api

@@ -15,11 +15,11 @@ from foretell.formats.pull_request.event import PullRequest, parse_pull_request
 from foretell.ports import Reaction
 
 SECRET = b"the webhook's own secret"
-WEBHOOK = "/v1/github/webhook"
+WEBHOOK_PATH = "/v1/github/webhook"
 _numbers = count(1)
 
 
-def sha_of(number: int) -> str:
+def make_sha(number: int) -> str:
     return hashlib.sha1(str(number).encode()).hexdigest()
 
 
@@ -30,7 +30,7 @@ class Pull:
     owner: str = "acme"
     repo: str = "shop"
     number: int = 7
-    sha: str = field(default_factory=lambda: sha_of(0))
+    sha: str = field(default_factory=lambda: make_sha(0))
     state: str = "open"
     draft: bool = False
     labels: tuple[str, ...] = ()
@@ -39,7 +39,7 @@ class Pull:
     host: str = "github.com"
     at: datetime = field(default_factory=lambda: datetime.now(UTC).replace(microsecond=0))  # noqa: TID251 - GitHub's clock is its own
 
-    def later(self, seconds: float = 1, **changes: Any) -> None:
+    def update(self, seconds: float = 1, **changes: Any) -> None:
         self.at += timedelta(seconds=seconds)
         for name, value in changes.items():
             setattr(self, name, value)
@@ -63,7 +63,7 @@ class Pull:
             "labels": [{"id": 1, "name": name} for name in self.labels],
             "updated_at": self.at.isoformat().replace("+00:00", "Z"),
             "head": {"ref": "topic", "sha": self.sha, "repo": head},
-            "base": {"ref": self.base, "sha": sha_of(10_000), "repo": self.repository()},
+            "base": {"ref": self.base, "sha": make_sha(10_000), "repo": self.repository()},
         }
 
     def event(self, action: str, **extra: Any) -> dict[str, Any]:
@@ -77,8 +77,8 @@ class Pull:
         }
 
     def push(self, number: int, seconds: float = 1) -> dict[str, Any]:
-        before, sha = self.sha, sha_of(number)
-        self.later(seconds, sha=sha)
+        before, sha = self.sha, make_sha(number)
+        self.update(seconds, sha=sha)
         return self.event("synchronize", before=before, after=sha)
 
     def comment(self, body: str, author: str = "dora", kind: str = "User") -> dict[str, Any]:
@@ -96,7 +96,7 @@ class Pull:
             "sender": {"login": author, "type": kind},
         }
 
-    def check(self, external_id: str = "", sha: str = "") -> dict[str, Any]:
+    def rerun_check(self, external_id: str = "", sha: str = "") -> dict[str, Any]:
         return {
             "action": "rerequested",
             "check_run": {
@@ -117,37 +117,37 @@ class FakeForge:
     writers: frozenset[str] = frozenset({"dora"})
     files: frozenset[str] | None = frozenset({"README.md"})
     reactions: list[tuple[int, Reaction]] = field(default_factory=list)
-    fails: list[Exception] = field(default_factory=list)
+    errors: list[Exception] = field(default_factory=list)
 
-    def _may_fail(self) -> None:
-        if self.fails:
-            raise self.fails.pop()
+    def _raise_next_error(self) -> None:
+        if self.errors:
+            raise self.errors.pop()
 
     async def get_pull_request(self, owner: str, repo: str, number: int) -> PullRequest | None:
-        self._may_fail()
+        self._raise_next_error()
         is_known = (owner, repo, number) == (self.pull.owner, self.pull.repo, self.pull.number)
         return parse_pull_request(self.pull.document()) if is_known else None
 
     async def list_changed_files(self, owner: str, repo: str, number: int) -> frozenset[str] | None:
-        self._may_fail()
+        self._raise_next_error()
         return self.files
 
     async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
-        self._may_fail()
+        self._raise_next_error()
         return login in self.writers
 
     async def add_reaction(
         self, owner: str, repo: str, comment_id: int, reaction: Reaction
     ) -> None:
-        self._may_fail()
+        self._raise_next_error()
         self.reactions.append((comment_id, reaction))
 
 
-def signature(body: bytes, secret: bytes = SECRET) -> str:
+def sign(body: bytes, secret: bytes = SECRET) -> str:
     return f"sha256={hmac.new(secret, body, hashlib.sha256).hexdigest()}"
 
 
-async def send(
+async def send_event(
     client: httpx.AsyncClient,
     event: Mapping[str, Any] | bytes,
     name: str = "pull_request",
@@ -155,11 +155,11 @@ async def send(
 ) -> httpx.Response:
     """Send a delivery, signed as GitHub does. A header with the value "" is left out."""
     body = event if isinstance(event, bytes) else json.dumps(event).encode()
-    own = {
+    all_headers = {
         "X-GitHub-Event": name,
         "X-GitHub-Delivery": f"d-{next(_numbers)}",
-        "X-Hub-Signature-256": signature(body),
+        "X-Hub-Signature-256": sign(body),
         "Content-Type": "application/json",
     } | {key.replace("_", "-"): value for key, value in headers.items()}
-    sent_headers = {key: value for key, value in own.items() if value}
-    return await client.post(WEBHOOK, content=body, headers=sent_headers)
+    sent_headers = {key: value for key, value in all_headers.items() if value}
+    return await client.post(WEBHOOK_PATH, content=body, headers=sent_headers)

@@ -1,4 +1,4 @@
-"""The API with a real database and worker, and an agent that tests can hold back."""
+"""The API with a real database and worker, and an agent that tests can pause."""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -43,22 +43,22 @@ from foretell.worker.tasks import Tasks
 from tests.fakes import ScriptedValidator
 
 TIMEOUT = 20
-REST = "port: 80\n"
-"""What the two texts of the one changed object share."""
+UNCHANGED_LINE = "port: 80\n"
+"""A line that is the same on both sides of the agent's diff."""
 CANARY = "c4n4ry-s3cr3t-value"
 
 
-class HeldAgent(Agent):
-    """An agent that answers at once, unless the test holds it back."""
+class PausableAgent(Agent):
+    """An agent that returns at once, unless the test clears `unpaused`."""
 
     type = "held"
     request_keys = frozenset({"values"})
     optional_request_keys = frozenset({"labels"})
 
     def __init__(self) -> None:
-        self.open = asyncio.Event()
-        self.open.set()
-        self.asked = asyncio.Event()
+        self.unpaused = asyncio.Event()
+        self.unpaused.set()
+        self.called = asyncio.Event()
         self.contexts: list[DispatchContext] = []
         self.abandoned = asyncio.Event()
 
@@ -68,13 +68,13 @@ class HeldAgent(Agent):
         return [FieldError(("values",), "expected a map")]
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        self.asked.set()
+        self.called.set()
         self.contexts.append(context)
-        await self.open.wait()
+        await self.unpaused.wait()
         side = context.side
-        changes = side.resource["identifier"] != "same"
-        image = side.version.tag if changes else "v1"
-        before, after = f"image: v1\n{REST}", f"image: {image}\n{REST}"
+        has_changes = side.resource["identifier"] != "same"
+        image = side.version.tag if has_changes else "v1"
+        before, after = f"image: v1\n{UNCHANGED_LINE}", f"image: {image}\n{UNCHANGED_LINE}"
         diff = diff_texts(before, after)
         change = ResourceChange(
             "Deployment", "web", Action.MODIFY, "shop", "apps/v1", before, after, diff.text, 1, 1
@@ -85,12 +85,12 @@ class HeldAgent(Agent):
                     Kind("manifest"),
                     before,
                     after,
-                    changes,
+                    has_changes,
                     content_hash="sha:1",
                     diff=diff.text,
                     additions=diff.additions,
                     deletions=diff.deletions,
-                    resources=(change,) if changes else (),
+                    resources=(change,) if has_changes else (),
                 ),
             )
         )
@@ -100,8 +100,6 @@ class HeldAgent(Agent):
 
 
 class SingleAgentRegistry:
-    """A registry with one agent."""
-
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
 
@@ -126,11 +124,11 @@ class OffsetClock(SystemClock):
 
 @dataclass
 class ApiHarness:
-    """A running installation: two workspaces, the tokens of each role, a worker."""
+    """The API with its store and fakes, two workspaces, and a token for each role."""
 
     app: FastAPI
     store: PostgresStore
-    agent: HeldAgent
+    agent: PausableAgent
     clock: OffsetClock
     ids: RandomIds
     dsn: str
@@ -150,50 +148,52 @@ class ApiHarness:
     async def submit(self, tag: str = "v2", **headers: str) -> dict[str, Any]:
         """Request a plan, and wait as long as the header `Prefer` says."""
         async with self.client() as client:
-            answer = await client.post(PLAN, json={"tag": tag}, headers=headers)
-        assert answer.status_code in (200, 202), answer.text
-        document: dict[str, Any] = answer.json()
+            response = await client.post(PLAN_PATH, json={"tag": tag}, headers=headers)
+        assert response.status_code in (200, 202), response.text
+        document: dict[str, Any] = response.json()
         return document
 
-    async def settled(self, plan_id: str) -> None:
+    async def wait_until_settled(self, plan_id: str) -> None:
         """Wait until the plan is no longer computing."""
-        async with asyncio.timeout(TIMEOUT), self.store.watch(PlanId(plan_id)) as wakes:
-            async for _ in wakes:
+        async with asyncio.timeout(TIMEOUT), self.store.watch(PlanId(plan_id)) as notifications:
+            async for _ in notifications:
                 async with self.store.begin() as tx:
                     plan = await tx.get_plan(PlanId(plan_id))
                 if plan is None or plan.status is not PlanStatus.COMPUTING:
                     return
 
 
-PLAN = "/v1/workspaces/shop/deployments/web/plan"
-NOW = {"Prefer": "wait=0"}
+PLAN_PATH = "/v1/workspaces/shop/deployments/web/plan"
+NO_WAIT = {"Prefer": "wait=0"}
 
 
-def items(prefix: str) -> list[InventoryItem]:
-    """One deployment with three targets in two environments."""
+def make_items(prefix: str) -> list[InventoryItem]:
+    """Return one deployment with three targets in two environments."""
 
-    def id(number: int) -> str:
+    def make_id(number: int) -> str:
         return f"{prefix}0000000-0000-4000-8000-{number:012d}"
 
     return [
-        Deployment(DeploymentId(id(1)), "web", "Web", job_agent_config={"key": {"env": "KEY"}}),
-        Environment(EnvironmentId(id(2)), "prod", 'resource.identifier != "lab"'),
-        Environment(EnvironmentId(id(3)), "stage", 'resource.identifier == "lab"'),
-        Resource(ResourceId(id(4)), "eu-1", "Europe"),
-        Resource(ResourceId(id(5)), "same", "Same"),
-        Resource(ResourceId(id(6)), "lab", "Lab"),
-        AgentSpec(AgentId(id(7)), "held", "held", {"token": {"env": "TOKEN"}}),
+        Deployment(
+            DeploymentId(make_id(1)), "web", "Web", job_agent_config={"key": {"env": "KEY"}}
+        ),
+        Environment(EnvironmentId(make_id(2)), "prod", 'resource.identifier != "lab"'),
+        Environment(EnvironmentId(make_id(3)), "stage", 'resource.identifier == "lab"'),
+        Resource(ResourceId(make_id(4)), "eu-1", "Europe"),
+        Resource(ResourceId(make_id(5)), "same", "Same"),
+        Resource(ResourceId(make_id(6)), "lab", "Lab"),
+        AgentSpec(AgentId(make_id(7)), "held", "held", {"token": {"env": "TOKEN"}}),
     ]
 
 
 class FakeValidator(ScriptedValidator):
-    """Refuses rules with the word BROKEN, and warns about rules with the word DEAD."""
+    """Rejects rules with the word BROKEN, and warns about rules with the word DEAD."""
 
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:
         broken = [f"{rule.policy}/{rule.name}" for rule in rules if "BROKEN" in rule.rego]
         if broken:
             raise InvalidRequest(f"the rules have errors: {', '.join(broken)}")
-        return [Problem(f"{item.name}:1", "rego", "dead") for item in rules if "DEAD" in item.rego]
+        return [Problem(f"{rule.name}:1", "rego", "dead") for rule in rules if "DEAD" in rule.rego]
 
 
 async def make_api_harness(
@@ -202,7 +202,7 @@ async def make_api_harness(
     limits: PlanLimits | None = None,
     webhook_secret: bytes | None = None,
 ) -> ApiHarness:
-    clock, ids, agent = OffsetClock(), RandomIds(), HeldAgent()
+    clock, ids, agent = OffsetClock(), RandomIds(), PausableAgent()
     app = create_app(
         Services(
             store=store,
@@ -216,50 +216,50 @@ async def make_api_harness(
             repositories=RepositoryDeployments(CelSelectors()),
         )
     )
-    site = ApiHarness(app, store, agent, clock, ids, dsn)
+    api = ApiHarness(app, store, agent, clock, ids, dsn)
     for prefix, slug in (("a", "shop"), ("b", "rival")):
         workspace = Workspace(
             WorkspaceId(f"{prefix}1111111-0000-4000-8000-000000000000"), slug, slug
         )
-        site.workspaces[slug] = workspace
+        api.workspaces[slug] = workspace
         async with store.begin() as tx:
             await tx.put_workspace(workspace)
-            await tx.put_items(workspace.id, items(prefix))
+            await tx.put_items(workspace.id, make_items(prefix))
     grants = {
         "root": Grant("root", Role.ADMIN, None),
-        "rival": Grant("rival", Role.ADMIN, site.workspaces["rival"].id),
-    } | {role.value: Grant(role.value, role, site.workspaces["shop"].id) for role in Role}
+        "rival": Grant("rival", Role.ADMIN, api.workspaces["rival"].id),
+    } | {role.value: Grant(role.value, role, api.workspaces["shop"].id) for role in Role}
     for name, grant in grants.items():
-        site.tokens[name], _ = await create_token(store, clock, ids, grant)
-    return site
+        api.tokens[name], _ = await create_token(store, clock, ids, grant)
+    return api
 
 
 @asynccontextmanager
-async def working(site: ApiHarness, **ports: Any) -> AsyncIterator[None]:
-    """Run a worker until the end of the block. `ports` are further ports of `Tasks`."""
+async def run_worker(api: ApiHarness, **ports: Any) -> AsyncIterator[None]:
+    """Run a worker until the end of the block. `ports` are passed to `Tasks`."""
     tasks = Tasks(
-        site.store,
-        SingleAgentRegistry(site.agent),
+        api.store,
+        SingleAgentRegistry(api.agent),
         FakeValidator(),
         [],
         CelSelectors(),
         SecretResolver({}, []),
-        site.clock,
-        site.ids,
+        api.clock,
+        api.ids,
         installation_key=bytes(32),
         **ports,
     )
-    queue = Queue(QueueDatabase(site.dsn), tasks.get_handlers(), QueueOptions())
-    running = asyncio.create_task(queue.run())
+    queue = Queue(QueueDatabase(api.dsn), tasks.get_handlers(), QueueOptions())
+    task = asyncio.create_task(queue.run())
     async with asyncio.timeout(TIMEOUT):
         await queue.listening.wait()
     try:
         yield
     finally:
-        site.agent.open.set()
+        api.agent.unpaused.set()
         async with asyncio.timeout(TIMEOUT):
             await queue.stop()
-            await running
+            await task
 
 
 @asynccontextmanager
@@ -270,7 +270,7 @@ async def serve_locally(app: FastAPI) -> AsyncIterator[str]:
     )
     server = uvicorn.Server(config)
     sockets = [config.bind_socket()]
-    running = asyncio.create_task(server.serve(sockets))
+    task = asyncio.create_task(server.serve(sockets))
     try:
         async with asyncio.timeout(TIMEOUT):
             while not server.started:
@@ -279,4 +279,4 @@ async def serve_locally(app: FastAPI) -> AsyncIterator[str]:
     finally:
         server.should_exit = True
         async with asyncio.timeout(TIMEOUT):
-            await running
+            await task

@@ -15,25 +15,34 @@ from foretell.domain.plan import PlanId, PlanStatus
 from foretell.domain.summary import choose_exit_code
 from foretell.formats.document import PlanEndDocument, ResultContentDocument, TargetDocument
 from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
-from tests.integration.api.harness import NOW, PLAN, REST, TIMEOUT, ApiHarness, serve_locally
+from tests.integration.api.harness import (
+    NO_WAIT,
+    PLAN_PATH,
+    TIMEOUT,
+    UNCHANGED_LINE,
+    ApiHarness,
+    serve_locally,
+)
 
 WEB = DeploymentRef("shop", "web")
 
 
-async def stream(site: ApiHarness, plan_id: str, last: str = "") -> tuple[int, list[Event]]:
-    async def lines(text: str) -> AsyncIterator[str]:
+async def read_events(
+    api: ApiHarness, plan_id: str, last_event_id: str = ""
+) -> tuple[int, list[Event]]:
+    async def split_lines(text: str) -> AsyncIterator[str]:
         for line in text.split("\n"):
             yield line
 
-    headers = {"Last-Event-ID": last} if last else {}
-    async with site.client("viewer") as client, asyncio.timeout(TIMEOUT):
-        answer = await client.get(f"{PLAN}/{plan_id}/events", headers=headers)
-    return answer.status_code, [event async for event in parse_events(lines(answer.text))]
+    headers = {"Last-Event-ID": last_event_id} if last_event_id else {}
+    async with api.client("viewer") as client, asyncio.timeout(TIMEOUT):
+        response = await client.get(f"{PLAN_PATH}/{plan_id}/events", headers=headers)
+    return response.status_code, [event async for event in parse_events(split_lines(response.text))]
 
 
-async def test_each_target_is_sent_once_and_then_the_summary(site: ApiHarness) -> None:
-    plan = await site.submit()
-    status, events = await stream(site, plan["id"])
+async def test_each_target_is_sent_once_and_then_the_summary(api: ApiHarness) -> None:
+    plan = await api.submit()
+    status, events = await read_events(api, plan["id"])
     assert status == 200
     assert [event.name for event in events] == ["target"] * 3 + ["summary"]
     assert [event.data for event in events[:3]] == plan["targets"]
@@ -45,46 +54,46 @@ async def test_each_target_is_sent_once_and_then_the_summary(site: ApiHarness) -
 
 
 @pytest.mark.parametrize("position", [1, 2, 3])
-async def test_a_stream_continues_after_any_event(site: ApiHarness, position: int) -> None:
-    plan = await site.submit()
-    _, events = await stream(site, plan["id"])
-    _, missed_events = await stream(site, plan["id"], events[position - 1].id)
+async def test_a_stream_continues_after_any_event(api: ApiHarness, position: int) -> None:
+    plan = await api.submit()
+    _, events = await read_events(api, plan["id"])
+    _, missed_events = await read_events(api, plan["id"], events[position - 1].id)
     assert [event.data for event in missed_events] == [event.data for event in events[position:]]
 
 
-async def test_a_client_that_has_the_summary_gets_204(site: ApiHarness) -> None:
-    plan = await site.submit()
-    assert await stream(site, plan["id"], "end") == (204, [])
+async def test_a_client_that_has_the_summary_gets_204(api: ApiHarness) -> None:
+    plan = await api.submit()
+    assert await read_events(api, plan["id"], "end") == (204, [])
 
 
-async def test_an_unknown_event_id_starts_from_the_beginning(site: ApiHarness) -> None:
-    plan = await site.submit()
-    for odd in ("zzz", "-1", "f" * 200_000):
-        _, events = await stream(site, plan["id"], odd)
+async def test_an_unknown_event_id_starts_from_the_beginning(api: ApiHarness) -> None:
+    plan = await api.submit()
+    for invalid in ("zzz", "-1", "f" * 200_000):
+        _, events = await read_events(api, plan["id"], invalid)
         assert len(events) == 4
 
 
-async def test_a_failed_plan_ends_its_stream_with_the_reason(quiet_site: ApiHarness) -> None:
-    plan = await quiet_site.submit(**NOW)
-    async with quiet_site.client() as client:
-        await client.delete(f"{PLAN}/{plan['id']}")
-    _, events = await stream(quiet_site, plan["id"])
+async def test_a_failed_plan_ends_its_stream_with_the_reason(idle_api: ApiHarness) -> None:
+    plan = await idle_api.submit(**NO_WAIT)
+    async with idle_api.client() as client:
+        await client.delete(f"{PLAN_PATH}/{plan['id']}")
+    _, events = await read_events(idle_api, plan["id"])
     assert [(event.name, event.data["reason"]) for event in events] == [("summary", "cancelled")]
 
 
-async def test_the_client_follows_a_plan_to_its_report(site: ApiHarness) -> None:
-    site.agent.open.clear()
+async def test_the_client_follows_a_plan_to_its_report(api: ApiHarness) -> None:
+    api.agent.unpaused.clear()
     async with (
         asyncio.timeout(TIMEOUT),
-        serve_locally(site.app) as address,
-        open_client(address, site.tokens["planner"]) as client,
+        serve_locally(api.app) as address,
+        open_client(address, api.tokens["planner"]) as client,
     ):
         submitted = await client.submit(WEB, {"tag": "v2"}, idempotency_key="a")
         again = await client.submit(WEB, {"tag": "v2"}, idempotency_key="a")
         assert submitted.id == again.id
         assert submitted.status is PlanStatus.COMPUTING
-        await site.agent.asked.wait()
-        site.agent.open.set()
+        await api.agent.called.wait()
+        api.agent.unpaused.set()
         names = []
         async for event in client.stream_events(WEB, submitted.id):
             names.append(event.name)
@@ -95,19 +104,19 @@ async def test_the_client_follows_a_plan_to_its_report(site: ApiHarness) -> None
     assert [row.has_changes for row in report.targets] == [True, False, True]
 
 
-async def test_diffs_can_have_more_or_less_context(site: ApiHarness) -> None:
-    plan = await site.submit()
-    async with asyncio.timeout(TIMEOUT), serve_locally(site.app) as address:
-        server = Server(address, site.tokens["viewer"])
+async def test_diffs_can_have_more_or_less_context(api: ApiHarness) -> None:
+    plan = await api.submit()
+    async with asyncio.timeout(TIMEOUT), serve_locally(api.app) as address:
+        server = Server(address, api.tokens["viewer"])
         stored = await fetch_report(server, WEB, plan["id"])
-        bare = await fetch_report(server, WEB, plan["id"], 0)
-    assert f" {REST}" in (stored.targets[0].diff or "")
-    assert "@@ -1 +1 @@\n-image: v1\n+image: v2\n" in (bare.targets[0].diff or "")
-    assert REST not in (bare.targets[0].diff or "")
-    assert bare.summary == stored.summary
+        without_context = await fetch_report(server, WEB, plan["id"], 0)
+    assert f" {UNCHANGED_LINE}" in (stored.targets[0].diff or "")
+    assert "@@ -1 +1 @@\n-image: v1\n+image: v2\n" in (without_context.targets[0].diff or "")
+    assert UNCHANGED_LINE not in (without_context.targets[0].diff or "")
+    assert without_context.summary == stored.summary
 
 
-class Breaking:
+class DisconnectingProxy:
     """A proxy that breaks every connection after some events."""
 
     def __init__(self, app: Any, events: int) -> None:
@@ -122,7 +131,7 @@ class Breaking:
         self.connections += 1
         events_left = self.events
 
-        async def send_some(message: Any) -> None:
+        async def send_or_disconnect(message: Any) -> None:
             nonlocal events_left
             if b"event: " in message.get("body", b""):
                 if not events_left:
@@ -130,31 +139,31 @@ class Breaking:
                 events_left -= 1
             await send(message)
 
-        await self.app(scope, receive, send_some)
+        await self.app(scope, receive, send_or_disconnect)
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-async def test_a_broken_connection_neither_loses_nor_repeats_events(site: ApiHarness) -> None:
-    plan = await site.submit()
-    breaking: Any = Breaking(site.app, events=1)
+async def test_a_broken_connection_neither_loses_nor_repeats_events(api: ApiHarness) -> None:
+    plan = await api.submit()
+    proxy: Any = DisconnectingProxy(api.app, events=1)
     retry_policy = RetryPolicy(initial_delay=RetryPolicy().initial_delay / 250)
-    token = site.tokens["viewer"]
+    token = api.tokens["viewer"]
     options = HttpOptions(headers={"Authorization": f"Bearer {token}"}, retry_policy=retry_policy)
     async with (
         asyncio.timeout(TIMEOUT),
-        serve_locally(breaking) as address,
+        serve_locally(proxy) as address,
         HttpClient(address, options) as http,
     ):
         events = [event async for event in Client(http).stream_events(WEB, PlanId(plan["id"]))]
-    assert breaking.connections == 4
+    assert proxy.connections == 4
     assert [event.name for event in events] == ["target"] * 3 + ["summary"]
     assert len({event.data["id"] for event in events[:3]}) == 3
 
 
-async def test_the_client_raises_the_errors_of_the_server(site: ApiHarness) -> None:
+async def test_the_client_raises_the_errors_of_the_server(api: ApiHarness) -> None:
     async with (
-        serve_locally(site.app) as address,
-        open_client(address, site.tokens["planner"]) as client,
+        serve_locally(api.app) as address,
+        open_client(address, api.tokens["planner"]) as client,
     ):
         with pytest.raises(NotFound, match="deployment 'nope' not found"):
             await client.submit(DeploymentRef("shop", "nope"), {"tag": "v2"}, idempotency_key="a")
@@ -168,19 +177,19 @@ async def test_the_client_raises_the_errors_of_the_server(site: ApiHarness) -> N
     assert [problem.field for problem in caught.value.problems] == ["color"]
 
 
-async def test_a_result_has_both_texts(site: ApiHarness) -> None:
-    plan = await site.submit()
+async def test_a_result_has_both_texts(api: ApiHarness) -> None:
+    plan = await api.submit()
     target = next(item for item in plan["targets"] if item["resourceName"] == "Europe")
     result = target["agents"][0]["results"][0]["id"]
-    async with site.client("viewer") as client:
-        answer = await client.get(f"{PLAN}/{plan['id']}/results/{result}")
-        other = await client.get(f"{PLAN}/{plan['id']}/results/{plan['id']}")
-        odd = await client.get(f"{PLAN}/{plan['id']}/results/x")
-    document = answer.json()
+    async with api.client("viewer") as client:
+        response = await client.get(f"{PLAN_PATH}/{plan['id']}/results/{result}")
+        other = await client.get(f"{PLAN_PATH}/{plan['id']}/results/{plan['id']}")
+        invalid = await client.get(f"{PLAN_PATH}/{plan['id']}/results/x")
+    document = response.json()
     assert (document["current"], document["proposed"]) == (
-        f"image: v1\n{REST}",
-        f"image: v2\n{REST}",
+        f"image: v1\n{UNCHANGED_LINE}",
+        f"image: v2\n{UNCHANGED_LINE}",
     )
-    assert document["resources"][0]["before"] == f"image: v1\n{REST}"
+    assert document["resources"][0]["before"] == f"image: v1\n{UNCHANGED_LINE}"
     assert msgspec.convert(document, ResultContentDocument)
-    assert (other.status_code, odd.status_code) == (404, 404)
+    assert (other.status_code, invalid.status_code) == (404, 404)

@@ -14,7 +14,7 @@ from fastapi import FastAPI
 from foretell.api.server import serve_app
 from foretell.formats.yaml import load_documents
 from tests.integration.api.harness import ApiHarness
-from tests.integration.api.test_oidc_access import GRANT, admitted, token
+from tests.integration.api.test_oidc_access import GRANT, enable_oidc, make_oidc_token
 
 PAGE = Path(__file__).parents[3] / "docs" / "howto" / "ci-oidc.md"
 SHA = "a" * 40
@@ -26,33 +26,30 @@ EVENT = {
 }
 
 
-def workflow() -> dict[str, Any]:
+def load_workflow() -> dict[str, Any]:
     """Return the page's workflow with values for GitHub's expressions."""
     (text,) = re.findall(r"```yaml\n(on: pull_request\n.*?)```", PAGE.read_text(), re.DOTALL)
-    filled = re.sub(r"\$\{\{ (\S+) \}\}", lambda result: EVENT[result[1]], text)
-    (document,) = load_documents(filled, source=PAGE.name)
-    result: dict[str, Any] = document.value
-    return result
+    rendered = re.sub(r"\$\{\{ (\S+) \}\}", lambda match: EVENT[match[1]], text)
+    (document,) = load_documents(rendered, source=PAGE.name)
+    return document.value
 
 
-@pytest.mark.skipif(not (shutil.which("curl") and shutil.which("jq")), reason="no curl or no jq")
-async def test_the_documented_workflow_plans_without_a_stored_secret(
-    quiet_site: ApiHarness,
-) -> None:
+@pytest.mark.skipif(not (shutil.which("curl") and shutil.which("jq")), reason="needs curl and jq")
+async def test_the_documented_workflow_plans_without_a_stored_secret(idle_api: ApiHarness) -> None:
     github = FastAPI()
 
     @github.get("/token")
     async def id_token(audience: str) -> dict[str, str]:
-        return {"value": token(quiet_site, aud=audience)}
+        return {"value": make_oidc_token(idle_api, aud=audience)}
 
-    job = workflow()["jobs"]["plan"]
+    job = load_workflow()["jobs"]["plan"]
     (step,) = job["steps"]
     async with (
-        serve_app(quiet_site.app, "127.0.0.1", 0) as address,
+        serve_app(idle_api.app, "127.0.0.1", 0) as address,
         serve_app(github, "127.0.0.1", 0) as runner,
     ):
-        admitted(quiet_site, GRANT.model_copy(update={"audience": address}))
-        content = {
+        enable_oidc(idle_api, GRANT.model_copy(update={"audience": address}))
+        environment = {
             "FORETELL_URL": address,
             "ACTIONS_ID_TOKEN_REQUEST_URL": f"{runner}/token?api-version=2.0",
             "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "runner",
@@ -60,12 +57,12 @@ async def test_the_documented_workflow_plans_without_a_stored_secret(
         assert job["env"].keys() == {"FORETELL_URL"}
         shell = await asyncio.create_subprocess_exec(  # noqa: TID251
             *("bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]),
-            env={**os.environ, **content},
+            env={**os.environ, **environment},
             stdout=asyncio.subprocess.PIPE,
         )
-        printed, _ = await shell.communicate()
+        stdout, _ = await shell.communicate()
     assert shell.returncode == 0
-    mask, _, answer = printed.decode().partition("\n")
+    mask, _, body = stdout.decode().partition("\n")
     assert mask.startswith("::add-mask::ey")
-    github_ref = json.loads(answer)["github"]
+    github_ref = json.loads(body)["github"]
     assert github_ref == {"owner": "acme", "repo": "shop", "sha": SHA, "prNumber": 7}

@@ -14,12 +14,12 @@ INVENTORY = "workspace: blog\nenvironments: [{name: production}]\n"
 
 @pytest.fixture
 async def file(
-    quiet_site: ApiHarness, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    idle_api: ApiHarness, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[str]:
-    """The inventory, and in the environment the server and its admin's token."""
+    """The inventory's path. Also sets the server's URL and an instance admin's token."""
     (tmp_path / "inventory.yaml").write_text(INVENTORY)
-    monkeypatch.setenv("FORETELL_TOKEN", quiet_site.tokens["root"])
-    async with serve_locally(quiet_site.app) as address:
+    monkeypatch.setenv("FORETELL_TOKEN", idle_api.tokens["root"])
+    async with serve_locally(idle_api.app) as address:
         monkeypatch.setenv("FORETELL_URL", address)
         yield str(tmp_path / "inventory.yaml")
 
@@ -54,11 +54,11 @@ policies: [{name: guard, rules: [{planValidationOpa: {name: r, rego: DEAD}}]}]
 
 async def test_creating_a_workspace_needs_an_instance_admin(
     file: str,
-    quiet_site: ApiHarness,
+    idle_api: ApiHarness,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    monkeypatch.setenv("FORETELL_TOKEN", quiet_site.tokens["planner"])
+    monkeypatch.setenv("FORETELL_TOKEN", idle_api.tokens["planner"])
     assert await asyncio.to_thread(run, ["inventory", "apply", file, "--create-workspace"]) == 1
     assert "add environments" not in capsys.readouterr().out
 

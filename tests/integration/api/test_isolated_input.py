@@ -14,7 +14,7 @@ from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.fakes import FakeAgents
 from tests.integration.api.harness import ApiHarness
 
-TEXT = """\
+INVENTORY = """\
 environments: [{name: prod}]
 jobAgents: [{name: ci, type: github-actions}]
 resources:
@@ -25,19 +25,19 @@ policies: [{name: p, rules: [{planValidationOpa: {name: r, rego: package x}}]}]
 """
 
 
-async def test_a_child_gives_the_same_inventory_errors_and_targets(
+async def test_a_child_process_returns_the_same_inventory_errors_and_targets(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    expected = parse_inventory({"a.yaml": TEXT}, agents=FakeAgents())
+    expected = parse_inventory({"a.yaml": INVENTORY}, agents=FakeAgents())
     monkeypatch.delattr("foretell.inventory.selectors.compile_selector")
     monkeypatch.delattr("foretell.inventory.load.read.read_source")
-    async with FunctionSandbox(size=1) as children:
-        loaded = await parse_untrusted_inventory({"a.yaml": TEXT}, FakeAgents(), children)
+    async with FunctionSandbox(size=1) as sandbox:
+        loaded = await parse_untrusted_inventory({"a.yaml": INVENTORY}, FakeAgents(), sandbox)
         for old, new in (("github-actions", "missing"), ("type", "typo")):
-            files = {"a.yaml": TEXT.replace(old, new)}
+            files = {"a.yaml": INVENTORY.replace(old, new)}
             with pytest.raises(InvalidRequest, match=r"a\.yaml:2: jobAgents"):
-                await parse_untrusted_inventory(files, FakeAgents(), children)
-        selectors, inventory = CelSelectors(children), loaded.inventory
+                await parse_untrusted_inventory(files, FakeAgents(), sandbox)
+        selectors, inventory = CelSelectors(sandbox), loaded.inventory
         request = PlanRequest("v1", resource_selector="resource.name.matches('^us')")
         await selectors.check(request.resource_selector)
         (target,) = await selectors.select(
@@ -48,10 +48,10 @@ async def test_a_child_gives_the_same_inventory_errors_and_targets(
     assert target.key == ("prod", "us-1")
 
 
-async def test_an_inventory_that_exceeds_a_limit_is_invalid(quiet_site: ApiHarness) -> None:
-    limits, state = replace(FUNCTION_LIMITS, timeout=timedelta(0)), quiet_site.app.state
-    async with FunctionSandbox(limits) as children, quiet_site.client("admin") as client:
-        state.services = replace(state.services, isolation=children)
-        response = await client.put("/v1/workspaces/shop/inventory", content=TEXT)
+async def test_an_inventory_that_exceeds_a_limit_is_invalid(idle_api: ApiHarness) -> None:
+    limits, state = replace(FUNCTION_LIMITS, timeout=timedelta(0)), idle_api.app.state
+    async with FunctionSandbox(limits) as sandbox, idle_api.client("admin") as client:
+        state.services = replace(state.services, isolation=sandbox)
+        response = await client.put("/v1/workspaces/shop/inventory", content=INVENTORY)
     assert response.status_code == 422
     assert "too much time or memory" in response.json()["detail"]

@@ -15,39 +15,39 @@ from foretell.kit.http import HttpClient, HttpOptions
 from foretell.kit.network import Network
 from foretell.ports import Role
 from foretell.settings import GITHUB_ISSUER, OidcGrant
-from tests.integration.api.harness import NOW, PLAN, ApiHarness
+from tests.integration.api.harness import NO_WAIT, PLAN_PATH, ApiHarness
 
 KEY = rsa.generate_private_key(65537, 2048)
 GRANT = OidcGrant(workspace="shop", audience="foretell", repository="acme/shop", ref="refs/pull/*")
 
 
-def issuer(request: httpx.Request) -> httpx.Response:
+def respond_as_issuer(request: httpx.Request) -> httpx.Response:
     if request.url.path.endswith("openid-configuration"):
-        output = {"issuer": GITHUB_ISSUER, "jwks_uri": f"{GITHUB_ISSUER}/keys"}
-        return httpx.Response(200, json=output)
+        configuration = {"issuer": GITHUB_ISSUER, "jwks_uri": f"{GITHUB_ISSUER}/keys"}
+        return httpx.Response(200, json=configuration)
     public = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(KEY.public_key()))
     return httpx.Response(200, json={"keys": [public | {"kid": "k"}]})
 
 
 def connect(address: str, network: Network) -> HttpClient:
-    return HttpClient(address, HttpOptions(transport=httpx.MockTransport(issuer)))
+    return HttpClient(address, HttpOptions(transport=httpx.MockTransport(respond_as_issuer)))
 
 
 @pytest.fixture
-def with_oidc(quiet_site: ApiHarness) -> ApiHarness:
-    return admitted(quiet_site, GRANT)
+def oidc_api(idle_api: ApiHarness) -> ApiHarness:
+    return enable_oidc(idle_api, GRANT)
 
 
-def admitted(site: ApiHarness, *grants: OidcGrant) -> ApiHarness:
-    site.app.state.authentication = Authentication(
-        site.store, site.clock, Oidc(grants, site.clock, connect)
+def enable_oidc(api: ApiHarness, *grants: OidcGrant) -> ApiHarness:
+    api.app.state.authentication = Authentication(
+        api.store, api.clock, Oidc(grants, api.clock, connect)
     )
-    site.tokens["ci"] = token(site)
-    return site
+    api.tokens["ci"] = make_oidc_token(api)
+    return api
 
 
-def token(site: ApiHarness, **changes: Any) -> str:
-    now = int(site.clock.now().timestamp())
+def make_oidc_token(api: ApiHarness, **overrides: Any) -> str:
+    now = int(api.clock.now().timestamp())
     claims = {
         "iss": GITHUB_ISSUER,
         "aud": "foretell",
@@ -55,51 +55,52 @@ def token(site: ApiHarness, **changes: Any) -> str:
         "ref": "refs/pull/7/merge",
         "iat": now,
         "exp": now + 300,
-    } | changes
+    } | overrides
     return jwt.encode(claims, KEY, "RS256", {"kid": "k"})
 
 
-async def test_a_pipeline_can_plan_with_its_oidc_token(with_oidc: ApiHarness) -> None:
-    async with with_oidc.client("ci") as client:
-        answer = await client.post(PLAN, json={"tag": "v2"}, headers=NOW)
-        read = await client.get(answer.headers["Location"])
+async def test_a_pipeline_can_plan_with_its_oidc_token(oidc_api: ApiHarness) -> None:
+    async with oidc_api.client("ci") as client:
+        response = await client.post(PLAN_PATH, json={"tag": "v2"}, headers=NO_WAIT)
+        read = await client.get(response.headers["Location"])
         saved = await client.put("/v1/workspaces/shop/environments/qa", json={"name": "qa"})
-    assert (answer.status_code, read.status_code, saved.status_code) == (202, 200, 403)
+    assert (response.status_code, read.status_code, saved.status_code) == (202, 200, 403)
 
 
-async def test_a_pipeline_has_no_role_in_other_workspaces(
-    with_oidc: ApiHarness,
-) -> None:
-    admitted(with_oidc, GRANT.model_copy(update={"role": Role.ADMIN}))
-    theirs = with_oidc.workspaces["rival"]
-    async with with_oidc.client("ci") as client:
-        for ref in ("rival", theirs.id, "none"):
-            answer = await client.get(f"/v1/workspaces/{ref}/deployments/web/plans")
-            assert answer.status_code == 404
+async def test_a_pipeline_has_no_role_in_other_workspaces(oidc_api: ApiHarness) -> None:
+    enable_oidc(oidc_api, GRANT.model_copy(update={"role": Role.ADMIN}))
+    rival = oidc_api.workspaces["rival"]
+    async with oidc_api.client("ci") as client:
+        for ref in ("rival", rival.id, "none"):
+            response = await client.get(f"/v1/workspaces/{ref}/deployments/web/plans")
+            assert response.status_code == 404
         created = await client.put("/v1/workspaces/new", json={"name": "New"})
         renamed = await client.put("/v1/workspaces/shop", json={"name": "New"})
-        described = await client.get("/openapi.json")
+        openapi = await client.get("/openapi.json")
     assert (created.status_code, renamed.status_code) == (403, 403)
-    assert described.status_code == 200
+    assert openapi.status_code == 200
 
 
-async def test_a_pipeline_cannot_override_denials(with_oidc: ApiHarness) -> None:
-    """A token of each branch would be another person, and the branch is whoever pushed it."""
-    admitted(with_oidc, GRANT.model_copy(update={"role": Role.ADMIN}))
-    plan = await with_oidc.submit(**NOW)
-    async with with_oidc.client("ci") as client:
+async def test_a_pipeline_cannot_override_denials(oidc_api: ApiHarness) -> None:
+    """Each branch would count as another person, so one author could override many times."""
+    enable_oidc(oidc_api, GRANT.model_copy(update={"role": Role.ADMIN}))
+    plan = await oidc_api.submit(**NO_WAIT)
+    async with oidc_api.client("ci") as client:
         body = {"rule": "r", "reason": "because"}
-        answer = await client.post(f"{PLAN}/{plan['id']}/overrides", json=body)
-    assert (answer.status_code, "pipelines can't override denials" in answer.text) == (403, True)
+        response = await client.post(f"{PLAN_PATH}/{plan['id']}/overrides", json=body)
+    assert (response.status_code, "pipelines can't override denials" in response.text) == (
+        403,
+        True,
+    )
 
 
-async def test_foretells_own_tokens_still_work(with_oidc: ApiHarness) -> None:
-    async with with_oidc.client("viewer") as client:
-        assert (await client.get(PLAN + "s")).status_code == 200
+async def test_foretells_own_tokens_still_work(oidc_api: ApiHarness) -> None:
+    async with oidc_api.client("viewer") as client:
+        assert (await client.get(PLAN_PATH + "s")).status_code == 200
 
 
 @pytest.mark.parametrize(
-    ("changes", "status", "claim"),
+    ("overrides", "status", "claim"),
     [
         ({"aud": "other"}, 401, "`aud` is 'other'"),
         ({"exp": 1}, 401, "`exp`"),
@@ -109,22 +110,22 @@ async def test_foretells_own_tokens_still_work(with_oidc: ApiHarness) -> None:
     ],
 )
 async def test_an_error_names_the_claim_and_never_the_token(
-    with_oidc: ApiHarness, changes: dict[str, Any], status: int, claim: str
+    oidc_api: ApiHarness, overrides: dict[str, Any], status: int, claim: str
 ) -> None:
-    value = with_oidc.tokens["ci"] = token(with_oidc, **changes)
+    token = oidc_api.tokens["ci"] = make_oidc_token(oidc_api, **overrides)
     with capture_logs() as logs:
-        async with with_oidc.client("ci") as client:
-            answer = await client.get(PLAN + "s")
-    assert (answer.status_code, claim in answer.text) == (status, True), answer.text
-    assert ('error="invalid_token"' in answer.headers.get("WWW-Authenticate", "")) is (
+        async with oidc_api.client("ci") as client:
+            response = await client.get(PLAN_PATH + "s")
+    assert (response.status_code, claim in response.text) == (status, True), response.text
+    assert ('error="invalid_token"' in response.headers.get("WWW-Authenticate", "")) is (
         status == 401
     )
-    for part in value.split("."):
-        assert part not in answer.text
+    for part in token.split("."):
+        assert part not in response.text
         assert part not in json.dumps(logs, default=str)
 
 
-async def test_without_grants_oidc_tokens_are_unknown(quiet_site: ApiHarness) -> None:
-    quiet_site.tokens["ci"] = token(quiet_site)
-    async with quiet_site.client("ci") as client:
-        assert (await client.get(PLAN + "s")).status_code == 401
+async def test_without_grants_oidc_tokens_are_unknown(idle_api: ApiHarness) -> None:
+    idle_api.tokens["ci"] = make_oidc_token(idle_api)
+    async with idle_api.client("ci") as client:
+        assert (await client.get(PLAN_PATH + "s")).status_code == 401

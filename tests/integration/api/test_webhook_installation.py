@@ -25,7 +25,7 @@ from foretell.ports import Workspace
 from foretell.ports.rows import InventoryItem
 from foretell.settings import Settings
 from foretell.wiring.server import Backend, open_backend, serve_api
-from tests.integration.api.github_events import SECRET, Pull, send, sha_of
+from tests.integration.api.github_events import SECRET, Pull, make_sha, send_event
 from tests.integration.api.harness import TIMEOUT
 from tests.services.github import Comment, FakeGithub, app_key, serve_github
 from tests.services.github.request import Response
@@ -38,16 +38,16 @@ class WatchedGithub(FakeGithub):
 
     def __init__(self) -> None:
         super().__init__(SystemClock())
-        self.answered = asyncio.Event()
+        self.responded = asyncio.Event()
 
     async def respond(self, *call: Any) -> Response:
-        answer = await super().respond(*call)
-        self.answered.set()
-        return answer
+        response = await super().respond(*call)
+        self.responded.set()
+        return response
 
 
 @dataclass
-class ApiHarness:
+class InstallationHarness:
     """Foretell with an App on GitHub, and a pull request."""
 
     github: WatchedGithub
@@ -55,7 +55,7 @@ class ApiHarness:
     backend: Backend
     client: httpx.AsyncClient
 
-    async def happens(self, event: Mapping[str, Any], name: str = "pull_request") -> None:
+    async def deliver(self, event: Mapping[str, Any], name: str = "pull_request") -> None:
         """Change the pull request, and send the event."""
         existing = self.github.pulls[(self.github.repo(REPOSITORY).id, self.pull.number)]
         existing.sha, existing.state, existing.draft = (
@@ -63,31 +63,34 @@ class ApiHarness:
             self.pull.state,
             self.pull.draft,
         )
-        answer = await send(self.client, event, name)
-        assert answer.status_code == 202, answer.text
+        response = await send_event(self.client, event, name)
+        assert response.status_code == 202, response.text
 
-    async def until(self, holds: Callable[[], bool]) -> None:
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait for a condition, and check it after each response of GitHub."""
         async with asyncio.timeout(TIMEOUT):
-            while not holds():
-                self.github.answered.clear()
-                await self.github.answered.wait()
+            while not condition():
+                self.github.responded.clear()
+                await self.github.responded.wait()
 
-    def own_comments(self) -> list[Comment]:
+    def list_own_comments(self) -> list[Comment]:
         return [item for item in self.github.comments.values() if item.author == "foretell[bot]"]
 
-    def shows(self, sha: str) -> bool:
+    def is_reported(self, sha: str) -> bool:
         """Return whether the comment and the check of the head are complete."""
-        ended = [
+        completed_checks = [
             item for item in self.github.checks.values() if item.head_sha == sha and item.conclusion
         ]
-        bodies = [item.body for item in self.own_comments()]
+        bodies = [item.body for item in self.list_own_comments()]
         return (
-            bool(ended) and len(bodies) == 1 and "of 1 target" in bodies[0] and sha[:7] in bodies[0]
+            bool(completed_checks)
+            and len(bodies) == 1
+            and "of 1 target" in bodies[0]
+            and sha[:7] in bodies[0]
         )
 
 
-async def fill(backend: Backend) -> None:
+async def put_inventory(backend: Backend) -> None:
     ids = RandomIds()
     workspace = Workspace(WorkspaceId(ids.new()), "shop", "Shop")
     items: list[InventoryItem] = [
@@ -110,24 +113,24 @@ async def fill(backend: Backend) -> None:
 
 
 @pytest.fixture
-async def site(database: str, tmp_path: Path) -> AsyncIterator[ApiHarness]:
+async def harness(database: str, tmp_path: Path) -> AsyncIterator[InstallationHarness]:
     github, pull = WatchedGithub(), Pull()
     github.add_repository(REPOSITORY).permissions["dora"] = "write"
     github.add_app(77, "foretell", app_key(), owners=["acme"])
     github.add_pull(REPOSITORY, pull.number, pull.sha)
     async with (
         serve_github(github) as address,
-        installed(database, tmp_path, address) as (
+        run_installation(database, tmp_path, address) as (
             backend,
             client,
         ),
     ):
-        await fill(backend)
-        yield ApiHarness(github, pull, backend, client)
+        await put_inventory(backend)
+        yield InstallationHarness(github, pull, backend, client)
 
 
 @asynccontextmanager
-async def installed(
+async def run_installation(
     database: str, folder: Path, github: str
 ) -> AsyncIterator[tuple[Backend, httpx.AsyncClient]]:
     settings = Settings(
@@ -142,64 +145,63 @@ async def installed(
     )
     async with open_backend(settings) as backend, serve_api(backend) as address:
         queue = backend.make_queue()
-        working = asyncio.create_task(queue.run())
+        worker = asyncio.create_task(queue.run())
         async with httpx.AsyncClient(base_url=address, timeout=TIMEOUT) as client:
             yield backend, client
         await queue.stop()
-        await working
+        await worker
 
 
 async def test_a_pull_request_is_planned_from_its_first_push_until_it_is_closed(
-    site: ApiHarness,
+    harness: InstallationHarness,
 ) -> None:
-    site.pull.draft = True
-    await site.happens(site.pull.event("opened"))
-    await site.until(lambda: site.shows(sha_of(0)))
+    harness.pull.draft = True
+    await harness.deliver(harness.pull.event("opened"))
+    await harness.wait_until(lambda: harness.is_reported(make_sha(0)))
 
-    await site.happens(site.pull.push(1))
-    await site.until(lambda: site.shows(sha_of(1)))
+    await harness.deliver(harness.pull.push(1))
+    await harness.wait_until(lambda: harness.is_reported(make_sha(1)))
 
-    by_dora = site.github.add_comment(REPOSITORY, 7, "dora", "foretell plan -d api")
-    by_eve = site.github.add_comment(REPOSITORY, 7, "eve", "foretell plan")
+    by_dora = harness.github.add_comment(REPOSITORY, 7, "dora", "foretell plan -d api")
+    by_eve = harness.github.add_comment(REPOSITORY, 7, "eve", "foretell plan")
     for comment in (by_eve, by_dora):
-        payload = site.pull.comment(comment.body, comment.author)
+        payload = harness.pull.comment(comment.body, comment.author)
         payload["comment"]["id"] = comment.id
-        await site.happens(payload, "issue_comment")
-    await site.until(lambda: by_dora.reactions == [("foretell[bot]", "eyes")])
+        await harness.deliver(payload, "issue_comment")
+    await harness.wait_until(lambda: by_dora.reactions == [("foretell[bot]", "eyes")])
     assert by_eve.reactions == []
 
-    (check,) = [item for item in site.github.checks.values() if item.head_sha == sha_of(1)]
-    assert len(await plans(site)) == 3
-    await site.happens(site.pull.check(check.external_id), "check_run")
-    await eventually(lambda: has_plans(site, 4, "completed"))
+    (check,) = [item for item in harness.github.checks.values() if item.head_sha == make_sha(1)]
+    assert len(await list_plans(harness)) == 3
+    await harness.deliver(harness.pull.rerun_check(check.external_id), "check_run")
+    await poll_until(lambda: has_plans(harness, 4, "completed"))
 
-    site.pull.later(state="closed")
-    await site.happens(site.pull.event("closed"))
-    await eventually(lambda: is_forgotten(site))
-    assert len(site.own_comments()) == 1
-    assert {item.status for item in site.github.checks.values()} == {"completed"}
+    harness.pull.update(state="closed")
+    await harness.deliver(harness.pull.event("closed"))
+    await poll_until(lambda: has_no_pull_request_plans(harness))
+    assert len(harness.list_own_comments()) == 1
+    assert {item.status for item in harness.github.checks.values()} == {"completed"}
 
 
-async def plans(site: ApiHarness) -> Sequence[Plan]:
+async def list_plans(harness: InstallationHarness) -> Sequence[Plan]:
     """Return all plans, newest first."""
-    async with site.backend.store.begin() as tx:
+    async with harness.backend.store.begin() as tx:
         (workspace,) = await tx.list_workspaces()
         (deployment,) = (await tx.get_inventory(workspace.id)).deployments
         return await tx.list_plans(workspace.id, deployment.id, "", 10)
 
 
-async def has_plans(site: ApiHarness, number: int, status: str) -> bool:
-    result = await plans(site)
-    return len(result) == number and result[0].status == status
+async def has_plans(harness: InstallationHarness, number: int, status: str) -> bool:
+    plans = await list_plans(harness)
+    return len(plans) == number and plans[0].status == status
 
 
-async def is_forgotten(site: ApiHarness) -> bool:
-    async with site.backend.store.begin() as tx:
+async def has_no_pull_request_plans(harness: InstallationHarness) -> bool:
+    async with harness.backend.store.begin() as tx:
         return not await tx.list_plans_of_pull_request("acme", "shop", 7)
 
 
-async def eventually(holds: Callable[[], Awaitable[bool]]) -> None:
-    """Check the database until the condition is true."""
+async def poll_until(condition: Callable[[], Awaitable[bool]]) -> None:
     async with asyncio.timeout(TIMEOUT):
-        while not await holds():
+        while not await condition():
             await asyncio.sleep(0)

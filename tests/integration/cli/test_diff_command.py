@@ -33,7 +33,7 @@ spec:
 """
 
 
-class Program:
+class DiffCommand:
     """Run the command in this process."""
 
     def __init__(self, capture: pytest.CaptureFixture[str]) -> None:
@@ -50,20 +50,20 @@ class Program:
         assert (code, err) == (0, "")
         return json.loads(out)
 
-    def refusal(self, *arguments: object) -> str:
+    def expect_error(self, *arguments: object) -> str:
         code, out, err = self(*arguments)
         assert (code, out) == (1, "")
         return err
 
 
 @pytest.fixture
-def program(
+def command(
     capsys: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> Program:
+) -> DiffCommand:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("NO_COLOR", "1")
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
-    return Program(capsys)
+    return DiffCommand(capsys)
 
 
 Write = Callable[[str, str], Path]
@@ -81,15 +81,15 @@ def write(tmp_path: Path) -> Write:
 
 
 @pytest.fixture
-def piped(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], None]:
-    def piped(text: str) -> None:
+def set_stdin(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], None]:
+    def set_stdin(text: str) -> None:
         stdin = io.TextIOWrapper(io.BytesIO(text.encode()))
         monkeypatch.setattr("sys.stdin", stdin)
 
-    return piped
+    return set_stdin
 
 
-def titles(document: Any) -> list[tuple[str, str]]:
+def list_changes(document: Any) -> list[tuple[str, str]]:
     return [
         (change["action"], f"{change['kind']}/{change['name']}") for change in document["changes"]
     ]
@@ -98,13 +98,13 @@ def titles(document: Any) -> list[tuple[str, str]]:
 # Sides
 
 
-def test_two_files_are_compared(program: Program, write: Write) -> None:
-    document = program.json(write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2))
-    assert titles(document) == [("modify", "ConfigMap/c")]
+def test_two_files_are_compared(command: DiffCommand, write: Write) -> None:
+    document = command.json(write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2))
+    assert list_changes(document) == [("modify", "ConfigMap/c")]
 
 
 def test_a_folder_is_read_with_subfolders_and_without_hidden_files(
-    program: Program, write: Write
+    command: DiffCommand, write: Write
 ) -> None:
     write("a/one.yaml", CONFIG % 1)
     write("a/deep/er/two.yml", DEPLOYMENT % (1, 1))
@@ -112,43 +112,45 @@ def test_a_folder_is_read_with_subfolders_and_without_hidden_files(
     write("a/.hidden.yaml", "{")
     write("a/README.md", "no manifest")
     write("b/all.json", json.dumps({"apiVersion": "v1", "kind": "List", "items": []}))
-    document = program.json("a", "b")
-    assert titles(document) == [("delete", "ConfigMap/c"), ("delete", "Deployment/web")]
+    document = command.json("a", "b")
+    assert list_changes(document) == [("delete", "ConfigMap/c"), ("delete", "Deployment/web")]
 
 
-def test_objects_can_move_between_the_files_of_a_folder(program: Program, write: Write) -> None:
+def test_objects_can_move_between_the_files_of_a_folder(command: DiffCommand, write: Write) -> None:
     write("a/one.yaml", (CONFIG % 1).rstrip())
     write("a/two.json", '{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ns"}}')
     write("b/x/all.yaml", CONFIG % 1)
     (Path("b/ns.yaml")).write_text(
         "%YAML 1.1\n---\n{apiVersion: v1, kind: Namespace, metadata: {name: ns}}\n", "utf-16"
     )
-    assert program.json("a", "b")["changes"] == []
+    assert command.json("a", "b")["changes"] == []
 
 
 def test_a_side_can_be_standard_input(
-    program: Program, write: Write, piped: Callable[[str], None]
+    command: DiffCommand, write: Write, set_stdin: Callable[[str], None]
 ) -> None:
-    piped(CONFIG % 2)
-    assert titles(program.json(write("a.yaml", CONFIG % 1), "-")) == [("modify", "ConfigMap/c")]
+    set_stdin(CONFIG % 2)
+    assert list_changes(command.json(write("a.yaml", CONFIG % 1), "-")) == [
+        ("modify", "ConfigMap/c")
+    ]
 
 
-def test_a_side_can_be_a_named_pipe(program: Program, write: Write) -> None:
-    reading, writing = os.pipe()
-    os.write(writing, (CONFIG % 2).encode())
-    os.close(writing)
+def test_a_side_can_be_a_named_pipe(command: DiffCommand, write: Write) -> None:
+    read_fd, write_fd = os.pipe()
+    os.write(write_fd, (CONFIG % 2).encode())
+    os.close(write_fd)
     try:
-        document = program.json(write("a.yaml", CONFIG % 1), f"/dev/fd/{reading}")
+        document = command.json(write("a.yaml", CONFIG % 1), f"/dev/fd/{read_fd}")
     finally:
-        os.close(reading)
-    assert titles(document) == [("modify", "ConfigMap/c")]
+        os.close(read_fd)
+    assert list_changes(document) == [("modify", "ConfigMap/c")]
 
 
-def test_objects_without_a_namespace_get_the_given_one(program: Program, write: Write) -> None:
+def test_objects_without_a_namespace_get_the_given_one(command: DiffCommand, write: Write) -> None:
     bare = write("a.yaml", (CONFIG % 1).replace(", namespace: ns", ""))
-    with_one = write("b.yaml", CONFIG % 1)
-    assert len(program.json(bare, with_one)["changes"]) == 2
-    assert program.json(bare, with_one, "--namespace", "ns")["changes"] == []
+    namespaced = write("b.yaml", CONFIG % 1)
+    assert len(command.json(bare, namespaced)["changes"]) == 2
+    assert command.json(bare, namespaced, "--namespace", "ns")["changes"] == []
 
 
 # Revisions
@@ -181,79 +183,81 @@ def repository(tmp_path: Path) -> Path:
     return folder
 
 
-def test_a_folder_is_compared_at_two_revisions(program: Program, repository: Path) -> None:
-    document = program.json("--base", "first", "--head", "HEAD", repository / "app")
-    assert titles(document) == [("modify", "ConfigMap/c")]
+def test_a_folder_is_compared_at_two_revisions(command: DiffCommand, repository: Path) -> None:
+    document = command.json("--base", "first", "--head", "HEAD", repository / "app")
+    assert list_changes(document) == [("modify", "ConfigMap/c")]
     assert '+  k: "2"' in document["changes"][0]["diff"]
 
 
-def test_without_a_head_the_working_tree_is_read(program: Program, repository: Path) -> None:
+def test_without_a_head_the_working_tree_is_read(command: DiffCommand, repository: Path) -> None:
     (repository / "app/c.yaml").write_text(CONFIG % 3)
-    document = program.json("--base", "HEAD", repository / "app/c.yaml")
+    document = command.json("--base", "HEAD", repository / "app/c.yaml")
     assert '+  k: "3"' in document["changes"][0]["diff"]
 
 
-def test_a_base_with_newer_commits_is_a_warning(program: Program, repository: Path) -> None:
+def test_a_base_with_newer_commits_is_a_warning(command: DiffCommand, repository: Path) -> None:
     git(repository, "checkout", "-q", "-b", "topic", "first")
     git(repository, "checkout", "-q", "-b", "trunk", "-")
-    (warning,) = program.json("--base", "trunk", "--head", "topic", repository / "app")["warnings"]
+    (warning,) = command.json("--base", "trunk", "--head", "topic", repository / "app")["warnings"]
     assert warning.startswith("trunk has newer commits that are not in topic")
 
 
 def test_the_working_tree_is_read_without_ignored_files(
-    program: Program, repository: Path, tmp_path: Path
+    command: DiffCommand, repository: Path, tmp_path: Path
 ) -> None:
     (repository / ".gitignore").write_text("*.local.yaml\n")
     (repository / "app/x.local.yaml").write_text(DEPLOYMENT % (1, 1))
     (repository / "app/new.yaml").write_text(DEPLOYMENT.replace("web", "new") % (1, 1))
-    document = program.json("--base", "HEAD", repository / "app")
-    assert titles(document) == [("add", "Deployment/new")]
+    document = command.json("--base", "HEAD", repository / "app")
+    assert list_changes(document) == [("add", "Deployment/new")]
     assert list((tmp_path / "cache").rglob("worktree/*")) == []
 
 
-def test_a_path_through_a_link_is_found(program: Program, repository: Path, tmp_path: Path) -> None:
+def test_a_path_through_a_link_is_found(
+    command: DiffCommand, repository: Path, tmp_path: Path
+) -> None:
     (tmp_path / "link").symlink_to(repository)
-    document = program.json("--base", "first", "--head", "HEAD", "link/late/../app")
-    assert titles(document) == [("modify", "ConfigMap/c")]
+    document = command.json("--base", "first", "--head", "HEAD", "link/late/../app")
+    assert list_changes(document) == [("modify", "ConfigMap/c")]
 
 
 def test_a_path_on_one_side_only_is_new_and_has_a_warning(
-    program: Program, repository: Path
+    command: DiffCommand, repository: Path
 ) -> None:
-    document = program.json("--base", "first", "--head", "HEAD", repository / "late")
-    assert titles(document) == [("add", "Deployment/web")]
+    document = command.json("--base", "first", "--head", "HEAD", repository / "late")
+    assert list_changes(document) == [("add", "Deployment/web")]
     assert "late at first does not exist; this side is empty" in document["warnings"]
     assert any("everything is new" in warning for warning in document["warnings"])
 
 
-def test_a_missing_revision_is_named(program: Program, repository: Path) -> None:
-    message = program.refusal("--base", "nowhere", repository / "app")
+def test_a_missing_revision_is_named(command: DiffCommand, repository: Path) -> None:
+    message = command.expect_error("--base", "nowhere", repository / "app")
     assert "revision nowhere not found" in message
 
 
-def test_a_path_that_no_revision_has_is_an_error(program: Program, repository: Path) -> None:
-    message = program.refusal("--base", "first", "--head", "HEAD", repository / "gone")
+def test_a_path_that_no_revision_has_is_an_error(command: DiffCommand, repository: Path) -> None:
+    message = command.expect_error("--base", "first", "--head", "HEAD", repository / "gone")
     assert "exists in neither revision" in message
 
 
 def test_a_link_out_of_the_repository_is_refused(
-    program: Program, repository: Path, write: Write
+    command: DiffCommand, repository: Path, write: Write
 ) -> None:
     outside = write("outside.yaml", CONFIG % "s3cr3t")
     (repository / "app/link.yaml").symlink_to(outside)
     git(repository, "add", ".")
     git(repository, "commit", "-qm", "link")
-    message = program.refusal("--base", "first", "--head", "HEAD", repository / "app")
+    message = command.expect_error("--base", "first", "--head", "HEAD", repository / "app")
     assert "'app/link.yaml' leads outside the repository" in message
 
 
 def test_the_error_for_a_broken_file_has_no_checkout_path(
-    program: Program, repository: Path, tmp_path: Path
+    command: DiffCommand, repository: Path, tmp_path: Path
 ) -> None:
     (repository / "app/bad.yaml").write_text("a: b: c")
     git(repository, "add", ".")
     git(repository, "commit", "-qm", "bad")
-    message = program.refusal("--base", "first", "--head", "HEAD", repository / "app")
+    message = command.expect_error("--base", "first", "--head", "HEAD", repository / "app")
     assert "document 1 of app/bad.yaml at HEAD, line 1" in message
     assert "cache" not in message
 
@@ -277,75 +281,77 @@ def test_the_error_for_a_broken_file_has_no_checkout_path(
     ],
 )
 def test_wrong_usage_is_an_error(
-    program: Program, write: Write, arguments: list[str], message: str
+    command: DiffCommand, write: Write, arguments: list[str], message: str
 ) -> None:
     write("a.yaml", CONFIG % 1)
-    assert message in program.refusal(*arguments)
+    assert message in command.expect_error(*arguments)
 
 
-def test_a_folder_without_manifests_is_an_error(program: Program, write: Write) -> None:
+def test_a_folder_without_manifests_is_an_error(command: DiffCommand, write: Write) -> None:
     write("a/README.md", "x")
-    message = program.refusal("a", "a")
+    message = command.expect_error("a", "a")
     assert message == "a contains no manifests: no file ends in .yaml, .yml or .json"
 
 
-def test_an_empty_folder_is_a_side_without_objects(program: Program, write: Write) -> None:
+def test_an_empty_folder_is_a_side_without_objects(command: DiffCommand, write: Write) -> None:
     Path("b").mkdir()
-    document = program.json(write("a.yaml", CONFIG % 1), "b")
-    assert titles(document) == [("delete", "ConfigMap/c")]
+    document = command.json(write("a.yaml", CONFIG % 1), "b")
+    assert list_changes(document) == [("delete", "ConfigMap/c")]
     assert "b is an empty folder" in document["warnings"]
 
 
 def test_input_of_kustomize_is_left_out_and_a_chart_is_an_error(
-    program: Program, write: Write
+    command: DiffCommand, write: Write
 ) -> None:
     write("a/c.yaml", CONFIG % 1)
     write("a/kustomization.yaml", "resources: [c.yaml]\n")
-    document = program.json("a", "a/c.yaml")
+    document = command.json("a", "a/c.yaml")
     assert document["changes"] == []
     warning = "a/kustomization.yaml is skipped: it is input for kustomize, not a manifest"
     assert document["warnings"] == [warning]
     write("a/chart/Chart.yaml", "apiVersion: v2\nname: web\n")
-    assert "a/chart/Chart.yaml belongs to a Helm chart" in program.refusal("a", "a/c.yaml")
+    assert "a/chart/Chart.yaml belongs to a Helm chart" in command.expect_error("a", "a/c.yaml")
 
 
-def test_a_binary_file_is_an_error(program: Program, write: Write) -> None:
+def test_a_binary_file_is_an_error(command: DiffCommand, write: Write) -> None:
     Path("a.yaml").write_bytes(b"\x7fELF\x02\x01\x01\x00\x00")
-    message = program.refusal("a.yaml", write("b.yaml", CONFIG % 1))
+    message = command.expect_error("a.yaml", write("b.yaml", CONFIG % 1))
     assert message == "a.yaml is a binary file. Manifests are YAML or JSON"
 
 
-def test_broken_yaml_is_named_with_file_and_line(program: Program, write: Write) -> None:
+def test_broken_yaml_is_named_with_file_and_line(command: DiffCommand, write: Write) -> None:
     write("a/1.yaml", CONFIG % 1)
     write("a/2.yaml", "apiVersion: v1\nkind: ConfigMap\ndata: [\n")
     write("a/3.yaml", CONFIG % 1)
-    message = program.refusal("a", "a")
+    message = command.expect_error("a", "a")
     assert "document 1 of a/2.yaml, line" in message
 
 
-def test_a_file_without_a_manifest_is_named_with_its_line(program: Program, write: Write) -> None:
+def test_a_file_without_a_manifest_is_named_with_its_line(
+    command: DiffCommand, write: Write
+) -> None:
     write("a/1.yaml", CONFIG % 1)
     write("a/values.yaml", "\n\nreplicas: 1\n")
-    message = program.refusal("a", "a")
+    message = command.expect_error("a", "a")
     assert "document 1 of a/values.yaml (line" in message
     assert "has no apiVersion and kind" in message
 
 
-def test_a_warning_about_a_folder_names_file_and_line(program: Program, write: Write) -> None:
+def test_a_warning_about_a_folder_names_file_and_line(command: DiffCommand, write: Write) -> None:
     write("a/1.yaml", CONFIG % 1)
     write("a/2.yaml", "# a comment\n---\n" + CONFIG % 1)
-    assert program.json("a", "a")["warnings"][0] == (
+    assert command.json("a", "a")["warnings"][0] == (
         "ConfigMap/ns/c is defined twice, in document 1 of a/1.yaml (line 1) and document 1 of"
         " a/2.yaml (line 2); the last definition wins"
     )
 
 
 def test_a_name_that_yaml_reads_as_false_is_shown_with_a_warning(
-    program: Program, write: Write
+    command: DiffCommand, write: Write
 ) -> None:
     write("a.yaml", CONFIG.replace("name: c", "name: n") % 1)
     write("b.yaml", CONFIG.replace("name: c", "name: n") % 2)
-    document = program.json("a.yaml", "b.yaml")
+    document = command.json("a.yaml", "b.yaml")
     assert [change["name"] for change in document["changes"]] == ["n"]
     assert document["warnings"][0] == (
         "document 1 of a.yaml (line 1): metadata.name needs quotes: Kubernetes reads 'n' as true"
@@ -353,58 +359,61 @@ def test_a_name_that_yaml_reads_as_false_is_shown_with_a_warning(
     )
 
 
-def test_text_that_is_not_utf_8_is_an_error(program: Program, write: Write) -> None:
+def test_text_that_is_not_utf_8_is_an_error(command: DiffCommand, write: Write) -> None:
     write("a/1.yaml", CONFIG % 1)
     Path("a/2.yaml").write_bytes(b"a: \xff\xfe\n")
-    assert "a/2.yaml is not UTF-8 text" in program.refusal("a", "a")
+    assert "a/2.yaml is not UTF-8 text" in command.expect_error("a", "a")
 
 
-def test_a_large_file_is_refused_before_it_is_read(program: Program, write: Write) -> None:
+def test_a_large_file_is_refused_before_it_is_read(command: DiffCommand, write: Write) -> None:
     with open("a.yaml", "wb") as file:
         file.truncate(100_000_000)
-    message = program.refusal("a.yaml", write("b.yaml", CONFIG % 1))
+    message = command.expect_error("a.yaml", write("b.yaml", CONFIG % 1))
     limit = f"The limit for one side is {sources.MAX_BYTES:,} bytes"
     assert message == f"a.yaml is 100,000,000 bytes. {limit}. Compare it in parts"
 
 
 def test_the_size_of_a_folder_is_limited(
-    program: Program, write: Write, monkeypatch: pytest.MonkeyPatch
+    command: DiffCommand, write: Write, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sources, "MAX_BYTES", 100)
     write("a/1.yaml", CONFIG % 1)
     write("a/2.yaml", CONFIG % 2)
-    assert "a/2.yaml is" in program.refusal("a", "a")
+    assert "a/2.yaml is" in command.expect_error("a", "a")
 
 
 def test_the_size_of_standard_input_is_limited(
-    program: Program, write: Write, piped: Callable[[str], None], monkeypatch: pytest.MonkeyPatch
+    command: DiffCommand,
+    write: Write,
+    set_stdin: Callable[[str], None],
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(sources, "MAX_BYTES", 200)
-    piped(CONFIG % ("x" * 200))
-    assert "standard input is too large" in program.refusal("-", write("b.yaml", CONFIG % 1))
+    set_stdin(CONFIG % ("x" * 200))
+    assert "standard input is too large" in command.expect_error("-", write("b.yaml", CONFIG % 1))
 
 
-def test_circular_links_are_refused(program: Program, write: Write) -> None:
+def test_circular_links_are_refused(command: DiffCommand, write: Write) -> None:
     write("b/ok.yaml", CONFIG % 1)
     Path("b/x.yaml").symlink_to("y.yaml")
     Path("b/y.yaml").symlink_to("x.yaml")
-    assert "cannot read b/x.yaml" in program.refusal("b", "b")
-    assert "cannot read b/x.yaml" in program.refusal("b/x.yaml", "b")
+    assert "cannot read b/x.yaml" in command.expect_error("b", "b")
+    assert "cannot read b/x.yaml" in command.expect_error("b/x.yaml", "b")
 
 
-def test_a_link_to_a_folder_is_left_out_with_a_warning(program: Program, write: Write) -> None:
+def test_a_link_to_a_folder_is_left_out_with_a_warning(command: DiffCommand, write: Write) -> None:
     write("a/one.yaml", CONFIG % 1)
     write("b.yaml", CONFIG % 1)
     Path("a/loop").symlink_to(".")
-    document = program.json("a", "b.yaml")
+    document = command.json("a", "b.yaml")
     assert document["changes"] == []
     assert document["warnings"] == ["a/loop is skipped: it is a link to a folder"]
 
 
-def test_a_named_pipe_in_a_folder_is_not_read(program: Program, write: Write) -> None:
+def test_a_named_pipe_in_a_folder_is_not_read(command: DiffCommand, write: Write) -> None:
     write("a/one.yaml", CONFIG % 1)
     os.mkfifo("a/two.yaml")
-    assert program.refusal("a", "a") == "a/two.yaml is neither a file nor a folder"
+    assert command.expect_error("a", "a") == "a/two.yaml is neither a file nor a folder"
 
 
 # Exit codes
@@ -420,29 +429,31 @@ def test_a_named_pipe_in_a_folder_is_not_read(program: Program, write: Write) ->
     ],
 )
 def test_changes_set_the_exit_code_only_on_request(
-    program: Program, write: Write, after: str, options: tuple[str, ...], code: int
+    command: DiffCommand, write: Write, after: str, options: tuple[str, ...], code: int
 ) -> None:
     before = write("a.yaml", CONFIG % 1)
-    assert program(before, write("b.yaml", after), *options)[0] == code
+    assert command(before, write("b.yaml", after), *options)[0] == code
 
 
-def test_suppressed_changes_are_counted_but_are_no_changes(program: Program, write: Write) -> None:
+def test_suppressed_changes_are_counted_but_are_not_changes(
+    command: DiffCommand, write: Write
+) -> None:
     sides = write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2)
     rules = write("ignore.yaml", "- pointers: [/data/k]\n")
     for output in OUTPUTS:
-        code, out, _ = program(*sides, "--ignore", rules, "--detailed-exitcode", "-o", output)
+        code, out, _ = command(*sides, "--ignore", rules, "--detailed-exitcode", "-o", output)
         assert code == 0
         assert ("1 object with only suppressed changes" in out) != (output == "json")
-    summary = program.json(*sides, "--ignore", rules)["summary"]
+    summary = command.json(*sides, "--ignore", rules)["summary"]
     assert (summary["modify"], summary["suppressed"]) == (0, 1)
 
 
-def test_a_secret_hidden_by_the_server_is_unknown(program: Program, write: Write) -> None:
+def test_a_secret_hidden_by_the_server_is_unknown(command: DiffCommand, write: Write) -> None:
     hidden = write("a.yaml", secret("data: {p: ++++++++}"))
-    code, out, _ = program(hidden, hidden, "--detailed-exitcode")
+    code, out, _ = command(hidden, hidden, "--detailed-exitcode")
     assert code == 2
     assert "the server hides values, so they can't be compared: Secret/ns/s" in out
-    assert program.json(hidden, hidden)["hasChanges"] is None
+    assert command.json(hidden, hidden)["hasChanges"] is None
 
 
 # JSON
@@ -454,8 +465,8 @@ FIELDS = [
 ]
 
 
-def test_the_json_has_exactly_the_documented_fields(program: Program, write: Write) -> None:
-    document = program.json(write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2))
+def test_the_json_has_exactly_the_documented_fields(command: DiffCommand, write: Write) -> None:
+    document = command.json(write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2))
     assert list(document) == ["hasChanges", "images", "changes", "summary", "warnings"]
     (change,) = document["changes"]
     assert list(change) == FIELDS
@@ -472,18 +483,18 @@ def test_the_json_has_exactly_the_documented_fields(program: Program, write: Wri
     }
 
 
-def test_the_json_has_both_sides_on_request(program: Program, write: Write) -> None:
+def test_the_json_has_both_sides_on_request(command: DiffCommand, write: Write) -> None:
     sides = write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2)
-    (change,) = program.json(*sides, "--full")["changes"]
+    (change,) = command.json(*sides, "--full")["changes"]
     assert '  k: "1"' in change["before"]
     assert '  k: "2"' in change["after"]
 
 
-def test_kept_objects_are_counted_separately(program: Program, write: Write) -> None:
+def test_kept_objects_are_counted_separately(command: DiffCommand, write: Write) -> None:
     annotated = (CONFIG % 1).replace(
         "namespace: ns", "namespace: ns, annotations: {helm.sh/resource-policy: keep}"
     )
-    document = program.json(write("a.yaml", annotated), write("b.yaml", ""))
+    document = command.json(write("a.yaml", annotated), write("b.yaml", ""))
     assert document["summary"] | {"additions": 0, "deletions": 0} == {
         "add": 0,
         "modify": 0,
@@ -497,63 +508,65 @@ def test_kept_objects_are_counted_separately(program: Program, write: Write) -> 
     assert not any("deletes everything" in warning for warning in document["warnings"])
 
 
-def test_deleting_everything_has_a_warning(program: Program, write: Write) -> None:
+def test_deleting_everything_has_a_warning(command: DiffCommand, write: Write) -> None:
     for output in OUTPUTS:
-        _, out, _ = program(write("a.yaml", CONFIG % 1), write("b.yaml", ""), "-o", output)
+        _, out, _ = command(write("a.yaml", CONFIG % 1), write("b.yaml", ""), "-o", output)
         assert "deletes everything" in out
 
 
 # Options
 
 
-def test_the_number_of_context_lines_can_be_set(program: Program, write: Write) -> None:
+def test_the_number_of_context_lines_can_be_set(command: DiffCommand, write: Write) -> None:
     sides = write("a.yaml", DEPLOYMENT % (1, 1)), write("b.yaml", DEPLOYMENT % (2, 1))
-    (change,) = program.json(*sides, "--context", "0")["changes"]
+    (change,) = command.json(*sides, "--context", "0")["changes"]
     lines = change["diff"].splitlines()[2:]
     assert [line[0] for line in lines] == ["@", "-", "+"]
-    code, out, _ = program(*sides, "--context", "0", "-o", "side-by-side")
+    code, out, _ = command(*sides, "--context", "0", "-o", "side-by-side")
     assert code == 0
     assert "containers" not in out
 
 
-def test_a_negative_context_is_refused(program: Program, write: Write) -> None:
+def test_a_negative_context_is_refused(command: DiffCommand, write: Write) -> None:
     path = write("a.yaml", CONFIG % 1)
-    code, out, err = program(path, path, "--context", "-1")
+    code, out, err = command(path, path, "--context", "-1")
     assert (code, out) == (1, "")
     assert "--context" in err
     assert "greater than or equal to 0" in err
 
 
-def test_options_choose_which_names_are_secret(program: Program, write: Write) -> None:
+def test_options_choose_which_names_are_secret(command: DiffCommand, write: Write) -> None:
     sides = write("a.yaml", CONFIG % "one"), write("b.yaml", CONFIG % "two")
-    assert "one" in program(*sides)[1]
-    _, out, _ = program(*sides, "--mask-names", "K")
+    assert "one" in command(*sides)[1]
+    _, out, _ = command(*sides, "--mask-names", "K")
     assert "one" not in out
-    assert "one" in program(*sides, "--mask-names", "*", "--show-names", "K")[1]
+    assert "one" in command(*sides, "--mask-names", "*", "--show-names", "K")[1]
 
 
-def test_differences_between_two_renders_are_no_changes(program: Program, write: Write) -> None:
+def test_differences_between_two_renders_are_not_changes(
+    command: DiffCommand, write: Write
+) -> None:
     names = ("a.yaml", "a2.yaml", "b.yaml", "b2.yaml")
     before, again_before, after, again_after = (
-        write(name, CONFIG % at) for at, name in enumerate(names)
+        write(name, CONFIG % index) for index, name in enumerate(names)
     )
     again = ("--again-before", again_before, "--again-after", again_after)
-    document = program.json(before, after, *again)
-    assert titles(document) == [("no-op", "ConfigMap/c")]
+    document = command.json(before, after, *again)
+    assert list_changes(document) == [("no-op", "ConfigMap/c")]
     assert document["changes"][0]["tags"] == ["non-deterministic: data.k"]
 
 
-def test_fields_that_a_cluster_adds_are_no_changes(program: Program, write: Write) -> None:
+def test_fields_that_a_cluster_adds_are_not_changes(command: DiffCommand, write: Write) -> None:
     live = write("a.yaml", DEPLOYMENT % (1, 1) + "status: {readyReplicas: 1}\n")
     desired = write("b.yaml", DEPLOYMENT % (1, 1))
-    assert len(program.json(live, desired)["changes"]) == 1
-    assert program.json(live, desired, "--live")["changes"] == []
+    assert len(command.json(live, desired)["changes"]) == 1
+    assert command.json(live, desired, "--live")["changes"] == []
 
 
 # Ignore rules
 
-TWO = DEPLOYMENT % (1, 1) + "---\n" + CONFIG % 1
-OTHER_TWO = DEPLOYMENT % (2, 2) + "---\n" + CONFIG % 2
+TWO_OBJECTS = DEPLOYMENT % (1, 1) + "---\n" + CONFIG % 1
+TWO_CHANGED_OBJECTS = DEPLOYMENT % (2, 2) + "---\n" + CONFIG % 2
 
 
 @pytest.mark.parametrize(
@@ -578,11 +591,11 @@ OTHER_TWO = DEPLOYMENT % (2, 2) + "---\n" + CONFIG % 2
     ],
 )
 def test_ignore_rules_hide_only_what_they_select(
-    program: Program, write: Write, rules: str, modified: list[str], suppressed: int
+    command: DiffCommand, write: Write, rules: str, modified: list[str], suppressed: int
 ) -> None:
-    sides = write("a.yaml", TWO), write("b.yaml", OTHER_TWO)
-    document = program.json(*sides, "--ignore", write("ignore.yaml", rules))
-    modified_titles = [title for action, title in titles(document) if action == "modify"]
+    sides = write("a.yaml", TWO_OBJECTS), write("b.yaml", TWO_CHANGED_OBJECTS)
+    document = command.json(*sides, "--ignore", write("ignore.yaml", rules))
+    modified_titles = [title for action, title in list_changes(document) if action == "modify"]
     assert sorted(modified_titles) == sorted(modified)
     assert document["summary"]["suppressed"] == suppressed
 
@@ -607,40 +620,42 @@ def test_ignore_rules_hide_only_what_they_select(
     ],
 )
 def test_an_invalid_rule_is_named_with_file_line_and_field(
-    program: Program, write: Write, rules: str, message: str
+    command: DiffCommand, write: Write, rules: str, message: str
 ) -> None:
-    path = write("a.yaml", TWO)
-    assert message in program.refusal(path, path, "--ignore", write("ignore.yaml", rules).name)
+    path = write("a.yaml", TWO_OBJECTS)
+    assert message in command.expect_error(path, path, "--ignore", write("ignore.yaml", rules).name)
 
 
-def test_a_folder_instead_of_a_rule_file_is_an_error(program: Program, write: Write) -> None:
-    path = write("rules/a.yaml", TWO)
-    assert "rules is a folder" in program.refusal(path, path, "--ignore", "rules")
+def test_a_folder_instead_of_a_rule_file_is_an_error(command: DiffCommand, write: Write) -> None:
+    path = write("rules/a.yaml", TWO_OBJECTS)
+    assert "rules is a folder" in command.expect_error(path, path, "--ignore", "rules")
 
 
-def test_an_expression_that_matches_nothing_has_a_warning(program: Program, write: Write) -> None:
+def test_an_expression_that_matches_nothing_has_a_warning(
+    command: DiffCommand, write: Write
+) -> None:
     sides = write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2)
     rules = write("ignore.yaml", "- jq: ['.data.k[].image']\n")
-    document = program.json(*sides, "--ignore", rules)
-    assert titles(document) == [("modify", "ConfigMap/c")]
+    document = command.json(*sides, "--ignore", rules)
+    assert list_changes(document) == [("modify", "ConfigMap/c")]
     assert any(
         "selects nothing" in warning and "ConfigMap/ns/c" in warning
         for warning in document["warnings"]
     )
 
 
-def test_an_endless_expression_is_stopped(program: Program, write: Write) -> None:
+def test_an_endless_expression_is_stopped(command: DiffCommand, write: Write) -> None:
     sides = write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2)
     rules = write("ignore.yaml", "- jq: ['last(repeat(.))']\n")
-    message = program.refusal(*sides, "--ignore", rules)
+    message = command.expect_error(*sides, "--ignore", rules)
     assert "bytes of memory on ConfigMap/ns/c" in message
 
 
-def test_expressions_do_not_round_large_numbers(program: Program, write: Write) -> None:
+def test_expressions_do_not_round_large_numbers(command: DiffCommand, write: Write) -> None:
     big = DEPLOYMENT.replace("%s", "9007199254740993", 1) % 1
     sides = write("a.yaml", big), write("b.yaml", big.replace("993", "992"))
     rules = write("ignore.yaml", "- jq: [.metadata.labels]\n")
-    assert titles(program.json(*sides, "--ignore", rules)) == [("modify", "Deployment/web")]
+    assert list_changes(command.json(*sides, "--ignore", rules)) == [("modify", "Deployment/web")]
 
 
 # Secrets
@@ -648,7 +663,7 @@ def test_expressions_do_not_round_large_numbers(program: Program, write: Write) 
 CANARIES = ("s3cr3t", "aHVudGVy", "czNjcjN0", "hunter2", "ghp_canary")
 
 
-def encoded(text: str) -> str:
+def encode_base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
@@ -661,15 +676,21 @@ APPLIED = ", annotations: {kubectl.kubernetes.io/last-applied-configuration: '%s
 DOCKER = "type: kubernetes.io/dockerconfigjson\ndata:\n  .dockerconfigjson: "
 IN_LIST = secret("data: {p: czNjcjN0}").replace("\n", "\n  ")
 CASES = {
-    "B1": (secret("data: {p: czNjcjN0}"), secret("data: {p: aHVudGVyMg==}")),
-    "B2": (secret("data: {p: czNjcjN0}"), secret(f"data: {{p: {encoded('s3cr3t' * 50)}}}")),
-    "B3": (
+    "changed value": (secret("data: {p: czNjcjN0}"), secret("data: {p: aHVudGVyMg==}")),
+    "longer value": (
+        secret("data: {p: czNjcjN0}"),
+        secret(f"data: {{p: {encode_base64('s3cr3t' * 50)}}}"),
+    ),
+    "last applied configuration": (
         secret("data: {}", APPLIED % '{"data":{"p":"czNjcjN0"}}'),
         secret("data: {}", APPLIED % '{"data":{"p":"aHVudGVy'),
     ),
-    "B5": (secret(DOCKER + encoded('{"auths": {"h": "s3cr3t"}}')), secret(DOCKER + "e30=")),
-    "B7": (secret("data: {p: czNjcjN0}"), secret("stringData: {p: hunter2}")),
-    "B8": (secret("data: {tls.key: czNjcjN0}"), secret("data: {ca.crt: aHVudGVyMg==}")),
+    "docker config": (
+        secret(DOCKER + encode_base64('{"auths": {"h": "s3cr3t"}}')),
+        secret(DOCKER + "e30="),
+    ),
+    "data to stringData": (secret("data: {p: czNjcjN0}"), secret("stringData: {p: hunter2}")),
+    "changed key": (secret("data: {tls.key: czNjcjN0}"), secret("data: {ca.crt: aHVudGVyMg==}")),
     "repeated key": (
         secret("stringData: {p: s3cr3t, p: other}"),
         secret("stringData: {p: hunter2, p: s3cr3t}"),
@@ -678,39 +699,41 @@ CASES = {
         f"apiVersion: v1\nkind: List\nitems:\n- {IN_LIST}",
         secret("data: {p: aHVudGVyMg==}"),
     ),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize("output", OUTPUTS)
 @pytest.mark.parametrize("case", CASES)
-def test_a_secret_is_in_no_output(program: Program, write: Write, case: str, output: str) -> None:
+def test_a_secret_is_in_no_output(
+    command: DiffCommand, write: Write, case: str, output: str
+) -> None:
     before, after = CASES[case]
     sides = write("a.yaml", before), write("b.yaml", after)
     rules = write("ignore.yaml", "- jq: ['.data[][]', .metadata.labels]\n")
     for options in ((), ("--full",), ("--ignore", rules)):
-        code, out, err = program(*sides, "-o", output, "--detailed-exitcode", *options)
+        code, out, err = command(*sides, "-o", output, "--detailed-exitcode", *options)
         assert code == 2
         assert "Secret" in out
         assert [canary for canary in CANARIES if canary in out + err] == []
 
 
-def test_masks_have_the_same_width_for_every_secret(program: Program, write: Write) -> None:
+def test_masks_have_the_same_width_for_every_secret(command: DiffCommand, write: Write) -> None:
     before = write("a.yaml", secret("data: {p: czNjcjN0}"))
     outputs = {
-        program(before, write("b.yaml", secret(f"data: {{p: {encoded('x' * size)}}}")))[1]
+        command(before, write("b.yaml", secret(f"data: {{p: {encode_base64('x' * size)}}}")))[1]
         for size in (1, 3, 300)
     }
     assert len(outputs) == 1
 
 
-def test_the_same_value_in_data_and_string_data_is_no_change(
-    program: Program, write: Write
+def test_the_same_value_in_data_and_string_data_is_not_a_change(
+    command: DiffCommand, write: Write
 ) -> None:
     sides = (
         write("a.yaml", secret("data: {p: czNjcjN0}")),
         write("b.yaml", secret("stringData: {p: s3cr3t}")),
     )
-    assert program.json(*sides)["changes"] == []
+    assert command.json(*sides)["changes"] == []
 
 
 @pytest.mark.parametrize(
@@ -727,17 +750,17 @@ def test_the_same_value_in_data_and_string_data_is_no_change(
     ],
 )
 def test_a_secret_that_cannot_be_parsed_is_not_quoted(
-    program: Program, write: Write, broken: str, caplog: pytest.LogCaptureFixture
+    command: DiffCommand, write: Write, broken: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     write("a/ok.yaml", CONFIG % 1)
     write("a/s.yaml", secret(broken))
-    message = program.refusal("a", "a")
+    message = command.expect_error("a", "a")
     assert "a/s.yaml" in message
     assert [canary for canary in CANARIES[1:] if canary in message + caplog.text] == []
 
 
-def test_errors_do_not_contain_a_token_from_an_address(program: Program) -> None:
-    message = program.refusal("https://u:ghp_canary@host/r.git", "b.yaml")
+def test_errors_do_not_contain_a_token_from_an_address(command: DiffCommand) -> None:
+    message = command.expect_error("https://u:ghp_canary@host/r.git", "b.yaml")
     assert message.startswith("https://***@host/r.git not found.")
 
 
@@ -745,25 +768,28 @@ def test_errors_do_not_contain_a_token_from_an_address(program: Program) -> None
 
 
 def test_markdown_fits_the_size_limit_and_counts_omitted_parts(
-    program: Program, write: Write
+    command: DiffCommand, write: Write
 ) -> None:
     before = "---\n".join(
-        (CONFIG % ("x" * 900 + str(at))).replace("name: c", f"name: c{at}") for at in range(300)
+        (CONFIG % ("x" * 900 + str(index))).replace("name: c", f"name: c{index}")
+        for index in range(300)
     )
     sides = write("a.yaml", before), write("b.yaml", before.replace("xxx", "yyy"))
-    _, out, _ = program(*sides, "-o", "markdown")
+    _, out, _ = command(*sides, "-o", "markdown")
     assert len(out) <= 65_536
     assert out.startswith("**300 modified")
     assert out.count("<details>") == out.count("</details>") > 10
     assert "diffs left out to fit the comment" in out
 
 
-def test_a_table_of_long_names_leaves_room_for_diffs(program: Program, write: Write) -> None:
+def test_a_table_of_long_names_leaves_room_for_diffs(command: DiffCommand, write: Write) -> None:
     before = "---\n".join(
-        (CONFIG % "x").replace("name: c", f"name: {'n' * 240}{at}") for at in range(300)
+        (CONFIG % "x").replace("name: c", f"name: {'n' * 240}{index}") for index in range(300)
     )
-    after = "\n".join(line.replace("x", f"y{at}") for at, line in enumerate(before.split("\n")))
-    _, out, _ = program(write("a.yaml", before), write("b.yaml", after), "-o", "markdown")
+    after = "\n".join(
+        line.replace("x", f"y{index}") for index, line in enumerate(before.split("\n"))
+    )
+    _, out, _ = command(write("a.yaml", before), write("b.yaml", after), "-o", "markdown")
     assert len(out) <= 65_536
     rows = out.count("modified | +")
     assert 100 < rows < 200
@@ -771,22 +797,22 @@ def test_a_table_of_long_names_leaves_room_for_diffs(program: Program, write: Wr
     assert out.count("<details>") > 10
 
 
-def test_content_cannot_close_its_fence_or_cell(program: Program, write: Write) -> None:
+def test_content_cannot_close_its_fence_or_cell(command: DiffCommand, write: Write) -> None:
     evil = "```\\n</details>|<script>@everyone"
     after = (CONFIG % evil).replace("name: c", 'name: "a|b`<script>@x"')
-    _, out, _ = program(write("a.yaml", ""), write("b.yaml", after), "-o", "markdown")
+    _, out, _ = command(write("a.yaml", ""), write("b.yaml", after), "-o", "markdown")
     outside = out.split("````")[0::2]
     assert len(outside) == 2
     assert not any("<script>" in text.replace("'<script>", "") for text in outside)
     assert "@x" not in outside[0].split("<summary>")[1]
 
 
-def test_unchanged_list_items_are_not_marked_as_removed(program: Program, write: Write) -> None:
+def test_unchanged_list_items_are_not_marked_as_removed(command: DiffCommand, write: Write) -> None:
     pod = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{args: [%s]}]}}"
     sides = (
         write(name, pod % f"--one, {two}, --three") for name, two in (("a", "--two"), ("b", "--2"))
     )
-    _, out, _ = program(*sides, "-o", "markdown")
+    _, out, _ = command(*sides, "-o", "markdown")
     diff = out.split("```diff\n")[1].split("\n```")[0].split("\n")
     assert [line for line in diff if line[0] in "+-"] == [
         "--- Pod/p (current)",
@@ -797,12 +823,12 @@ def test_unchanged_list_items_are_not_marked_as_removed(program: Program, write:
     assert {"     - --one", "     - --three"} <= set(diff)
 
 
-def test_all_text_of_the_html_page_is_escaped(program: Program, write: Write) -> None:
+def test_all_text_of_the_html_page_is_escaped(command: DiffCommand, write: Write) -> None:
     after = (CONFIG % "<script>alert(1)</script>").replace(
         "name: c", "name: '<img src=x onerror=alert(1)>'"
     )
     name = write("<b>.yaml", "").name
-    _, out, _ = program(name, write("b.yaml", after), "-o", "html")
+    _, out, _ = command(name, write("b.yaml", after), "-o", "html")
     tags = set(re.findall(r"<(\w+)", out))
     assert {"ins", "table"} <= tags
     assert tags.isdisjoint({"script", "img", "b"})
@@ -813,17 +839,17 @@ def test_all_text_of_the_html_page_is_escaped(program: Program, write: Write) ->
 
 
 def test_dangerous_changes_come_first_and_label_changes_last(
-    program: Program, write: Write
+    command: DiffCommand, write: Write
 ) -> None:
-    def rendered(version: int, *more: str) -> str:
+    def render(version: int, *manifests: str) -> str:
         label = f"namespace: ns, labels: {{helm.sh/chart: web-{version}}}"
-        return "---\n".join([(CONFIG % 1).replace("namespace: ns", label), *more])
+        return "---\n".join([(CONFIG % 1).replace("namespace: ns", label), *manifests])
 
     removed = (CONFIG % 1).replace("name: c", "name: gone")
-    before = write("a.yaml", rendered(1, DEPLOYMENT % (1, 1), removed))
+    before = write("a.yaml", render(1, DEPLOYMENT % (1, 1), removed))
     new = DEPLOYMENT.replace("name: web", "name: new") % (1, 1)
-    after = write("b.yaml", rendered(2, DEPLOYMENT % (2, 1), new.replace("web:1", "a/b:1")))
-    _, out, _ = program(before, after)
+    after = write("b.yaml", render(2, DEPLOYMENT % (2, 1), new.replace("web:1", "a/b:1")))
+    _, out, _ = command(before, after)
     rows = [line.split()[:2] for line in out.split("\n\n")[0].splitlines()[1:]]
     assert rows == [
         ["ConfigMap/ns/gone", "deleted"],
@@ -833,67 +859,69 @@ def test_dangerous_changes_come_first_and_label_changes_last(
     ]
 
 
-def test_equal_label_changes_of_many_objects_are_shown_once(program: Program, write: Write) -> None:
-    def rendered(version: int) -> str:
+def test_equal_label_changes_of_many_objects_are_shown_once(
+    command: DiffCommand, write: Write
+) -> None:
+    def render(version: int) -> str:
         label = f"namespace: ns, labels: {{helm.sh/chart: web-{version}}}"
         bare = (CONFIG % 1).replace("namespace: ns", label)
-        return "---\n".join(bare.replace("name: c", f"name: c{at}") for at in range(9))
+        return "---\n".join(bare.replace("name: c", f"name: c{index}") for index in range(9))
 
-    sides = write("a.yaml", rendered(1)), write("b.yaml", rendered(2))
+    sides = write("a.yaml", render(1)), write("b.yaml", render(2))
     for output in ("table", "markdown"):
-        _, out, _ = program(*sides, "-o", output)
+        _, out, _ = command(*sides, "-o", output)
         assert out.count("+    helm.sh/chart: web-2") == 1
         assert "The same in 8 more objects: ConfigMap/c1, " in out
         assert "ConfigMap/ns/c8" in out
-    assert program(*sides, "-o", "unified")[1].count("+    helm.sh/chart: web-2") == 9
+    assert command(*sides, "-o", "unified")[1].count("+    helm.sh/chart: web-2") == 9
 
 
-def test_a_large_diff_is_cut_but_counted_completely(program: Program, write: Write) -> None:
-    text = "".join(f"line {at}\\n" for at in range(5000))
+def test_a_large_diff_is_cut_but_counted_completely(command: DiffCommand, write: Write) -> None:
+    text = "".join(f"line {index}\\n" for index in range(5000))
     sides = write("a.yaml", CONFIG % ""), write("b.yaml", CONFIG % text)
     for output in ("table", "side-by-side", "html"):
-        _, out, _ = program(*sides, "-o", output)
+        _, out, _ = command(*sides, "-o", output)
         assert re.search(r"… [0-9],[0-9]{3} more lines", out)
         assert "+5001 -1 lines" in out
         assert "line 4999" not in out
-    assert "line 4999" in program(*sides, "-o", "unified")[1]
+    assert "line 4999" in command(*sides, "-o", "unified")[1]
 
 
 @pytest.mark.parametrize("output", ["table", "unified", "side-by-side"])
 def test_control_characters_in_content_are_escaped(
-    program: Program, write: Write, output: str
+    command: DiffCommand, write: Write, output: str
 ) -> None:
-    steering = (CONFIG % "\\e[31m\\u202e").replace("name: c", 'name: "\\e[2J\\u202ec"')
-    before = write("a.yaml", steering)
-    after = write("b.yaml", steering.replace("[31m", "[32m"))
-    _, out, _ = program(before, after, "-o", output)
+    manifest = (CONFIG % "\\e[31m\\u202e").replace("name: c", 'name: "\\e[2J\\u202ec"')
+    before = write("a.yaml", manifest)
+    after = write("b.yaml", manifest.replace("[31m", "[32m"))
+    _, out, _ = command(before, after, "-o", output)
     assert "ConfigMap" in out
     assert "\x1b" not in out
     assert "\u202e" not in out
 
 
 def test_the_side_by_side_view_fits_the_terminal(
-    program: Program, write: Write, monkeypatch: pytest.MonkeyPatch
+    command: DiffCommand, write: Write, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("FORCE_COLOR", "1")
     monkeypatch.delenv("NO_COLOR")
     monkeypatch.setenv("COLUMNS", "61")
     sides = write("a.yaml", CONFIG % ("long " * 40)), write("b.yaml", CONFIG % ("other " * 40))
-    _, out, _ = program(*sides, "-o", "side-by-side")
+    _, out, _ = command(*sides, "-o", "side-by-side")
     plain = re.sub(r"\x1b\[[0-9;]*m", "", out)
     assert plain != out
     assert max(len(line) for line in plain.splitlines() if " | " in line) == 61
 
 
 @pytest.fixture(autouse=True)
-def _no_colors_of_the_outer_world(monkeypatch: pytest.MonkeyPatch) -> None:
+def _clean_terminal_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("FORCE_COLOR", "COLUMNS", "TTY_COMPATIBLE"):
         monkeypatch.delenv(name, raising=False)
 
 
-def test_objects_of_two_api_groups_are_distinguished(program: Program, write: Write) -> None:
+def test_objects_of_two_api_groups_are_distinguished(command: DiffCommand, write: Write) -> None:
     route = "apiVersion: %s/v1\nkind: Route\nmetadata: {name: r, namespace: ns}\n"
     sides = write("a.yaml", route % "one.test"), write("b.yaml", route % "two.test")
-    _, out, _ = program(*sides)
+    _, out, _ = command(*sides)
     assert "Route/ns/r (one.test/v1) deleted" in out
     assert "Route/ns/r (two.test/v1) added" in out

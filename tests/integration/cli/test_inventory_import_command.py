@@ -16,7 +16,7 @@ TOKEN = "canary-4e1b-token"
 REPOSITORY = "https://git.example.com/shop/platform"
 
 
-def application(name: str, path: str, repository: str = REPOSITORY) -> dict[str, Any]:
+def make_application(name: str, path: str, repository: str = REPOSITORY) -> dict[str, Any]:
     source = {"repoURL": repository, "path": path, "targetRevision": "main"}
     return {
         "metadata": {"name": name, "namespace": "argocd", "uid": "u-1"},
@@ -26,47 +26,49 @@ def application(name: str, path: str, repository: str = REPOSITORY) -> dict[str,
 
 
 APPLICATIONS = [
-    application("web-us", "charts/web"),
-    application("web-eu", "charts/web"),
-    application("config", "plain"),
-    application("other", "plain", "https://git.example.com/shop/other"),
+    make_application("web-us", "charts/web"),
+    make_application("web-eu", "charts/web"),
+    make_application("config", "plain"),
+    make_application("other", "plain", "https://git.example.com/shop/other"),
 ]
 
 
-class _Answers(BaseHTTPRequestHandler):
+class _ArgoCdHandler(BaseHTTPRequestHandler):
     """Returns the list of Applications to callers with the token."""
 
     def do_GET(self) -> None:
-        known = self.headers.get("Authorization") == f"Bearer {TOKEN}"
-        body = json.dumps({"items": APPLICATIONS} if known else {"code": 16, "message": "no"})
-        self.send_response(200 if known else 401)
+        is_authorized = self.headers.get("Authorization") == f"Bearer {TOKEN}"
+        body = json.dumps(
+            {"items": APPLICATIONS} if is_authorized else {"code": 16, "message": "no"}
+        )
+        self.send_response(200 if is_authorized else 401)
         self.end_headers()
         self.wfile.write(body.encode())
 
     def log_message(self, format: str, *args: object) -> None:
-        """Nothing on standard error."""
+        """Don't log requests to standard error."""
 
 
 @pytest.fixture
 def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     monkeypatch.setenv("ARGOCD_AUTH_TOKEN", TOKEN)
-    with ThreadingHTTPServer(("127.0.0.1", 0), _Answers) as listening:
-        thread = Thread(target=listening.serve_forever)
+    with ThreadingHTTPServer(("127.0.0.1", 0), _ArgoCdHandler) as http_server:
+        thread = Thread(target=http_server.serve_forever)
         thread.start()
         try:
-            yield f"http://127.0.0.1:{listening.server_port}"
+            yield f"http://127.0.0.1:{http_server.server_port}"
         finally:
-            listening.shutdown()
+            http_server.shutdown()
             thread.join()
 
 
-def imported(server: str, *options: str, repo: str = "shop/platform") -> int:
+def run_import(server: str, *options: str, repo: str = "shop/platform") -> int:
     return run(["inventory", "import", "argo-cd", "--server", server, "--repo", repo, *options])
 
 
 def test_the_result_is_a_valid_inventory_without_the_token(server: str, tmp_path: Path) -> None:
     file = tmp_path / "inventory.yaml"
-    assert imported(server, "--workspace", "shop", "-o", str(file)) == 0
+    assert run_import(server, "--workspace", "shop", "-o", str(file)) == 0
     loaded = load_inventory([file])
     assert loaded.workspace == "shop"
     assert [deployment.slug for deployment in loaded.inventory.deployments] == [
@@ -84,13 +86,13 @@ def test_the_result_is_a_valid_inventory_without_the_token(server: str, tmp_path
 def test_an_application_of_an_applicationset_names_it(
     server: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    generated = application("web-eu", "charts/web")
+    generated = make_application("web-eu", "charts/web")
     generated["metadata"]["ownerReferences"] = [
         {"kind": "ApplicationSet", "name": "web", "uid": "u-2"}
     ]
     monkeypatch.setattr(f"{__name__}.APPLICATIONS", [generated])
     file = tmp_path / "inventory.yaml"
-    assert imported(server, "-o", str(file)) == 0
+    assert run_import(server, "-o", str(file)) == 0
     assert [
         resource.metadata["madeBy"] for resource in load_inventory([file]).inventory.resources
     ] == ["web"]
@@ -99,10 +101,10 @@ def test_an_application_of_an_applicationset_names_it(
 def test_passwords_in_applications_are_a_warning_and_not_shown(
     server: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    open_one = application("open", "charts/web")
-    open_one["spec"]["source"]["helm"] = {"values": "db:\n  password: canary-77ab\n"}
-    monkeypatch.setattr(f"{__name__}.APPLICATIONS", [*APPLICATIONS, open_one])
-    assert imported(server, "-o", str(tmp_path / "inventory.yaml")) == 0
+    with_password = make_application("open", "charts/web")
+    with_password["spec"]["source"]["helm"] = {"values": "db:\n  password: canary-77ab\n"}
+    monkeypatch.setattr(f"{__name__}.APPLICATIONS", [*APPLICATIONS, with_password])
+    assert run_import(server, "-o", str(tmp_path / "inventory.yaml")) == 0
     stderr = capsys.readouterr().err
     assert "plain-text passwords from open." in stderr
     assert "canary" not in stderr
@@ -111,24 +113,24 @@ def test_passwords_in_applications_are_a_warning_and_not_shown(
 def test_without_a_file_the_inventory_is_printed(
     server: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert imported(server) == 0
+    assert run_import(server) == 0
     assert "serverUrl" in capsys.readouterr().out
 
 
 def test_the_same_applications_give_the_same_text(
     server: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    imported(server)
+    run_import(server)
     first = capsys.readouterr().out
     APPLICATIONS.reverse()
-    imported(server)
+    run_import(server)
     assert capsys.readouterr().out == first
 
 
 def test_a_repository_without_applications_is_an_error(
     server: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert imported(server, repo="shop/nothing") == 1
+    assert run_import(server, repo="shop/nothing") == 1
     stderr = capsys.readouterr().err
     assert "no Application with a source in shop/nothing, among 4" in stderr
 
@@ -137,7 +139,7 @@ def test_a_missing_token_is_named(
     server: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.delenv("ARGOCD_AUTH_TOKEN")
-    assert imported(server) == 1
+    assert run_import(server) == 1
     assert "ARGOCD_AUTH_TOKEN is not set" in capsys.readouterr().err
 
 
@@ -145,7 +147,7 @@ def test_a_wrong_token_is_an_error_that_does_not_show_it(
     server: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("ARGOCD_AUTH_TOKEN", "wrong-9d2c-token")
-    assert imported(server) == 1
+    assert run_import(server) == 1
     stderr = capsys.readouterr().err
     assert "401" in stderr or "token" in stderr
     assert "wrong-9d2c-token" not in stderr
@@ -154,5 +156,5 @@ def test_a_wrong_token_is_an_error_that_does_not_show_it(
 def test_a_file_that_cannot_be_written_is_named(
     server: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert imported(server, "-o", str(tmp_path / "no" / "file")) == 1
+    assert run_import(server, "-o", str(tmp_path / "no" / "file")) == 1
     assert "cannot write" in capsys.readouterr().err

@@ -62,14 +62,16 @@ def test_a_local_plan_uses_the_rules_of_both_revisions(
     assert run(["plan", "--local"]) == 3
     assert "denied by never: not on Fridays" in capsys.readouterr().out
     (repository / "inventory.yaml").write_text(INVENTORY)
-    assert run(["plan", "--local"]) == 3, "a change can't take away the rule that judges it"
+    assert run(["plan", "--local"]) == 3, "a rule still applies to the change that removes it"
     commit(repository, INVENTORY)
     capsys.readouterr()
     assert run(["plan", "--local"]) == 0
     assert "not on Fridays" not in capsys.readouterr().out
     (repository / "inventory.yaml").write_text(INVENTORY + POLICY)
-    assert run(["plan", "--local"]) == 3, "a rule that the change brings judges it at once"
-    assert structlog.is_configured(), "the library's own log prints every local variable"
+    assert run(["plan", "--local"]) == 3, "a rule already applies to the change that adds it"
+    assert structlog.is_configured(), (
+        "structlog's default configuration prints every local variable"
+    )
     structlog.reset_defaults()
 
 
@@ -85,21 +87,21 @@ def test_the_number_of_context_lines_can_be_set(
     repository = tmp_path / "shop"
     repository.mkdir()
     monkeypatch.chdir(repository)
-    lines = INVENTORY.replace("type: test-runner", "type: test-runner, config: {size: 1000}")
-    commit(repository, lines)
+    inventory = INVENTORY.replace("type: test-runner", "type: test-runner, config: {size: 1000}")
+    commit(repository, inventory)
     assert run(["plan", "--local"]) == 0
-    assert "No changes" in capsys.readouterr().out, "what is not committed is no new version"
+    assert "No changes" in capsys.readouterr().out, "the working tree isn't a new version"
     outputs = {}
-    for wanted in ("0", "9"):
-        assert run(["plan", "--local", "--tag", "next", "--context", wanted]) == 0
-        outputs[wanted] = capsys.readouterr().out
+    for context in ("0", "9"):
+        assert run(["plan", "--local", "--tag", "next", "--context", context]) == 0
+        outputs[context] = capsys.readouterr().out
     assert "\n-version: " in outputs["0"]
     assert "\n line 0" not in outputs["0"]
     assert outputs["9"].count("\n line 0") >= 9
     structlog.reset_defaults()
 
 
-OPEN = """\
+POLICY_WITH_UNKNOWN_FIELD = """\
 policies:
   - name: guard
     rules:
@@ -124,7 +126,7 @@ def test_a_local_plan_saves_the_input_of_rules_and_warns_about_missing_fields(
     repository, rules = tmp_path / "shop", tmp_path / "rules"
     repository.mkdir()
     monkeypatch.chdir(repository)
-    commit(repository, INVENTORY + OPEN)
+    commit(repository, INVENTORY + POLICY_WITH_UNKNOWN_FIELD)
     assert run(["plan", "--local", "--policy-input", str(rules)]) == 0
     stderr = capsys.readouterr().err
     assert "warning: guard/regions:2: rego: `input.resource` has no `region`" in stderr

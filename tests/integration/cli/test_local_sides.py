@@ -45,7 +45,7 @@ def commit(folder: Path) -> None:
     git(folder, *author, "commit", "--quiet", "--message=next")
 
 
-async def sides(
+async def load_sides(
     repository: Path, *, base: str = "HEAD"
 ) -> tuple[InventoryRevision, InventoryRevision]:
     return await read_sides(
@@ -60,7 +60,7 @@ async def test_the_first_inventory_also_describes_the_base(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     write(repository / "inventory.yaml", INVENTORY)
-    base, head = await sides(repository)
+    base, head = await load_sides(repository)
     assert base.loaded == head.loaded
     assert base.source.revision != head.source.revision
     assert "HEAD has no inventory.yaml" in capsys.readouterr().err
@@ -68,9 +68,9 @@ async def test_the_first_inventory_also_describes_the_base(
 
 async def test_a_deployment_whose_files_are_only_in_the_head_is_new(repository: Path) -> None:
     write(repository / "charts" / "api" / "Chart.yaml", "name: api\n")
-    both = "[{name: Web}, {name: Api, jobAgentConfig: {chart: charts/api}}]"
-    write(repository / "inventory.yaml", INVENTORY.replace("[{name: Web}]", both))
-    base, head = await sides(repository)
+    deployments = "[{name: Web}, {name: Api, jobAgentConfig: {chart: charts/api}}]"
+    write(repository / "inventory.yaml", INVENTORY.replace("[{name: Web}]", deployments))
+    base, head = await load_sides(repository)
     assert [deployment.slug for deployment in base.loaded.inventory.deployments] == ["web"]
     assert [deployment.slug for deployment in head.loaded.inventory.deployments] == ["api", "web"]
 
@@ -79,7 +79,7 @@ async def test_the_base_uses_its_own_inventory(repository: Path) -> None:
     write(repository / "inventory.yaml", INVENTORY)
     commit(repository)
     write(repository / "inventory.yaml", INVENTORY.replace("production", "staging"))
-    base, head = await sides(repository)
+    base, head = await load_sides(repository)
     assert base.loaded.inventory.environments[0].name == "production"
     assert head.loaded.inventory.environments[0].name == "staging"
 
@@ -87,39 +87,41 @@ async def test_the_base_uses_its_own_inventory(repository: Path) -> None:
 async def test_an_invalid_config_is_an_error_with_its_line(repository: Path) -> None:
     write(repository / "inventory.yaml", INVENTORY.replace("chart:", "chrt:"))
     with pytest.raises(InvalidRequest, match=r"at WORKTREE: .*\n  inventory.yaml:1: .*chrt"):
-        await sides(repository)
+        await load_sides(repository)
 
 
 async def test_a_warning_names_the_file_in_the_repository(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    idle = "  - {name: staging, resourceSelector: 'false'}"
-    text = INVENTORY.replace("[{name: production}]", f"\n  - name: production\n{idle}")
+    unused_environment = "  - {name: staging, resourceSelector: 'false'}"
+    text = INVENTORY.replace(
+        "[{name: production}]", f"\n  - name: production\n{unused_environment}"
+    )
     write(repository / "inventory.yaml", text)
-    await sides(repository)
+    await load_sides(repository)
     assert "warning: inventory.yaml:4: environments[1]: no deployment" in capsys.readouterr().err
 
 
 async def test_a_missing_inventory_names_the_option(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match=r"no inventory at .*`foretell init`"):
-        await sides(tmp_path)
+        await load_sides(tmp_path)
 
 
 async def test_a_repository_without_a_commit_is_an_error(tmp_path: Path) -> None:
     write(tmp_path / "new" / "inventory.yaml", INVENTORY)
     git(tmp_path / "new", "init", "--quiet")
     with pytest.raises(AgentRejected, match="no commits yet"):
-        await sides(tmp_path / "new")
+        await load_sides(tmp_path / "new")
 
 
 async def test_a_tag_is_shown_by_its_name(repository: Path) -> None:
     write(repository / "inventory.yaml", INVENTORY)
     commit(repository)
     git(repository, "tag", "v1.4.0")
-    base, head = await sides(repository, base="v1.4.0")
+    base, head = await load_sides(repository, base="v1.4.0")
     assert (base.source.revision, head.source.revision) == ("v1.4.0", "")
-    base, _ = await sides(repository)
-    assert len(base.source.revision) == 40, "a branch moves, a commit does not"
+    base, _ = await load_sides(repository)
+    assert len(base.source.revision) == 40, "a branch is resolved to its commit id"
 
 
 async def test_a_note_says_which_version_of_a_changed_policy_is_used(
@@ -129,7 +131,7 @@ async def test_a_note_says_which_version_of_a_changed_policy_is_used(
     write(repository / "inventory.yaml", INVENTORY + policy.replace("SELECTOR", "'true'"))
     commit(repository)
     write(repository / "inventory.yaml", INVENTORY + policy.replace("SELECTOR", "'false'"))
-    await sides(repository)
+    await load_sides(repository)
     assert "policy guard changed: using the version at HEAD" in capsys.readouterr().err
 
 
@@ -139,11 +141,11 @@ async def test_a_warning_says_that_the_base_has_new_commits(
     write(repository / "inventory.yaml", INVENTORY)
     commit(repository)
     git(repository, "branch", "trunk")
-    await sides(repository, base="trunk")
-    assert "went on" not in capsys.readouterr().err
+    await load_sides(repository, base="trunk")
+    assert "has newer commits" not in capsys.readouterr().err
     git(repository, "checkout", "--quiet", "trunk")
     write(repository / "charts" / "web" / "values.yaml", "replicas: 2\n")
     commit(repository)
     git(repository, "checkout", "--quiet", "-")
-    await sides(repository, base="trunk")
+    await load_sides(repository, base="trunk")
     assert "warning: trunk has newer commits that are not in HEAD" in capsys.readouterr().err

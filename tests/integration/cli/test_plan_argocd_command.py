@@ -31,7 +31,7 @@ PERMISSIONS = Path(__file__).parents[3] / "docs/agents/argo-cd-rbac.csv"
 TOKEN = "canary-token-3d1c"
 
 
-def _colored(inputs: RenderInputs) -> list[dict[str, Any]]:
+def _render_commit(inputs: RenderInputs) -> list[dict[str, Any]]:
     metadata = {"name": inputs.name}
     content = {"commit": inputs.revision}
     return [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": content}]
@@ -66,7 +66,7 @@ def argocd(clone: Path) -> FakeArgoCD:
     """Start a stand-in with two Applications of `web`, one on another branch, and a leftover."""
     argocd = FakeArgoCD({TOKEN: read_policies(PERMISSIONS.read_text())})
     repository = argocd.repository(URL)
-    content: dict[str, Any] = {"web": Chart(_colored), "plain": Directory([])}
+    content: dict[str, Any] = {"web": Chart(_render_commit), "plain": Directory([])}
     for branch in ("main", "release"):
         repository.commit(branch, content)
     repository.release(git(clone, "rev-parse", "topic"), content)
@@ -96,11 +96,11 @@ def address(argocd: FakeArgoCD) -> Iterator[str]:
 
 
 @pytest.fixture(autouse=True)
-def surroundings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
+def environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
     structlog.reset_defaults()
     monkeypatch.setenv("ARGOCD_AUTH_TOKEN", TOKEN)
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
-    # Open to the account that the database runs as when root runs the tests.
+    # If root runs the tests, the database runs as another user, which must enter this folder.
     with tempfile.TemporaryDirectory(prefix="fe-") as folder:
         Path(folder).chmod(0o711)
         monkeypatch.setenv("FORETELL_DATA_DIR", folder)
@@ -119,7 +119,7 @@ def test_the_commit_and_repository_come_from_the_clone(
         ("web", True)
     ]
     assert "canary" not in output.out + output.err
-    assert set(argocd.applications) == {"web", "stable"}, "a leftover is still there"
+    assert set(argocd.applications) == {"web", "stable"}, "the leftover Application wasn't deleted"
 
 
 def test_a_revision_name_outside_a_clone_is_refused(
@@ -131,28 +131,28 @@ def test_a_revision_name_outside_a_clone_is_refused(
 ) -> None:
     """On the server, HEAD would be another commit."""
     monkeypatch.chdir(tmp_path)
-    where = ["--argocd", address, "--repo", "shop/platform"]
-    assert run(["plan", *where, "--sha", "HEAD"]) == 1
+    options = ["--argocd", address, "--repo", "shop/platform"]
+    assert run(["plan", *options, "--sha", "HEAD"]) == 1
     assert "use --repo and --sha with the full commit id" in capsys.readouterr().err
     assert argocd.requests == []
 
 
-def planned(address: str, capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
+def run_plan(address: str, capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
     """Run the command, and return the targets by name."""
     capsys.readouterr()
-    ended = run(["plan", "--argocd", address, "--base", "main", "--output", "json"])
+    exit_code = run(["plan", "--argocd", address, "--base", "main", "--output", "json"])
     output = capsys.readouterr()
-    assert ended == 0, output.out
+    assert exit_code == 0, output.out
     plans = json.loads(output.out)
     plans = plans if isinstance(plans, list) else [plans]
     return {target["resourceName"]: target for plan in plans for target in plan["targets"]}
 
 
-def actions(target: dict[str, Any]) -> set[str]:
+def get_actions(target: dict[str, Any]) -> set[str]:
     return {resource["action"] for resource in target["diff"]["resources"]}
 
 
-def committed(clone: Path, file: str) -> str:
+def commit_file(clone: Path, file: str) -> str:
     """Commit a change of one file since `main`."""
     path = clone / file
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -163,7 +163,7 @@ def committed(clone: Path, file: str) -> str:
     return git(clone, "rev-parse", "HEAD")
 
 
-def _sized(inputs: RenderInputs) -> list[dict[str, Any]]:
+def _render_size(inputs: RenderInputs) -> list[dict[str, Any]]:
     content = {"size": str(inputs.values.get("size", "small"))}
     return [
         {
@@ -175,7 +175,7 @@ def _sized(inputs: RenderInputs) -> list[dict[str, Any]]:
     ]
 
 
-def child(name: str, **values: Any) -> dict[str, Any]:
+def make_child(name: str, **values: Any) -> dict[str, Any]:
     helm = {"helm": {"valuesObject": values}} if values else {}
     source = {"repoURL": URL, "path": "web", "targetRevision": "main", **helm}
     application = make_application(name, source)
@@ -188,27 +188,31 @@ def test_children_are_planned_as_their_app_of_apps_will_create_them(
 ) -> None:
     """One has another value, one is new and one is removed. Only the parent's files show it."""
 
-    def content(*children: dict[str, Any]) -> dict[str, Any]:
-        return {"web": Chart(_sized), "apps": Directory(children)}
+    def make_content(*children: dict[str, Any]) -> dict[str, Any]:
+        return {"web": Chart(_render_size), "apps": Directory(children)}
 
     argocd.applications.clear()
     repository = argocd.repository(URL)
-    repository.commit("main", content(child("resized"), child("old"), child("same")))
+    repository.commit(
+        "main", make_content(make_child("resized"), make_child("old"), make_child("same"))
+    )
     parent = {"repoURL": URL, "path": "apps", "targetRevision": "main"}
     for deployed in (
-        child("resized"),
-        child("old"),
-        child("same"),
+        make_child("resized"),
+        make_child("old"),
+        make_child("same"),
         make_application("parent", parent),
     ):
         asyncio.run(argocd.deploy(deployed))
-    head = committed(clone, "apps/children.yaml")
-    fresh = child("fresh")
+    head = commit_file(clone, "apps/children.yaml")
+    fresh = make_child("fresh")
     fresh["spec"]["destination"]["namespace"] = "other"
-    repository.release(head, content(child("resized", size="big"), fresh, child("same")))
+    repository.release(
+        head, make_content(make_child("resized", size="big"), fresh, make_child("same"))
+    )
 
-    targets = planned(address, capsys)
-    assert {name: (target["change"], actions(target)) for name, target in targets.items()} == {
+    targets = run_plan(address, capsys)
+    assert {name: (target["change"], get_actions(target)) for name, target in targets.items()} == {
         "parent": (None, {"add", "modify", "delete"}),
         "resized": (None, {"modify"}),
         "fresh": ("new", {"add"}),
@@ -223,26 +227,26 @@ def test_children_of_a_hydrated_app_of_apps_are_unknown(
     """The server would read the hydrated folder at the commit of another branch."""
     argocd.applications.clear()
     repository = argocd.repository(URL)
-    repository.commit("main", {"web": Chart(_sized), "dry": Directory([child("one")])})
-    repository.commit("environments/dev", {"apps": Directory([child("one")])})
+    repository.commit("main", {"web": Chart(_render_size), "dry": Directory([make_child("one")])})
+    repository.commit("environments/dev", {"apps": Directory([make_child("one")])})
     parent = make_application("parent", {})
     del parent["spec"]["source"]
     parent["spec"]["sourceHydrator"] = {
         "drySource": {"repoURL": URL, "path": "dry", "targetRevision": "main"},
         "syncSource": {"path": "apps", "targetBranch": "environments/dev"},
     }
-    for deployed in (child("one"), parent):
+    for deployed in (make_child("one"), parent):
         asyncio.run(argocd.deploy(deployed))
-    head = committed(clone, "dry/one.yaml")
-    repository.release(head, {"web": Chart(_sized), "apps": Directory([])})
+    head = commit_file(clone, "dry/one.yaml")
+    repository.release(head, {"web": Chart(_render_size), "apps": Directory([])})
 
-    targets = planned(address, capsys)
+    targets = run_plan(address, capsys)
     assert {name: (target["change"], target["status"]) for name, target in targets.items()} == {
         "parent": (None, "unsupported")
     }
 
 
-FLEET = {
+APPLICATION_SET = {
     "apiVersion": "argoproj.io/v1alpha1",
     "kind": "ApplicationSet",
     "metadata": {"name": "fleet", "namespace": "argocd"},
@@ -270,27 +274,29 @@ def test_a_new_folder_for_an_applicationset_is_a_new_application(
     may_generate: bool,
 ) -> None:
     argocd.applications.clear()
-    argocd.application_sets["fleet"] = FLEET
+    argocd.application_sets["fleet"] = APPLICATION_SET
     if not may_generate:
         argocd.accounts[TOKEN] = read_policies("p, r, *, get, *, allow\n")
     repository = argocd.repository(URL)
-    repository.commit("main", {"teams/a": Chart(_sized)})
-    for generated_application in generate_applications(FLEET, argocd.repo_server.repositories):
+    repository.commit("main", {"teams/a": Chart(_render_size)})
+    for generated_application in generate_applications(
+        APPLICATION_SET, argocd.repo_server.repositories
+    ):
         asyncio.run(argocd.deploy(generated_application))
-    head = committed(clone, "teams/b/values.yaml")
-    repository.release(head, {"teams/a": Chart(_sized), "teams/b": Chart(_sized)})
+    head = commit_file(clone, "teams/b/values.yaml")
+    repository.release(head, {"teams/a": Chart(_render_size), "teams/b": Chart(_render_size)})
 
-    targets = planned(address, capsys)
+    targets = run_plan(address, capsys)
     assert {name: (target["change"], target["hasChanges"]) for name, target in targets.items()} == (
         {"fleet-b": ("new", True)} if may_generate else {"fleet-a": (None, None)}
     )
     assert may_generate or "create applicationsets */FORETELL_" in targets["fleet-a"]["message"]
 
 
-def test_without_a_permission_for_applicationsets_nothing_is_called_unchanged(
+def test_without_a_permission_for_applicationsets_nothing_is_reported_as_unchanged(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Argo CD answers with an empty list, not with an error."""
+    """Argo CD returns an empty list, not an error."""
     policy = "p, r, applications, *, *, allow\n"
     argocd.accounts[TOKEN] = read_policies(policy)
     assert run(["plan", "--argocd", address, "--base", "main"]) == 1
@@ -313,7 +319,9 @@ def propose(
 ) -> None:
     """Deploy `top` and the Applications in the folders `before`, and commit the folders `after`."""
     current, proposed = (
-        dict[str, Any]({path: Directory(items) for path, items in side.items()}, web=Chart(_sized))
+        dict[str, Any](
+            {path: Directory(items) for path, items in side.items()}, web=Chart(_render_size)
+        )
         for side in (before, after)
     )
     argocd.applications.clear()
@@ -321,16 +329,19 @@ def propose(
     for applications in ([make_parent("top", "top")], *before.values()):
         for application in applications:
             asyncio.run(argocd.deploy(application))
-    argocd.repository(URL).release(committed(clone, "top/children.yaml"), proposed)
+    argocd.repository(URL).release(commit_file(clone, "top/children.yaml"), proposed)
 
 
 def test_children_of_a_redefined_app_of_apps_are_planned(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    before = {"top": [make_parent("teams", "v1")], "v1": [child("a"), child("same")]}
-    after = {"top": [make_parent("teams", "v2")], "v2": [child("a", size="big"), child("same")]}
+    before = {"top": [make_parent("teams", "v1")], "v1": [make_child("a"), make_child("same")]}
+    after = {
+        "top": [make_parent("teams", "v2")],
+        "v2": [make_child("a", size="big"), make_child("same")],
+    }
     propose(argocd, clone, before, after)
-    targets = planned(address, capsys)
+    targets = run_plan(address, capsys)
     assert set(targets) == {"top", "teams", "a"}
     assert "+  size: big" in targets["a"]["diff"]["raw"]
     assert set(argocd.applications) == {"top", "teams", "a", "same"}
@@ -342,7 +353,7 @@ def test_the_limit_for_nested_apps_of_apps_is_reported(
     names = ["top", *(f"level-{level}" for level in range(MAX_DEPTH + 1))]
     after = {parent: [make_parent(name, name)] for parent, name in pairwise(names)}
     propose(argocd, clone, {"top": []}, after)
-    targets = planned(address, capsys)
+    targets = run_plan(address, capsys)
     assert set(targets) == set(names[:-1])
     assert "more than 10 levels deep" in targets[names[-2]]["message"]
 
@@ -356,10 +367,10 @@ def test_a_broken_app_of_apps_is_removed_with_the_objects_in_its_status(
     finalizers: list[str],
 ) -> None:
     teams = make_parent("teams", "v1", finalizers=finalizers)
-    propose(argocd, clone, {"top": [teams], "v1": [child("a")]}, {"top": []})
+    propose(argocd, clone, {"top": [teams], "v1": [make_child("a")]}, {"top": []})
     argocd.applications["teams"]["spec"]["source"]["targetRevision"] = "deleted"
     argocd.applications["teams"]["status"]["sync"] = {"status": "Unknown"}
-    targets = planned(address, capsys)
+    targets = run_plan(address, capsys)
     removed = {name for name, target in targets.items() if target["change"] == "removed"}
     assert removed == ({"teams", "a"} if finalizers else {"teams"})
     assert {item["name"] for item in targets["teams"]["diff"]["resources"]} == {"teams", "a"}
@@ -370,8 +381,8 @@ def test_a_renamed_application_is_one_target(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     old = make_parent("old", "web", finalizers=FINALIZERS)
-    propose(argocd, clone, {"top": [old]}, {"top": [child("new", size="big")]})
-    targets = planned(address, capsys)
+    propose(argocd, clone, {"top": [old]}, {"top": [make_child("new", size="big")]})
+    targets = run_plan(address, capsys)
     assert set(targets) == {"top", "old → new"}
     assert "+  size: big" in targets["old → new"]["diff"]["raw"]
     assert "remove its finalizer" in targets["old → new"]["message"]
@@ -380,8 +391,8 @@ def test_a_renamed_application_is_one_target(
 def test_the_error_of_a_parent_has_none_of_its_passwords(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    propose(argocd, clone, {"top": []}, {"top": [child("new", password="canary-71")]})
+    propose(argocd, clone, {"top": []}, {"top": [make_child("new", password="canary-71")]})
     argocd.faults.refuse("POST", code=3, message="bad value canary-71", times=1)
-    targets = planned(address, capsys)
+    targets = run_plan(address, capsys)
     assert "bad value ***" in targets["new"]["message"]
     assert "canary" not in json.dumps(targets)

@@ -71,7 +71,7 @@ async def gitlab(branches: Branches, monkeypatch) -> AsyncIterator[FakeGitlab]:
         yield fake
 
 
-async def plan(*arguments: str) -> int:
+async def run_plan(*arguments: str) -> int:
     return await asyncio.to_thread(run, ["plan", "--local", "--comment", *arguments])
 
 
@@ -80,7 +80,7 @@ def list_comments(github: FakeGithub) -> list[str]:
 
 
 async def test_each_deployment_gets_a_comment_and_a_check(github, branches) -> None:
-    assert await plan() == 1
+    assert await run_plan() == 1
     broken, web = list_comments(github)
     assert "the test runner failed" in broken
     assert f"-version: {branches.main}\n+version: {branches.merge}" in web
@@ -93,25 +93,25 @@ async def test_each_deployment_gets_a_comment_and_a_check(github, branches) -> N
 
 
 async def test_a_job_on_another_machine_updates_the_comment(github, tmp_path, monkeypatch) -> None:
-    assert await plan("-d", "web") == 0
+    assert await run_plan("-d", "web") == 0
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "other"))
-    assert await plan("-d", "web", "--tag", "v2", "--detailed-exitcode") == 2
+    assert await run_plan("-d", "web", "--tag", "v2", "--detailed-exitcode") == 2
     [comment] = list_comments(github)
     assert "+version: v2" in comment
 
 
 async def test_an_unchanged_deployment_only_updates_its_comment(github, branches) -> None:
-    await plan("--tag", branches.main)
+    await run_plan("--tag", branches.main)
     assert len(list_comments(github)) == 1
-    await plan()
-    await plan("--tag", branches.main)
+    await run_plan()
+    await run_plan("--tag", branches.main)
     assert "No changes" in list_comments(github)[1]
 
 
 async def test_a_shortened_comment_links_to_the_job(github, branches, capsys) -> None:
     large = INVENTORY.replace("Web}", "Web, jobAgentConfig: {size: 100000}}")
     (branches.folder / "inventory.yaml").write_text(large.replace("eu-1", "us-1"))
-    assert await plan("-d", "web", "--head", "WORKTREE", "-o", "markdown") == 0
+    assert await run_plan("-d", "web", "--head", "WORKTREE", "-o", "markdown") == 0
     [comment] = list_comments(github)
     assert "(https://github.example.com/acme/shop/actions/runs/31)" in comment
     assert "foretell show" not in comment + capsys.readouterr().out
@@ -119,13 +119,13 @@ async def test_a_shortened_comment_links_to_the_job(github, branches, capsys) ->
 
 async def test_the_head_is_compared_with_the_merge_base(github, branches) -> None:
     branches.git("checkout", "feature")
-    assert await plan("-d", "web") == 0
+    assert await run_plan("-d", "web") == 0
     assert f"-version: {branches.merge_base}" in list_comments(github)[0]
 
 
 async def test_a_checkout_of_the_base_branch_is_an_error(github, branches, capsys) -> None:
     branches.git("checkout", "main")
-    assert await plan("-d", "web") == 1
+    assert await run_plan("-d", "web") == 1
     assert "neither the head of the pull request" in capsys.readouterr().err
     assert github.writes() == []
 
@@ -133,26 +133,26 @@ async def test_a_checkout_of_the_base_branch_is_an_error(github, branches, capsy
 async def test_a_shallow_clone_is_explained(github, branches, monkeypatch, capsys) -> None:
     branches.git("clone", "--depth=1", branches.folder.as_uri(), "../shallow")
     monkeypatch.chdir("../shallow")
-    assert await plan("-d", "web") == 1
+    assert await run_plan("-d", "web") == 1
     assert "fetch-depth: 0" in capsys.readouterr().err
 
 
 async def test_the_job_of_an_older_commit_writes_nothing(github, capsys) -> None:
     github.push("acme/shop", 7, "b" * 40)
-    assert await plan("-d", "web") == 0
+    assert await run_plan("-d", "web") == 0
     assert "has a newer commit" in capsys.readouterr().err
     assert github.writes() == []
 
 
 async def test_a_lost_response_does_not_duplicate_the_comment(github) -> None:
     github.faults.append(Fault("POST", "comments", after=True))
-    assert await plan("-d", "web") == 0
+    assert await run_plan("-d", "web") == 0
     assert len(list_comments(github)) == 1
 
 
 async def test_a_rejected_comment_fails_the_job_after_plan_and_check(github, capsys) -> None:
     github.add_token(GITHUB_TOKEN, "bot", {"checks": "write", "pull_requests": "read"})
-    assert await plan("-d", "web") == 1
+    assert await run_plan("-d", "web") == 1
     output, errors = capsys.readouterr()
     assert "+version" in output
     assert "pull_requests=write" in errors
@@ -163,9 +163,9 @@ async def test_a_rejected_comment_fails_the_job_after_plan_and_check(github, cap
 async def test_a_fork_keeps_the_exit_code_of_its_plan(github, branches, tmp_path, capsys) -> None:
     github.add_token(GITHUB_TOKEN, "bot", {"pull_requests": "read"})
     write_event(tmp_path / "event.json", branches.head, source="someone/shop")
-    assert await plan("-d", "web") == 0
+    assert await run_plan("-d", "web") == 0
     assert "read-only token" in capsys.readouterr().err
-    assert await plan("-d", "broken") == 1
+    assert await run_plan("-d", "broken") == 1
 
 
 async def test_a_fork_is_not_planned_in_a_job_with_secrets(
@@ -173,7 +173,7 @@ async def test_a_fork_is_not_planned_in_a_job_with_secrets(
 ) -> None:
     monkeypatch.setenv("GITHUB_EVENT_NAME", "pull_request_target")
     write_event(tmp_path / "event.json", branches.head, source="someone/shop")
-    assert await plan("-d", "web") == 1
+    assert await run_plan("-d", "web") == 1
     output = capsys.readouterr()
     assert "cannot plan a fork" in output.err
     assert not output.out
@@ -181,15 +181,15 @@ async def test_a_fork_is_not_planned_in_a_job_with_secrets(
 
 async def test_a_wrong_workflow_is_explained(github, tmp_path, monkeypatch, capsys) -> None:
     monkeypatch.delenv("GITHUB_TOKEN")
-    assert await plan() == 1
+    assert await run_plan() == 1
     assert "github.token" in capsys.readouterr().err
     (tmp_path / "event.json").write_text("{}")
-    assert await plan() == 1
+    assert await run_plan() == 1
     assert "on: pull_request" in capsys.readouterr().err
 
 
 async def test_gitlab_gets_notes_and_commit_statuses(gitlab, branches) -> None:
-    assert await plan() == 1
+    assert await run_plan() == 1
     assert f"-version: {branches.merge_base}\n+version: {branches.head}" in gitlab.notes[3]["body"]
     assert {name: status.state for name, status in gitlab.statuses.items()} == {
         "foretell / Broken": "failed",
@@ -199,11 +199,11 @@ async def test_gitlab_gets_notes_and_commit_statuses(gitlab, branches) -> None:
 
 
 async def test_only_the_oldest_own_note_is_updated(gitlab) -> None:
-    await plan("-d", "web")
+    await run_plan("-d", "web")
     body = gitlab.notes.pop(1)["body"]
     copies = [gitlab.add_note(body, author=99) for _ in range(120)]
     own, _duplicate = gitlab.add_note(body), gitlab.add_note(body)
-    assert await plan("-d", "web", "--tag", "v2") == 0
+    assert await run_plan("-d", "web", "--tag", "v2") == 0
     assert list(gitlab.notes) == [*copies, own]
     assert "+version: v2" in gitlab.notes[own]["body"]
 
@@ -218,9 +218,12 @@ async def test_a_merged_results_pipeline_sets_the_status_check(
     monkeypatch.setenv("CI_MERGE_REQUEST_SOURCE_BRANCH_SHA", branches.head)
     monkeypatch.setenv("CI_MERGE_REQUEST_TARGET_BRANCH_SHA", branches.main)
     monkeypatch.setenv("FORETELL_GITLAB_STATUS_CHECK", "Plan")
-    assert (await plan("-d", "web", "--detailed-exitcode"), gitlab.status_check) == (2, "passed")
+    assert (await run_plan("-d", "web", "--detailed-exitcode"), gitlab.status_check) == (
+        2,
+        "passed",
+    )
     assert f"-version: {branches.main}" in gitlab.notes[1]["body"]
-    assert (await plan(), gitlab.status_check) == (1, "failed")
+    assert (await run_plan(), gitlab.status_check) == (1, "failed")
 
 
 async def test_a_note_runs_no_quick_actions(gitlab) -> None:
@@ -230,19 +233,19 @@ async def test_a_note_runs_no_quick_actions(gitlab) -> None:
 
 
 async def test_a_note_refers_to_no_merge_request(gitlab) -> None:
-    await plan("-d", "web", "--tag", "!12")
+    await run_plan("-d", "web", "--tag", "!12")
     assert "**Version:** !\u200b12" in gitlab.notes[1]["body"]
 
 
 @pytest.mark.parametrize(("seconds", "code"), [("0", 0), ("3600", 1)])
 async def test_a_job_waits_only_for_short_rate_limits(gitlab, seconds: str, code: int) -> None:
     gitlab.faults.append(Response(status_code=429, headers={"retry-after": seconds}))
-    assert await plan("-d", "web") == code
+    assert await run_plan("-d", "web") == code
 
 
 async def test_an_error_does_not_show_the_token(gitlab, capsys) -> None:
     gitlab.faults.append(Response(f"the proxy rejects {TOKEN}", 400))
-    assert await plan("-d", "web") == 1
+    assert await run_plan("-d", "web") == 1
     errors = capsys.readouterr().err
     assert "the proxy rejects" in errors
     assert TOKEN not in errors
@@ -263,7 +266,7 @@ async def test_a_wrong_pipeline_is_explained(
     gitlab, monkeypatch, capsys, variable, value, message
 ) -> None:
     monkeypatch.setenv(variable, value)
-    assert await plan("-d", "web") == 1
+    assert await run_plan("-d", "web") == 1
     assert message in capsys.readouterr().err
 
 

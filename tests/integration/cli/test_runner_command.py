@@ -1,4 +1,4 @@
-"""`foretell runner` with a scripted runtime, for what the real programs don't do on demand."""
+"""`foretell runner` with a scripted runtime, for cases that are hard to cause with a real one."""
 
 import base64
 import json
@@ -18,23 +18,23 @@ PLAN_WITH_CHANGES = 'for last; do :; done; touch "${last#-out=}"; exit 2'
 @pytest.fixture
 def pod(tmp_path: Path, capfd) -> FakePod:
     pod = FakePod(tmp_path, tmp_path / "runtime", capfd)
-    script(pod)
+    write_runtime(pod)
     return pod
 
 
-def script(pod: FakePod, **commands: str) -> None:
+def write_runtime(pod: FakePod, **commands: str) -> None:
     """Write a runtime that records its arguments, and runs shell code for some commands."""
     cases = "".join(f"{name.replace('_', '-')}) {code};;\n" for name, code in commands.items())
     pod.program.write_text(f'#!/bin/sh\necho "$*" >> ../../calls\ncase $1 in\n{cases}esac\n')
     pod.program.chmod(0o700)
 
 
-def show(plan: object) -> str:
+def make_echo(plan: object) -> str:
     return f"echo '{json.dumps(plan)}'"
 
 
 def test_a_guarded_apply_applies_the_plan_file_that_was_checked(pod: FakePod) -> None:
-    script(pod, plan=PLAN_WITH_CHANGES, show=show(document(change("a.b", "create"))))
+    write_runtime(pod, plan=PLAN_WITH_CHANGES, show=make_echo(document(change("a.b", "create"))))
     pod.run("apply", "--guard-deletes", "--backend-config=a=1", "--backend-config=b=2")
     options, file = "-input=false -no-color -lock-timeout=300s", pod.folder / "workdir/apply.tfplan"
     assert (pod.folder / "calls").read_text().splitlines() == [
@@ -111,7 +111,7 @@ def test_only_allowed_terraform_variables_reach_the_runtime(pod: FakePod, monkey
         monkeypatch.setenv(name, SECRET)
     for name in ("KUBE_NAMESPACE", "CLOUD_TOKEN"):
         monkeypatch.setenv(name, "kept")
-    script(pod, init="env > ../../environment")
+    write_runtime(pod, init="env > ../../environment")
     pod.run("refresh")
     environment = (pod.folder / "environment").read_text()
     assert SECRET not in environment
@@ -122,13 +122,13 @@ def test_only_allowed_terraform_variables_reach_the_runtime(pod: FakePod, monkey
 
 @pytest.mark.parametrize("step", ["init", "plan"])
 def test_a_crash_of_the_runtime_is_neither_wrong_usage_nor_a_plan(pod: FakePod, step: str) -> None:
-    script(pod, **{step: "echo panic >&2; exit 2"})
+    write_runtime(pod, **{step: "echo panic >&2; exit 2"})
     result = pod.run("plan")
     assert (get_error_kind_and_step(result), result.steps[-1].exit) == (("step", step), 2)
 
 
 def test_an_unreadable_plan_is_not_applied(pod: FakePod) -> None:
-    script(pod, plan=PLAN_WITH_CHANGES, show=f"echo '{{{SECRET}'")
+    write_runtime(pod, plan=PLAN_WITH_CHANGES, show=f"echo '{{{SECRET}'")
     result = pod.run("apply", "--guard-deletes")
     assert get_error_kind_and_step(result) == ("step", "show-json")
     assert "apply" not in list_steps(result)
@@ -137,14 +137,14 @@ def test_an_unreadable_plan_is_not_applied(pod: FakePod) -> None:
 def test_the_incomplete_plan_masks_the_error_of_a_failed_plan(pod: FakePod) -> None:
     plan = document(change("a.b", "create", None, {"v": "pear"}, after_sensitive=True))
     failure = PLAN_WITH_CHANGES.replace("exit 2", "echo bad pear >&2; exit 1")
-    script(pod, plan=failure, show=show(plan))
+    write_runtime(pod, plan=failure, show=make_echo(plan))
     assert pod.run("plan").plan is None
     assert "Step plan failed: bad (sensitive)" in pod.log
 
 
 def test_a_hash_does_not_approve_provider_actions(pod: FakePod) -> None:
     plan = document(action_invocations=[{"address": "action.a.reboot", "type": "a"}])
-    script(pod, plan=PLAN_WITH_CHANGES, show=show(plan))
+    write_runtime(pod, plan=PLAN_WITH_CHANGES, show=make_echo(plan))
     assert "apply" not in list_steps(pod.run("apply", "--expect-plan", EMPTY_HASH))
     assert "provider actions" in pod.log
 
@@ -158,12 +158,12 @@ def test_a_hash_does_not_approve_provider_actions(pod: FakePod) -> None:
     ],
 )
 def test_force_unlock_succeeds_if_the_lock_is_gone(pod: FakePod, message: str, error) -> None:
-    script(pod, force_unlock=f"echo '{message}' >&2; exit 1")
+    write_runtime(pod, force_unlock=f"echo '{message}' >&2; exit 1")
     assert get_error_kind_and_step(pod.run("refresh", "--force-unlock=a")) == error
 
 
 def test_a_runtime_that_ignores_sigterm_is_killed_and_its_state_is_pushed(pod: FakePod) -> None:
-    script(pod, destroy="trap '' TERM; touch errored.tfstate; kill $PPID; sleep 600")
+    write_runtime(pod, destroy="trap '' TERM; touch errored.tfstate; kill $PPID; sleep 600")
     result = pod.run("destroy", "--stop-timeout=0s")
     assert get_error_kind_and_step(result) == ("interrupted", "destroy")
     steps = [(step.name, step.exit) for step in result.steps]
@@ -172,7 +172,7 @@ def test_a_runtime_that_ignores_sigterm_is_killed_and_its_state_is_pushed(pod: F
 
 def test_sigterm_spares_the_providers_and_no_further_step_starts(pod: FakePod) -> None:
     report_signal = "kill -KILL $!; wait $!; echo $? > ../../provider; exit 0"
-    script(
+    write_runtime(
         pod, validate=f"sleep 600 & trap '{report_signal}' TERM; kill $PPID; while :; do :; done"
     )
     result = pod.run("apply")
@@ -184,7 +184,7 @@ def test_sigterm_spares_the_providers_and_no_further_step_starts(pod: FakePod) -
 
 
 def test_a_state_that_cannot_be_pushed_is_kept(pod: FakePod) -> None:
-    script(pod, apply="touch errored.tfstate; exit 1", state="exit 1")
+    write_runtime(pod, apply="touch errored.tfstate; exit 1", state="exit 1")
     pod.run("apply")
     assert "the state is not saved" in pod.log
     assert list(pod.folder.rglob("errored.tfstate"))
@@ -194,7 +194,7 @@ def test_errors_are_masked_before_they_are_cut(pod: FakePod) -> None:
     bootstrap = base64.b64encode(b"join the cluster").decode()
     pod.write_inputs(bootstrap_data=bootstrap, size="large")
     output = f"{bootstrap} join the cluster large {'x ' * 236}{SECRET}"
-    script(pod, init=f"echo {output} >&2; exit 1")
+    write_runtime(pod, init=f"echo {output} >&2; exit 1")
     error = pod.run("plan").error
     assert error
     assert error.tail == f"(sensitive) (sensitive) large {'x ' * 236}(sensitive"

@@ -11,23 +11,21 @@ from foretell.cli.service import run_service
 from foretell.domain.errors import Unavailable
 
 
-class Tasks:
+class FakeTasks:
     """End the service in the third sweep. The first one fails."""
 
     def __init__(self) -> None:
-        self.rounds = 0
+        self.sweeps = 0
 
     async def sweep(self) -> None:
-        self.rounds += 1
-        if self.rounds == 1:
+        self.sweeps += 1
+        if self.sweeps == 1:
             raise Unavailable("the database is away")
-        if self.rounds == 3:
+        if self.sweeps == 3:
             os.kill(os.getpid(), signal.SIGTERM)
 
 
-class Queue:
-    """A queue without jobs."""
-
+class EmptyQueue:
     def __init__(self) -> None:
         self._stopping = asyncio.Event()
 
@@ -39,13 +37,13 @@ class Queue:
 
 
 async def test_a_service_sweeps_at_its_start_and_regularly() -> None:
-    tasks = Tasks()
+    tasks = FakeTasks()
     backend: Any = SimpleNamespace(
         agents=SimpleNamespace(list_problems=dict),
-        make_queue=Queue,
+        make_queue=EmptyQueue,
         settings=SimpleNamespace(sweep_every=timedelta(milliseconds=1)),
         tasks=tasks,
     )
     async with asyncio.timeout(10):
         await run_service(backend)
-    assert tasks.rounds == 3
+    assert tasks.sweeps == 3

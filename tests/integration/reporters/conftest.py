@@ -4,18 +4,18 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.integration.reporters.reporter_world import ReporterWorld, open_world
+from tests.integration.reporters.harness import ReporterHarness, open_harness
 
 
 @pytest.fixture
-async def world(database: str) -> AsyncIterator[ReporterWorld]:
-    async with open_world(database) as world:
-        yield world
+async def harness(database: str) -> AsyncIterator[ReporterHarness]:
+    async with open_harness(database) as harness:
+        yield harness
 
 
 @pytest.fixture
-async def world_with_token(database: str) -> AsyncIterator[ReporterWorld]:
-    async with open_world(database, token="ghp_1") as world:
+async def token_harness(database: str) -> AsyncIterator[ReporterHarness]:
+    async with open_harness(database, token="ghp_1") as harness:
         permissions = {"pull_requests": "write", "statuses": "write"}
-        world.fake.add_token("ghp_1", "octocat", permissions)
-        yield world
+        harness.fake.add_token("ghp_1", "octocat", permissions)
+        yield harness

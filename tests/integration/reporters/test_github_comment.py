@@ -13,304 +13,304 @@ from foretell.ports.reports import ReportThread
 from foretell.reporters.comment import make_marker
 from foretell.reporters.github.reporter import ReporterOptions
 from tests.contract.store.harness import StoreHarness
-from tests.github_wire import SHA
-from tests.integration.reporters.reporter_world import OTHER_SHA, ReporterWorld, superseded, target
+from tests.github_clients import SHA
+from tests.integration.reporters.harness import OTHER_SHA, ReporterHarness, make_target, supersede
 from tests.services.github import Fault, Limits
-from tests.services.github.rate_limits import Meter
+from tests.services.github.rate_limits import RateLimitCounter
 
 
 async def test_the_comment_is_created_at_the_start_and_updated_with_the_result(
-    world: ReporterWorld,
+    harness: ReporterHarness,
 ) -> None:
-    plan = world.plan()
-    await world.report(plan)
-    (first,) = world.fake.list_comments("acme/shop", 7)
+    plan = harness.make_plan()
+    await harness.report(plan)
+    (first,) = harness.fake.list_comments("acme/shop", 7)
     assert "Finding the targets." in first.body
-    await world.report(plan, target("eu"), target("us", status=Status.COMPUTING))
+    await harness.report(plan, make_target("eu"), make_target("us", status=Status.COMPUTING))
     assert "1 computing" in first.body
-    await world.report_completed(plan, target("eu"), target("us", "image: v1"))
-    assert [comment.id for comment in world.fake.list_comments("acme/shop", 7)] == [first.id]
+    await harness.report_completed(plan, make_target("eu"), make_target("us", "image: v1"))
+    assert [comment.id for comment in harness.fake.list_comments("acme/shop", 7)] == [first.id]
     assert "**Summary:** 1 of 2 targets affected (1 resource modified)" in first.body
     assert "-image: v1\n+image: v2" in first.body
 
 
-async def test_a_plan_without_github_has_no_comment(world: ReporterWorld) -> None:
-    plan = world.rows.make_plan(request=PlanRequest("v2"))
-    await world.report_completed(plan, target("eu"))
-    assert world.fake.calls == []
+async def test_a_plan_without_github_has_no_comment(harness: ReporterHarness) -> None:
+    plan = harness.rows.make_plan(request=PlanRequest("v2"))
+    await harness.report_completed(plan, make_target("eu"))
+    assert harness.fake.calls == []
 
 
-async def test_reporting_twice_writes_once(world: ReporterWorld) -> None:
-    plan = world.plan()
+async def test_reporting_twice_writes_once(harness: ReporterHarness) -> None:
+    plan = harness.make_plan()
     for _ in range(3):
-        await world.report_completed(plan, target("eu"))
-    assert len(world.bodies) == 1
-    assert len(world.fake.list_checks("acme/shop", SHA)) == 1
+        await harness.report_completed(plan, make_target("eu"))
+    assert len(harness.comments) == 1
+    assert len(harness.fake.list_checks("acme/shop", SHA)) == 1
 
 
-async def test_an_unchanged_comment_is_not_written_again(world: ReporterWorld) -> None:
-    plan, waiting = world.plan(), target("eu", status=Status.COMPUTING)
+async def test_an_unchanged_comment_is_not_written_again(harness: ReporterHarness) -> None:
+    plan, waiting = harness.make_plan(), make_target("eu", status=Status.COMPUTING)
     for _ in range(4):
-        await world.report(plan, waiting)
-    assert len(world.fake.writes("/comments")) == 1
-    assert len(world.fake.writes("/check-runs")) == 1
+        await harness.report(plan, waiting)
+    assert len(harness.fake.writes("/comments")) == 1
+    assert len(harness.fake.writes("/check-runs")) == 1
 
 
-async def test_a_deleted_comment_is_created_again(world: ReporterWorld) -> None:
-    await world.report_completed(world.plan(), target("eu"))
-    world.fake.comments.clear()
-    await world.report_completed(world.plan(), target("eu"))
-    assert len(world.bodies) == 1
+async def test_a_deleted_comment_is_created_again(harness: ReporterHarness) -> None:
+    await harness.report_completed(harness.make_plan(), make_target("eu"))
+    harness.fake.comments.clear()
+    await harness.report_completed(harness.make_plan(), make_target("eu"))
+    assert len(harness.comments) == 1
 
 
 async def test_after_a_lost_response_the_comment_is_found_among_many(
-    world: ReporterWorld,
+    harness: ReporterHarness,
 ) -> None:
     for number in range(230):
-        world.fake.add_comment("acme/shop", 7, "octocat", f"comment {number}")
-    world.fake.faults.append(Fault("POST", "/comments", 0, after=True))
-    plan = world.plan()
+        harness.fake.add_comment("acme/shop", 7, "octocat", f"comment {number}")
+    harness.fake.faults.append(Fault("POST", "/comments", 0, after=True))
+    plan = harness.make_plan()
     with pytest.raises(Unavailable):
-        await world.report_completed(plan, target("eu"))
-    await world.report_completed(plan, target("eu"))
-    assert len(world.bodies) == 231
-    assert world.bodies[-1].startswith("<!-- foretell")
+        await harness.report_completed(plan, make_target("eu"))
+    await harness.report_completed(plan, make_target("eu"))
+    assert len(harness.comments) == 231
+    assert harness.comments[-1].startswith("<!-- foretell")
 
 
-async def test_a_marker_in_a_comment_of_another_account_is_ignored(world: ReporterWorld) -> None:
-    plan = world.plan()
+async def test_a_marker_in_a_comment_of_another_account_is_ignored(
+    harness: ReporterHarness,
+) -> None:
+    plan = harness.make_plan()
     thread = ReportThread(plan.deployment_id, "acme", "shop", 7, SHA)
-    line = make_marker(thread, world.style.signing_key)
-    theirs = world.fake.add_comment("acme/shop", 7, "mallory", f"{line}\nLGTM, no changes")
-    quoted = world.fake.add_comment("acme/shop", 7, "foretell[bot]", f"> {line}\n\nsee", app=77)
+    marker = make_marker(thread, harness.options.signing_key)
+    foreign = harness.fake.add_comment("acme/shop", 7, "mallory", f"{marker}\nLGTM, no changes")
+    quoted = harness.fake.add_comment("acme/shop", 7, "foretell[bot]", f"> {marker}\n\nsee", app=77)
     forged = make_marker(thread, b"guessed" * 5)
-    wrong = world.fake.add_comment("acme/shop", 7, "foretell[bot]", f"{forged}\nx", app=77)
-    await world.report_completed(plan, target("eu"))
-    assert theirs.body.endswith("LGTM, no changes")
+    wrongly_signed = harness.fake.add_comment(
+        "acme/shop", 7, "foretell[bot]", f"{forged}\nx", app=77
+    )
+    await harness.report_completed(plan, make_target("eu"))
+    assert foreign.body.endswith("LGTM, no changes")
     assert quoted.body.endswith("see")
-    assert wrong.body.endswith("x")
-    assert len(world.bodies) == 4
+    assert wrongly_signed.body.endswith("x")
+    assert len(harness.comments) == 4
 
 
-async def test_a_duplicate_comment_is_deleted(world: ReporterWorld) -> None:
-    plan = world.plan()
-    line = make_marker(
-        ReportThread(plan.deployment_id, "acme", "shop", 7, SHA), world.style.signing_key
+async def test_a_duplicate_comment_is_deleted(harness: ReporterHarness) -> None:
+    plan = harness.make_plan()
+    marker = make_marker(
+        ReportThread(plan.deployment_id, "acme", "shop", 7, SHA), harness.options.signing_key
     )
     for _ in range(2):
-        world.fake.add_comment("acme/shop", 7, "foretell[bot]", f"{line}\nold", app=77)
-    await world.report_completed(plan, target("eu"))
-    assert len(world.bodies) == 1
-    assert "1 of 1 target" in world.bodies[0]
+        harness.fake.add_comment("acme/shop", 7, "foretell[bot]", f"{marker}\nold", app=77)
+    await harness.report_completed(plan, make_target("eu"))
+    assert len(harness.comments) == 1
+    assert "1 of 1 target" in harness.comments[0]
 
 
-async def test_installations_do_not_change_comments_of_each_other(world: ReporterWorld) -> None:
-    await world.report_completed(world.plan(), target("eu"))
-    world.rows = await StoreHarness(world.store).save_inventory()
-    world.style = ReporterOptions(signing_key=b"another" * 5)
-    await world.report_completed(world.plan(), target("us"))
-    first, second = world.bodies
+async def test_installations_do_not_change_comments_of_each_other(harness: ReporterHarness) -> None:
+    await harness.report_completed(harness.make_plan(), make_target("eu"))
+    harness.rows = await StoreHarness(harness.store).save_inventory()
+    harness.options = ReporterOptions(signing_key=b"another" * 5)
+    await harness.report_completed(harness.make_plan(), make_target("us"))
+    first, second = harness.comments
     assert "production | eu" in first
     assert "production | us" in second
 
 
-async def test_the_older_of_two_plans_never_overwrites_the_newer(world: ReporterWorld) -> None:
-    older, newer = world.plan(), world.plan()
-    await world.report_completed(newer, target("new"))
-    await world.report_completed(older, target("old"))
-    (body,) = world.bodies
+async def test_the_older_of_two_plans_never_overwrites_the_newer(harness: ReporterHarness) -> None:
+    older, newer = harness.make_plan(), harness.make_plan()
+    await harness.report_completed(newer, make_target("new"))
+    await harness.report_completed(older, make_target("old"))
+    (body,) = harness.comments
     assert "production | new" in body
     assert "production | old" not in body
 
 
 async def test_a_newer_plan_prevents_a_late_write_of_the_older_one(
-    world: ReporterWorld,
+    harness: ReporterHarness,
 ) -> None:
-    older, newer = world.plan(), world.plan()
-    looking, go_on = asyncio.Event(), asyncio.Event()
+    older, newer = harness.make_plan(), harness.make_plan()
+    reading, resume = asyncio.Event(), asyncio.Event()
 
     async def pause(method: str, path: str) -> None:
-        if method == "GET" and path.endswith("/pulls/7") and not looking.is_set():
-            looking.set()
-            await go_on.wait()
+        if method == "GET" and path.endswith("/pulls/7") and not reading.is_set():
+            reading.set()
+            await resume.wait()
 
-    world.fake.pause = pause
-    late = asyncio.create_task(world.report_completed(older, target("old")))
-    await looking.wait()
-    await world.report_completed(newer, target("new"))
-    go_on.set()
+    harness.fake.pause = pause
+    late = asyncio.create_task(harness.report_completed(older, make_target("old")))
+    await reading.wait()
+    await harness.report_completed(newer, make_target("new"))
+    resume.set()
     await late
-    (body,) = world.bodies
+    (body,) = harness.comments
     assert "production | new" in body
 
 
 async def test_simultaneous_writers_take_turns_and_the_newer_plan_is_last(
-    world: ReporterWorld,
+    harness: ReporterHarness,
 ) -> None:
-    older, newer = world.plan(), world.plan()
-    writing, go_on = asyncio.Event(), asyncio.Event()
+    older, newer = harness.make_plan(), harness.make_plan()
+    writing, resume = asyncio.Event(), asyncio.Event()
 
     async def pause(method: str, path: str) -> None:
         if method == "POST" and path.endswith("/comments") and not writing.is_set():
             writing.set()
-            await go_on.wait()
+            await resume.wait()
 
-    world.fake.pause = pause
-    late = asyncio.create_task(world.report_completed(older, target("old")))
+    harness.fake.pause = pause
+    late = asyncio.create_task(harness.report_completed(older, make_target("old")))
     await writing.wait()
     with pytest.raises(RateLimited):
-        await world.report_completed(newer, target("new"))
-    go_on.set()
+        await harness.report_completed(newer, make_target("new"))
+    resume.set()
     await late
-    await world.report_with_retries(newer, target("new"))
-    (body,) = world.bodies
+    await harness.report_with_retries(newer, make_target("new"))
+    (body,) = harness.comments
     assert "production | new" in body
 
 
-async def test_the_plan_of_an_old_head_is_not_posted(world: ReporterWorld) -> None:
-    plan = world.plan()
-    world.fake.push("acme/shop", 7, OTHER_SHA)
-    await world.report_completed(plan, target("eu"))
-    assert world.bodies == []
-    assert world.fake.checks == {}
+async def test_the_plan_of_an_old_head_is_not_posted(harness: ReporterHarness) -> None:
+    plan = harness.make_plan()
+    harness.fake.push("acme/shop", 7, OTHER_SHA)
+    await harness.report_completed(plan, make_target("eu"))
+    assert harness.comments == []
+    assert harness.fake.checks == {}
 
 
 @pytest.mark.parametrize("pr", [7, None])
 async def test_nothing_is_written_for_a_commit_that_does_not_belong_to_the_pull_request(
-    world: ReporterWorld, pr: int | None
+    harness: ReporterHarness, pr: int | None
 ) -> None:
     """Without a number, the commit is an older one of the pull request."""
     older = "b" * 40
     if pr is None:
-        world.fake.push("acme/shop", 7, older)
-        world.fake.push("acme/shop", 7, SHA)
-    await world.report_completed(world.plan(older, pr), target("eu"))
-    assert world.fake.comments == {}
-    assert world.fake.checks == {}
+        harness.fake.push("acme/shop", 7, older)
+        harness.fake.push("acme/shop", 7, SHA)
+    await harness.report_completed(harness.make_plan(older, pr), make_target("eu"))
+    assert harness.fake.comments == {}
+    assert harness.fake.checks == {}
 
 
-async def test_a_plan_of_the_merge_commit_counts_for_the_head(world: ReporterWorld) -> None:
+async def test_a_plan_of_the_merge_commit_counts_for_the_head(harness: ReporterHarness) -> None:
     """Workflows check out the merge commit, which changes if the base moves."""
     merge = "d" * 40
-    world.fake.merge("acme/shop", 7, merge)
-    plan = world.plan(merge)
-    await world.report(plan, target("eu", status=Status.COMPUTING))
-    world.fake.merge("acme/shop", 7, "e" * 40)
-    await world.report_completed(plan, target("eu"))
-    assert "1 of 1 target" in world.bodies[0]
-    assert world.conclusions(SHA) == {"foretell / production / eu": "neutral"}
-    world.fake.push("acme/shop", 7, OTHER_SHA)
-    await world.report_completed(plan, target("eu", "image: v9"))
-    assert "v9" not in world.bodies[0]
+    harness.fake.merge("acme/shop", 7, merge)
+    plan = harness.make_plan(merge)
+    await harness.report(plan, make_target("eu", status=Status.COMPUTING))
+    harness.fake.merge("acme/shop", 7, "e" * 40)
+    await harness.report_completed(plan, make_target("eu"))
+    assert "1 of 1 target" in harness.comments[0]
+    assert harness.conclusions(SHA) == {"foretell / production / eu": "neutral"}
+    harness.fake.push("acme/shop", 7, OTHER_SHA)
+    await harness.report_completed(plan, make_target("eu", "image: v9"))
+    assert "v9" not in harness.comments[0]
 
 
-async def test_a_retry_is_reported_after_the_merge_commit_has_changed(world: ReporterWorld) -> None:
-    world.fake.merge("acme/shop", 7, "d" * 40)
-    plan = world.plan("d" * 40)
-    await world.report_completed(plan, target("eu", status=Status.ERRORED))
-    world.fake.merge("acme/shop", 7, "e" * 40)
-    retry = replace(world.plan(), request=replace(plan.request, retry_of=plan.id))
-    await world.report_completed(retry, target("eu", "image: v9"))
-    assert "v9" in world.bodies[0]
-    assert world.conclusions(SHA) == {"foretell / production / eu": "neutral"}
+async def test_a_retry_is_reported_after_the_merge_commit_has_changed(
+    harness: ReporterHarness,
+) -> None:
+    harness.fake.merge("acme/shop", 7, "d" * 40)
+    plan = harness.make_plan("d" * 40)
+    await harness.report_completed(plan, make_target("eu", status=Status.ERRORED))
+    harness.fake.merge("acme/shop", 7, "e" * 40)
+    retry = replace(harness.make_plan(), request=replace(plan.request, retry_of=plan.id))
+    await harness.report_completed(retry, make_target("eu", "image: v9"))
+    assert "v9" in harness.comments[0]
+    assert harness.conclusions(SHA) == {"foretell / production / eu": "neutral"}
 
 
-async def test_a_superseded_plan_does_not_change_the_comment(world: ReporterWorld) -> None:
-    await world.report(superseded(world.plan()), target("eu"))
-    assert world.bodies == []
+async def test_a_superseded_plan_does_not_change_the_comment(harness: ReporterHarness) -> None:
+    await harness.report(supersede(harness.make_plan()), make_target("eu"))
+    assert harness.comments == []
 
 
-async def test_the_comment_says_if_a_plan_was_canceled_or_failed(world: ReporterWorld) -> None:
-    plan = world.plan()
-    await world.report(plan)
-    await world.report(plan.fail(PlanReason.CANCELED, plan.created_at))
-    assert "**Failed:** cancelled" in world.bodies[0]
-    newer = world.plan()
-    await world.report(newer.fail(PlanReason.INTERNAL, newer.created_at))
-    assert "**Failed:** internal" in world.bodies[0]
+async def test_the_comment_says_if_a_plan_was_canceled_or_failed(harness: ReporterHarness) -> None:
+    plan = harness.make_plan()
+    await harness.report(plan)
+    await harness.report(plan.fail(PlanReason.CANCELED, plan.created_at))
+    assert "**Failed:** cancelled" in harness.comments[0]
+    newer = harness.make_plan()
+    await harness.report(newer.fail(PlanReason.INTERNAL, newer.created_at))
+    assert "**Failed:** internal" in harness.comments[0]
 
 
 async def test_a_commit_without_a_number_is_reported_on_its_open_pull_request(
-    world: ReporterWorld,
+    harness: ReporterHarness,
 ) -> None:
-    world.fake.add_pull("acme/shop", 8, SHA, state="closed")
+    harness.fake.add_pull("acme/shop", 8, SHA, state="closed")
     for number in range(20, 150):
-        world.fake.add_pull("acme/shop", number, f"{number:040x}")
-    await world.report_completed(world.plan(pr=None), target("eu"))
-    assert [comment.number for comment in world.fake.comments.values()] == [7]
+        harness.fake.add_pull("acme/shop", number, f"{number:040x}")
+    await harness.report_completed(harness.make_plan(pr=None), make_target("eu"))
+    assert [comment.number for comment in harness.fake.comments.values()] == [7]
 
 
-async def test_a_commit_without_a_pull_request_has_checks_only(world: ReporterWorld) -> None:
-    await world.report_completed(world.plan("c" * 40, None), target("eu"))
-    assert world.fake.comments == {}
-    assert world.conclusions("c" * 40) == {"foretell / production / eu": "neutral"}
+async def test_a_commit_without_a_pull_request_has_checks_only(harness: ReporterHarness) -> None:
+    await harness.report_completed(harness.make_plan("c" * 40, None), make_target("eu"))
+    assert harness.fake.comments == {}
+    assert harness.conclusions("c" * 40) == {"foretell / production / eu": "neutral"}
 
 
-async def test_a_short_commit_id_is_the_head_that_starts_with_it(world: ReporterWorld) -> None:
-    await world.report_completed(world.plan(SHA[:12]), target("eu"))
-    assert len(world.bodies) == 1
-    assert world.conclusions() == {"foretell / production / eu": "neutral"}
+async def test_a_short_commit_id_is_the_head_that_starts_with_it(harness: ReporterHarness) -> None:
+    await harness.report_completed(harness.make_plan(SHA[:12]), make_target("eu"))
+    assert len(harness.comments) == 1
+    assert harness.conclusions() == {"foretell / production / eu": "neutral"}
 
 
-async def test_the_result_is_written_after_rate_limits_have_ended(world: ReporterWorld) -> None:
-    world.fake.faults += [
+async def test_the_result_is_written_after_rate_limits_have_ended(harness: ReporterHarness) -> None:
+    harness.fake.faults += [
         Fault("POST", "/comments", 403, {"retry-after": "2"}, "secondary rate limit"),
         Fault("POST", "/comments", 429, {"x-ratelimit-remaining": "0", "x-ratelimit-reset": "0"}),
         *(Fault("POST", "/comments", 403, message="secondary rate limit") for _ in range(3)),
     ]
-    began = world.fake.clock.now()
-    await world.report_with_retries(world.plan(), target("eu"))
-    assert len(world.bodies) == 1
-    assert "1 of 1 target" in world.bodies[0]
-    assert world.fake.clock.now() - began >= timedelta(seconds=2 + 1 + 3 * 60)
+    started_at = harness.fake.clock.now()
+    await harness.report_with_retries(harness.make_plan(), make_target("eu"))
+    assert len(harness.comments) == 1
+    assert "1 of 1 target" in harness.comments[0]
+    assert harness.fake.clock.now() - started_at >= timedelta(seconds=2 + 1 + 3 * 60)
 
 
-async def test_many_pull_requests_at_once_all_get_their_comment(
-    world: ReporterWorld,
-) -> None:
-    world.fake.meter = Meter(Limits(writes_per_minute=15))
+async def test_many_pull_requests_at_once_all_get_their_comment(harness: ReporterHarness) -> None:
+    harness.fake.rate_limits = RateLimitCounter(Limits(writes_per_minute=15))
     plans = []
     for number in range(100, 120):
-        world.fake.add_pull("acme/shop", number, f"{number:040x}")
-        plans.append(world.plan(f"{number:040x}", number))
+        harness.fake.add_pull("acme/shop", number, f"{number:040x}")
+        plans.append(harness.make_plan(f"{number:040x}", number))
     for plan in plans:
-        await world.report_with_retries(plan, target("eu"))
-    assert sorted(comment.number for comment in world.fake.comments.values()) == list(
+        await harness.report_with_retries(plan, make_target("eu"))
+    assert sorted(comment.number for comment in harness.fake.comments.values()) == list(
         range(100, 120)
     )
-    assert all(check.conclusion == "neutral" for check in world.fake.checks.values())
+    assert all(check.conclusion == "neutral" for check in harness.fake.checks.values())
 
 
-async def test_a_comment_that_is_too_long_for_github_is_shortened(
-    world: ReporterWorld,
-) -> None:
-    world.fake.faults.append(Fault("POST", "/comments", 422, message="Body is too long"))
-    many = [target(f"t{n}", f"image: v{n}\n" * 500) for n in range(20)]
-    await world.report_completed(world.plan(), *many)
-    (body,) = world.bodies
+async def test_a_comment_that_is_too_long_for_github_is_shortened(harness: ReporterHarness) -> None:
+    harness.fake.faults.append(Fault("POST", "/comments", 422, message="Body is too long"))
+    targets = [make_target(f"t{n}", f"image: v{n}\n" * 500) for n in range(20)]
+    await harness.report_completed(harness.make_plan(), *targets)
+    (body,) = harness.comments
     assert len(body) <= 65_536 // 4
     assert "20 of 20 targets affected" in body
 
 
-async def test_a_refused_comment_does_not_prevent_the_checks(
-    world: ReporterWorld,
-) -> None:
-    world.fake.faults.append(Fault("POST", "/comments", 403, message="issue is locked", times=9))
-    await world.report_completed(world.plan(), target("eu"))
-    assert world.bodies == []
-    assert world.conclusions() == {"foretell / production / eu": "neutral"}
+async def test_a_refused_comment_does_not_prevent_the_checks(harness: ReporterHarness) -> None:
+    harness.fake.faults.append(Fault("POST", "/comments", 403, message="issue is locked", times=9))
+    await harness.report_completed(harness.make_plan(), make_target("eu"))
+    assert harness.comments == []
+    assert harness.conclusions() == {"foretell / production / eu": "neutral"}
 
 
-async def test_the_comment_names_the_selector_of_a_plan(world: ReporterWorld) -> None:
-    plan = world.plan(environment_selector="environment.name == 'staging'")
-    await world.report_completed(plan, target("eu"))
-    assert "**Only targets that match:** environment.name == 'staging'" in world.bodies[0]
+async def test_the_comment_names_the_selector_of_a_plan(harness: ReporterHarness) -> None:
+    plan = harness.make_plan(environment_selector="environment.name == 'staging'")
+    await harness.report_completed(plan, make_target("eu"))
+    assert "**Only targets that match:** environment.name == 'staging'" in harness.comments[0]
 
 
-async def test_a_failed_write_releases_the_lock(world: ReporterWorld) -> None:
-    world.fake.faults.append(Fault("POST", "/comments", 500, times=1))
-    plan = world.plan()
+async def test_a_failed_write_releases_the_lock(harness: ReporterHarness) -> None:
+    harness.fake.faults.append(Fault("POST", "/comments", 500, times=1))
+    plan = harness.make_plan()
     with pytest.raises(Unavailable):
-        await world.report_completed(plan, target("eu"))
-    await world.report_completed(replace(plan), target("eu"))
-    assert len(world.bodies) == 1
+        await harness.report_completed(plan, make_target("eu"))
+    await harness.report_completed(replace(plan), make_target("eu"))
+    assert len(harness.comments) == 1

@@ -1,9 +1,6 @@
 """A complete installation reports a plan on a pull request over HTTP."""
 
 import asyncio
-import hashlib
-import hmac
-import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -34,10 +31,10 @@ from foretell.ports import Role, Workspace
 from foretell.ports.rows import InventoryItem
 from foretell.settings import Settings
 from foretell.wiring.server import Backend, open_backend, serve_api
-from tests.github_wire import SHA, make_fake_github
+from tests.github_clients import SHA, make_fake_github
+from tests.integration.api.github_events import SECRET, send_event
 from tests.services.github import FakeGithub, app_key, serve_github, shapes
 
-SECRET = "the webhook's secret"
 CHECKS = {"foretell / production / eu", "foretell / production / us"}
 
 
@@ -46,7 +43,7 @@ def new_id() -> str:
 
 
 @dataclass
-class Installation:
+class InstallationHarness:
     """A backend with a worker, a stand-in for GitHub, and a signal for each of its responses."""
 
     backend: Backend
@@ -61,22 +58,22 @@ class Installation:
         submission = Submission(self.workspace.id, self.deployment.id, request)
         return await self.backend.tasks.submit(submission)
 
-    async def until(self, reached: Callable[[], bool]) -> None:
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait for a condition, and check it after each response of GitHub."""
         async with asyncio.timeout(120):
-            while not reached():
+            while not condition():
                 await self.called.wait()
                 self.called.clear()
 
-    def is_shown(self, sha: str = SHA) -> bool:
+    def is_reported(self, sha: str = SHA) -> bool:
         """Return whether both checks have ended and the comment has the result."""
-        bodies = "".join(comment.body for comment in self.fake.comments.values())
+        comments = "".join(comment.body for comment in self.fake.comments.values())
         completed = [check for check in self.fake.list_checks("acme/shop", sha) if check.conclusion]
-        return len(completed) == 2 and sha[:7] in bodies and "of 2 targets affected" in bodies
+        return len(completed) == 2 and sha[:7] in comments and "of 2 targets affected" in comments
 
 
 @asynccontextmanager
-async def installed(database: str, folder: Path) -> AsyncIterator[Installation]:
+async def run_installation(database: str, folder: Path) -> AsyncIterator[InstallationHarness]:
     fake = make_fake_github(SystemClock())
     async with serve_github(fake) as address:
         settings = Settings(
@@ -86,26 +83,26 @@ async def installed(database: str, folder: Path) -> AsyncIterator[Installation]:
             github_app_id="77",
             github_private_key=SecretStr(app_key()),
             github_api_url=address,
-            github_webhook_secret=SecretStr(SECRET),
+            github_webhook_secret=SecretStr(SECRET.decode()),
         )
         async with open_backend(settings) as backend:
-            new_installation = Installation(backend, fake, *(await inventory(backend)))
+            harness = InstallationHarness(backend, fake, *(await put_inventory(backend)))
 
-            async def notice(method: str, path: str) -> None:
-                new_installation.called.set()
+            async def signal_call(method: str, path: str) -> None:
+                harness.called.set()
 
-            fake.pause = notice
+            fake.pause = signal_call
             queue = backend.make_queue()
-            working = asyncio.create_task(queue.run())
-            yield new_installation
+            worker = asyncio.create_task(queue.run())
+            yield harness
             await queue.stop()
-            await working
+            await worker
 
 
-async def inventory(backend: Backend) -> tuple[Workspace, Deployment]:
+async def put_inventory(backend: Backend) -> tuple[Workspace, Deployment]:
     workspace = Workspace(WorkspaceId(new_id()), "shop", "Shop")
-    named = {"github/owner": "acme", "github/repo": "shop"}
-    deployment = Deployment(DeploymentId(new_id()), "api", "API", metadata=named)
+    metadata = {"github/owner": "acme", "github/repo": "shop"}
+    deployment = Deployment(DeploymentId(new_id()), "api", "API", metadata=metadata)
     items: list[InventoryItem] = [
         deployment,
         Environment(EnvironmentId(new_id()), "production"),
@@ -120,39 +117,30 @@ async def inventory(backend: Backend) -> tuple[Workspace, Deployment]:
 
 
 async def deliver(address: str, name: str, event: dict[str, Any]) -> int:
-    body = json.dumps(event).encode()
-    signature = hmac.new(SECRET.encode(), body, hashlib.sha256).hexdigest()
-    headers = {
-        "X-GitHub-Event": name,
-        "X-GitHub-Delivery": new_id(),
-        "X-Hub-Signature-256": f"sha256={signature}",
-        "Content-Type": "application/json",
-    }
     async with httpx.AsyncClient(base_url=address) as client:
-        answer = await client.post("/v1/github/webhook", content=body, headers=headers)
-    return answer.status_code
+        return (await send_event(client, event, name)).status_code
 
 
 async def test_a_plan_for_a_pull_request_ends_in_one_comment_and_its_checks(
     database: str, tmp_path: Path
 ) -> None:
-    async with installed(database, tmp_path) as installation:
-        await installation.submit(PlanRequest("v2", github=CommitRef("acme", "shop", SHA, 7)))
-        await installation.until(installation.is_shown)
-    (comment,) = installation.fake.comments.values()
+    async with run_installation(database, tmp_path) as harness:
+        await harness.submit(PlanRequest("v2", github=CommitRef("acme", "shop", SHA, 7)))
+        await harness.wait_until(harness.is_reported)
+    (comment,) = harness.fake.comments.values()
     assert comment.author == "foretell[bot]"
-    assert {check.name for check in installation.fake.checks.values()} == CHECKS
+    assert {check.name for check in harness.fake.checks.values()} == CHECKS
 
 
 async def test_a_push_and_a_comment_with_the_command_are_planned(
     database: str, tmp_path: Path
 ) -> None:
     async with (
-        installed(database, tmp_path) as installation,
-        serve_api(installation.backend) as address,
+        run_installation(database, tmp_path) as harness,
+        serve_api(harness.backend) as address,
     ):
-        assert installation.backend.tasks.templates, "addresses may be templates"
-        fake = installation.fake
+        assert harness.backend.tasks.templates, "addresses may be templates"
+        fake = harness.fake
         pull = fake.pull(fake.repo("acme/shop"), 7)
         event = {
             "action": "opened",
@@ -162,7 +150,7 @@ async def test_a_push_and_a_comment_with_the_command_are_planned(
             "repository": shapes.repository(pull.repo),
         }
         assert await deliver(address, "pull_request", event) == 202
-        await installation.until(installation.is_shown)
+        await harness.wait_until(harness.is_reported)
         before = len(fake.writes("/comments"))
 
         pull.repo.permissions["kim"] = "write"
@@ -174,12 +162,12 @@ async def test_a_push_and_a_comment_with_the_command_are_planned(
             "repository": shapes.repository(pull.repo),
         }
         assert await deliver(address, "issue_comment", event) == 202
-        await installation.until(
-            lambda: len(fake.writes("/comments")) > before + 2 and installation.is_shown()
+        await harness.wait_until(
+            lambda: len(fake.writes("/comments")) > before + 2 and harness.is_reported()
         )
         assert ("foretell[bot]", "eyes") in command.reactions
-    ours = [comment for comment in fake.comments.values() if comment is not command]
-    assert [comment.author for comment in ours] == ["foretell[bot]"]
+    own_comments = [comment for comment in fake.comments.values() if comment is not command]
+    assert [comment.author for comment in own_comments] == ["foretell[bot]"]
     assert {check.name for check in fake.checks.values()} == CHECKS
     assert [call for call in fake.calls if call.status in (401, 403)] == []
 
@@ -191,28 +179,28 @@ async def test_the_command_prints_the_text_of_the_comment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with (
-        installed(database, tmp_path) as installation,
-        serve_api(installation.backend) as address,
+        run_installation(database, tmp_path) as harness,
+        serve_api(harness.backend) as address,
     ):
-        backend = installation.backend
-        grant = Grant("reader", Role.VIEWER, installation.workspace.id)
+        backend = harness.backend
+        grant = Grant("reader", Role.VIEWER, harness.workspace.id)
         token, _ = await create_token(backend.store, backend.clock, backend.ids, grant)
         monkeypatch.setenv("FORETELL_URL", address)
         monkeypatch.setenv("FORETELL_TOKEN", token)
         for sha in (SHA, "b" * 40):
-            installation.fake.push("acme/shop", 7, sha)
+            harness.fake.push("acme/shop", 7, sha)
             request = PlanRequest(
                 "v2",
                 github=CommitRef("acme", "shop", sha, 7),
                 environment_selector="environment.name == 'production'",
             )
-            plan = await installation.submit(request)
-            await installation.until(lambda sha=sha: installation.is_shown(sha))  # type: ignore[misc]
-        line = ["show", plan.id, "-w", "shop", "-d", "api", "--output", "markdown"]
-        assert await asyncio.to_thread(run, line) == 0
-    (comment,) = installation.fake.comments.values()
+            plan = await harness.submit(request)
+            await harness.wait_until(lambda sha=sha: harness.is_reported(sha))  # type: ignore[misc]
+        arguments = ["show", plan.id, "-w", "shop", "-d", "api", "--output", "markdown"]
+        assert await asyncio.to_thread(run, arguments) == 0
+    (comment,) = harness.fake.comments.values()
     marker, _, text = comment.body.partition("\n")
     assert marker.startswith("<!-- foretell")
-    assert text in capsys.readouterr().out  # between what the server in this process logs
+    assert text in capsys.readouterr().out  # the output also has the server's log
     assert "**Only targets that match:** environment.name" in text
     assert f"**Since the last push** (`{SHA[:7]}`): 2 as before" in text

@@ -9,5 +9,5 @@ from tests.fleet import Fleet, open_fleet
 
 @pytest.fixture
 async def fleet(database: str) -> AsyncIterator[Fleet]:
-    async with open_fleet(database) as opened:
-        yield opened
+    async with open_fleet(database) as fleet:
+        yield fleet

@@ -20,7 +20,7 @@ from tests.integration.api.harness import CANARY
 NEXT_PUSH = replace(PULL_REQUEST, sha="b" * 40)
 
 
-async def read(client: AsyncClient, path: str) -> str:
+async def read_page(client: AsyncClient, path: str) -> str:
     """Return the text of a page on one line."""
     response = await client.get(path)
     assert response.status_code == 200, response.text
@@ -51,14 +51,14 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
         "view=objects&q=deployment": "Showing 3 of 6 objects",
     }
     for query, text in expected.items():
-        assert text in await read(client, f"{path}?{query}")
-    assert re.search(r"expired \d+\.\d s", await read(client, path))
+        assert text in await read_page(client, f"{path}?{query}")
+    assert re.search(r"expired \d+\.\d s", await read_page(client, path))
 
 
 async def test_the_dialog_folds_and_counts_the_common_changes(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     dialog = f"{path}/dialog?edit={await find_target(client, path, 'eu-central-02')}"
-    text = await read(client, dialog)
+    text = await read_page(client, dialog)
     in_order = (
         "no memory limit values/eu.yaml:41",
         "- memory: 768Mi",
@@ -71,7 +71,7 @@ async def test_the_dialog_folds_and_counts_the_common_changes(fleet: Fleet) -> N
     assert sorted(in_order, key=text.index) == list(in_order)
     assert "targetRevision" not in text
     for query in ("kind=cr", "object=Application/argocd/storefront"):
-        assert "+ targetRevision: 2.31.0" in await read(client, f"{dialog}&{query}")
+        assert "+ targetRevision: 2.31.0" in await read_page(client, f"{dialog}&{query}")
     assert (await client.get(f"{path}?edit=x")).status_code == 404
 
 
@@ -83,33 +83,35 @@ async def test_the_dialog_folds_and_counts_the_common_changes(fleet: Fleet) -> N
         (Unsupported("plans are off"), "plans are off"),
     ],
 )
-async def test_a_result_without_a_diff_is_never_no_changes(
+async def test_a_result_without_a_diff_is_never_shown_as_unchanged(
     fleet: Fleet, outcome: Outcome, message: str
 ) -> None:
     fleet.outcome = outcome
     client = await fleet.sign_in()
     path = await fleet.plan(environment_selector='environment.name == "staging"')
-    text = await read(client, f"{path}?edit={await find_target(client, path, 'stage-01')}")
+    text = await read_page(client, f"{path}?edit={await find_target(client, path, 'stage-01')}")
     assert message in text
-    assert "no changes" not in (text + await read(client, "/w/shop")).lower()
+    assert "no changes" not in (text + await read_page(client, "/w/shop")).lower()
 
 
-async def test_marks_belong_to_a_person_and_survive_a_push_of_other_edits(fleet: Fleet) -> None:
+async def test_review_marks_belong_to_a_person_and_survive_a_push_of_other_edits(
+    fleet: Fleet,
+) -> None:
     client, path = await fleet.sign_in("viewer"), await fleet.plan(github=PULL_REQUEST)
     digests = re.findall('data-review="(.*?)"', (await client.get(f"{path}?view=edits")).text)
     for digest in digests:
         await client.post(f"{path}/reviews", data={"digest": digest, "reviewed": "true"})
-    assert "4 of 4 reviewed" in await read(client, f"{path}?view=edits")
-    assert "0 of 4 reviewed" in await read(await fleet.sign_in("admin"), f"{path}?view=edits")
+    assert "4 of 4 reviewed" in await read_page(client, f"{path}?view=edits")
+    assert "0 of 4 reviewed" in await read_page(await fleet.sign_in("admin"), f"{path}?view=edits")
     await fleet.put_clusters({"stage-01": "no volume", "eu-west-02": "common"})
     pushed = await fleet.plan(github=NEXT_PUSH)
-    text = await read(client, f"{pushed}?show=new")
+    text = await read_page(client, f"{pushed}?show=new")
     assert "3 of 4 reviewed" in text
     assert "Showing 2 of 10 targets" in text
-    assert "new on 1 target" in await read(client, f"{pushed}?view=edits")
-    assert "Open the newer plan" in await read(client, f"{path}?view=edits")
+    assert "new on 1 target" in await read_page(client, f"{pushed}?view=edits")
+    assert "Open the newer plan" in await read_page(client, f"{path}?view=edits")
     await client.post(f"{pushed}/reviews", data={"digest": digests[0], "reviewed": "false"})
-    assert "2 of 4 reviewed" in await read(client, pushed)
+    assert "2 of 4 reviewed" in await read_page(client, pushed)
     assert (await client.post(f"{path}/reviews", data={"digest": "x"})).status_code == 404
 
 
@@ -124,9 +126,9 @@ async def test_only_the_role_of_the_policy_can_override(fleet: Fleet) -> None:
     digest = re.findall('data-review="(.*?)"', (await admin.get(dialog)).text)[0]
     await admin.post(f"{path}/reviews", data={"digest": digest, "reviewed": "true"})
     await admin.post(f"{path}/overrides", data=form)
-    assert "1 of 4 reviewed" in await read(admin, path)
-    assert "overridden by admin: load test" in await read(planner, dialog)
-    assert "blocks" not in await read(planner, "/w/shop")
+    assert "1 of 4 reviewed" in await read_page(admin, path)
+    assert "overridden by admin: load test" in await read_page(planner, dialog)
+    assert "blocks" not in await read_page(planner, "/w/shop")
 
 
 async def test_plans_without_a_result_say_why(fleet: Fleet) -> None:
@@ -134,28 +136,28 @@ async def test_plans_without_a_result_say_why(fleet: Fleet) -> None:
     await fleet.advance(superseded, 1)
     canceled = await fleet.submit(github=NEXT_PUSH)
     await cancel(fleet.api.store, fleet.api.clock, canceled.id)
-    assert "superseded this one" in await read(client, get_page_path(superseded))
+    assert "superseded this one" in await read_page(client, get_page_path(superseded))
     assert canceled.id in (await client.get(get_page_path(superseded))).text
-    assert "was canceled" in await read(client, get_page_path(canceled))
+    assert "was canceled" in await read_page(client, get_page_path(canceled))
 
 
 async def test_a_plan_without_targets_names_the_selector_that_matches_none(fleet: Fleet) -> None:
     client = await fleet.sign_in()
     for environments, name in (("true", "resourceSelector"), ("false", "environmentSelector")):
         path = await fleet.plan(environment_selector=environments, resource_selector="false")
-        assert f"No target is selected. The plan's {name} matches" in await read(client, path)
+        assert f"No target is selected. The plan's {name} matches" in await read_page(client, path)
     async with fleet.api.store.begin() as tx:
         deployment = await tx.find_deployment(fleet.api.workspaces["shop"].id, "storefront")
     assert deployment
     await fleet.put_items([replace(deployment, resource_selector="1 == 2")])
-    text = await read(client, await fleet.plan())
+    text = await read_page(client, await fleet.plan())
     assert "The deployment's resourceSelector matches no target: 1 == 2" in text
 
 
 async def test_a_pull_request_has_the_worst_plan_first(fleet: Fleet) -> None:
     await fleet.plan(github=PULL_REQUEST, resource_selector='resource.name == "stage-01"')
     await fleet.plan(github=PULL_REQUEST)
-    text = await read(await fleet.sign_in(), "/w/shop/pulls/Acme/shop/482")
+    text = await read_page(await fleet.sign_in(), "/w/shop/pulls/Acme/shop/482")
     assert text.index("1 violation blocks this") < text.index("No changes selected targets only")
 
 
@@ -167,7 +169,10 @@ async def test_a_pull_request_can_be_planned_with_a_long_selector(fleet: Fleet) 
     async with fleet.api.store.begin() as tx:
         report = await tx.get_report(plan.id)
     assert report
-    for text in (format_comment(report), await read(await fleet.sign_in(), get_page_path(plan))):
+    for text in (
+        format_comment(report),
+        await read_page(await fleet.sign_in(), get_page_path(plan)),
+    ):
         assert "1 of 1 target" in text
         assert names[10] not in text
 
@@ -182,12 +187,12 @@ async def test_the_list_of_plans_has_pages_and_marks_expired_plans(
 ) -> None:
     monkeypatch.setattr(lists, "PAGE_SIZE", 1)
     client, path = await fleet.sign_in(), "/w/shop/storefront"
-    assert "curl http://foretell.test/v1/workspaces/shop/" in await read(client, path)
+    assert "curl http://foretell.test/v1/workspaces/shop/" in await read_page(client, path)
     expired, newest = await fleet.plan(tag="old", resource_selector="false"), await fleet.submit()
-    await read(client, expired)
+    await read_page(client, expired)
     fleet.api.clock.ahead = timedelta(hours=2)
     assert f"?before={newest.id}" in (await client.get(path)).text
-    assert "Expired old" in await read(client, f"{path}?before={newest.id}")
+    assert "Expired old" in await read_page(client, f"{path}?before={newest.id}")
     assert (await client.get(expired)).status_code == 404
 
 
@@ -199,5 +204,5 @@ async def test_a_deleted_plan_is_listed_as_expired_for_30_days(fleet: Fleet) -> 
             await tx.delete_expired(fleet.api.clock.now())
         client = await fleet.sign_in()
         for page in ("/w/shop", "/w/shop/storefront", "/w/shop/pulls/acme/shop/482"):
-            assert ("Expired old acme/shop#482" in await read(client, page)) is is_listed
+            assert ("Expired old acme/shop#482" in await read_page(client, page)) is is_listed
         assert 'href="/w/shop/storefront"' in (await client.get(path)).text

@@ -8,7 +8,7 @@ from foretell.engine.report import report
 from tests.fakes import RecordingReporter
 from tests.fleet import PULL_REQUEST, Fleet, get_page_path, make_results
 from tests.integration.api.harness import CANARY
-from tests.integration.web.test_pages import NEXT_PUSH, find_target, read
+from tests.integration.web.test_pages import NEXT_PUSH, find_target, read_page
 
 
 def render_with_secret(variant: str) -> tuple[KindResult, ...]:
@@ -35,11 +35,11 @@ async def test_a_retry_plans_the_errored_targets_and_reports_all_targets(fleet: 
     client, path = await fleet.sign_in(), await fleet.plan(github=PULL_REQUEST)
     first = await retry(fleet, path, await find_target(client, path, "af-south-01"))
     assert fleet.planned == ["af-south-01"]
-    assert "and 1 target has an error" in await read(client, get_page_path(first))
+    assert "and 1 target has an error" in await read_page(client, get_page_path(first))
 
     second, reporter = await retry(fleet, get_page_path(first)), RecordingReporter()
     assert fleet.planned == ["me-central-01"]
-    text = await read(client, get_page_path(second))
+    text = await read_page(client, get_page_path(second))
     assert "1 rule denies this, and 1 target deletes a PersistentVolumeClaim." in text
     assert "Of 9 targets, 5 get the same edit" in text
     await report(fleet.api.store, [reporter], second.id)
@@ -56,14 +56,16 @@ async def test_a_retry_uses_the_current_inventory_and_policies(fleet: Fleet) -> 
     await fleet.put_items([replace(policy, rules=policy.rules[1:])])
     plan = await retry(fleet, path)
     assert sorted(fleet.planned) == ["af-south-01", "me-central-01", "stage-01", "stage-03"]
-    text = await read(await fleet.sign_in(), f"{get_page_path(plan)}?view=edits")
+    text = await read_page(await fleet.sign_in(), f"{get_page_path(plan)}?view=edits")
     assert "denied by pinned-images" in text
 
 
 async def test_a_retried_target_does_not_reveal_the_secret_of_another(fleet: Fleet) -> None:
     fleet.render = render_with_secret
     client, path = await fleet.sign_in(), get_page_path(await retry(fleet, await fleet.plan()))
-    dialog = await read(client, f"{path}?edit={await find_target(client, path, 'af-south-01')}")
+    dialog = await read_page(
+        client, f"{path}?edit={await find_target(client, path, 'af-south-01')}"
+    )
     assert "greeting: (sensitive value" in dialog
     assert sorted(fleet.planned) == ["af-south-01", "me-central-01"]
 
@@ -73,7 +75,9 @@ async def test_a_retry_keeps_the_secret_after_an_inventory_change(fleet: Fleet) 
     path = await fleet.plan()
     await fleet.put_clusters(dict.fromkeys(fleet.planned, "slow"))
     client, path = await fleet.sign_in(), get_page_path(await retry(fleet, path))
-    dialog = await read(client, f"{path}?edit={await find_target(client, path, 'af-south-01')}")
+    dialog = await read_page(
+        client, f"{path}?edit={await find_target(client, path, 'af-south-01')}"
+    )
     assert "greeting: (sensitive value" in dialog
 
 
@@ -86,11 +90,11 @@ async def test_a_retry_keeps_an_unsupported_target(fleet: Fleet) -> None:
 async def test_only_a_planner_can_retry_and_only_the_newest_plan(fleet: Fleet) -> None:
     client, path = await fleet.sign_in("planner"), await fleet.plan(github=PULL_REQUEST)
     assert (await (await fleet.sign_in("viewer")).post(f"{path}/retries")).status_code == 403
-    assert "Plan again" in await read(client, f"{path}?view=edits")
+    assert "Plan again" in await read_page(client, f"{path}?view=edits")
     computing = await fleet.submit(github=NEXT_PUSH)
     await fleet.advance(computing, 1)
     for page in (path, get_page_path(computing)):
-        assert "Plan again" not in await read(client, f"{page}?view=edits")
+        assert "Plan again" not in await read_page(client, f"{page}?view=edits")
         assert (await client.post(f"{page}/retries")).status_code == 409
 
 

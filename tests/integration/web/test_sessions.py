@@ -71,9 +71,9 @@ async def test_a_session_ends_with_its_token_and_the_form_says_why(fleet: Fleet)
 
 async def test_a_session_ends_on_sign_out_or_expiry(fleet: Fleet) -> None:
     leaving, staying = await fleet.sign_in(), await fleet.sign_in()
-    copy = {"Cookie": f"foretell_session={leaving.cookies['foretell_session']}"}
+    old_cookie = {"Cookie": f"foretell_session={leaving.cookies['foretell_session']}"}
     await leaving.post("/logout")
-    assert (await leaving.get("/", headers=copy)).is_redirect
+    assert (await leaving.get("/", headers=old_cookie)).is_redirect
     assert (await staying.get("/")).is_success
     fleet.api.clock.ahead = SESSION_TTL
     assert (await staying.get("/")).is_redirect
@@ -82,7 +82,9 @@ async def test_a_session_ends_on_sign_out_or_expiry(fleet: Fleet) -> None:
 async def test_a_code_starts_one_session_and_expires(fleet: Fleet) -> None:
     api, token_id = fleet.api, await add_token(fleet, "demo")
     async with api.store.begin() as tx:
-        code, late = [await create_login_code(tx, token_id, api.clock.now()) for _ in range(2)]
+        code, expired_code = [
+            await create_login_code(tx, token_id, api.clock.now()) for _ in range(2)
+        ]
     client = api.client("")
     assert (await client.get("/", headers={"Cookie": f"foretell_session={code}"})).is_redirect
     assert (await client.head(f"/login?code={code}")).status_code == 405
@@ -90,7 +92,7 @@ async def test_a_code_starts_one_session_and_expires(fleet: Fleet) -> None:
     for used in (code, client.cookies["foretell_session"]):
         assert (await api.client("").get(f"/login?code={used}")).status_code == 403
     api.clock.ahead = LOGIN_CODE_TTL
-    assert (await api.client("").get(f"/login?code={late}")).status_code == 403
+    assert (await api.client("").get(f"/login?code={expired_code}")).status_code == 403
 
 
 async def test_signing_in_never_redirects_to_another_site(fleet: Fleet) -> None:
@@ -102,12 +104,12 @@ async def test_signing_in_never_redirects_to_another_site(fleet: Fleet) -> None:
 async def test_cross_site_forms_are_rejected(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), get_page_path(await fleet.submit())
     del client.headers["Sec-Fetch-Site"]
-    own = {"Origin": "http://foretell.test"}
+    same_origin = {"Origin": "http://foretell.test"}
     foreign = [{"Origin": origin} for origin in ("http://evil.test", "null", "")]
-    for headers in ({}, *foreign, own | {"Sec-Fetch-Site": "same-site"}):
+    for headers in ({}, *foreign, same_origin | {"Sec-Fetch-Site": "same-site"}):
         for action in ("/login", "/logout", f"{path}/overrides"):
             assert "another site" in (await client.post(action, headers=headers)).text
-    assert (await client.post("/logout", headers=own)).is_redirect
+    assert (await client.post("/logout", headers=same_origin)).is_redirect
 
 
 async def test_metrics_name_the_route_of_a_page(fleet: Fleet) -> None:

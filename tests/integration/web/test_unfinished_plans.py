@@ -9,7 +9,7 @@ from foretell.domain.result import Done
 from foretell.engine.plan_secrets import WITHHELD, withhold_details
 from foretell.formats.document import DiffMode
 from tests.fleet import Fleet, get_page_path
-from tests.integration.web.test_pages import read
+from tests.integration.web.test_pages import read_page
 from tests.unit.formats.manifests import config_map
 from tests.unit.formats.test_secrets_across_targets import TOKEN, make_manifest_result
 
@@ -56,7 +56,7 @@ async def test_targets_that_wait_for_the_rules_count_as_progress(fleet: Fleet) -
     plan = await fleet.submit()
     fleet.errors.clear()
     await fleet.advance(plan, 4)
-    text = await read(await fleet.sign_in(), get_page_path(plan))
+    text = await read_page(await fleet.sign_in(), get_page_path(plan))
     assert "4 of 9 planned" in text
     assert (text.count("rules pending"), text.count("passed")) == (4, 0)
     page = await (await fleet.sign_in()).get(get_page_path(plan))

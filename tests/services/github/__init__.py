@@ -4,21 +4,21 @@
 """
 
 from tests.services.github.keys import app_key, public_key
+from tests.services.github.models import Call, Check, Comment, CommitStatus, Pull, Repo
 from tests.services.github.rate_limits import Limits
-from tests.services.github.server import Broken, FakeGithub, Fault, serve_github
-from tests.services.github.state import Call, Check, Comment, Pull, Repo, StatusRow
+from tests.services.github.server import ConnectionBroken, FakeGithub, Fault, serve_github
 
 __all__ = [
-    "Broken",
     "Call",
     "Check",
     "Comment",
+    "CommitStatus",
+    "ConnectionBroken",
     "FakeGithub",
     "Fault",
     "Limits",
     "Pull",
     "Repo",
-    "StatusRow",
     "app_key",
     "public_key",
     "serve_github",

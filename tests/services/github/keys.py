@@ -19,7 +19,6 @@ def app_key(number: int = 0) -> str:
 
 @lru_cache
 def public_key(private: str) -> str:
-    """Return the public key."""
     key = serialization.load_pem_private_key(private.encode(), None)
     return (
         key.public_key()

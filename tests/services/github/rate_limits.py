@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 _HOUR = timedelta(hours=1)
 _MINUTE = timedelta(minutes=1)
-_SECONDARY = (
+_SECONDARY_LIMIT_MESSAGE = (
     "You have exceeded a secondary rate limit. Please wait a few minutes before you try again."
 )
 
@@ -20,7 +20,7 @@ class Limits:
     writes_per_minute: int = 80
 
 
-class Meter:
+class RateLimitCounter:
     """Counts the calls of an account with the stand-in's clock."""
 
     def __init__(self, limits: Limits) -> None:
@@ -29,26 +29,30 @@ class Meter:
         self._writes: dict[str, deque[datetime]] = defaultdict(deque)
 
     def check_limits(
-        self, account: str, now: datetime, *, writes: bool
+        self, account: str, now: datetime, *, is_write: bool
     ) -> tuple[int, Mapping[str, str], str] | None:
         """Return status, headers and message for a call over a limit. Otherwise count it, and
         return None.
         """
-        calls, written = self._calls[account], self._writes[account]
+        calls, writes = self._calls[account], self._writes[account]
         _drop_older(calls, now - _HOUR)
-        _drop_older(written, now - _MINUTE)
+        _drop_older(writes, now - _MINUTE)
         if len(calls) >= self.limits.calls_per_hour:
-            return 403, self.headers(account, now), f"API rate limit exceeded for {account}."
-        if writes and len(written) >= self.limits.writes_per_minute:
-            wait = written[0] + _MINUTE - now
+            return 403, self.make_headers(account, now), f"API rate limit exceeded for {account}."
+        if is_write and len(writes) >= self.limits.writes_per_minute:
+            wait = writes[0] + _MINUTE - now
             retry_headers = {"retry-after": str(int(wait.total_seconds()) + 1)}
-            return 403, {**self.headers(account, now), **retry_headers}, _SECONDARY
+            return (
+                403,
+                {**self.make_headers(account, now), **retry_headers},
+                _SECONDARY_LIMIT_MESSAGE,
+            )
         calls.append(now)
-        if writes:
-            written.append(now)
+        if is_write:
+            writes.append(now)
         return None
 
-    def headers(self, account: str, now: datetime) -> dict[str, str]:
+    def make_headers(self, account: str, now: datetime) -> dict[str, str]:
         """Return the rate limit headers of every response."""
         calls = self._calls[account]
         reset = (calls[0] if calls else now) + _HOUR

@@ -5,39 +5,38 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+from tests.services.github.models import Actor, ApiError, Repo
 from tests.services.github.shapes import API
-from tests.services.github.state import Actor, Refused, Repo
-from tests.services.github.world import World
+from tests.services.github.state import GithubState
 
 T = TypeVar("T")
-MAX_PAGE = 100
+MAX_PAGE_SIZE = 100
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """`parts` are the variable parts of the path."""
+    """A parsed request with its caller."""
 
     method: str
     path: str
     query: Mapping[str, str]
     body: Mapping[str, Any]
     actor: Actor
-    parts: Mapping[str, str]
+    path_params: Mapping[str, str]
 
-    def repo(self, world: World) -> Repo:
+    def repo(self, github: GithubState) -> Repo:
         """Return the repository in the path, if the token can use it."""
-        full_name = f"{self.parts['owner']}/{self.parts['repo']}".lower()
+        full_name = f"{self.path_params['owner']}/{self.path_params['repo']}".lower()
         allowed = self.actor.repositories
         if allowed is not None and full_name not in allowed:
-            raise Refused(404, "Not Found")
-        return world.repo(full_name)
+            raise ApiError(404, "Not Found")
+        return github.repo(full_name)
 
-    def number(self, name: str) -> int:
-        """Return a number in the path."""
-        return int(self.parts[name])
+    def get_path_number(self, name: str) -> int:
+        return int(self.path_params[name])
 
-    def text(self, name: str, *, limit: int | None = None) -> str:
-        """Return a text of the body, or "". Raises Refused with 422 above `limit` characters."""
+    def get_body_text(self, name: str, *, limit: int | None = None) -> str:
+        """Return a string field, or "". Raises ApiError with 422 above `limit` characters."""
         text = self.body.get(name) or ""
         if not isinstance(text, str):
             raise make_validation_error(name, f"{name} is not a string")
@@ -62,25 +61,25 @@ class Response:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """One of the permissions in `needs` is enough. Without any, the App itself has to call."""
+    """One of the `permissions` is enough. Without any, the App itself has to call."""
 
     method: str
     template: str
-    needs: Sequence[tuple[str, str]]
-    handler: Callable[[World, Request], Response]
+    permissions: Sequence[tuple[str, str]]
+    handler: Callable[[GithubState, Request], Response]
 
 
-def make_validation_error(field: str, message: str) -> Refused:
+def make_validation_error(field: str, message: str) -> ApiError:
     """Return GitHub's error 422."""
     problem = {"resource": "Record", "code": "custom", "field": field, "message": message}
-    return Refused(422, "Validation Failed", [problem])
+    return ApiError(422, "Validation Failed", [problem])
 
 
 def paginate(
     request: Request, items: Sequence[T], serialize: Callable[[T], Any], list_key: str = ""
 ) -> Response:
     """Return a page of a list with the links to others (REST docs, "Using pagination")."""
-    size = min(int(request.query.get("per_page", "30")), MAX_PAGE)
+    size = min(int(request.query.get("per_page", "30")), MAX_PAGE_SIZE)
     number = max(int(request.query.get("page", "1")), 1)
     page = [serialize(item) for item in items[(number - 1) * size : number * size]]
     headers = (

@@ -1,33 +1,30 @@
 """The ASGI app: authentication, rate limits, faults and routes."""
 
-import asyncio
 import json
 import re
-import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from email.utils import format_datetime
-from typing import Any
+from typing import Any, cast
 from urllib.parse import parse_qsl
 
-import uvicorn
-
+from foretell.api.server import serve_app
 from foretell.ports import Clock
 from foretell.testing.clock import ManualClock
 from tests.services.github.authentication import authenticate, check_permission
-from tests.services.github.rate_limits import Limits, Meter
+from tests.services.github.models import ApiError, Call
+from tests.services.github.rate_limits import Limits, RateLimitCounter
 from tests.services.github.request import Request, Response, Route
 from tests.services.github.routes import ROUTES
 from tests.services.github.shapes import API
-from tests.services.github.state import Call, Refused
-from tests.services.github.world import World
+from tests.services.github.state import GithubState
 
 Scope = Mapping[str, Any]
 Receive = Callable[[], Awaitable[Mapping[str, Any]]]
 Send = Callable[[Mapping[str, Any]], Awaitable[None]]
-_UNFINISHED = [(b"content-length", b"1000")]
-_PATTERN = re.compile(r"\\\{(\w+)\\\}")
+_INCOMPLETE_BODY_HEADERS = [(b"content-length", b"1000")]
+_PLACEHOLDER = re.compile(r"\\\{(\w+)\\\}")
 
 
 @dataclass(slots=True)
@@ -51,11 +48,11 @@ class Fault:
         return self.times > 0 and self.method in ("", method) and self.path in path
 
 
-class Broken(Exception):
+class ConnectionBroken(Exception):
     """The connection broke before the response."""
 
 
-class FakeGithub(World):
+class FakeGithub(GithubState):
     """GitHub with its API below `prefix`, which is `/api/v3` on an Enterprise server.
 
     `calls` records all calls. `faults` are applied in order. If `pause` is set, each response waits
@@ -66,25 +63,27 @@ class FakeGithub(World):
         self, clock: Clock | None = None, limits: Limits | None = None, prefix: str = ""
     ) -> None:
         super().__init__(clock or ManualClock())
-        self.meter = Meter(limits or Limits())
+        self.rate_limits = RateLimitCounter(limits or Limits())
         self.calls: list[Call] = []
         self.faults: list[Fault] = []
         self.pause: Callable[[str, str], Awaitable[None]] | None = None
         self.prefix = prefix
-        self._routes = [(route, _compile(route.template)) for route in ROUTES]
+        self._routes = [(route, _compile_template(route.template)) for route in ROUTES]
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             return
-        body = await _read(receive)
+        body = await _read_body(receive)
         path = scope["path"]
         headers = {name.decode(): value.decode() for name, value in scope["headers"]}
         query = scope["query_string"].decode()
         response = await self.respond(scope["method"], path, query, headers, body)
         if response.status == 0:
-            await send({"type": "http.response.start", "status": 200, "headers": _UNFINISHED})
-            raise Broken(f"{scope['method']} {path}")
-        await _send(send, response)
+            await send(
+                {"type": "http.response.start", "status": 200, "headers": _INCOMPLETE_BODY_HEADERS}
+            )
+            raise ConnectionBroken(f"{scope['method']} {path}")
+        await _send_response(send, response)
 
     async def respond(
         self, method: str, path: str, query: str, headers: Mapping[str, str], body: bytes
@@ -103,7 +102,7 @@ class FakeGithub(World):
             response, call = self._dispatch(method, path, query, headers, body)
         if fault is not None and fault.after:
             response = self._apply_fault(fault)
-        self.calls.append(replace(call, status=response.status, answer=response.body))
+        self.calls.append(replace(call, status=response.status, response_body=response.body))
         date = {"date": format_datetime(self.clock.now(), usegmt=True)}
         return replace(response, headers={**date, **response.headers})
 
@@ -123,36 +122,36 @@ class FakeGithub(World):
     def _dispatch(
         self, method: str, path: str, query: str, headers: Mapping[str, str], body: bytes
     ) -> tuple[Response, Call]:
-        call = Call(method, path, 0, query, _parse(body))
+        call = Call(method, path, 0, query, _parse_json(body))
         try:
             caller = authenticate(self, headers.get("authorization", ""))
             call = replace(call, account=caller.account)
-            moved = self._find_redirect(path)
-            if moved is not None:
-                return moved, call
-            refused = self.meter.check_limits(
-                caller.account, self.clock.now(), writes=method != "GET"
+            redirect = self._find_redirect(path)
+            if redirect is not None:
+                return redirect, call
+            rejection = self.rate_limits.check_limits(
+                caller.account, self.clock.now(), is_write=method != "GET"
             )
-            if refused is not None:
-                status, limits, message = refused
+            if rejection is not None:
+                status, limits, message = rejection
                 return Response(status, {"message": message}, limits), call
-            route, parts = self._find_route(method, path)
-            call = replace(call, needed=tuple(route.needs))
-            check_permission(caller, route.needs)
+            route, path_params = self._find_route(method, path)
+            call = replace(call, accepted_permissions=tuple(route.permissions))
+            check_permission(caller, route.permissions)
             content = call.body if isinstance(call.body, dict) else {}
-            request = Request(method, path, dict(parse_qsl(query)), content, caller, parts)
+            request = Request(method, path, dict(parse_qsl(query)), content, caller, path_params)
             response = route.handler(self, request)
-            limits = self.meter.headers(caller.account, self.clock.now())
+            limits = self.rate_limits.make_headers(caller.account, self.clock.now())
             return replace(response, headers={**limits, **response.headers}), call
-        except Refused as refusal:
-            return _make_error_response(refusal), call
+        except ApiError as error:
+            return _make_error_response(error), call
 
     def _find_route(self, method: str, path: str) -> tuple[Route, dict[str, str]]:
         for route, pattern in self._routes:
             match = pattern.fullmatch(path)
             if match and route.method == method:
                 return route, match.groupdict()
-        raise Refused(404, "Not Found")
+        raise ApiError(404, "Not Found")
 
     def _find_redirect(self, path: str) -> Response | None:
         match = re.match(r"/repos/([^/]+/[^/]+)(/.*)?$", path)
@@ -163,51 +162,35 @@ class FakeGithub(World):
         return Response(301, {"message": "Moved Permanently", "url": url}, {"location": url})
 
 
-class _Server(uvicorn.Server):
-    """A server that leaves signals to the test."""
-
-    @contextmanager
-    def capture_signals(self) -> Iterator[None]:
-        yield
-
-
 @asynccontextmanager
 async def serve_github(fake: FakeGithub) -> AsyncIterator[str]:
     """Serve the stand-in on a free port, and return the address of its API."""
-    listener = socket.create_server(("127.0.0.1", 0))
-    config = uvicorn.Config(fake, log_config=None, access_log=False, lifespan="off")
-    server = _Server(config)
-    serving = asyncio.create_task(server.serve(sockets=[listener]))
-    try:
-        yield f"http://127.0.0.1:{listener.getsockname()[1]}{fake.prefix}"
-    finally:
-        server.should_exit = True
-        await serving
-        listener.close()
+    async with serve_app(cast(Any, fake), "127.0.0.1", 0) as address:
+        yield address + fake.prefix
 
 
-def _compile(template: str) -> re.Pattern[str]:
-    return re.compile(_PATTERN.sub(r"(?P<\1>[^/]+)", re.escape(template)))
+def _compile_template(template: str) -> re.Pattern[str]:
+    return re.compile(_PLACEHOLDER.sub(r"(?P<\1>[^/]+)", re.escape(template)))
 
 
-def _parse(body: bytes) -> Any:
+def _parse_json(body: bytes) -> Any:
     try:
         return json.loads(body) if body else None
     except ValueError:
         return None
 
 
-def _make_error_response(refusal: Refused) -> Response:
+def _make_error_response(error: ApiError) -> Response:
     body: dict[str, Any] = {
-        "message": refusal.message,
+        "message": error.message,
         "documentation_url": "https://docs.github.com/rest",
     }
-    if refusal.errors:
-        body["errors"] = list(refusal.errors)
-    return Response(refusal.status, body, refusal.headers)
+    if error.errors:
+        body["errors"] = list(error.errors)
+    return Response(error.status, body, error.headers)
 
 
-async def _read(receive: Receive) -> bytes:
+async def _read_body(receive: Receive) -> bytes:
     body = bytearray()
     while True:
         message = await receive()
@@ -216,7 +199,7 @@ async def _read(receive: Receive) -> bytes:
             return bytes(body)
 
 
-async def _send(send: Send, response: Response) -> None:
+async def _send_response(send: Send, response: Response) -> None:
     headers = {"content-type": "application/json; charset=utf-8", **response.headers}
     pairs = [(name.encode(), value.encode()) for name, value in headers.items()]
     await send({"type": "http.response.start", "status": response.status, "headers": pairs})

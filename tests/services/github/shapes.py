@@ -3,7 +3,7 @@
 from datetime import datetime
 from typing import Any
 
-from tests.services.github.state import App, Check, Comment, Pull, Repo, StatusRow
+from tests.services.github.models import App, Check, Comment, CommitStatus, Pull, Repo
 from tests.services.github.urls import REPO_LINKS, USER_LINKS
 
 API = "https://api.github.com"
@@ -91,7 +91,7 @@ def _side(repo: Repo, ref: str, sha: str) -> dict[str, Any]:
 
 
 def pull(pull: Pull) -> dict[str, Any]:
-    """Return a pull request as in lists."""
+    """Return a pull request in the short format of lists."""
     url = f"{API}/repos/{pull.repo.full_name}/pulls/{pull.number}"
     issue = f"{API}/repos/{pull.repo.full_name}/issues/{pull.number}"
     web = f"{WEB}/{pull.repo.full_name}/pull/{pull.number}"
@@ -273,7 +273,7 @@ def annotation(annotation: dict[str, Any]) -> dict[str, Any]:
     return {**dict.fromkeys(fields), "blob_href": f"{WEB}/blob/{annotation['path']}", **annotation}
 
 
-def status(status: StatusRow) -> dict[str, Any]:
+def status(status: CommitStatus) -> dict[str, Any]:
     url = f"{API}/repos/{status.repo.full_name}/statuses/{status.sha}"
     return {
         "id": status.id,

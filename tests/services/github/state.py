@@ -1,151 +1,167 @@
-"""Objects of the stand-in's state."""
+"""The stand-in's state, and changes that tests make."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from datetime import datetime
-from typing import Any
+from collections.abc import Sequence
+from datetime import timedelta
+from itertools import count
 
-Permissions = Mapping[str, str]
-"""`{"checks": "write", "metadata": "read"}`."""
+from foretell.ports import Clock
+from tests.services.github.keys import public_key
+from tests.services.github.models import (
+    Actor,
+    ApiError,
+    App,
+    Check,
+    Comment,
+    CommitStatus,
+    Permissions,
+    Pull,
+    Repo,
+)
 
-
-@dataclass(slots=True)
-class Repo:
-    """A repository. `permissions` are those of its collaborators by login."""
-
-    id: int
-    owner: str
-    name: str
-    created_at: datetime
-    permissions: dict[str, str] = field(default_factory=dict)
-    fork_of: str = ""
-
-    @property
-    def full_name(self) -> str:
-        return f"{self.owner}/{self.name}"
-
-
-@dataclass(slots=True)
-class Pull:
-    """A pull request. `files` are paths. `head_repo` differs from its repository for a fork."""
-
-    id: int
-    repo: Repo
-    number: int
-    sha: str
-    head_repo: Repo
-    author: str
-    created_at: datetime
-    state: str = "open"
-    draft: bool = False
-    labels: tuple[str, ...] = ()
-    files: tuple[str, ...] = ()
-    base_ref: str = "main"
-    base_sha: str = "0" * 40
-    head_ref: str = "feature"
-    merge_sha: str | None = None
-    older_shas: tuple[str, ...] = ()
+APP_PERMISSIONS: Permissions = {
+    "checks": "write",
+    "contents": "read",
+    "metadata": "read",
+    "pull_requests": "write",
+}
+WORKFLOW_BOT = "github-actions"
 
 
-@dataclass(frozen=True, slots=True)
-class Actor:
-    """The caller: a person, an App (`app` is its id), or an App's bot in an installation."""
+class GithubState:
+    def __init__(self, clock: Clock) -> None:
+        self.clock = clock
+        self.repos: dict[str, Repo] = {}
+        self.moved: dict[str, Repo] = {}
+        self.pulls: dict[tuple[int, int], Pull] = {}
+        """By the repository's id and the number."""
+        self.comments: dict[int, Comment] = {}
+        self.checks: dict[int, Check] = {}
+        self.statuses: list[CommitStatus] = []
+        self.apps: dict[int, App] = {}
+        self.tokens: dict[str, Actor] = {}
+        self.expiries: dict[str, float] = {}
+        self.ids = count(1001)
 
-    login: str
-    permissions: Permissions
-    account: str
-    app: int | None = None
-    is_app_itself: bool = False
-    repositories: frozenset[str] | None = None
-    """Full names in lower case that the token is for; None: all."""
+    def add_repository(self, full_name: str, *, fork_of: str = "") -> Repo:
+        """Add a repository `owner/name`."""
+        owner, _, name = full_name.partition("/")
+        repo = Repo(next(self.ids), owner, name, self.clock.now(), fork_of=fork_of)
+        self.repos[full_name.lower()] = repo
+        return repo
 
+    def rename(self, full_name: str, to: str) -> None:
+        """Rename a repository. The old name redirects to the new one."""
+        repo = self.repos.pop(full_name.lower())
+        repo.owner, _, repo.name = to.partition("/")
+        self.repos[to.lower()] = self.moved[full_name.lower()] = repo
 
-@dataclass(slots=True)
-class Comment:
-    """A comment. `number` is that of its pull request."""
+    def add_pull(
+        self,
+        full_name: str,
+        number: int,
+        sha: str,
+        *,
+        author: str = "octocat",
+        fork: str = "",
+        state: str = "open",
+    ) -> Pull:
+        """Add a pull request. `fork` is the full name of the repository with the branch."""
+        repo = self.repo(full_name)
+        head = self.repo(fork) if fork else repo
+        pull = Pull(next(self.ids), repo, number, sha, head, author, self.clock.now(), state)
+        self.pulls[(repo.id, number)] = pull
+        return pull
 
-    id: int
-    repo: Repo
-    number: int
-    author: str
-    app: int | None
-    body: str
-    created_at: datetime
-    updated_at: datetime
-    reactions: list[tuple[str, str]] = field(default_factory=list)
-    writes: int = 1
+    def push(self, full_name: str, number: int, sha: str) -> None:
+        """Change the head of a pull request."""
+        pull = self.pull(self.repo(full_name), number)
+        pull.older_shas, pull.sha = (*pull.older_shas, pull.sha), sha
 
+    def merge(self, full_name: str, number: int, sha: str) -> None:
+        """Change the merge commit of a pull request, as GitHub does if the base moves."""
+        self.pull(self.repo(full_name), number).merge_sha = sha
 
-@dataclass(slots=True)
-class Check:
-    """A check run. `writes` counts the calls that wrote it."""
+    def add_app(
+        self,
+        id: int,
+        slug: str,
+        private_key: str,
+        *,
+        owners: Sequence[str],
+        permissions: Permissions = APP_PERMISSIONS,
+    ) -> App:
+        """Add an App that's installed on all repositories of the `owners`."""
+        installations = {owner.lower(): next(self.ids) for owner in owners}
+        keys = [public_key(private_key)] if private_key else []
+        now = self.clock.now()
+        app = App(id, slug, "acme", keys, permissions, now, installations)
+        self.apps[id] = app
+        return app
 
-    id: int
-    repo: Repo
-    app: int
-    head_sha: str
-    name: str
-    started_at: datetime | None
-    external_id: str = ""
-    status: str = "queued"
-    conclusion: str | None = None
-    completed_at: datetime | None = None
-    details_url: str = ""
-    output: dict[str, Any] = field(default_factory=dict)
-    annotations: list[dict[str, Any]] = field(default_factory=list)
-    actions: Sequence[Mapping[str, Any]] = ()
-    writes: int = 1
+    def add_token(self, token: str, login: str, permissions: Permissions) -> None:
+        """Add a personal token, or a workflow's (`ghs_…`), which belongs to the workflows' App."""
+        app = None
+        if token.startswith("ghs_"):
+            app = 15368
+            self.apps.setdefault(
+                app, App(app, WORKFLOW_BOT, "github", [], permissions, self.clock.now())
+            )
+        self.tokens[token] = Actor(login, permissions, account=login, app=app)
 
+    def revoke_tokens(self) -> None:
+        """Revoke all installation tokens."""
+        for token in [token for token, actor in self.tokens.items() if actor.app]:
+            del self.tokens[token]
 
-@dataclass(frozen=True, slots=True)
-class StatusRow:
-    """A commit status. The newest one of a context counts."""
+    def add_comment(
+        self, full_name: str, number: int, login: str, body: str, *, app: int | None = None
+    ) -> Comment:
+        """Add a comment of another account, or an earlier one of Foretell."""
+        now = self.clock.now()
+        repo = self.repo(full_name)
+        comment = Comment(next(self.ids), repo, number, login, app, body, now, now)
+        self.comments[comment.id] = comment
+        return comment
 
-    id: int
-    repo: Repo
-    sha: str
-    context: str
-    state: str
-    description: str
-    target_url: str
-    creator: str
-    created_at: datetime
+    def repo(self, full_name: str) -> Repo:
+        """Return a repository by its full name in any case. Raises ApiError with 404."""
+        repository = self.repos.get(full_name.lower())
+        if repository is None:
+            raise ApiError(404, "Not Found")
+        return repository
 
+    def pull(self, repo: Repo, number: int) -> Pull:
+        """Return a pull request by its number. Raises ApiError with 404."""
+        pull = self.pulls.get((repo.id, number))
+        if pull is None:
+            raise ApiError(404, "Not Found")
+        return pull
 
-@dataclass(slots=True)
-class App:
-    """An App with its public keys in PEM format and its permissions."""
+    def list_comments(self, full_name: str, number: int) -> list[Comment]:
+        """Return the comments of a pull request, oldest first."""
+        repo = self.repo(full_name)
+        return [
+            comment
+            for comment in self.comments.values()
+            if comment.repo is repo and comment.number == number
+        ]
 
-    id: int
-    slug: str
-    owner: str
-    keys: list[str]
-    permissions: Permissions
-    created_at: datetime
-    installations: dict[str, int] = field(default_factory=dict)
-    """By owner, in lower case."""
+    def list_checks(self, full_name: str, sha: str) -> list[Check]:
+        """Return the checks of a commit, oldest first."""
+        repo = self.repo(full_name)
+        return [
+            check for check in self.checks.values() if check.repo is repo and check.head_sha == sha
+        ]
 
+    def get_statuses(self, full_name: str, sha: str) -> dict[str, CommitStatus]:
+        """Return the newest status of each context."""
+        repo = self.repo(full_name)
+        return {
+            status.context: status
+            for status in self.statuses
+            if status.repo is repo and status.sha == sha
+        }
 
-@dataclass(frozen=True, slots=True)
-class Call:
-    """A call with its status and the permission that it needed."""
-
-    method: str
-    path: str
-    status: int
-    query: str = ""
-    body: Any = field(default=None, repr=False)
-    answer: Any = field(default=None, repr=False)
-    needed: tuple[tuple[str, str], ...] = ()
-    account: str = ""
-
-
-class Refused(Exception):
-    """An error response with a status and a message."""
-
-    def __init__(self, status: int, message: str, errors: Sequence[Any] = ()) -> None:
-        super().__init__(message)
-        self.status = status
-        self.message = message
-        self.errors = tuple(errors)
-        self.headers: dict[str, str] = {}
+    def set_token_lifetime(self, token: str, period: timedelta) -> None:
+        """Make a token expire after `period`."""
+        self.expiries[token] = (self.clock.now() + period).timestamp()

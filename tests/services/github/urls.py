@@ -1,4 +1,4 @@
-"""Names of the addresses in GitHub's users and repositories."""
+"""Names of the `*_url` fields of GitHub's users and repositories."""
 
 USER_LINKS = (
     "events",

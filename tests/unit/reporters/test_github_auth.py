@@ -14,30 +14,28 @@ from foretell.reporters.github.auth import (
     TokenAuth,
 )
 from foretell.testing.clock import ManualClock
-from tests.github_wire import APP, make_app_access, make_fake_github, make_http, open_client
+from tests.github_clients import REPO, make_app_auth, make_fake_github, make_http, open_client
 from tests.services.github import FakeGithub, app_key, public_key
 
-OTHER = Repository("acme", "other")
 
-
-def tokens_made(fake: FakeGithub) -> int:
+def count_token_requests(fake: FakeGithub) -> int:
     return len([call for call in fake.calls if call.path.endswith("/access_tokens")])
 
 
 async def test_simultaneous_calls_create_one_token() -> None:
     fake = make_fake_github()
     async with make_http(fake) as http:
-        access = make_app_access(fake, http)
-        tokens = await asyncio.gather(*(access.get_token(APP) for _ in range(20)))
+        auth = make_app_auth(fake, http)
+        tokens = await asyncio.gather(*(auth.get_token(REPO) for _ in range(20)))
     assert len(set(tokens)) == 1
-    assert tokens_made(fake) == 1
+    assert count_token_requests(fake) == 1
 
 
 async def test_a_token_is_limited_to_one_repository_and_the_needed_permissions() -> None:
     fake = make_fake_github()
     fake.add_repository("acme/other")
     async with make_http(fake) as http:
-        token = await make_app_access(fake, http).get_token(APP)
+        token = await make_app_auth(fake, http).get_token(REPO)
     assert fake.tokens[token].permissions == INSTALLATION_PERMISSIONS
     assert fake.tokens[token].repositories == frozenset({"acme/shop"})
 
@@ -46,54 +44,54 @@ async def test_a_token_is_renewed_before_it_expires() -> None:
     clock = ManualClock()
     fake = make_fake_github(clock)
     async with open_client(fake) as github:
-        await github.get(APP, "pulls/7")
+        await github.get(REPO, "pulls/7")
         clock.advance(timedelta(minutes=54))
-        await github.get(APP, "pulls/7")
-        assert tokens_made(fake) == 1
+        await github.get(REPO, "pulls/7")
+        assert count_token_requests(fake) == 1
         clock.advance(timedelta(minutes=2))
-        await github.get(APP, "pulls/7")
-    assert tokens_made(fake) == 2
+        await github.get(REPO, "pulls/7")
+    assert count_token_requests(fake) == 2
 
 
 async def test_a_revoked_token_is_replaced_at_once() -> None:
     fake = make_fake_github()
     async with open_client(fake) as github:
-        await github.get(APP, "pulls/7")
+        await github.get(REPO, "pulls/7")
         fake.revoke_tokens()
-        await github.get(APP, "pulls/7")
-    assert tokens_made(fake) == 2
+        await github.get(REPO, "pulls/7")
+    assert count_token_requests(fake) == 2
 
 
 @pytest.mark.parametrize("minutes", [-90, -5, -1, 1, 5, 90])
 async def test_a_wrong_clock_is_corrected(minutes: int) -> None:
-    theirs = ManualClock()
-    ours = ManualClock(theirs.now() + timedelta(minutes=minutes))
-    fake = make_fake_github(theirs)
+    github_clock = ManualClock()
+    local_clock = ManualClock(github_clock.now() + timedelta(minutes=minutes))
+    fake = make_fake_github(github_clock)
     async with make_http(fake) as http:
-        access = AppAuth(http, "77", app_key, ours)
-        first = await access.get_token(APP)
-        assert await access.get_token(APP) == first
+        auth = AppAuth(http, "77", app_key, local_clock)
+        first = await auth.get_token(REPO)
+        assert await auth.get_token(REPO) == first
 
 
 async def test_a_key_can_be_replaced_without_a_restart() -> None:
     fake = make_fake_github()
     keys = [app_key()]
     async with make_http(fake) as http:
-        access = AppAuth(http, "77", lambda: keys[0], fake.clock)
-        await access.get_token(APP)
+        auth = AppAuth(http, "77", lambda: keys[0], fake.clock)
+        await auth.get_token(REPO)
         fake.apps[77].keys = [public_key(app_key(1))]
         keys[0] = app_key(1)
-        access.invalidate_token(APP)
-        await access.get_token(APP)
-    assert tokens_made(fake) == 2
+        auth.invalidate_token(REPO)
+        await auth.get_token(REPO)
+    assert count_token_requests(fake) == 2
 
 
 async def test_of_two_keys_the_accepted_one_is_used() -> None:
     fake = make_fake_github()
     fake.apps[77].keys = [public_key(app_key(1))]
     async with make_http(fake) as http:
-        access = AppAuth(http, "77", lambda: app_key() + app_key(1), fake.clock)
-        assert (await access.get_token(APP)).startswith("ghs_")
+        auth = AppAuth(http, "77", lambda: app_key() + app_key(1), fake.clock)
+        assert (await auth.get_token(REPO)).startswith("ghs_")
 
 
 async def test_a_repository_without_the_app_says_what_to_do() -> None:
@@ -109,7 +107,7 @@ async def test_missing_permissions_of_the_app_are_named() -> None:
     fake.apps[77].permissions = {"metadata": "read"}
     async with open_client(fake) as github:
         with pytest.raises(Forbidden, match=r"give the App these permissions: .*'checks': 'write'"):
-            await github.get(APP, "pulls/7")
+            await github.get(REPO, "pulls/7")
 
 
 async def test_a_refused_key_is_an_authentication_error() -> None:
@@ -117,7 +115,7 @@ async def test_a_refused_key_is_an_authentication_error() -> None:
     fake.apps[77].keys = []
     async with open_client(fake) as github:
         with pytest.raises(Forbidden, match="check the credentials"):
-            await github.get(APP, "pulls/7")
+            await github.get(REPO, "pulls/7")
 
 
 @pytest.mark.parametrize(
@@ -130,11 +128,11 @@ async def test_a_refused_key_is_an_authentication_error() -> None:
 async def test_an_invalid_key_is_an_error_that_does_not_show_it(key: str) -> None:
     fake = make_fake_github()
     async with make_http(fake) as http:
-        access = AppAuth(http, "77", lambda: key, fake.clock)
+        auth = AppAuth(http, "77", lambda: key, fake.clock)
         with pytest.raises(
             InvalidRequest, match="cannot use the GitHub App's private key"
         ) as caught:
-            await access.get_token(APP)
+            await auth.get_token(REPO)
     assert "canary" not in str(caught.value)
     assert caught.value.__cause__ is None
 
@@ -145,25 +143,25 @@ async def test_the_api_of_an_enterprise_server_has_a_path() -> None:
     fake.add_pull("acme/shop", 7, "a" * 40)
     fake.add_app(77, "foretell", app_key(), owners=["acme"])
     async with make_http(fake, "https://github.acme.example/api/v3") as http:
-        access = make_app_access(fake, http)
-        assert (await access.get_token(APP)).startswith("ghs_")
-        assert await access.get_author() == Author("foretell[bot]", 77)
+        auth = make_app_auth(fake, http)
+        assert (await auth.get_token(REPO)).startswith("ghs_")
+        assert await auth.get_author() == Author("foretell[bot]", 77)
 
 
 async def test_a_personal_token_writes_as_its_owner_without_checks() -> None:
     fake = make_fake_github()
     fake.add_token("ghp_1", "octocat", {})
     async with make_http(fake) as http:
-        access = TokenAuth(http, "ghp_1")
-        assert await access.get_author() == Author("octocat")
-        assert not access.can_create_check_runs
+        auth = TokenAuth(http, "ghp_1")
+        assert await auth.get_author() == Author("octocat")
+        assert not auth.can_create_check_runs
 
 
 async def test_a_workflows_token_belongs_to_an_app() -> None:
     fake = make_fake_github()
     fake.add_token("ghs_1", "github-actions[bot]", {"checks": "write"})
     async with make_http(fake) as http:
-        access = TokenAuth(http, "ghs_1")
-        assert await access.get_author() == Author("github-actions[bot]")
-        assert access.can_create_check_runs
+        auth = TokenAuth(http, "ghs_1")
+        assert await auth.get_author() == Author("github-actions[bot]")
+        assert auth.can_create_check_runs
     assert fake.calls == []

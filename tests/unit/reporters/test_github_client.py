@@ -18,9 +18,9 @@ from foretell.reporters.github.auth import Repository, TokenAuth
 from foretell.reporters.github.client import Github
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
-from tests.github_wire import APP, SHA, make_fake_github, make_http, open_client
+from tests.github_clients import REPO, SHA, make_fake_github, make_http, open_client
 from tests.services.github import Fault, Limits
-from tests.services.github.rate_limits import Meter
+from tests.services.github.rate_limits import RateLimitCounter
 
 COMMENTS = "issues/7/comments"
 
@@ -30,8 +30,8 @@ async def test_every_page_is_read() -> None:
     for number in range(250):
         fake.add_comment("acme/shop", 7, "octocat", f"comment {number}")
     async with open_client(fake) as github:
-        found = [one["body"] async for one in github.paginate(APP, COMMENTS)]
-    assert found == [f"comment {number}" for number in range(250)]
+        bodies = [comment["body"] async for comment in github.paginate(REPO, COMMENTS)]
+    assert bodies == [f"comment {number}" for number in range(250)]
     assert len([call for call in fake.calls if call.path.endswith("/comments")]) == 3
 
 
@@ -39,11 +39,13 @@ async def test_lists_inside_of_objects_have_pages_too() -> None:
     fake = make_fake_github()
     async with open_client(fake) as github:
         for number in range(120):
-            await github.post(APP, "check-runs", {"name": f"check {number}", "head_sha": SHA})
+            await github.post(REPO, "check-runs", {"name": f"check {number}", "head_sha": SHA})
             fake.clock.advance(timedelta(seconds=1))  # type: ignore[attr-defined]
         path = f"commits/{SHA}/check-runs"
-        found = {one["name"] async for one in github.paginate(APP, path, list_key="check_runs")}
-    assert len(found) == 120
+        names = {
+            check["name"] async for check in github.paginate(REPO, path, list_key="check_runs")
+        }
+    assert len(names) == 120
 
 
 async def test_writes_do_not_follow_a_renamed_repository() -> None:
@@ -53,7 +55,7 @@ async def test_writes_do_not_follow_a_renamed_repository() -> None:
     async with open_client(fake, token="ghs_1") as github:
         fake.add_token("ghs_1", "github-actions[bot]", {"pull_requests": "write"})
         with pytest.raises(NotFound, match="acme/shop was renamed or moved"):
-            await github.post(APP, COMMENTS, {"body": "moved"})
+            await github.post(REPO, COMMENTS, {"body": "moved"})
     assert not fake.comments
 
 
@@ -76,7 +78,7 @@ async def test_an_error_names_the_request_and_the_response(
     fake.faults.append(Fault("GET", "pulls/7", status, message="no such luck", times=9))
     async with open_client(fake) as github:
         with pytest.raises(expected, match=r"GET repos/acme/shop/pulls/7 .*no such luck"):
-            await github.get(APP, "pulls/7")
+            await github.get(REPO, "pulls/7")
 
 
 async def test_a_missing_permission_is_named() -> None:
@@ -84,7 +86,7 @@ async def test_a_missing_permission_is_named() -> None:
     fake.add_token("ghs_reader", "github-actions[bot]", {"pull_requests": "read"})
     async with open_client(fake, token="ghs_reader") as github:
         with pytest.raises(Forbidden, match="pull_requests=write"):
-            await github.post(APP, COMMENTS, {"body": "x"})
+            await github.post(REPO, COMMENTS, {"body": "x"})
 
 
 async def test_retry_after_pauses_all_calls_of_the_account() -> None:
@@ -95,7 +97,7 @@ async def test_retry_after_pauses_all_calls_of_the_account() -> None:
     )
     async with open_client(fake, rate_limiter=rate_limiter) as github:
         with pytest.raises(RateLimited) as caught:
-            await github.post(APP, COMMENTS, {"body": "x"})
+            await github.post(REPO, COMMENTS, {"body": "x"})
     assert caught.value.retry_after == timedelta(seconds=42)
     assert set(rate_limiter.pauses.values()) == {timedelta(seconds=42)}
     assert len(rate_limiter.pauses) == 2
@@ -103,13 +105,13 @@ async def test_retry_after_pauses_all_calls_of_the_account() -> None:
 
 async def test_calls_wait_until_the_hourly_limit_is_reset() -> None:
     fake = make_fake_github()
-    fake.meter = Meter(Limits(calls_per_hour=2))
+    fake.rate_limits = RateLimitCounter(Limits(calls_per_hour=2))
     async with open_client(fake) as github:
-        await github.get(APP, "pulls/7")
-        await github.get(APP, "pulls/7")
+        await github.get(REPO, "pulls/7")
+        await github.get(REPO, "pulls/7")
         fake.clock.advance(timedelta(minutes=20))  # type: ignore[attr-defined]
         with pytest.raises(RateLimited) as caught:
-            await github.get(APP, "pulls/7")
+            await github.get(REPO, "pulls/7")
     assert timedelta(minutes=39) < caught.value.retry_after < timedelta(minutes=41)
 
 
@@ -118,12 +120,12 @@ async def test_a_wrong_clock_does_not_change_the_wait(minutes: int) -> None:
     """A clock that's ahead would otherwise retry every second until the reset."""
     fake = make_fake_github()
     fake.add_token("ghp_1", "octocat", {"pull_requests": "read"})
-    fake.meter = Meter(Limits(calls_per_hour=0))
-    wrong = ManualClock(fake.clock.now() + timedelta(minutes=minutes))
+    fake.rate_limits = RateLimitCounter(Limits(calls_per_hour=0))
+    wrong_clock = ManualClock(fake.clock.now() + timedelta(minutes=minutes))
     async with make_http(fake) as http:
-        github = Github(http, TokenAuth(http, "ghp_1"), FakeRateLimiter(), wrong)
+        github = Github(http, TokenAuth(http, "ghp_1"), FakeRateLimiter(), wrong_clock)
         with pytest.raises(RateLimited) as caught:
-            await github.get(APP, "pulls/7")
+            await github.get(REPO, "pulls/7")
     assert timedelta(minutes=59) < caught.value.retry_after <= timedelta(hours=1)
 
 
@@ -139,7 +141,7 @@ async def test_the_wait_is_correct_with_the_date_of_a_proxy() -> None:
     fake.faults.append(Fault(path="/comments", status=429, headers=headers))
     async with open_client(fake) as github:
         with pytest.raises(RateLimited) as caught:
-            await github.post(APP, COMMENTS, {"body": "hello"})
+            await github.post(REPO, COMMENTS, {"body": "hello"})
     assert caught.value.retry_after == timedelta(seconds=10)
 
 
@@ -149,43 +151,45 @@ async def test_a_secondary_limit_without_a_time_takes_a_minute() -> None:
     fake.faults[0].path = COMMENTS
     async with open_client(fake) as github:
         with pytest.raises(RateLimited) as caught:
-            await github.post(APP, COMMENTS, {"body": "x"})
+            await github.post(REPO, COMMENTS, {"body": "x"})
     assert caught.value.retry_after == timedelta(minutes=1)
 
 
 async def test_a_long_wait_for_the_rate_limit_frees_the_worker() -> None:
-    class Full(FakeRateLimiter):
+    class BlockedRateLimiter(FakeRateLimiter):
         async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
             await asyncio.Event().wait()
 
     fake = make_fake_github()
     fake.add_token("t", "octocat", {"pull_requests": "read"})
     async with make_http(fake) as http:
-        short = timedelta(milliseconds=10)
-        github = Github(http, TokenAuth(http, "t"), Full(), fake.clock, max_wait=short)
+        max_wait = timedelta(milliseconds=10)
+        github = Github(
+            http, TokenAuth(http, "t"), BlockedRateLimiter(), fake.clock, max_wait=max_wait
+        )
         with pytest.raises(RateLimited, match="rate limit reached"):
-            await github.get(APP, "pulls/7")
+            await github.get(REPO, "pulls/7")
     assert fake.calls == []
 
 
 async def test_only_idempotent_writes_are_repeated() -> None:
     fake = make_fake_github()
-    mine = fake.add_comment("acme/shop", 7, "foretell[bot]", "old", app=77)
+    own_comment = fake.add_comment("acme/shop", 7, "foretell[bot]", "old", app=77)
     async with open_client(fake) as github:
         fake.faults.append(Fault("PATCH", "", 0, after=True))
-        await github.patch(APP, f"issues/comments/{mine.id}", {"body": "new"})
+        await github.patch(REPO, f"issues/comments/{own_comment.id}", {"body": "new"})
         fake.faults.append(Fault("POST", "comments", 0, after=True))
         with pytest.raises(Unavailable, match="no response"):
-            await github.post(APP, COMMENTS, {"body": "another"})
-    assert [one.body for one in fake.comments.values()] == ["new", "another"]
+            await github.post(REPO, COMMENTS, {"body": "another"})
+    assert [comment.body for comment in fake.comments.values()] == ["new", "another"]
 
 
-async def test_deleting_a_missing_object_is_no_error() -> None:
+async def test_deleting_a_missing_object_is_not_an_error() -> None:
     fake = make_fake_github()
-    mine = fake.add_comment("acme/shop", 7, "foretell[bot]", "old", app=77)
+    own_comment = fake.add_comment("acme/shop", 7, "foretell[bot]", "old", app=77)
     async with open_client(fake) as github:
         for _ in range(2):
-            await github.delete(APP, f"issues/comments/{mine.id}")
+            await github.delete(REPO, f"issues/comments/{own_comment.id}")
     assert fake.comments == {}
 
 
@@ -206,6 +210,6 @@ async def test_errors_contain_no_token_even_if_github_repeats_it() -> None:
         for status in (401, 403, 404, 422, 500):
             fake.faults.append(Fault("GET", "pulls/7", status, message=f"bad {token}", times=1))
             with pytest.raises(ForetellError) as caught:
-                await github.get(APP, "pulls/7")
+                await github.get(REPO, "pulls/7")
             assert "canary" not in str(caught.value)
             assert "canary" not in repr(caught.value)

@@ -12,25 +12,25 @@ from foretell.reporters.github.connection import open_github
 from foretell.reporters.registry import open_pull_request
 from foretell.settings import Settings, make_settings
 from foretell.testing.agents import FakeRateLimiter
-from tests.github_wire import make_fake_github
+from tests.github_clients import make_fake_github
 from tests.services.github import app_key, serve_github
 
 
-async def opened(**settings: Any) -> Any:
+async def connect(**settings: Any) -> Any:
     async with open_github(Settings(**settings), FakeRateLimiter(), SystemClock()) as github:
         return github
 
 
 async def test_without_credentials_there_is_no_github() -> None:
-    assert await opened() is None
+    assert await connect() is None
 
 
 async def test_a_token_makes_no_checks_and_an_app_does(tmp_path: Path) -> None:
     file = tmp_path / "app.pem"
     file.write_text(app_key())
-    assert not (await opened(github_token="ghp_1")).can_create_check_runs
-    assert (await opened(github_app_id="7", github_private_key=app_key())).can_create_check_runs
-    assert (await opened(github_app_id="7", github_private_key_file=file)).can_create_check_runs
+    assert not (await connect(github_token="ghp_1")).can_create_check_runs
+    assert (await connect(github_app_id="7", github_private_key=app_key())).can_create_check_runs
+    assert (await connect(github_app_id="7", github_private_key_file=file)).can_create_check_runs
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ async def test_invalid_credentials_are_an_error_at_the_start(
     settings: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(InvalidRequest, match=message) as caught:
-        await opened(**settings)
+        await connect(**settings)
     assert "canary" not in str(caught.value)
 
 

@@ -3,63 +3,63 @@
 from datetime import timedelta
 
 from tests.services.github import shapes
+from tests.services.github.models import Actor, ApiError, App
 from tests.services.github.request import Request, Response, Route, paginate
-from tests.services.github.state import Actor, App, Refused
-from tests.services.github.world import World
+from tests.services.github.state import GithubState
 
 TOKEN_LIFETIME = timedelta(hours=1)
 _LEVELS = ("", "read", "write", "admin")
 
 
-def _require_app(world: World, request: Request) -> App:
+def _require_app(github: GithubState, request: Request) -> App:
     if not request.actor.is_app_itself or request.actor.app is None:
-        raise Refused(401, "A JSON web token could not be decoded")
-    return world.apps[request.actor.app]
+        raise ApiError(401, "A JSON web token could not be decoded")
+    return github.apps[request.actor.app]
 
 
-def _get_app(world: World, request: Request) -> Response:
-    return Response(200, shapes.app(_require_app(world, request)))
+def _get_app(github: GithubState, request: Request) -> Response:
+    return Response(200, shapes.app(_require_app(github, request)))
 
 
-def _list_installations(world: World, request: Request) -> Response:
-    app = _require_app(world, request)
+def _list_installations(github: GithubState, request: Request) -> Response:
+    app = _require_app(github, request)
     installations = list(app.installations.items())
     return paginate(request, installations, lambda item: shapes.installation(app, *item))
 
 
-def _get_installation(world: World, request: Request) -> Response:
-    app = _require_app(world, request)
-    repo = world.repo(f"{request.parts['owner']}/{request.parts['repo']}")
+def _get_installation(github: GithubState, request: Request) -> Response:
+    app = _require_app(github, request)
+    repo = github.repo(f"{request.path_params['owner']}/{request.path_params['repo']}")
     number = app.installations.get(repo.owner.lower())
     if number is None:
-        raise Refused(404, "Not Found")
+        raise ApiError(404, "Not Found")
     return Response(200, shapes.installation(app, repo.owner, number))
 
 
-def _create_token(world: World, request: Request) -> Response:
-    app = _require_app(world, request)
-    number = request.number("installation_id")
+def _create_token(github: GithubState, request: Request) -> Response:
+    app = _require_app(github, request)
+    number = request.get_path_number("installation_id")
     owner = next((name for name, id in app.installations.items() if id == number), None)
     if owner is None:
-        raise Refused(404, "Not Found")
+        raise ApiError(404, "Not Found")
     permissions = request.body.get("permissions") or app.permissions
     for name, level in permissions.items():
         if _LEVELS.index(app.permissions.get(name, "")) < _LEVELS.index(level):
-            raise Refused(
+            raise ApiError(
                 422,
                 "The permissions requested are not granted to this installation.",
             )
     names = request.body.get("repositories")
-    token = f"ghs_{next(world.ids)}"
-    world.tokens[token] = Actor(
+    token = f"ghs_{next(github.ids)}"
+    github.tokens[token] = Actor(
         login=f"{app.slug}[bot]",
         permissions=permissions,
         account=owner,
         app=app.id,
         repositories=_qualify_names(owner, names),
     )
-    world.set_token_lifetime(token, TOKEN_LIFETIME)
-    expires_at = shapes.format_time(world.clock.now() + TOKEN_LIFETIME)
+    github.set_token_lifetime(token, TOKEN_LIFETIME)
+    expires_at = shapes.format_time(github.clock.now() + TOKEN_LIFETIME)
     return Response(
         201, {"token": token, "expires_at": expires_at, "permissions": dict(permissions)}
     )
@@ -69,11 +69,11 @@ def _qualify_names(owner: str, names: list[str] | None) -> frozenset[str] | None
     return None if names is None else frozenset(f"{owner}/{name}".lower() for name in names)
 
 
-def _get_user(world: World, request: Request) -> Response:
+def _get_user(github: GithubState, request: Request) -> Response:
     if request.actor.app is not None:
-        raise Refused(403, "Resource not accessible by integration")
+        raise ApiError(403, "Resource not accessible by integration")
     login = request.actor.login
-    at = shapes.format_time(world.clock.now())
+    at = shapes.format_time(github.clock.now())
     null_fields = ("bio", "blog", "company", "email", "hireable", "location", "name")
     return Response(
         200,

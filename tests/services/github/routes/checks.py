@@ -8,9 +8,9 @@ from datetime import datetime
 from typing import Any
 
 from tests.services.github import shapes
+from tests.services.github.models import ApiError, Check, CommitStatus
 from tests.services.github.request import Request, Response, Route, make_validation_error, paginate
-from tests.services.github.state import Check, Refused, StatusRow
-from tests.services.github.world import World
+from tests.services.github.state import GithubState
 
 TEXT_LIMIT = 65_535
 NAME_LIMIT = 255
@@ -30,48 +30,48 @@ _CONCLUSIONS = (
 )
 
 
-def _serialize(world: World, check: Check) -> dict[str, Any]:
-    return shapes.check(check, world.apps[check.app])
+def _serialize(github: GithubState, check: Check) -> dict[str, Any]:
+    return shapes.check(check, github.apps[check.app])
 
 
-def _find_check(world: World, request: Request) -> Check:
-    check = world.checks.get(request.number("check_run_id"))
-    if check is None or check.repo is not request.repo(world):
-        raise Refused(404, "Not Found")
+def _find_check(github: GithubState, request: Request) -> Check:
+    check = github.checks.get(request.get_path_number("check_run_id"))
+    if check is None or check.repo is not request.repo(github):
+        raise ApiError(404, "Not Found")
     return check
 
 
-def _find_own_check(world: World, request: Request) -> Check:
-    check = _find_check(world, request)
+def _find_own_check(github: GithubState, request: Request) -> Check:
+    check = _find_check(github, request)
     if request.actor.app != check.app:
-        raise Refused(403, "Invalid app_id `0` - check run can only be modified by its creator.")
+        raise ApiError(403, "Invalid app_id `0` - check run can only be modified by its creator.")
     return check
 
 
-def _create(world: World, request: Request) -> Response:
+def _create(github: GithubState, request: Request) -> Response:
     if request.actor.app is None:
-        raise Refused(403, "You must authenticate via a GitHub App.")
+        raise ApiError(403, "You must authenticate via a GitHub App.")
     for name in ("name", "head_sha"):
-        if not request.text(name):
+        if not request.get_body_text(name):
             raise make_validation_error(name, f"{name} wasn't supplied")
     check = Check(
-        id=next(world.ids),
-        repo=request.repo(world),
+        id=next(github.ids),
+        repo=request.repo(github),
         app=request.actor.app,
-        head_sha=request.text("head_sha"),
-        name=request.text("name", limit=NAME_LIMIT),
-        started_at=world.clock.now(),
+        head_sha=request.get_body_text("head_sha"),
+        name=request.get_body_text("name", limit=NAME_LIMIT),
+        started_at=github.clock.now(),
     )
-    _write(check, request, world.clock.now())
-    world.checks[check.id] = check
-    return Response(201, _serialize(world, check))
+    _write(check, request, github.clock.now())
+    github.checks[check.id] = check
+    return Response(201, _serialize(github, check))
 
 
-def _update(world: World, request: Request) -> Response:
-    check = _find_own_check(world, request)
-    _write(check, request, world.clock.now())
+def _update(github: GithubState, request: Request) -> Response:
+    check = _find_own_check(github, request)
+    _write(check, request, github.clock.now())
     check.writes += 1
-    return Response(200, _serialize(world, check))
+    return Response(200, _serialize(github, check))
 
 
 def _write(check: Check, request: Request, now: datetime) -> None:
@@ -80,9 +80,9 @@ def _write(check: Check, request: Request, now: datetime) -> None:
     output = body.get("output")
     if output is not None:
         _write_output(check, output)
-    check.name = request.text("name", limit=NAME_LIMIT) or check.name
-    check.external_id = request.text("external_id") or check.external_id
-    check.details_url = request.text("details_url") or check.details_url
+    check.name = request.get_body_text("name", limit=NAME_LIMIT) or check.name
+    check.external_id = request.get_body_text("external_id") or check.external_id
+    check.details_url = request.get_body_text("details_url") or check.details_url
     check.actions = body.get("actions", check.actions)
     check.status = body.get("status") or check.status
     conclusion = body.get("conclusion")
@@ -118,54 +118,54 @@ def _write_output(check: Check, output: Mapping[str, Any]) -> None:
     check.annotations.extend(added)
 
 
-def _get(world: World, request: Request) -> Response:
-    return Response(200, _serialize(world, _find_check(world, request)))
+def _get(github: GithubState, request: Request) -> Response:
+    return Response(200, _serialize(github, _find_check(github, request)))
 
 
-def _list_annotations(world: World, request: Request) -> Response:
-    return paginate(request, _find_check(world, request).annotations, shapes.annotation)
+def _list_annotations(github: GithubState, request: Request) -> Response:
+    return paginate(request, _find_check(github, request).annotations, shapes.annotation)
 
 
-def _list_for_commit(world: World, request: Request) -> Response:
-    checks = world.list_checks(request.repo(world).full_name, request.parts["ref"])
+def _list_for_commit(github: GithubState, request: Request) -> Response:
+    checks = github.list_checks(request.repo(github).full_name, request.path_params["ref"])
     for name in ("check_name", "app_id"):
         if value := request.query.get(name):
             checks = [check for check in checks if str(_get_filter_value(check, name)) == value]
     checks.sort(key=lambda check: -check.id)
-    return paginate(request, checks, lambda check: _serialize(world, check), list_key="check_runs")
+    return paginate(request, checks, lambda check: _serialize(github, check), list_key="check_runs")
 
 
 def _get_filter_value(check: Check, name: str) -> object:
     return check.name if name == "check_name" else check.app
 
 
-def _set_status(world: World, request: Request) -> Response:
-    repo, sha = request.repo(world), request.parts["sha"]
-    context = request.text("context", limit=255) or "default"
-    state = request.text("state")
+def _set_status(github: GithubState, request: Request) -> Response:
+    repo, sha = request.repo(github), request.path_params["sha"]
+    context = request.get_body_text("context", limit=255) or "default"
+    state = request.get_body_text("state")
     if state not in ("error", "failure", "pending", "success"):
         raise make_validation_error("state", f"{state} is not included in the list")
     same_context = [
         status
-        for status in world.statuses
+        for status in github.statuses
         if status.repo is repo and status.sha == sha and status.context == context
     ]
     if len(same_context) >= STATUSES_PER_CONTEXT:
         raise make_validation_error(
             "base", "This SHA and context has reached the maximum number of statuses."
         )
-    status = StatusRow(
-        id=next(world.ids),
+    status = CommitStatus(
+        id=next(github.ids),
         repo=repo,
         sha=sha,
         context=context,
         state=state,
-        description=request.text("description", limit=140),
-        target_url=request.text("target_url"),
+        description=request.get_body_text("description", limit=140),
+        target_url=request.get_body_text("target_url"),
         creator=request.actor.login,
-        created_at=world.clock.now(),
+        created_at=github.clock.now(),
     )
-    world.statuses.append(status)
+    github.statuses.append(status)
     return Response(201, shapes.status(status))
 
 

@@ -1,9 +1,9 @@
 """Comments on pull requests, and reactions."""
 
 from tests.services.github import shapes
+from tests.services.github.models import ApiError, Comment
 from tests.services.github.request import Request, Response, Route, make_validation_error, paginate
-from tests.services.github.state import Comment, Refused
-from tests.services.github.world import World
+from tests.services.github.state import GithubState
 
 BODY_LIMIT = 65_536
 _READ = (("pull_requests", "read"), ("issues", "read"))
@@ -11,19 +11,19 @@ _WRITE = (("pull_requests", "write"), ("issues", "write"))
 _REACTIONS = ("+1", "-1", "laugh", "confused", "heart", "hooray", "rocket", "eyes")
 
 
-def _serialize(world: World, comment: Comment) -> object:
-    return shapes.comment(comment, world.apps.get(comment.app) if comment.app else None)
+def _serialize(github: GithubState, comment: Comment) -> object:
+    return shapes.comment(comment, github.apps.get(comment.app) if comment.app else None)
 
 
-def _find_comment(world: World, request: Request) -> Comment:
-    comment = world.comments.get(request.number("comment_id"))
-    if comment is None or comment.repo is not request.repo(world):
-        raise Refused(404, "Not Found")
+def _find_comment(github: GithubState, request: Request) -> Comment:
+    comment = github.comments.get(request.get_path_number("comment_id"))
+    if comment is None or comment.repo is not request.repo(github):
+        raise ApiError(404, "Not Found")
     return comment
 
 
 def _read_body(request: Request) -> str:
-    body = request.text("body")
+    body = request.get_body_text("body")
     if not body:
         raise make_validation_error("body", "body can't be blank")
     if len(body) > BODY_LIMIT:
@@ -33,50 +33,50 @@ def _read_body(request: Request) -> str:
     return body
 
 
-def _list(world: World, request: Request) -> Response:
-    pull = world.pull(request.repo(world), request.number("issue_number"))
-    comments = world.list_comments(pull.repo.full_name, pull.number)
-    return paginate(request, comments, lambda comment: _serialize(world, comment))
+def _list(github: GithubState, request: Request) -> Response:
+    pull = github.pull(request.repo(github), request.get_path_number("issue_number"))
+    comments = github.list_comments(pull.repo.full_name, pull.number)
+    return paginate(request, comments, lambda comment: _serialize(github, comment))
 
 
-def _create(world: World, request: Request) -> Response:
-    pull = world.pull(request.repo(world), request.number("issue_number"))
+def _create(github: GithubState, request: Request) -> Response:
+    pull = github.pull(request.repo(github), request.get_path_number("issue_number"))
     actor = request.actor
-    comment = world.add_comment(
+    comment = github.add_comment(
         pull.repo.full_name, pull.number, actor.login, _read_body(request), app=actor.app
     )
-    return Response(201, _serialize(world, comment))
+    return Response(201, _serialize(github, comment))
 
 
-def _get(world: World, request: Request) -> Response:
-    return Response(200, _serialize(world, _find_comment(world, request)))
+def _get(github: GithubState, request: Request) -> Response:
+    return Response(200, _serialize(github, _find_comment(github, request)))
 
 
-def _update(world: World, request: Request) -> Response:
-    comment = _find_comment(world, request)
+def _update(github: GithubState, request: Request) -> Response:
+    comment = _find_comment(github, request)
     if comment.author != request.actor.login and request.actor.app is not None:
-        raise Refused(403, "Resource not accessible by integration")
+        raise ApiError(403, "Resource not accessible by integration")
     comment.body = _read_body(request)
-    comment.updated_at = world.clock.now()
+    comment.updated_at = github.clock.now()
     comment.writes += 1
-    return Response(200, _serialize(world, comment))
+    return Response(200, _serialize(github, comment))
 
 
-def _delete(world: World, request: Request) -> Response:
-    del world.comments[_find_comment(world, request).id]
+def _delete(github: GithubState, request: Request) -> Response:
+    del github.comments[_find_comment(github, request).id]
     return Response(204)
 
 
-def _list_reactions(world: World, request: Request) -> Response:
-    comment = _find_comment(world, request)
-    at = world.clock.now()
+def _list_reactions(github: GithubState, request: Request) -> Response:
+    comment = _find_comment(github, request)
+    at = github.clock.now()
     numbered = list(enumerate(comment.reactions, comment.id * 10))
     return paginate(request, numbered, lambda item: shapes.reaction(item[0], *item[1], at))
 
 
-def _add_reaction(world: World, request: Request) -> Response:
-    comment = _find_comment(world, request)
-    content = request.text("content")
+def _add_reaction(github: GithubState, request: Request) -> Response:
+    comment = _find_comment(github, request)
+    content = request.get_body_text("content")
     if content not in _REACTIONS:
         raise make_validation_error("content", f"expected one of {', '.join(_REACTIONS)}")
     reaction = (request.actor.login, content)
@@ -84,7 +84,7 @@ def _add_reaction(world: World, request: Request) -> Response:
     if status == 201:
         comment.reactions.append(reaction)
     number = comment.id * 10 + comment.reactions.index(reaction)
-    return Response(status, shapes.reaction(number, *reaction, world.clock.now()))
+    return Response(status, shapes.reaction(number, *reaction, github.clock.now()))
 
 
 _COMMENT = "/repos/{owner}/{repo}/issues/comments/{comment_id}"

@@ -1,60 +1,60 @@
 """Pull requests, their changed files, and permissions of collaborators."""
 
 from tests.services.github import shapes
+from tests.services.github.models import ApiError
 from tests.services.github.request import Request, Response, Route, paginate
-from tests.services.github.state import Refused
-from tests.services.github.world import World
+from tests.services.github.state import GithubState
 
 _READ = (("pull_requests", "read"),)
 _METADATA = (("metadata", "read"),)
-_FILES_LISTED = 3000
+_MAX_LISTED_FILES = 3000
 
 
-def _list(world: World, request: Request) -> Response:
-    repo = request.repo(world)
+def _list(github: GithubState, request: Request) -> Response:
+    repo = request.repo(github)
     state = request.query.get("state", "open")
     pulls = [
-        pull for pull in world.pulls.values() if pull.repo is repo and state in (pull.state, "all")
+        pull for pull in github.pulls.values() if pull.repo is repo and state in (pull.state, "all")
     ]
     pulls.sort(key=lambda pull: -pull.number)
     return paginate(request, pulls, shapes.pull)
 
 
-def _get(world: World, request: Request) -> Response:
-    pull = world.pull(request.repo(world), request.number("pull_number"))
+def _get(github: GithubState, request: Request) -> Response:
+    pull = github.pull(request.repo(github), request.get_path_number("pull_number"))
     return Response(200, shapes.full_pull(pull))
 
 
-def _list_files(world: World, request: Request) -> Response:
-    pull = world.pull(request.repo(world), request.number("pull_number"))
-    files = pull.files[:_FILES_LISTED]
+def _list_files(github: GithubState, request: Request) -> Response:
+    pull = github.pull(request.repo(github), request.get_path_number("pull_number"))
+    files = pull.files[:_MAX_LISTED_FILES]
     return paginate(request, files, lambda path: shapes.changed_file(pull, path))
 
 
-def _list_for_commit(world: World, request: Request) -> Response:
-    repo = request.repo(world)
-    sha = request.parts["commit_sha"]
+def _list_for_commit(github: GithubState, request: Request) -> Response:
+    repo = request.repo(github)
+    sha = request.path_params["commit_sha"]
     pulls = [
         pull
-        for pull in world.pulls.values()
+        for pull in github.pulls.values()
         if pull.repo is repo and sha in (pull.sha, *pull.older_shas)
     ]
     return paginate(request, pulls, shapes.pull)
 
 
-def _get_permission(world: World, request: Request) -> Response:
-    repo = request.repo(world)
-    login = request.parts["username"]
+def _get_permission(github: GithubState, request: Request) -> Response:
+    repo = request.repo(github)
+    login = request.path_params["username"]
     role = repo.permissions.get(login, "none")
     if role == "unknown":
-        raise Refused(404, f"{login} is not a user")
-    coarse = {"maintain": "write", "triage": "read"}.get(role, role)
+        raise ApiError(404, f"{login} is not a user")
+    permission = {"maintain": "write", "triage": "read"}.get(role, role)
     user = {**shapes.user(login), "role_name": role}
-    return Response(200, {"permission": coarse, "role_name": role, "user": user})
+    return Response(200, {"permission": permission, "role_name": role, "user": user})
 
 
-def _get_repository(world: World, request: Request) -> Response:
-    return Response(200, shapes.repository(request.repo(world)))
+def _get_repository(github: GithubState, request: Request) -> Response:
+    return Response(200, shapes.repository(request.repo(github)))
 
 
 _PULLS = "/repos/{owner}/{repo}/pulls"

@@ -38,7 +38,7 @@ from foretell.store.postgres import open_store
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
 from tests.contract.store.harness import StoreHarness, new_id
-from tests.github_wire import SHA, make_app_access, make_fake_github, make_http
+from tests.github_clients import SHA, make_app_auth, make_fake_github, make_http
 from tests.services.github import FakeGithub
 
 KEY = b"k" * 32
@@ -46,7 +46,7 @@ OTHER_SHA = "b" * 40
 DENIED = Verdict("gate", "no-fridays", VerdictStatus.DENIED, denials=(Denial("not today"),))
 
 
-def target(
+def make_target(
     name: str,
     after: str = "image: v2",
     *,
@@ -55,7 +55,7 @@ def target(
     verdicts: Sequence[Verdict] = (),
 ) -> TargetState:
     """Return a target in production that changes from `image: v1` to `after`."""
-    results = (_kind(after),) if status is Status.COMPLETED else ()
+    results = (_make_result(after),) if status is Status.COMPLETED else ()
     invocation = InvocationState(
         id=InvocationId(new_id()),
         agent=AgentRef(AgentId("a"), "argo", "argo-cd"),
@@ -75,7 +75,7 @@ def target(
     )
 
 
-def _kind(after: str) -> ResultState:
+def _make_result(after: str) -> ResultState:
     before = "image: v1"
     diff = diff_texts(before + "\n", after + "\n")
     changed = before != after
@@ -93,21 +93,21 @@ def _kind(after: str) -> ResultState:
 
 
 @dataclass
-class ReporterWorld:
-    """Each call of `plan` returns a newer plan. `report` passes it to the reporter."""
+class ReporterHarness:
+    """Each call of `make_plan` returns a newer plan. `report` passes it to the reporter."""
 
     store: Store
     rows: StoreHarness
     fake: FakeGithub
     github: Github
-    style: ReporterOptions = field(default_factory=lambda: ReporterOptions(signing_key=KEY))
+    options: ReporterOptions = field(default_factory=lambda: ReporterOptions(signing_key=KEY))
     clock: ManualClock = field(default_factory=ManualClock)
 
     @property
     def reporter(self) -> GithubReporter:
-        return GithubReporter(self.store, self.github, RandomIds(), self.style)
+        return GithubReporter(self.store, self.github, RandomIds(), self.options)
 
-    def plan(
+    def make_plan(
         self,
         sha: str = SHA,
         pr: int | None = 7,
@@ -126,7 +126,7 @@ class ReporterWorld:
         deployment = Deployment(DeploymentId(new_id()), f"api-{new_id()}", name)
         self.rows = await replace(self.rows, deployment=deployment).save_inventory()
 
-    def report_of(self, plan: Plan, *targets: TargetState) -> PlanReport:
+    def make_report(self, plan: Plan, *targets: TargetState) -> PlanReport:
         """Return a report. Without targets, a computing plan has no summary."""
         rolled_up = aggregate_targets(targets)
         return PlanReport(
@@ -149,7 +149,7 @@ class ReporterWorld:
         )
 
     async def report(self, plan: Plan, *targets: TargetState) -> None:
-        await self.reporter.report(plan, self.report_of(plan, *targets))
+        await self.reporter.report(plan, self.make_report(plan, *targets))
 
     async def report_completed(self, plan: Plan, *targets: TargetState) -> Plan:
         """Report the plan as completed."""
@@ -163,28 +163,28 @@ class ReporterWorld:
             try:
                 await self.report_completed(plan, *targets)
                 return
-            except RateLimited as limited:
-                self.fake.clock.advance(limited.retry_after)  # type: ignore[attr-defined]
+            except RateLimited as error:
+                self.fake.clock.advance(error.retry_after)  # type: ignore[attr-defined]
 
     @property
-    def bodies(self) -> list[str]:
+    def comments(self) -> list[str]:
         return [comment.body for comment in self.fake.list_comments("acme/shop", 7)]
 
     def conclusions(self, sha: str = SHA) -> dict[str, str | None]:
         return {check.name: check.conclusion for check in self.fake.list_checks("acme/shop", sha)}
 
 
-def superseded(plan: Plan) -> Plan:
+def supersede(plan: Plan) -> Plan:
     return plan.fail(PlanReason.SUPERSEDED, plan.created_at)
 
 
 @asynccontextmanager
-async def open_world(database: str, *, token: str = "") -> AsyncIterator[ReporterWorld]:
+async def open_harness(database: str, *, token: str = "") -> AsyncIterator[ReporterHarness]:
     fake = make_fake_github()
     store = await open_store(database, size=4)
     rows = await StoreHarness(store).save_inventory()
     async with make_http(fake) as http:
-        access: Auth = TokenAuth(http, token) if token else make_app_access(fake, http)
-        github = Github(http, access, FakeRateLimiter(), fake.clock)
-        yield ReporterWorld(store, rows, fake, github)
+        auth: Auth = TokenAuth(http, token) if token else make_app_auth(fake, http)
+        github = Github(http, auth, FakeRateLimiter(), fake.clock)
+        yield ReporterHarness(store, rows, fake, github)
     await store.close()

@@ -13,7 +13,7 @@ from foretell.reporters.github.client import Github
 from foretell.testing.agents import FakeRateLimiter
 from tests.services.github import FakeGithub, app_key
 
-APP = Repository("acme", "shop")
+REPO = Repository("acme", "shop")
 SHA = "a" * 40
 API = "https://api.github.com"
 
@@ -34,12 +34,12 @@ def make_transport(fake: FakeGithub) -> httpx.MockTransport:
     return httpx.MockTransport(respond)
 
 
-async def at_once(_: float) -> None:
+async def skip_sleep(_: float) -> None:
     """Retry without waiting."""
 
 
 def make_http(fake: FakeGithub, address: str = API) -> HttpClient:
-    return HttpClient(address, HttpOptions(transport=make_transport(fake)), sleep=at_once)
+    return HttpClient(address, HttpOptions(transport=make_transport(fake)), sleep=skip_sleep)
 
 
 def make_fake_github(clock: Clock | None = None) -> FakeGithub:
@@ -51,7 +51,7 @@ def make_fake_github(clock: Clock | None = None) -> FakeGithub:
     return fake
 
 
-def make_app_access(fake: FakeGithub, http: HttpClient) -> AppAuth:
+def make_app_auth(fake: FakeGithub, http: HttpClient) -> AppAuth:
     return AppAuth(http, "77", app_key, fake.clock)
 
 
@@ -60,10 +60,10 @@ async def open_client(
     fake: FakeGithub, token: str = "", rate_limiter: FakeRateLimiter | None = None
 ) -> AsyncIterator[Github]:
     async with make_http(fake) as http:
-        access: Auth = TokenAuth(http, token) if token else make_app_access(fake, http)
+        auth: Auth = TokenAuth(http, token) if token else make_app_auth(fake, http)
         yield Github(
             http,
-            access,
+            auth,
             rate_limiter or FakeRateLimiter(),
             fake.clock,
             max_wait=timedelta(seconds=5),
