@@ -98,11 +98,11 @@ def _retry(action: Callable[[], Any]) -> Any:
 
 @dataclass
 class Client:
-    """Requests plans from whichever server answers, and records the responses."""
+    """Requests plans from whichever server responds, and records the responses."""
 
     processes: Processes
     ids: dict[str, str] = field(default_factory=dict)
-    refused: set[str] = field(default_factory=set)
+    rejected: set[str] = field(default_factory=set)
 
     def request_until_accepted(self, tag: str) -> None:
         """Repeat the request with the same idempotency key, as the docs recommend."""
@@ -121,7 +121,7 @@ class Client:
         if response is not None and response.is_success:
             self.ids[tag] = response.json()["id"]
         elif response is not None and response.status_code == 503:
-            self.refused.add(tag)
+            self.rejected.add(tag)
 
     def _request(self, tag: str, headers: dict[str, str]) -> httpx.Response | None:
         """Return the response, or None if the connection broke."""
@@ -197,7 +197,7 @@ def find_problems(installation: Installation, client: Client) -> list[str]:
         ),
         *(f"plan {tag} exists {count} times" for tag, count in tags.items() if count > 1),
         *(f"plan {tag} is lost" for tag, id in client.ids.items() if id not in saved),
-        *(f"plan {tag} exists after a 503" for tag in client.refused if tags[tag]),
+        *(f"plan {tag} exists after a 503" for tag in client.rejected if tags[tag]),
         *(f"{count} jobs of {step} are left ({status})" for step, status, count in jobs),
     ]
 

@@ -7,7 +7,7 @@ from foretell.store.session import make_adapters
 
 
 def dump_database(dsn: str, installation_key: bytes | None) -> str:
-    """Return every row of every table: decrypted with the key, or else as a backup has it."""
+    """Return every row of every table. Without a key, encrypted values stay encrypted."""
     adapters = make_adapters(Cipher(installation_key)) if installation_key else None
     with psycopg.connect(dsn, context=adapters) as connection:
         query = "SELECT format('%I', tablename) FROM pg_tables WHERE schemaname = 'public'"

@@ -1,4 +1,4 @@
-"""Send random valid and invalid requests to every address of the API: `python -m tests.fuzz`.
+"""Send random valid and invalid requests to every endpoint of the API: `python -m tests.fuzz`.
 
 Exits with 1 if a response is a server error or contradicts the OpenAPI description. Further
 arguments are passed to schemathesis, such as `--include-operation-id createPlan --seed 1`.

@@ -82,7 +82,7 @@ CASES = {
 
 @dataclass(frozen=True, slots=True)
 class BadRule:
-    """`message` is a part of the error, `line` its line; 0 for any line."""
+    """A rule with a substring of its expected error, and the error's line (0 for any line)."""
 
     rego: str
     message: str = ""
@@ -94,7 +94,7 @@ class BadRule:
 
 
 INVALID = {
-    "no Rego": BadRule("this is not Rego", line=2),
+    "not Rego": BadRule("this is not Rego", line=2),
     "syntax of v0": BadRule("deny[msg] { msg := input.x }", "`if` keyword", 2),
     "unsafe variable": BadRule("deny contains msg if input.x", "msg is unsafe", 2),
     "recursion": BadRule("f(x) := f(x)\ndeny contains f(1)", "recursive", 2),
@@ -251,7 +251,7 @@ class OpaContract:
         raise NotImplementedError
 
     @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-    async def test_messages_of_a_rule(self, opa: Opa, case: Case) -> None:
+    async def test_a_rule_returns_its_denials_and_warnings(self, opa: Opa, case: Case) -> None:
         rule = make_rule(case.text)
         assert not await opa.check([rule])
         other = make_rule(ALWAYS_DENY, "other")
@@ -259,8 +259,8 @@ class OpaContract:
             verdict = (await opa.evaluate(rules, INPUT))[0]
             denials = tuple(denial.message for denial in verdict.denials)
             assert (denials, verdict.warnings, verdict.message) == (case.deny, case.warn, "")
-            denied = VerdictStatus.DENIED if case.deny else VerdictStatus.PASSED
-            assert verdict.status is denied
+            expected_status = VerdictStatus.DENIED if case.deny else VerdictStatus.PASSED
+            assert verdict.status is expected_status
 
     async def test_fields_beside_the_message_are_kept(self, opa: Opa) -> None:
         fields = '"severity": 3, "ok": false, "ratio": 0.5, "at": ["a", {"b": null}]'
@@ -330,32 +330,32 @@ class OpaContract:
     ) -> None:
         assert not await opa.check([make_rule(f"package main\n{rego}\n")])
 
-    @pytest.mark.parametrize("bad", INVALID.values(), ids=INVALID)
-    async def test_an_invalid_rule_is_refused_and_never_passes(
-        self, opa: Opa, bad: BadRule
+    @pytest.mark.parametrize("bad_rule", INVALID.values(), ids=INVALID)
+    async def test_an_invalid_rule_is_rejected_and_never_passes(
+        self, opa: Opa, bad_rule: BadRule
     ) -> None:
-        with pytest.raises(InvalidRequest) as refused:
-            await opa.check([make_rule(ALWAYS_DENY, "good"), make_rule(bad.text, "bad")])
-        locations = {problem.where for problem in refused.value.problems}
+        with pytest.raises(InvalidRequest) as caught:
+            await opa.check([make_rule(ALWAYS_DENY, "good"), make_rule(bad_rule.text, "bad")])
+        locations = {problem.where for problem in caught.value.problems}
         assert all(location.startswith("policy/bad:") for location in locations)
-        assert not bad.line or f"policy/bad:{bad.line}" in locations
-        assert any(bad.message in problem.message for problem in refused.value.problems)
-        await self._check_that_only_it_fails(opa, bad)
+        assert not bad_rule.line or f"policy/bad:{bad_rule.line}" in locations
+        assert any(bad_rule.message in problem.message for problem in caught.value.problems)
+        await self._assert_only_bad_rule_fails(opa, bad_rule)
 
-    @pytest.mark.parametrize("bad", FAILING.values(), ids=FAILING)
-    async def test_a_failing_rule_never_passes(self, opa: Opa, bad: BadRule) -> None:
-        await opa.check([make_rule(bad.text)])
-        await self._check_that_only_it_fails(opa, bad)
+    @pytest.mark.parametrize("bad_rule", FAILING.values(), ids=FAILING)
+    async def test_a_failing_rule_never_passes(self, opa: Opa, bad_rule: BadRule) -> None:
+        await opa.check([make_rule(bad_rule.text)])
+        await self._assert_only_bad_rule_fails(opa, bad_rule)
 
-    @pytest.mark.parametrize("bad", EXPENSIVE.values(), ids=EXPENSIVE)
-    async def test_an_expensive_rule_is_stopped(self, opa: Opa, bad: BadRule) -> None:
-        await opa.check([make_rule(bad.text)])
-        await self._check_that_only_it_fails(opa, bad)
+    @pytest.mark.parametrize("bad_rule", EXPENSIVE.values(), ids=EXPENSIVE)
+    async def test_an_expensive_rule_is_stopped(self, opa: Opa, bad_rule: BadRule) -> None:
+        await opa.check([make_rule(bad_rule.text)])
+        await self._assert_only_bad_rule_fails(opa, bad_rule)
 
-    async def _check_that_only_it_fails(self, opa: Opa, bad: BadRule) -> None:
+    async def _assert_only_bad_rule_fails(self, opa: Opa, bad_rule: BadRule) -> None:
         rules = [
             make_rule(ALWAYS_DENY, "a"),
-            make_rule(bad.text, "bad"),
+            make_rule(bad_rule.text, "bad"),
             make_rule(ALWAYS_DENY + "\n", "b"),
         ]
         before, verdict, after = await opa.evaluate(rules, INPUT)
@@ -364,5 +364,5 @@ class OpaContract:
         assert verdict.status is VerdictStatus.ERRORED
         assert verdict.blocks
         assert 0 < len(verdict.message) < 2_000
-        assert bad.message in verdict.message
-        assert not bad.line or f"line {bad.line}" in verdict.message
+        assert bad_rule.message in verdict.message
+        assert not bad_rule.line or f"line {bad_rule.line}" in verdict.message

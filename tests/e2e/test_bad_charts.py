@@ -27,7 +27,7 @@ from tests.e2e.program import (
 )
 
 ENCODED = base64.b64encode(CANARY.encode()).decode()
-WRONG = {
+EXPECTED_ERRORS = {
     "broken": "missing value for if",
     "endless": "2 s",
     "failing": "wrong password",
@@ -65,56 +65,56 @@ def shared_installation() -> Iterator[Installation]:
 
 
 @pytest.fixture(scope="module")
-def planned(shared_installation: Installation) -> dict[str, Any]:
+def plan(shared_installation: Installation) -> dict[str, Any]:
     (server,) = shared_installation.servers
     return follow_plan(server, request_plan(server)["id"])
 
 
 @pytest.fixture(scope="module")
-def reasons(planned: dict[str, Any]) -> dict[str, tuple[str, str]]:
+def statuses(plan: dict[str, Any]) -> dict[str, tuple[str, str]]:
     """Return each target's status and message by its resource."""
     return {
         target["resourceIdentifier"]: (
             target["status"],
             " ".join(str(agent["message"] or "") for agent in target["agents"]),
         )
-        for target in planned["targets"]
+        for target in plan["targets"]
     }
 
 
-def test_an_invalid_target_does_not_affect_the_others(reasons: dict[str, tuple[str, str]]) -> None:
-    good = {name for name, (status, _) in reasons.items() if status == "completed"}
-    assert good == {"fine", "leaky"}
+def test_an_invalid_target_does_not_affect_the_others(statuses: dict[str, tuple[str, str]]) -> None:
+    completed = {name for name, (status, _) in statuses.items() if status == "completed"}
+    assert completed == {"fine", "leaky"}
 
 
-@pytest.mark.parametrize(("name", "reason"), WRONG.items())
+@pytest.mark.parametrize(("name", "reason"), EXPECTED_ERRORS.items())
 def test_each_target_has_its_own_error(
-    reasons: dict[str, tuple[str, str]], name: str, reason: str
+    statuses: dict[str, tuple[str, str]], name: str, reason: str
 ) -> None:
-    status, message = reasons[name]
+    status, message = statuses[name]
     assert status == "errored"
     assert message.strip()
     assert reason in message
 
 
 def test_the_secret_is_in_no_output_log_or_row(
-    shared_installation: Installation, planned: dict[str, Any]
+    shared_installation: Installation, plan: dict[str, Any]
 ) -> None:
     (server,) = shared_installation.servers
     with server.client() as client:
-        answers = [client.get(f"{PLAN}/{planned['id']}").text]
+        bodies = [client.get(f"{PLAN}/{plan['id']}").text]
         results = {
             change["resultId"]
-            for target in planned["targets"]
+            for target in plan["targets"]
             if target["diff"]
             for change in target["diff"]["resources"]
         }
-        answers += [client.get(f"{PLAN}/{planned['id']}/results/{id}").text for id in results]
+        bodies += [client.get(f"{PLAN}/{plan['id']}/results/{id}").text for id in results]
     assert len(results) > 1
     key = (shared_installation.data_folder / "secret.key").read_bytes().strip()
     database = dump_database(shared_installation.dsn(), key)
-    everything = [*answers, server.log.read_text(), server.output, database]
-    assert "postgresql://web:" in answers[0]
-    for place, text in enumerate(everything):
-        assert CANARY not in text, place
-        assert ENCODED not in text, place
+    outputs = [*bodies, server.log.read_text(), server.output, database]
+    assert "postgresql://web:" in bodies[0]
+    for index, text in enumerate(outputs):
+        assert CANARY not in text, index
+        assert ENCODED not in text, index

@@ -30,8 +30,8 @@ def usual_umask() -> Iterator[None]:
     os.umask(previous)
 
 
-def open_files(folder: Path) -> list[Path]:
-    """Return what others can read, write or enter."""
+def list_exposed_paths(folder: Path) -> list[Path]:
+    """Return the paths that other users can read, write or enter."""
     paths = [folder, *folder.rglob("*")]
     return [path for path in paths if not path.is_symlink() and path.stat().st_mode & 0o077]
 
@@ -49,13 +49,13 @@ def test_the_cache_of_a_local_plan_is_private(installation: Installation, tmp_pa
     )
     assert process.returncode in (0, 2), process.stderr
     assert list(cache.glob("checkouts/trees/*/*")), "the plan used the cache"
-    assert open_files(cache) == []
+    assert list_exposed_paths(cache) == []
 
 
-def test_a_server_closes_an_existing_cache_folder(
+def test_a_server_makes_an_existing_cache_folder_private(
     installation: Installation, tmp_path: Path
 ) -> None:
     cache = tmp_path / "cache"
     cache.mkdir()
     installation.serve(FORETELL_CACHE_DIR=str(cache))
-    assert open_files(cache) == []
+    assert list_exposed_paths(cache) == []

@@ -41,17 +41,17 @@ def test_two_servers_share_one_folder_and_the_last_one_stops_the_database(
 
 def test_the_next_server_completes_a_plan_after_sigterm(installation: Installation) -> None:
     server = installation.serve(FORETELL_WORKER_CONCURRENCY="2")
-    # One round of each target takes far longer than the grace of a server that ends.
+    # Planning all targets takes much longer than the server's grace period.
     put_inventory(server, make_inventory(delay=3, targets=12))
     plan = request_plan(server)
     wait_for_first_target(server, plan["id"])
     postmaster = installation.read_postmaster_pid()
     assert server.terminate() == 0
     wait_for_exit(postmaster)
-    again = installation.serve()
-    ended = follow_plan(again, plan["id"])
-    assert list_statuses(ended) == ["completed"] * 12
-    assert again.terminate() == 0
+    next_server = installation.serve()
+    completed = follow_plan(next_server, plan["id"])
+    assert list_statuses(completed) == ["completed"] * 12
+    assert next_server.terminate() == 0
 
 
 def test_the_next_server_completes_a_plan_after_sigkill(installation: Installation) -> None:
@@ -62,11 +62,11 @@ def test_the_next_server_completes_a_plan_after_sigkill(installation: Installati
     postmaster = installation.read_postmaster_pid()
     server.kill()
     wait_for_exit(postmaster)
-    again = installation.serve()
-    ended = follow_plan(again, plan["id"])
-    assert list_statuses(ended) == ["completed"] * 20
+    next_server = installation.serve()
+    completed = follow_plan(next_server, plan["id"])
+    assert list_statuses(completed) == ["completed"] * 20
     postmaster = installation.read_postmaster_pid()
-    assert again.terminate() == 0
+    assert next_server.terminate() == 0
     wait_for_exit(postmaster)
 
 
@@ -80,8 +80,8 @@ def test_a_plan_survives_the_loss_of_all_connections(installation: Installation)
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
             "WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'"
         )
-    ended = follow_plan(server, plan["id"])
-    assert list_statuses(ended) == ["completed"] * 20
+    completed = follow_plan(server, plan["id"])
+    assert list_statuses(completed) == ["completed"] * 20
     assert server.terminate() == 0
 
 
@@ -93,32 +93,32 @@ def test_a_killed_database_is_restarted_and_the_plan_completes(installation: Ins
     postmaster = installation.read_postmaster_pid()
     os.kill(postmaster, signal.SIGKILL)
     wait_for_exit(postmaster)
-    ended = follow_plan(server, plan["id"])
-    assert list_statuses(ended) == ["completed"] * 20
+    completed = follow_plan(server, plan["id"])
+    assert list_statuses(completed) == ["completed"] * 20
     assert list_statuses(request_plan(server, "v3", wait=30)) == ["completed"] * 20
     assert server.terminate() == 0
 
 
-def test_sigterm_ends_a_plan_on_the_command_line_for_good(
+def test_sigterm_stops_a_local_plan_permanently(
     installation: Installation, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Pipelines end their jobs by SIGTERM; whoever does wants nothing to run on, here or later."""
+    """Pipelines cancel jobs with SIGTERM. The plan must not continue, now or in the next run."""
     monkeypatch.chdir(tmp_path)
-    installation.data_folder.chmod(0o711)  # open to the account that the database runs as
+    installation.data_folder.chmod(0o711)  # the database's account needs access
     author = ("-c", "user.name=t", "-c", "user.email=t@example.test")
     for command in (["init", "--quiet"], ["commit", "--quiet", "--allow-empty", "-m", "first"]):
         subprocess.run(["git", *author, *command], check=True)
-    slow = make_inventory()
-    slow["jobAgents"][0]["config"]["delay"] = "{{ 0 if resource.name == 'place-0' else 600 }}"
-    Path("inventory.yaml").write_text(json.dumps(slow))
-    with installation.start("plan", "--local") as planning:
-        assert planning.stderr is not None
-        assert any(line == "Web: 1 of 4 targets\n" for line in planning.stderr)
-        planning.terminate()
-        assert planning.wait(TIMEOUT / 3) == 128 + signal.SIGTERM
+    inventory = make_inventory()
+    inventory["jobAgents"][0]["config"]["delay"] = "{{ 0 if resource.name == 'place-0' else 600 }}"
+    Path("inventory.yaml").write_text(json.dumps(inventory))
+    with installation.start("plan", "--local") as process:
+        assert process.stderr is not None
+        assert any(line == "Web: 1 of 4 targets\n" for line in process.stderr)
+        process.terminate()
+        assert process.wait(TIMEOUT / 3) == 128 + signal.SIGTERM
     Path("inventory.yaml").write_text(json.dumps(make_inventory()))
-    again = installation.run("plan", "--local")
-    assert again.returncode == 0, again.stderr
+    result = installation.run("plan", "--local")
+    assert result.returncode == 0, result.stderr
 
 
 def test_a_killed_server_leaves_no_programs_and_no_temporary_files(

@@ -63,8 +63,8 @@ deployments:
 
 
 @contextmanager
-def service(name: str) -> Iterator[tuple[str, dict[str, str]]]:
-    """Start a stand-in on a free port; give its address and the settings that it prints."""
+def run_service(name: str) -> Iterator[tuple[str, dict[str, str]]]:
+    """Start a stand-in on a free port, and yield its address and the settings that it prints."""
     command = [sys.executable, "-m", "tests.services", name, "--port", "0"]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
         try:
@@ -103,7 +103,7 @@ def plan_target(installation: Installation, *options: str, **settings: str) -> d
 def test_a_local_plan_shows_the_changes_of_the_stand_in(
     name: str, inventory: str, changes: int, installation: Installation, repository: Path
 ) -> None:
-    with service(name) as (address, settings):
+    with run_service(name) as (address, settings):
         (repository / "inventory.yaml").write_text(inventory.replace("ADDRESS", address))
         target = plan_target(installation, "--local", "--tag", "v2", **settings)
     assert [change["action"] for change in target["diff"]["resources"]] == ["modify"] * changes
@@ -112,13 +112,13 @@ def test_a_local_plan_shows_the_changes_of_the_stand_in(
 def test_argo_cd_plans_a_commit_without_an_inventory(
     installation: Installation, repository: Path
 ) -> None:
-    with service("argo-cd") as (address, settings):
+    with run_service("argo-cd") as (address, settings):
         options = ["--argocd", address, "--repo", "acme/shop", "--sha", "1" * 40]
         assert plan_target(installation, *options, **settings)["hasChanges"]
 
 
 def test_github_has_an_open_pull_request() -> None:
-    with service("github") as (address, settings):
+    with run_service("github") as (address, settings):
         assert settings["FORETELL_GITHUB_API_URL"] == address
         headers = {"Authorization": f"Bearer {settings['FORETELL_GITHUB_TOKEN']}"}
         pull_request = httpx.get(f"{address}/repos/acme/shop/pulls/1", headers=headers).json()

@@ -13,7 +13,7 @@ WORKER_CONNECTIONS = 3
 """The size of the pool of a worker that runs one step at a time."""
 
 
-async def test_the_api_answers_while_the_worker_uses_all_its_connections(
+async def test_the_api_responds_while_the_worker_uses_all_its_connections(
     new_database: str, tmp_path: Path
 ) -> None:
     settings = Settings(

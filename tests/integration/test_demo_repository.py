@@ -22,13 +22,13 @@ async def test_the_example_has_the_same_commits_everywhere(tmp_path: Path) -> No
 async def test_both_releases_have_the_same_nine_resources(tmp_path: Path) -> None:
     repository = await make_repository(tmp_path / "shop")
     checkouts = Checkouts(tmp_path / "cache")
-    rendered = []
+    inventories = []
     for tag, commit in ((BASE_TAG, repository.base), (HEAD_TAG, repository.head)):
         assert await checkouts.resolve(repository.path, tag) == commit
         folder = await checkouts.check_out(repository.path, commit)
-        rendered.append(load_inventory([folder / "inventory.yaml"]).inventory)
-    assert rendered[0] == rendered[1]
-    assert (len(rendered[0].environments), len(rendered[0].resources)) == (3, 9)
+        inventories.append(load_inventory([folder / "inventory.yaml"]).inventory)
+    assert inventories[0] == inventories[1]
+    assert (len(inventories[0].environments), len(inventories[0].resources)) == (3, 9)
 
 
 async def test_the_servers_inventory_names_the_repository(tmp_path: Path) -> None:
@@ -46,9 +46,9 @@ def test_the_next_commands_contain_the_token_only_if_it_is_new() -> None:
     assert "export FORETELL_TOKEN=ft_1\n" in format_next_steps(
         "http://x", "ft_1", Path("inventory.yaml")
     )
-    later = format_next_steps("http://x", None, Path("inventory.yaml"))
-    assert "the first start" in later
-    assert "token create" in later
+    without_token = format_next_steps("http://x", None, Path("inventory.yaml"))
+    assert "the first start" in without_token
+    assert "token create" in without_token
 
 
 async def test_the_demo_does_not_use_an_old_helm(

@@ -1,4 +1,4 @@
-"""A server on a machine whose clock is wrong: the time of the database counts."""
+"""A server uses the database's time, even if its own clock is wrong."""
 
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime, timedelta
@@ -22,7 +22,7 @@ HOUR = timedelta(hours=1)
 
 
 def shift_time(dsn: str, by: timedelta) -> None:
-    """Let all new connections to the database see another time."""
+    """Shift the database's clock for all new connections."""
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute("CREATE SCHEMA shifted")
         for name in ("now", "clock_timestamp"):
@@ -46,14 +46,14 @@ async def backend(
         yield backend
 
 
-def database_time(backend: Backend) -> datetime:
+def read_database_time(backend: Backend) -> datetime:
     with psycopg.connect(backend.dsn) as connection:
         (time,) = connection.execute("SELECT clock_timestamp()").fetchone() or (None,)
     assert isinstance(time, datetime)
     return time.astimezone(UTC)
 
 
-async def test_a_sweep_leaves_the_plans_of_others_alone(backend: Backend) -> None:
+async def test_a_sweep_does_not_fail_a_new_plan(backend: Backend) -> None:
     ids = RandomIds()
     workspace = Workspace(WorkspaceId(ids.new()), "shop", "Shop")
     deployment = Deployment(DeploymentId(ids.new()), "web", "Web")
@@ -61,7 +61,7 @@ async def test_a_sweep_leaves_the_plans_of_others_alone(backend: Backend) -> Non
         await tx.put_workspace(workspace)
         await tx.put_items(workspace.id, [deployment])
     plan = await backend.tasks.submit(Submission(workspace.id, deployment.id, PlanRequest("v2")))
-    assert abs(plan.created_at - database_time(backend)) < HOUR / 2
+    assert abs(plan.created_at - read_database_time(backend)) < HOUR / 2
     await backend.tasks.sweep()
     async with backend.store.begin() as tx:
         swept = await tx.get_plan(plan.id)
@@ -70,13 +70,13 @@ async def test_a_sweep_leaves_the_plans_of_others_alone(backend: Backend) -> Non
 
 
 async def test_tokens_expire_by_the_time_of_the_database(backend: Backend) -> None:
-    now = database_time(backend)
+    now = read_database_time(backend)
     ids = RandomIds()
     statuses = []
     async with serve_api(backend) as address, httpx.AsyncClient(base_url=address) as client:
         for expires_at in (now + HOUR, now - HOUR):
             grant = Grant("ci", Role.ADMIN, None, expires_at)
-            text, _ = await create_token(backend.store, backend.clock, ids, grant)
-            answer = await client.get("/metrics", headers={"Authorization": f"Bearer {text}"})
-            statuses.append(answer.status_code)
+            token, _ = await create_token(backend.store, backend.clock, ids, grant)
+            response = await client.get("/metrics", headers={"Authorization": f"Bearer {token}"})
+            statuses.append(response.status_code)
     assert statuses == [200, 401]

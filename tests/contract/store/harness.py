@@ -1,4 +1,4 @@
-"""A small inventory, and plans with it, for the store's contract."""
+"""Test data and fixtures for the store's contract."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -7,8 +7,7 @@ from uuid import uuid4
 
 import pytest
 
-from foretell.domain.context import AgentRef, DispatchContext, Source, Version
-from foretell.domain.context import SideBuilder as FreezingScope
+from foretell.domain.context import AgentRef, DispatchContext, SideBuilder, Source, Version
 from foretell.domain.inventory import (
     AgentSpec,
     Deployment,
@@ -38,23 +37,35 @@ from foretell.domain.result import (
     Phase,
     PolicySides,
     ResourceChange,
-    Status,
 )
 from foretell.domain.target import Target
 from foretell.ports import Job, PlannedInvocation, PlannedTarget, Step, Store, Workspace
 
 NOW = datetime(2026, 5, 4, 12, 30, 0, 123456, tzinfo=UTC)
 MINUTE = timedelta(minutes=1)
-ODD = "a\x00b\ud800c\ue000d\ue0000041\u2028e\\u0000 é 😀"
-"""Text that a database has a reason to refuse, and a store may not."""
-ODD_JSON = {
-    ODD: [ODD, None, True, 2**70, -(2**63), 1e300, 1e22, 0.1, -0.5, {}, [], "\ue000n1"],
+UNUSUAL_TEXT = "a\x00b\ud800c\ue000d\ue0000041\u2028e\\u0000 é 😀"
+"""Text that a database might reject, but that a store must preserve."""
+UNUSUAL_JSON = {
+    UNUSUAL_TEXT: [
+        UNUSUAL_TEXT,
+        None,
+        True,
+        2**70,
+        -(2**63),
+        1e300,
+        1e22,
+        0.1,
+        -0.5,
+        {},
+        [],
+        "\ue000n1",
+    ],
     "z": 1,
     "a": {"nested": {"deeply": [1, 2.0, "3"]}},
 }
 
 QueueReader = Callable[[], Awaitable[Mapping[tuple[Step, str], timedelta]]]
-"""The jobs that wait, each with the time it waits from now on, at the committed state."""
+"""Returns the committed jobs in the queue, each with its remaining delay."""
 
 
 def new_id() -> str:
@@ -63,7 +74,7 @@ def new_id() -> str:
 
 @dataclass(frozen=True)
 class StoreHarness:
-    """A workspace with one deployment, two environments, two resources, and a store with them."""
+    """A store, and a workspace with one deployment, two environments and two resources."""
 
     store: Store
     workspace: Workspace = field(
@@ -111,53 +122,55 @@ class StoreHarness:
             expires_at=at + 60 * MINUTE,
         )
 
-    async def computing(self, *, pr: int | None = None, at: datetime = NOW) -> Plan:
-        """Return a plan that isn't fanned out yet."""
+    async def insert_plan(self, *, pr: int | None = None, at: datetime = NOW) -> Plan:
+        """Save and return a plan that isn't fanned out yet."""
         plan = self.make_plan(pr=pr, at=at)
         async with self.store.begin() as tx:
             await tx.insert_plan(plan)
         return plan
 
-    def invocation(self, plan: Plan, target: Target, *, type: str = "argo-cd") -> PlannedInvocation:
+    def make_invocation(
+        self, plan: Plan, target: Target, *, type: str = "argo-cd"
+    ) -> PlannedInvocation:
         id = InvocationId(new_id())
-        scope = FreezingScope(self.deployment, lambda *_: True, Source("repo", "sha"))
-        side = scope.build_side(target, self.agent, Version("v2", config={"image": ODD}))
+        builder = SideBuilder(self.deployment, lambda *_: True, Source("repo", "sha"))
+        side = builder.build_side(target, self.agent, Version("v2", config={"image": UNUSUAL_TEXT}))
         agent = AgentRef(self.agent.id, type, type)
         context = DispatchContext(id, plan.id, plan.workspace_id, agent, side, None)
         return PlannedInvocation(id, agent, 5 * MINUTE, context)
 
-    def planned(self, plan: Plan, *, agents: int = 1) -> tuple[PlannedTarget, ...]:
-        """Return four targets in random order."""
+    def make_targets(self, plan: Plan, *, agents: int = 1) -> tuple[PlannedTarget, ...]:
+        """Return four unsorted targets."""
         targets = [Target(e, r) for e in self.environments for r in self.resources]
         return tuple(
             PlannedTarget(
                 TargetId(new_id()),
                 target,
-                tuple(self.invocation(plan, target, type=f"agent-{n}") for n in range(agents)),
+                tuple(self.make_invocation(plan, target, type=f"agent-{n}") for n in range(agents)),
             )
             for target in targets
         )
 
-    async def fanned_out(
+    async def fan_out(
         self, *, pr: int | None = None, agents: int = 1
     ) -> tuple[Plan, tuple[InvocationId, ...]]:
-        """Return a plan with its targets, and the ids of its invocations."""
-        plan = await self.computing(pr=pr)
-        targets = self.planned(plan, agents=agents)
+        """Save a plan with its targets and jobs. Return the plan and its invocation ids."""
+        plan = await self.insert_plan(pr=pr)
+        targets = self.make_targets(plan, agents=agents)
         ids = tuple(i.id for target in targets for i in target.invocations)
         async with self.store.begin() as tx:
             await tx.insert_targets(plan, targets, NOW)
             await tx.enqueue([Job(Step.INVOKE, id) for id in ids])
         return plan, ids
 
-    async def answer(self, id: InvocationId, outcome: Done, *, settled: bool = True) -> bool:
+    async def save_results(self, id: InvocationId, outcome: Done, *, settled: bool = True) -> bool:
         async with self.store.begin() as tx:
             invocation = await tx.start_attempt(id, NOW)
             return invocation is not None and await tx.save_done(
                 invocation.id, outcome, NOW, settled=settled
             )
 
-    async def plan(self, plan_id: PlanId) -> Plan:
+    async def get_plan(self, plan_id: PlanId) -> Plan:
         async with self.store.begin() as tx:
             plan = await tx.get_plan(plan_id)
         assert plan is not None
@@ -170,32 +183,36 @@ CHANGE = ResourceChange(
     action=Action.MODIFY,
     namespace="shop",
     api_version="apps/v1",
-    before=f"before {ODD}",
+    before=f"before {UNUSUAL_TEXT}",
     after="after",
     diff="-a\n+b\n",
     additions=1,
     deletions=1,
-    tags=("renamed to X", ODD),
+    tags=("renamed to X", UNUSUAL_TEXT),
     result_kind="manifest",
 )
 MANIFEST = KindResult(
     kind=Kind("manifest"),
-    current=f"old\n{ODD}",
+    current=f"old\n{UNUSUAL_TEXT}",
     proposed="new\n",
     has_changes=True,
     content_hash="h1:00",
     plan_key_id="k1",
-    diff=f"-{ODD}\n+new\n",
+    diff=f"-{UNUSUAL_TEXT}\n+new\n",
     additions=1,
     deletions=2,
     resources=(CHANGE,),
     suppressed=3,
-    policy=PolicySides(None, ODD_JSON),
+    policy=PolicySides(None, UNUSUAL_JSON),
 )
-HASHED = KindResult(Kind("cr"), "", "", None)
-PLAIN = KindResult(Kind("plan"), "same", "same", False, diff="")
-DONE = Done((MANIFEST, HASHED, PLAIN), message=ODD, phases=(Phase("render", 1.25), Phase("x", 0.1)))
-SMALL = Done((PLAIN,))
+UNKNOWN_RESULT = KindResult(Kind("cr"), "", "", None)
+UNCHANGED_RESULT = KindResult(Kind("plan"), "same", "same", False, diff="")
+DONE = Done(
+    (MANIFEST, UNKNOWN_RESULT, UNCHANGED_RESULT),
+    message=UNUSUAL_TEXT,
+    phases=(Phase("render", 1.25), Phase("x", 0.1)),
+)
+UNCHANGED = Done((UNCHANGED_RESULT,))
 POLICY = Policy(
     id=new_id(),
     name="replicas",
@@ -203,7 +220,6 @@ POLICY = Policy(
     overrides_role="admin",
     overrides_count=2,
 )
-OPEN = (Status.COMPUTING,)
 
 
 class StoreTests:
@@ -211,11 +227,11 @@ class StoreTests:
 
     @pytest.fixture
     def store(self) -> Store:
-        raise NotImplementedError("override: a store on an empty, migrated database")
+        raise NotImplementedError("override this to return a store on an empty, migrated database")
 
     @pytest.fixture
     def read_queue(self) -> QueueReader:
-        raise NotImplementedError("override: reads the jobs that wait in that database")
+        raise NotImplementedError("override this to return a reader of the store's queue")
 
     @pytest.fixture
     async def harness(self, store: Store) -> StoreHarness:

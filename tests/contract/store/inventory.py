@@ -23,9 +23,9 @@ from foretell.ports import InventoryKind, Workspace
 from tests.contract.store.harness import (
     MINUTE,
     NOW,
-    ODD,
-    ODD_JSON,
     POLICY,
+    UNUSUAL_JSON,
+    UNUSUAL_TEXT,
     StoreHarness,
     StoreTests,
     new_id,
@@ -34,28 +34,39 @@ from tests.contract.store.harness import (
 DEPLOYMENT = Deployment(
     id=DeploymentId(new_id()),
     slug="Shop",
-    name=ODD,
-    resource_selector=ODD,
+    name=UNUSUAL_TEXT,
+    resource_selector=UNUSUAL_TEXT,
     job_agent_selector="true",
-    job_agent_config=ODD_JSON,
+    job_agent_config=UNUSUAL_JSON,
     variables=(
         Variable("plain", default=None, has_default=True),
-        Variable(ODD, (VariableValue(ODD_JSON, ODD, -3), VariableValue([1, None]))),
+        Variable(
+            UNUSUAL_TEXT, (VariableValue(UNUSUAL_JSON, UNUSUAL_TEXT, -3), VariableValue([1, None]))
+        ),
     ),
-    metadata=ODD_JSON,
+    metadata=UNUSUAL_JSON,
     plan=PlanSettings(
         enabled=False,
         timeout=timedelta(days=2, microseconds=7),
-        compare=CompareSettings((IgnoreEntry(("/a",), (ODD,), (".a",), name=ODD),), (ODD,)),
+        compare=CompareSettings(
+            (IgnoreEntry(("/a",), (UNUSUAL_TEXT,), (".a",), name=UNUSUAL_TEXT),), (UNUSUAL_TEXT,)
+        ),
     ),
 )
 RESOURCE = Resource(
-    ResourceId(new_id()), f"Z{ODD}", ODD, "Cluster", "v1", ODD_JSON, {"a": "b"}, {"x": None}
+    ResourceId(new_id()),
+    f"Z{UNUSUAL_TEXT}",
+    UNUSUAL_TEXT,
+    "Cluster",
+    "v1",
+    UNUSUAL_JSON,
+    {"a": "b"},
+    {"x": None},
 )
 
 
 class InventoryTests(StoreTests):
-    async def test_an_inventory_is_stored_in_its_order(self, harness: StoreHarness) -> None:
+    async def test_an_inventory_is_returned_sorted(self, harness: StoreHarness) -> None:
         policy = replace(POLICY, id=new_id())
         async with harness.store.begin() as tx:
             await tx.put_items(harness.workspace.id, [RESOURCE, policy, DEPLOYMENT])
@@ -75,10 +86,10 @@ class InventoryTests(StoreTests):
             assert (await tx.get_inventory(harness.workspace.id)).deployments == (moved,)
 
     async def test_names_are_unique_in_a_workspace(self, harness: StoreHarness) -> None:
-        twin = Environment(EnvironmentId(new_id()), harness.environments[0].name)
+        duplicate = Environment(EnvironmentId(new_id()), harness.environments[0].name)
         with pytest.raises(Conflict):
             async with harness.store.begin() as tx:
-                await tx.put_items(harness.workspace.id, [twin])
+                await tx.put_items(harness.workspace.id, [duplicate])
 
     async def test_two_items_can_swap_their_names(self, harness: StoreHarness) -> None:
         first, second = harness.environments
@@ -129,7 +140,7 @@ class InventoryTests(StoreTests):
         assert inventory == Inventory(environments=(harness.environments[1],))
 
     async def test_workspaces_are_found_and_listed_by_slug(self, harness: StoreHarness) -> None:
-        first = Workspace(WorkspaceId(new_id()), "A", ODD)
+        first = Workspace(WorkspaceId(new_id()), "A", UNUSUAL_TEXT)
         async with harness.store.begin() as tx:
             await tx.put_workspace(first)
             assert await tx.list_workspaces() == [first, harness.workspace]
@@ -142,7 +153,7 @@ class InventoryTests(StoreTests):
             async with harness.store.begin() as tx:
                 await tx.put_workspace(Workspace(WorkspaceId(new_id()), "B", ""))
 
-    async def test_an_item_in_an_unknown_workspace_is_refused(self, harness: StoreHarness) -> None:
+    async def test_an_item_in_an_unknown_workspace_is_rejected(self, harness: StoreHarness) -> None:
         with pytest.raises(NotFound):
             async with harness.store.begin() as tx:
                 await tx.put_items(WorkspaceId(new_id()), [DEPLOYMENT])
@@ -162,12 +173,12 @@ class InventoryTests(StoreTests):
             assert list(await tx.list_policies(other.workspace.id)) == []
 
     async def test_an_older_record_never_replaces_a_newer_one(self, harness: StoreHarness) -> None:
-        plan = await harness.computing()
-        place = (harness.deployment.id, harness.environments[0].id, harness.resources[0].id)
-        new, old = Deployed(Version("v2")), Deployed(Version("v1"), {}, ODD)
+        plan = await harness.insert_plan()
+        target_ids = (harness.deployment.id, harness.environments[0].id, harness.resources[0].id)
+        new, old = Deployed(Version("v2")), Deployed(Version("v1"), {}, UNUSUAL_TEXT)
         async with harness.store.begin() as tx:
-            await tx.record_deployed(*place, old, NOW - MINUTE)
-            await tx.record_deployed(*place, new, NOW)
-            await tx.record_deployed(*place, old, NOW - MINUTE)
+            await tx.record_deployed(*target_ids, old, NOW - MINUTE)
+            await tx.record_deployed(*target_ids, new, NOW)
+            await tx.record_deployed(*target_ids, old, NOW - MINUTE)
             inputs = await tx.get_plan_inputs(plan)
-        assert inputs.deployed == {place[1:]: new}
+        assert inputs.deployed == {target_ids[1:]: new}

@@ -16,24 +16,24 @@ from tests.contract.store.harness import (
     DONE,
     MINUTE,
     NOW,
-    ODD,
-    ODD_JSON,
     POLICY,
-    SMALL,
+    UNCHANGED,
+    UNUSUAL_JSON,
+    UNUSUAL_TEXT,
     StoreHarness,
     StoreTests,
     new_id,
 )
 
-TIMEOUT = FinalStatus(Status.ERRORED, "timeout", ODD)
+TIMED_OUT = FinalStatus(Status.ERRORED, "timeout", UNUSUAL_TEXT)
 VERDICTS = (
-    Verdict("p", "a", VerdictStatus.PASSED, warnings=(ODD,)),
+    Verdict("p", "a", VerdictStatus.PASSED, warnings=(UNUSUAL_TEXT,)),
     Verdict(
         "p",
         "b",
         VerdictStatus.DENIED,
         False,
-        (Denial(ODD, ODD_JSON),),
+        (Denial(UNUSUAL_TEXT, UNUSUAL_JSON),),
         terms=OverrideRequirement("admin", 2),
     ),
     Verdict("q", "a", VerdictStatus.ERRORED, message="too slow"),
@@ -44,8 +44,8 @@ class InvocationTests(StoreTests):
     async def test_an_invocation_has_the_context_that_was_saved(
         self, harness: StoreHarness
     ) -> None:
-        plan = await harness.computing()
-        targets = harness.planned(plan)
+        plan = await harness.insert_plan()
+        targets = harness.make_targets(plan)
         planned = targets[0].invocations[0]
         async with harness.store.begin() as tx:
             await tx.insert_targets(plan, targets, NOW)
@@ -62,19 +62,19 @@ class InvocationTests(StoreTests):
         assert (attempt.started_at, attempt.attempts, attempt.state) == (NOW, 1, None)
 
     async def test_targets_are_saved_once(self, harness: StoreHarness) -> None:
-        plan, _ = await harness.fanned_out()
+        plan, _ = await harness.fan_out()
         with pytest.raises(IllegalTransition):
             async with harness.store.begin() as tx:
-                await tx.insert_targets(plan, harness.planned(plan), NOW)
-        assert (await harness.plan(plan.id)).fanned_out_at == NOW
+                await tx.insert_targets(plan, harness.make_targets(plan), NOW)
+        assert (await harness.get_plan(plan.id)).fanned_out_at == NOW
 
     async def test_the_start_time_is_that_of_the_first_attempt(self, harness: StoreHarness) -> None:
-        _, (id, *_) = await harness.fanned_out()
+        _, (id, *_) = await harness.fan_out()
         async with harness.store.begin() as tx:
             await tx.start_attempt(id, NOW)
-            again = await tx.start_attempt(id, NOW + MINUTE)
-        assert again is not None
-        assert (again.started_at, again.attempts) == (NOW, 2)
+            second_attempt = await tx.start_attempt(id, NOW + MINUTE)
+        assert second_attempt is not None
+        assert (second_attempt.started_at, second_attempt.attempts) == (NOW, 2)
 
     async def test_a_deleted_invocation_is_none(self, harness: StoreHarness) -> None:
         async with harness.store.begin() as tx:
@@ -84,20 +84,25 @@ class InvocationTests(StoreTests):
     async def test_state_and_message_are_returned_at_the_next_attempt(
         self, harness: StoreHarness
     ) -> None:
-        _, (id, other, *_) = await harness.fanned_out()
+        _, (id, other, *_) = await harness.fan_out()
         async with harness.store.begin() as tx:
-            assert await tx.save_pending(id, Pending(ODD_JSON, timedelta(seconds=1), ODD))
+            assert await tx.save_pending(
+                id, Pending(UNUSUAL_JSON, timedelta(seconds=1), UNUSUAL_TEXT)
+            )
             assert await tx.save_message(other, "locked")
-            attempt, silent = await tx.start_attempt(id, NOW), await tx.start_attempt(other, NOW)
+            attempt, other_attempt = (
+                await tx.start_attempt(id, NOW),
+                await tx.start_attempt(other, NOW),
+            )
         assert attempt is not None
-        assert silent is not None
-        assert (attempt.state, attempt.message) == (ODD_JSON, ODD)
-        assert (silent.state, silent.message) == (None, "locked")
+        assert other_attempt is not None
+        assert (attempt.state, attempt.message) == (UNUSUAL_JSON, UNUSUAL_TEXT)
+        assert (other_attempt.state, other_attempt.message) == (None, "locked")
 
     async def test_an_invocation_shows_that_its_plan_was_stopped(
         self, harness: StoreHarness
     ) -> None:
-        plan, (id, *_) = await harness.fanned_out()
+        plan, (id, *_) = await harness.fan_out()
         async with harness.store.begin() as tx:
             await tx.save_failed_plan(plan.fail(PlanReason.SUPERSEDED, NOW))
         async with harness.store.begin() as tx:
@@ -111,7 +116,7 @@ class InvocationTests(StoreTests):
     async def test_an_invocation_needs_verdicts_if_the_workspace_has_rules(
         self, harness: StoreHarness
     ) -> None:
-        _, (id, *_) = await harness.fanned_out()
+        _, (id, *_) = await harness.fan_out()
         async with harness.store.begin() as tx:
             before = await tx.start_attempt(id, NOW)
             await tx.put_items(harness.workspace.id, [replace(POLICY, id=new_id())])
@@ -123,7 +128,7 @@ class InvocationTests(StoreTests):
     async def test_a_settled_invocation_is_never_started_or_overwritten(
         self, harness: StoreHarness
     ) -> None:
-        plan, (id, *_) = await harness.fanned_out()
+        plan, (id, *_) = await harness.fan_out()
         async with harness.store.begin() as tx:
             invocation = await tx.start_attempt(id, NOW)
             assert invocation is not None
@@ -131,42 +136,44 @@ class InvocationTests(StoreTests):
         async with harness.store.begin() as tx:
             before = await tx.get_targets(plan.id)
             assert await tx.start_attempt(id, NOW) is None
-            assert not await tx.save_done(invocation.id, SMALL, NOW, settled=True)
+            assert not await tx.save_done(invocation.id, UNCHANGED, NOW, settled=True)
             assert not await tx.save_done(invocation.id, DONE, NOW, settled=False)
-            assert not await tx.save_final_status(id, TIMEOUT, NOW)
+            assert not await tx.save_final_status(id, TIMED_OUT, NOW)
             assert not await tx.save_pending(id, Pending({}, MINUTE))
             assert not await tx.save_message(id, "late")
             assert not await tx.save_verdicts(id, VERDICTS, NOW)
             assert await tx.get_targets(plan.id) == before
 
-    async def test_an_answer_without_verdicts_is_kept_and_not_replaced(
+    async def test_results_that_wait_for_verdicts_are_not_replaced(
         self, harness: StoreHarness
     ) -> None:
-        plan, (id, *_) = await harness.fanned_out()
+        plan, (id, *_) = await harness.fan_out()
         async with harness.store.begin() as tx:
             invocation = await tx.start_attempt(id, NOW)
             assert invocation is not None
             assert await tx.save_done(invocation.id, DONE, NOW, settled=False)
         async with harness.store.begin() as tx:
             assert await tx.start_attempt(id, NOW) is None
-            assert not await tx.save_done(invocation.id, SMALL, NOW, settled=False)
+            assert not await tx.save_done(invocation.id, UNCHANGED, NOW, settled=False)
             assert not await tx.save_pending(id, Pending({}, MINUTE))
             assert not await tx.save_message(id, "late")
             assert not await tx.save_final_status(id, FinalStatus(Status.ERRORED), NOW)
             assert await tx.get_invocation_to_validate(id) is None
             await tx.mark_masked(plan.id)
-            waiting = await tx.get_invocation_to_validate(id)
+            unvalidated = await tx.get_invocation_to_validate(id)
             assert await tx.count_open_invocations(plan.id) == (3, 1)
-        assert waiting is not None
-        assert waiting.status is Status.COMPUTING
-        assert waiting.results == DONE.results
+        assert unvalidated is not None
+        assert unvalidated.status is Status.COMPUTING
+        assert unvalidated.results == DONE.results
 
-    async def test_verdicts_settle_an_answered_invocation_once(self, harness: StoreHarness) -> None:
-        plan, (id, unanswered, *_) = await harness.fanned_out()
-        await harness.answer(id, DONE, settled=False)
+    async def test_verdicts_settle_an_invocation_with_results_once(
+        self, harness: StoreHarness
+    ) -> None:
+        plan, (id, pending_id, *_) = await harness.fan_out()
+        await harness.save_results(id, DONE, settled=False)
         async with harness.store.begin() as tx:
             await tx.mark_masked(plan.id)
-            assert not await tx.save_verdicts(unanswered, VERDICTS, NOW)
+            assert not await tx.save_verdicts(pending_id, VERDICTS, NOW)
             assert await tx.save_verdicts(id, VERDICTS, NOW)
             assert not await tx.save_verdicts(id, (), NOW)
             assert await tx.get_invocation_to_validate(id) is None
@@ -175,57 +182,57 @@ class InvocationTests(StoreTests):
         state = next(state for state in states if state.id == id)
         assert (state.status, state.verdicts) == (Status.COMPLETED, VERDICTS)
 
-    async def test_an_answered_invocation_is_found_by_its_id_or_a_result_id(
+    async def test_an_invocation_with_results_is_found_by_its_id_or_a_result_id(
         self, harness: StoreHarness
     ) -> None:
-        plan, (id, unanswered, *_) = await harness.fanned_out()
-        other, _ = await harness.fanned_out()
-        await harness.answer(id, DONE, settled=True)
+        plan, (id, pending_id, *_) = await harness.fan_out()
+        other, _ = await harness.fan_out()
+        await harness.save_results(id, DONE, settled=True)
         async with harness.store.begin() as tx:
             states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
-            (kinds,) = [state.results for state in states if state.id == id]
-            for invocation_id in (id, *(kind.id for kind in kinds)):
-                answered = await tx.get_invocation_with_results(plan.id, invocation_id)
-                assert answered is not None
-                assert (answered.id, answered.results) == (id, DONE.results)
-            assert await tx.get_invocation_with_results(plan.id, unanswered) is None
+            (results,) = [state.results for state in states if state.id == id]
+            for invocation_id in (id, *(result.id for result in results)):
+                invocation = await tx.get_invocation_with_results(plan.id, invocation_id)
+                assert invocation is not None
+                assert (invocation.id, invocation.results) == (id, DONE.results)
+            assert await tx.get_invocation_with_results(plan.id, pending_id) is None
             assert await tx.get_invocation_with_results(other.id, id) is None
 
-    async def test_an_answer_without_rules_is_settled_without_verdicts(
+    async def test_an_invocation_without_rules_is_settled_without_verdicts(
         self, harness: StoreHarness
     ) -> None:
-        _, (id, *_) = await harness.fanned_out()
-        await harness.answer(id, SMALL, settled=False)
+        _, (id, *_) = await harness.fan_out()
+        await harness.save_results(id, UNCHANGED, settled=False)
         async with harness.store.begin() as tx:
             assert await tx.save_verdicts(id, (), NOW)
 
-    async def test_simultaneous_answers_settle_an_invocation_once(
+    async def test_simultaneous_writes_settle_an_invocation_once(
         self, harness: StoreHarness
     ) -> None:
-        _, (id, *_) = await harness.fanned_out()
-        both_are_in = asyncio.Barrier(2)
+        _, (id, *_) = await harness.fan_out()
+        barrier = asyncio.Barrier(2)
 
         async def settle() -> bool:
             async with harness.store.begin() as tx:
-                await both_are_in.wait()
-                return await tx.save_final_status(id, TIMEOUT, NOW)
+                await barrier.wait()
+                return await tx.save_final_status(id, TIMED_OUT, NOW)
 
         assert sorted(await asyncio.gather(settle(), settle())) == [False, True]
 
     async def test_open_invocations_include_what_other_transactions_committed(
         self, harness: StoreHarness
     ) -> None:
-        plan, (id, *_) = await harness.fanned_out()
+        plan, (id, *_) = await harness.fan_out()
         async with harness.store.begin() as tx:
             assert await tx.count_open_invocations(plan.id) == (4, 0)
-            await harness.answer(id, SMALL)
+            await harness.save_results(id, UNCHANGED)
             assert await tx.count_open_invocations(plan.id) == (3, 0)
 
-    async def test_live_invocations_are_those_that_are_not_settled(
+    async def test_active_invocations_are_those_that_are_not_settled(
         self, harness: StoreHarness
     ) -> None:
-        _, (first, second, *others) = await harness.fanned_out()
-        await harness.answer(first, SMALL)
-        await harness.answer(second, SMALL, settled=False)
+        _, (first, second, *others) = await harness.fan_out()
+        await harness.save_results(first, UNCHANGED)
+        await harness.save_results(second, UNCHANGED, settled=False)
         async with harness.store.begin() as tx:
             assert await tx.list_active_invocations() == {second, *others}

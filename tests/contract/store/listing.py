@@ -15,7 +15,7 @@ from tests.contract.store.harness import (
     DONE,
     MANIFEST,
     NOW,
-    ODD,
+    UNUSUAL_TEXT,
     StoreHarness,
     StoreTests,
     new_id,
@@ -26,7 +26,7 @@ class ListingTests(StoreTests):
     async def test_targets_are_in_order_of_environment_and_resource(
         self, harness: StoreHarness
     ) -> None:
-        plan, _ = await harness.fanned_out()
+        plan, _ = await harness.fan_out()
         async with harness.store.begin() as tx:
             targets = await tx.get_targets(plan.id)
         assert [(t.environment_name, t.resource_name, t.resource_identifier) for t in targets] == [
@@ -39,15 +39,19 @@ class ListingTests(StoreTests):
     async def test_a_target_keeps_its_names_and_its_invocations_in_order(
         self, harness: StoreHarness
     ) -> None:
-        plan = await harness.computing()
-        environment = replace(harness.environments[0], name=ODD)
+        plan = await harness.insert_plan()
+        environment = replace(harness.environments[0], name=UNUSUAL_TEXT)
         target = Target(environment, harness.resources[0])
-        invocations = tuple(harness.invocation(plan, target, type=type) for type in "bca")
+        invocations = tuple(harness.make_invocation(plan, target, type=type) for type in "bca")
         async with harness.store.begin() as tx:
             planned = PlannedTarget(TargetId(new_id()), target, invocations, "new")
             await tx.insert_targets(plan, [planned], NOW)
             (listed,) = await tx.get_targets(plan.id)
-        assert (listed.id, listed.change, listed.environment_name) == (planned.id, "new", ODD)
+        assert (listed.id, listed.change, listed.environment_name) == (
+            planned.id,
+            "new",
+            UNUSUAL_TEXT,
+        )
         assert (listed.environment_id, listed.resource_id) == (
             environment.id,
             harness.resources[0].id,
@@ -57,39 +61,45 @@ class ListingTests(StoreTests):
         assert all(state.results == () for state in listed.invocations)
 
     async def test_a_target_without_agents_is_settled_at_once(self, harness: StoreHarness) -> None:
-        plan = await harness.computing()
-        nobody = PlannedInvocation(
+        plan = await harness.insert_plan()
+        unsupported = PlannedInvocation(
             InvocationId(new_id()),
             AgentRef(AgentId(""), "", ""),
             timedelta(0),
             None,
             Status.UNSUPPORTED,
             "reason",
-            ODD,
+            UNUSUAL_TEXT,
         )
         target = PlannedTarget(
-            TargetId(new_id()), Target(harness.environments[0], harness.resources[0]), (nobody,)
+            TargetId(new_id()),
+            Target(harness.environments[0], harness.resources[0]),
+            (unsupported,),
         )
         async with harness.store.begin() as tx:
             await tx.insert_targets(plan, [target], NOW)
             assert await tx.count_open_invocations(plan.id) == (0, 0)
             ((state,),) = [target.invocations for target in await tx.get_targets(plan.id)]
-        assert state.agent == nobody.agent
-        assert (state.status, state.reason, state.message) == (Status.UNSUPPORTED, "reason", ODD)
+        assert state.agent == unsupported.agent
+        assert (state.status, state.reason, state.message) == (
+            Status.UNSUPPORTED,
+            "reason",
+            UNUSUAL_TEXT,
+        )
         assert state.results == ()
 
     async def test_results_are_listed_in_order_without_their_texts(
         self, harness: StoreHarness
     ) -> None:
-        plan, (id, *_) = await harness.fanned_out()
-        await harness.answer(id, DONE)
+        plan, (id, *_) = await harness.fan_out()
+        await harness.save_results(id, DONE)
         async with harness.store.begin() as tx:
             states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
         state = next(state for state in states if state.id == id)
         assert (state.message, state.phases) == (DONE.message, DONE.phases)
-        assert [kind.kind for kind in state.results] == ["manifest", "cr", "plan"]
-        assert [kind.has_changes for kind in state.results] == [True, None, False]
-        assert [kind.diff for kind in state.results] == [MANIFEST.diff, None, ""]
+        assert [result.kind for result in state.results] == ["manifest", "cr", "plan"]
+        assert [result.has_changes for result in state.results] == [True, None, False]
+        assert [result.diff for result in state.results] == [MANIFEST.diff, None, ""]
         manifest = state.results[0]
         assert (manifest.content_hash, manifest.plan_key_id, manifest.suppressed) == (
             "h1:00",
@@ -100,20 +110,20 @@ class ListingTests(StoreTests):
         assert manifest.resources == (replace(CHANGE, before="", after=""),)
 
     async def test_a_single_result_has_all_its_texts(self, harness: StoreHarness) -> None:
-        plan, (id, *_) = await harness.fanned_out()
-        await harness.answer(id, DONE)
+        plan, (id, *_) = await harness.fan_out()
+        await harness.save_results(id, DONE)
         async with harness.store.begin() as tx:
             states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
-            kinds = next(state for state in states if state.id == id).results
-            results = [await tx.get_result(plan.id, kind.id) for kind in kinds]
-            strange = await tx.get_result(PlanId(new_id()), kinds[0].id)
+            result_states = next(state for state in states if state.id == id).results
+            results = [await tx.get_result(plan.id, state.id) for state in result_states]
+            of_other_plan = await tx.get_result(PlanId(new_id()), result_states[0].id)
             missing = await tx.get_result(plan.id, ResultId(new_id()))
         assert results == [(Status.COMPLETED, result) for result in DONE.results]
-        assert (strange, missing) == (None, None)
+        assert (of_other_plan, missing) == (None, None)
 
     async def test_a_report_has_the_current_state_of_a_plan(self, harness: StoreHarness) -> None:
-        plan, (first, second, *_) = await harness.fanned_out()
-        await harness.answer(first, DONE)
+        plan, (first, second, *_) = await harness.fan_out()
+        await harness.save_results(first, DONE)
         async with harness.store.begin() as tx:
             await tx.save_final_status(second, FinalStatus(Status.ERRORED, "timeout", "slow"), NOW)
         async with harness.store.begin() as tx:
@@ -132,7 +142,7 @@ class ListingTests(StoreTests):
     async def test_a_plan_that_was_not_fanned_out_has_no_summary(
         self, harness: StoreHarness
     ) -> None:
-        plan = await harness.computing()
+        plan = await harness.insert_plan()
         async with harness.store.begin() as tx:
             report = await tx.get_report(plan.id)
             assert report is not None

@@ -1,4 +1,4 @@
-"""Tests of overrides: they're part of their plan, and the log keeps them after it."""
+"""Tests of overrides: they're part of their plan, and the log keeps them after it expires."""
 
 from dataclasses import replace
 
@@ -9,35 +9,39 @@ from foretell.ports import OverrideRecord
 from tests.contract.store.harness import (
     MINUTE,
     NOW,
-    ODD,
-    ODD_JSON,
-    SMALL,
+    UNCHANGED,
+    UNUSUAL_JSON,
+    UNUSUAL_TEXT,
     StoreHarness,
     StoreTests,
     new_id,
 )
 
 DENIED = Verdict(
-    "p", "r", VerdictStatus.DENIED, denials=(Denial(ODD),), terms=OverrideRequirement("admin", 2)
+    "p",
+    "r",
+    VerdictStatus.DENIED,
+    denials=(Denial(UNUSUAL_TEXT),),
+    terms=OverrideRequirement("admin", 2),
 )
 
 
-def _record(plan: Plan, by: str = "kim") -> OverrideRecord:
+def _make_record(plan: Plan, by: str = "kim") -> OverrideRecord:
     return OverrideRecord(
         id=new_id(),
         workspace_id=plan.workspace_id,
         deployment_id=plan.deployment_id,
         plan_id=plan.id,
         token_id=new_id(),
-        plan_override=PlanOverride(Override(by, ODD, NOW), "p", "r"),
-        subject=ODD_JSON,
+        plan_override=PlanOverride(Override(by, UNUSUAL_TEXT, NOW), "p", "r"),
+        subject=UNUSUAL_JSON,
     )
 
 
-async def _judged(harness: StoreHarness) -> Plan:
-    plan, ids = await harness.fanned_out()
+async def _insert_denied_plan(harness: StoreHarness) -> Plan:
+    plan, ids = await harness.fan_out()
     for id in ids:
-        assert await harness.answer(id, SMALL, settled=False)
+        assert await harness.save_results(id, UNCHANGED, settled=False)
         async with harness.store.begin() as tx:
             assert await tx.save_verdicts(id, [DENIED], NOW)
     return plan
@@ -45,15 +49,15 @@ async def _judged(harness: StoreHarness) -> Plan:
 
 class OverrideTests(StoreTests):
     async def test_every_way_to_read_a_plan_has_its_overrides(self, harness: StoreHarness) -> None:
-        plan = await _judged(harness)
-        everywhere = _record(plan)
+        plan = await _insert_denied_plan(harness)
+        plan_wide_override = _make_record(plan)
         async with harness.store.begin() as tx:
             first, *_ = await tx.get_targets(plan.id)
             target_override = replace(
-                _record(plan, by="lee"),
-                plan_override=replace(everywhere.plan_override, target_id=first.id),
+                _make_record(plan, by="lee"),
+                plan_override=replace(plan_wide_override.plan_override, target_id=first.id),
             )
-            await tx.insert_override(everywhere)
+            await tx.insert_override(plan_wide_override)
             await tx.insert_override(target_override)
         async with harness.store.begin() as tx:
             assert {override.target_id for override in await tx.list_overrides(plan.id)} == {
@@ -73,32 +77,32 @@ class OverrideTests(StoreTests):
     async def test_the_document_of_a_completed_plan_is_replaced_and_counted(
         self, harness: StoreHarness
     ) -> None:
-        plan = await _judged(harness)
+        plan = await _insert_denied_plan(harness)
         async with harness.store.begin() as tx:
             assert not await tx.save_overridden_plan(plan, b'{"summary": null}')
-        current = await harness.plan(plan.id)
+        current = await harness.get_plan(plan.id)
         async with harness.store.begin() as tx:
             assert await tx.complete_plan(current.complete(NOW), b'{"summary": {"total": 4}}')
         async with harness.store.begin() as tx:
             assert await tx.save_overridden_plan(current, b'{"summary": {"total": 5}}')
             assert await tx.get_document(plan.id) == b'{"summary": {"total": 5}}'
-        assert (current.overrides, (await harness.plan(plan.id)).overrides) == (0, 1)
+        assert (current.overrides, (await harness.get_plan(plan.id)).overrides) == (0, 1)
 
-    async def test_the_log_has_pages_and_keeps_overrides_of_deleted_plans(
+    async def test_the_log_is_paginated_and_keeps_overrides_of_deleted_plans(
         self, harness: StoreHarness
     ) -> None:
-        plan = await _judged(harness)
+        plan = await _insert_denied_plan(harness)
         records = []
         for minutes in range(3):
-            record = _record(plan)
-            at = replace(record.plan_override.override, at=NOW + minutes * MINUTE)
+            record = _make_record(plan)
+            override = replace(record.plan_override.override, at=NOW + minutes * MINUTE)
             records.append(
-                replace(record, plan_override=replace(record.plan_override, override=at))
+                replace(record, plan_override=replace(record.plan_override, override=override))
             )
         async with harness.store.begin() as tx:
             for record in records:
                 await tx.insert_override(record)
-            await tx.complete_plan((await harness.plan(plan.id)).complete(NOW), b"{}")
+            await tx.complete_plan((await harness.get_plan(plan.id)).complete(NOW), b"{}")
         async with harness.store.begin() as tx:
             assert await tx.delete_expired(plan.expires_at) == 1
         newest = records[::-1]

@@ -16,7 +16,7 @@ from foretell.ports.reports import ReportThread
 from tests.contract.store.harness import (
     MINUTE,
     NOW,
-    ODD,
+    UNUSUAL_TEXT,
     QueueReader,
     StoreHarness,
     StoreTests,
@@ -24,16 +24,26 @@ from tests.contract.store.harness import (
 )
 
 SUBJECT = "github.com/org/app#7"
-PULL = PullRequest("github.com", "org", "app", 7, "a" * 40, ODD, ODD, NOW, labels=("x", ODD))
-STATE = PullRequestState(PULL, "b" * 40, "c" * 40, "d" * 40)
+PULL_REQUEST = PullRequest(
+    "github.com",
+    "org",
+    "app",
+    7,
+    "a" * 40,
+    UNUSUAL_TEXT,
+    UNUSUAL_TEXT,
+    NOW,
+    labels=("x", UNUSUAL_TEXT),
+)
+STATE = PullRequestState(PULL_REQUEST, "b" * 40, "c" * 40, "d" * 40)
 EVENTS: tuple[Event, ...] = (
-    PullRequestEvent(PULL, "b" * 40, ODD, "dora"),
-    PlanComment("github.com", "org", "app", 7, 2**53, "dora", NOW, ("web", ODD), False),
-    CheckRerequested("github.com", "org", "app", "a" * 40, ODD),
+    PullRequestEvent(PULL_REQUEST, "b" * 40, UNUSUAL_TEXT, "dora"),
+    PlanComment("github.com", "org", "app", 7, 2**53, "dora", NOW, ("web", UNUSUAL_TEXT), False),
+    CheckRerequested("github.com", "org", "app", "a" * 40, UNUSUAL_TEXT),
 )
 
 
-def delivery(event: Event = EVENTS[0], *, subject: str = SUBJECT) -> Delivery:
+def make_delivery(event: Event = EVENTS[0], *, subject: str = SUBJECT) -> Delivery:
     return Delivery(new_id(), new_id(), subject, event, NOW)
 
 
@@ -41,11 +51,11 @@ class PullRequestTests(StoreTests):
     async def test_events_are_kept_in_order_until_they_are_processed(
         self, harness: StoreHarness
     ) -> None:
-        deliveries = [delivery(event) for event in EVENTS]
-        other = delivery(subject="github.com/org/app#8")
-        for received in (*deliveries[:1], other, *deliveries[1:]):
+        deliveries = [make_delivery(event) for event in EVENTS]
+        other = make_delivery(subject="github.com/org/app#8")
+        for delivery in (*deliveries[:1], other, *deliveries[1:]):
             async with harness.store.begin() as tx:
-                assert await tx.insert_delivery(received)
+                assert await tx.insert_delivery(delivery)
         async with harness.store.begin() as tx:
             assert list(await tx.list_pending_deliveries(SUBJECT)) == deliveries
             await tx.finish_deliveries(deliveries[:2])
@@ -55,7 +65,7 @@ class PullRequestTests(StoreTests):
     async def test_a_delivery_with_a_known_id_or_body_is_ignored(
         self, harness: StoreHarness
     ) -> None:
-        first, second = delivery(), delivery()
+        first, second = make_delivery(), make_delivery()
         async with harness.store.begin() as tx:
             assert await tx.insert_delivery(first)
             assert not await tx.insert_delivery(replace(second, id=first.id))
@@ -67,24 +77,24 @@ class PullRequestTests(StoreTests):
     async def test_a_delivery_and_its_job_are_saved_together(
         self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        new_delivery = delivery()
+        delivery = make_delivery()
         try:
             async with harness.store.begin() as tx:
-                await tx.insert_delivery(new_delivery)
+                await tx.insert_delivery(delivery)
                 await tx.enqueue([Job(Step.PULL_REQUEST, SUBJECT)])
                 raise InterruptedError
         except InterruptedError:
             pass
         assert (Step.PULL_REQUEST, SUBJECT) not in await read_queue()
         async with harness.store.begin() as tx:
-            assert await tx.insert_delivery(new_delivery)
+            assert await tx.insert_delivery(delivery)
             await tx.enqueue([Job(Step.PULL_REQUEST, SUBJECT)])
         assert (Step.PULL_REQUEST, SUBJECT) in await read_queue()
 
     async def test_an_event_without_a_job_is_enqueued_again(
         self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        waiting, finished = delivery(), delivery(subject="github.com/org/app#8")
+        waiting, finished = make_delivery(), make_delivery(subject="github.com/org/app#8")
         async with harness.store.begin() as tx:
             await tx.insert_delivery(waiting)
             await tx.insert_delivery(finished)
@@ -95,10 +105,10 @@ class PullRequestTests(StoreTests):
             assert await tx.enqueue_missing_jobs() == 0
 
     async def test_only_old_deliveries_are_deleted(self, harness: StoreHarness) -> None:
-        old, young = delivery(), replace(delivery(), received_at=NOW + MINUTE)
+        old, young = make_delivery(), replace(make_delivery(), received_at=NOW + MINUTE)
         async with harness.store.begin() as tx:
-            for received in (old, young):
-                await tx.insert_delivery(received)
+            for delivery in (old, young):
+                await tx.insert_delivery(delivery)
             await tx.save_pull_request_state("old", STATE, NOW)
             await tx.save_pull_request_state("young", STATE, NOW + MINUTE)
             await tx.prune_pull_requests(NOW + timedelta(seconds=1))
@@ -107,14 +117,14 @@ class PullRequestTests(StoreTests):
             assert await tx.get_pull_request_state("old") is None
             assert await tx.get_pull_request_state("young") == STATE
 
-    async def test_the_last_saved_state_of_a_pull_request_counts(
+    async def test_the_last_saved_state_of_a_pull_request_is_returned(
         self, harness: StoreHarness
     ) -> None:
         async with harness.store.begin() as tx:
             assert await tx.get_pull_request_state(SUBJECT) is None
             await tx.save_pull_request_state(SUBJECT, STATE, NOW)
             assert await tx.get_pull_request_state(SUBJECT) == STATE
-            newer = PullRequestState(replace(PULL, is_open=False))
+            newer = PullRequestState(replace(PULL_REQUEST, is_open=False))
             await tx.save_pull_request_state(SUBJECT, newer, NOW)
             assert await tx.get_pull_request_state(SUBJECT) == newer
 
@@ -138,17 +148,17 @@ class PullRequestTests(StoreTests):
             assert await tx.search_inventories("special-app") == {}
             resource = replace(harness.resources[0], config={"repo": "of-a-resource"})
             await tx.put_items(harness.workspace.id, [changed, agent, resource])
-            for word, ids in (
+            for query, ids in (
                 ("of-a-resource", {resource.id}),
                 ("special-app", {changed.id}),
                 ("per%cent", {agent.id}),
                 ("SPECIAL", {changed.id, agent.id}),
             ):
-                assert await tx.search_inventories(word) == {
+                assert await tx.search_inventories(query) == {
                     harness.workspace.id: frozenset(ids)
-                }, word
-            for word in ("per_cent", "percent", "special.app"):
-                assert await tx.search_inventories(word) == {}, word
+                }, query
+            for query in ("per_cent", "percent", "special.app"):
+                assert await tx.search_inventories(query) == {}, query
 
     async def test_stopped_plans_of_a_pull_request_are_left_out(
         self, harness: StoreHarness
@@ -161,27 +171,33 @@ class PullRequestTests(StoreTests):
             for other_plan in others:
                 await tx.insert_plan(other_plan)
             await tx.save_failed_plan(others[2].fail(PlanReason.CANCELED, NOW))
-            plans_of_any_case = await tx.list_plans_of_pull_request("ORG", "App", 7)
-            ours = await tx.list_plans_of_pull_request("org", "app", 7, key_prefix="webhook:")
-        assert [list(plans_of_any_case), list(ours)] == [[older, newer], [newer]]
+            all_plans = await tx.list_plans_of_pull_request("ORG", "App", 7)
+            webhook_plans = await tx.list_plans_of_pull_request(
+                "org", "app", 7, key_prefix="webhook:"
+            )
+        assert [list(all_plans), list(webhook_plans)] == [[older, newer], [newer]]
 
     async def test_a_commit_has_the_newest_plan_of_each_scope(self, harness: StoreHarness) -> None:
-        def plan(later: int, sha: str = "s1", pr: int | None = 7, scope: str = "") -> Plan:
+        def make_plan(minutes: int, sha: str = "s1", pr: int | None = 7, scope: str = "") -> Plan:
             github = CommitRef("Org", "app", sha, pr)
             request = PlanRequest("v2", github=github, environment_selector=scope)
-            return harness.make_plan(at=NOW + later * MINUTE, request=request)
+            return harness.make_plan(at=NOW + minutes * MINUTE, request=request)
 
-        first, second, other = plan(0), plan(1), plan(2, sha="s2")
-        scoped, bare, retired = plan(3, scope="x"), plan(4, pr=None), plan(5, scope="y")
+        first, second, other = make_plan(0), make_plan(1), make_plan(2, sha="s2")
+        scoped, without_pr, expired = (
+            make_plan(3, scope="x"),
+            make_plan(4, pr=None),
+            make_plan(5, scope="y"),
+        )
         async with harness.store.begin() as tx:
-            for new_plan in (first, second, other, scoped, bare, retired):
+            for new_plan in (first, second, other, scoped, without_pr, expired):
                 await tx.insert_plan(new_plan)
-            stopped = retired.fail(PlanReason.SUPERSEDED, NOW)
+            stopped = expired.fail(PlanReason.SUPERSEDED, NOW)
             await tx.save_failed_plan(stopped)
-            await tx.expire_plan_at(retired.id, NOW)
+            await tx.expire_plan_at(expired.id, NOW)
             plans = await tx.list_plans_of_commit("org", "APP", "s1")
             assert list(await tx.list_plans_of_commit("org", "app", "s")) == []
-        assert sorted(plan.id for plan in plans) == sorted([second.id, scoped.id, bare.id])
+        assert sorted(plan.id for plan in plans) == sorted([second.id, scoped.id, without_pr.id])
 
     async def test_a_plan_is_found_by_the_commit_that_has_its_check(
         self, harness: StoreHarness
@@ -196,5 +212,5 @@ class PullRequestTests(StoreTests):
             )
             for sha in ("merge", "head"):
                 assert [
-                    found_plan.id for found_plan in await tx.list_plans_of_commit("org", "app", sha)
+                    listed.id for listed in await tx.list_plans_of_commit("org", "app", sha)
                 ] == [plan.id]

@@ -6,11 +6,18 @@ import pytest
 
 from foretell.domain.plan import PlanReason
 from foretell.ports import Job, Step
-from tests.contract.store.harness import MINUTE, NOW, SMALL, QueueReader, StoreHarness, StoreTests
+from tests.contract.store.harness import (
+    MINUTE,
+    NOW,
+    UNCHANGED,
+    QueueReader,
+    StoreHarness,
+    StoreTests,
+)
 
 
-class GivenUpError(Exception):
-    """Raised in a transaction."""
+class AbortError(Exception):
+    """Rolls back a transaction."""
 
 
 class QueueTests(StoreTests):
@@ -28,11 +35,11 @@ class QueueTests(StoreTests):
         self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
         plan = harness.make_plan()
-        with pytest.raises(GivenUpError):  # noqa: PT012 - what came before it must vanish
+        with pytest.raises(AbortError):  # noqa: PT012 - the writes must be rolled back
             async with harness.store.begin() as tx:
                 await tx.insert_plan(plan)
                 await tx.enqueue([Job(Step.FAN_OUT, plan.id)])
-                raise GivenUpError
+                raise AbortError
         assert await read_queue() == {}
         async with harness.store.begin() as tx:
             assert await tx.get_plan(plan.id) is None
@@ -40,7 +47,7 @@ class QueueTests(StoreTests):
     async def test_the_same_step_is_queued_once_at_the_earlier_time(
         self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        plan = await harness.computing()
+        plan = await harness.insert_plan()
         async with harness.store.begin() as tx:
             await tx.enqueue([])
             await tx.enqueue([Job(Step.SETTLE, plan.id, 30 * MINUTE)])
@@ -51,33 +58,33 @@ class QueueTests(StoreTests):
     async def test_stopping_a_plan_enqueues_its_open_invocations_and_a_report(
         self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        plan = await harness.computing()
-        targets = harness.planned(plan)
+        plan = await harness.insert_plan()
+        targets = harness.make_targets(plan)
         first, second, *others = (target.invocations[0].id for target in targets)
         async with harness.store.begin() as tx:
             await tx.insert_targets(plan, targets, NOW)
-        await harness.answer(first, SMALL)
-        await harness.answer(second, SMALL, settled=False)
+        await harness.save_results(first, UNCHANGED)
+        await harness.save_results(second, UNCHANGED, settled=False)
         async with harness.store.begin() as tx:
             await tx.mark_masked(plan.id)
             await tx.enqueue([Job(Step.INVOKE, others[0], 60 * MINUTE)])
             await tx.save_failed_plan(plan.fail(PlanReason.CANCELED, NOW))
-        woken = [(Step.VALIDATE, second), *((Step.INVOKE, id) for id in others)]
+        invocation_jobs = [(Step.VALIDATE, second), *((Step.INVOKE, id) for id in others)]
         report_job = (Step.REPORT, plan.id)
-        assert await read_queue() == dict.fromkeys([*woken, report_job], timedelta(0))
+        assert await read_queue() == dict.fromkeys([*invocation_jobs, report_job], timedelta(0))
 
     async def test_lost_jobs_are_enqueued_once(
         self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        unplanned = await harness.computing()
-        plan = await harness.computing()
-        targets = harness.planned(plan)
+        unplanned = await harness.insert_plan()
+        plan = await harness.insert_plan()
+        targets = harness.make_targets(plan)
         first, second, third, fourth = (target.invocations[0].id for target in targets)
         async with harness.store.begin() as tx:
             await tx.insert_targets(plan, targets, NOW)
             await tx.enqueue([Job(Step.INVOKE, fourth, MINUTE)])
-        await harness.answer(first, SMALL)
-        await harness.answer(second, SMALL, settled=False)
+        await harness.save_results(first, UNCHANGED)
+        await harness.save_results(second, UNCHANGED, settled=False)
         async with harness.store.begin() as tx:
             await tx.mark_masked(plan.id)
             assert await tx.enqueue_missing_jobs() == 3
@@ -92,12 +99,12 @@ class QueueTests(StoreTests):
     async def test_a_plan_without_open_invocations_is_settled_if_its_job_was_lost(
         self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
-        plan = await harness.computing()
-        targets = harness.planned(plan)
+        plan = await harness.insert_plan()
+        targets = harness.make_targets(plan)
         async with harness.store.begin() as tx:
             await tx.insert_targets(plan, targets, NOW)
         for target in targets:
-            await harness.answer(target.invocations[0].id, SMALL)
+            await harness.save_results(target.invocations[0].id, UNCHANGED)
         async with harness.store.begin() as tx:
             assert await tx.enqueue_missing_jobs() == 1
         assert (await read_queue()).keys() == {(Step.SETTLE, plan.id)}

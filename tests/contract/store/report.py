@@ -1,4 +1,4 @@
-"""Tests of what the store knows about comments and checks."""
+"""Tests of the stored state of comments and checks."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -6,103 +6,103 @@ from datetime import timedelta
 from foretell.domain.inventory import Deployment
 from foretell.domain.plan import DeploymentId
 from foretell.ports.reports import PublishedCheck, ReportThread
-from tests.contract.store.harness import MINUTE, NOW, ODD, StoreHarness, StoreTests, new_id
+from tests.contract.store.harness import MINUTE, NOW, UNUSUAL_TEXT, StoreHarness, StoreTests, new_id
 
-HELD = timedelta(minutes=5)
-NOT_HELD = timedelta(0)
+LEASE_TTL = timedelta(minutes=5)
+ZERO_TTL = timedelta(0)
 
 
-def thread_of(harness: StoreHarness, *, pr: int | None = 7, commit: str = "c1") -> ReportThread:
+def make_thread(harness: StoreHarness, *, pr: int | None = 7, commit: str = "c1") -> ReportThread:
     return ReportThread(harness.deployment.id, "Org", "App", pr, commit)
 
 
 class ReportTests(StoreTests):
-    async def test_one_writer_has_the_lock_until_it_finishes_or_times_out(
+    async def test_one_writer_has_the_lease_until_it_finishes_or_times_out(
         self, harness: StoreHarness
     ) -> None:
-        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+        plan, thread = harness.make_plan(pr=7), make_thread(harness)
         async with harness.store.begin() as tx:
-            assert await tx.acquire_lease(thread, plan, "a", HELD)
+            assert await tx.acquire_lease(thread, plan, "a", LEASE_TTL)
         async with harness.store.begin() as tx:
-            assert await tx.acquire_lease(thread, plan, "b", HELD) is None
-            assert await tx.acquire_lease(thread, plan, "a", HELD)
+            assert await tx.acquire_lease(thread, plan, "b", LEASE_TTL) is None
+            assert await tx.acquire_lease(thread, plan, "a", LEASE_TTL)
             await tx.release_lease(thread, "b")
-            assert await tx.acquire_lease(thread, plan, "b", HELD) is None
+            assert await tx.acquire_lease(thread, plan, "b", LEASE_TTL) is None
             await tx.release_lease(thread, "a")
-            assert await tx.acquire_lease(thread, plan, "b", NOT_HELD)
+            assert await tx.acquire_lease(thread, plan, "b", ZERO_TTL)
         async with harness.store.begin() as tx:
-            assert await tx.acquire_lease(thread, plan, "c", HELD)
+            assert await tx.acquire_lease(thread, plan, "c", LEASE_TTL)
 
     async def test_the_newest_plan_owns_the_comment_while_it_waits(
         self, harness: StoreHarness
     ) -> None:
-        older, thread = harness.make_plan(pr=7), thread_of(harness)
+        older, thread = harness.make_plan(pr=7), make_thread(harness)
         newer = harness.make_plan(pr=7, at=NOW + MINUTE)
         async with harness.store.begin() as tx:
-            turn = await tx.acquire_lease(thread, older, "a", HELD)
-            assert turn is not None
-            assert turn.is_newest
-            assert await tx.renew_lease(thread, older.id, "a", HELD)
+            lease = await tx.acquire_lease(thread, older, "a", LEASE_TTL)
+            assert lease is not None
+            assert lease.is_newest
+            assert await tx.renew_lease(thread, older.id, "a", LEASE_TTL)
         async with harness.store.begin() as tx:
-            assert await tx.acquire_lease(thread, newer, "b", HELD) is None
-            assert not await tx.renew_lease(thread, older.id, "a", HELD)
+            assert await tx.acquire_lease(thread, newer, "b", LEASE_TTL) is None
+            assert not await tx.renew_lease(thread, older.id, "a", LEASE_TTL)
             await tx.release_lease(thread, "a")
-            late = await tx.acquire_lease(thread, older, "a", NOT_HELD)
-            assert late is not None
-            assert not late.is_newest
+            late_lease = await tx.acquire_lease(thread, older, "a", ZERO_TTL)
+            assert late_lease is not None
+            assert not late_lease.is_newest
 
-    async def test_a_lost_lock_is_not_extended(self, harness: StoreHarness) -> None:
-        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+    async def test_a_lost_lease_is_not_renewed(self, harness: StoreHarness) -> None:
+        plan, thread = harness.make_plan(pr=7), make_thread(harness)
         async with harness.store.begin() as tx:
-            await tx.acquire_lease(thread, plan, "a", NOT_HELD)
-            await tx.acquire_lease(thread, plan, "b", HELD)
-            assert not await tx.renew_lease(thread, plan.id, "a", HELD)
+            await tx.acquire_lease(thread, plan, "a", ZERO_TTL)
+            await tx.acquire_lease(thread, plan, "b", LEASE_TTL)
+            assert not await tx.renew_lease(thread, plan.id, "a", LEASE_TTL)
 
-    async def test_a_comment_is_found_by_its_pull_request_in_any_case(
+    async def test_a_comment_is_found_by_its_pull_request_ignoring_case(
         self, harness: StoreHarness
     ) -> None:
-        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+        plan, thread = harness.make_plan(pr=7), make_thread(harness)
         async with harness.store.begin() as tx:
-            await tx.acquire_lease(thread, plan, "a", HELD)
-            await tx.save_comment(thread, 2**40, ODD)
+            await tx.acquire_lease(thread, plan, "a", LEASE_TTL)
+            await tx.save_comment(thread, 2**40, UNUSUAL_TEXT)
             await tx.release_lease(thread, "a")
         same = replace(thread, owner="ORG", repo="app", commit="c2")
         other = replace(thread, pr_number=8)
         async with harness.store.begin() as tx:
-            known = await tx.acquire_lease(same, plan, "a", HELD)
-            assert known is not None
-            assert (known.comment_id, known.comment_digest) == (2**40, ODD)
-            new = await tx.acquire_lease(other, plan, "a", HELD)
-            assert new is not None
-            assert new.comment_id is None
+            saved_lease = await tx.acquire_lease(same, plan, "a", LEASE_TTL)
+            assert saved_lease is not None
+            assert (saved_lease.comment_id, saved_lease.comment_digest) == (2**40, UNUSUAL_TEXT)
+            new_lease = await tx.acquire_lease(other, plan, "a", LEASE_TTL)
+            assert new_lease is not None
+            assert new_lease.comment_id is None
 
     async def test_a_comment_without_an_id_is_saved_before_it_is_created(
         self, harness: StoreHarness
     ) -> None:
-        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+        plan, thread = harness.make_plan(pr=7), make_thread(harness)
         async with harness.store.begin() as tx:
-            new = await tx.acquire_lease(thread, plan, "a", HELD)
-            assert new is not None
-            assert (new.comment_id, new.comment_digest) == (None, "")
+            new_lease = await tx.acquire_lease(thread, plan, "a", LEASE_TTL)
+            assert new_lease is not None
+            assert (new_lease.comment_id, new_lease.comment_digest) == (None, "")
             await tx.save_comment(thread, None, "begun")
-            known = await tx.acquire_lease(thread, plan, "a", HELD)
-            assert known is not None
-            assert (known.comment_id, known.comment_digest) == (None, "begun")
+            saved_lease = await tx.acquire_lease(thread, plan, "a", LEASE_TTL)
+            assert saved_lease is not None
+            assert (saved_lease.comment_id, saved_lease.comment_digest) == (None, "begun")
 
     async def test_a_commit_without_a_pull_request_has_its_own_thread(
         self, harness: StoreHarness
     ) -> None:
         plan = harness.make_plan()
-        first, second = thread_of(harness, pr=None), thread_of(harness, pr=None, commit="c2")
+        first, second = make_thread(harness, pr=None), make_thread(harness, pr=None, commit="c2")
         async with harness.store.begin() as tx:
-            assert await tx.acquire_lease(first, plan, "a", HELD)
-            assert await tx.acquire_lease(second, plan, "b", HELD)
+            assert await tx.acquire_lease(first, plan, "a", LEASE_TTL)
+            assert await tx.acquire_lease(second, plan, "b", LEASE_TTL)
 
-    async def test_a_namesake_is_a_deployment_of_the_same_workspace(
+    async def test_duplicate_deployment_names_count_only_within_a_workspace(
         self, harness: StoreHarness
     ) -> None:
-        """Whether it had a plan doesn't matter, so names of checks don't depend on the order."""
-        plan, thread = harness.make_plan(pr=7), thread_of(harness)
+        """Deployments without plans count too, so check names don't depend on the plan order."""
+        plan, thread = harness.make_plan(pr=7), make_thread(harness)
         name = harness.deployment.name
         await StoreHarness(
             harness.store, deployment=Deployment(DeploymentId(new_id()), "x", name)
@@ -111,32 +111,33 @@ class ReportTests(StoreTests):
             other = Deployment(DeploymentId(new_id()), f"other-{has_duplicate_name}", other_name)
             async with harness.store.begin() as tx:
                 await tx.put_items(harness.workspace.id, [other])
-                turn = await tx.acquire_lease(thread, plan, "a", HELD)
-            assert turn is not None
-            assert turn.has_duplicate_name is has_duplicate_name
+                lease = await tx.acquire_lease(thread, plan, "a", LEASE_TTL)
+            assert lease is not None
+            assert lease.has_duplicate_name is has_duplicate_name
 
     async def test_the_newest_plan_owns_a_check(self, harness: StoreHarness) -> None:
-        older, thread = harness.make_plan(pr=7), thread_of(harness)
+        older, thread = harness.make_plan(pr=7), make_thread(harness)
         newer = harness.make_plan(pr=7, at=NOW + MINUTE)
         async with harness.store.begin() as tx:
             assert await tx.claim_check(thread, older, "x") == PublishedCheck("x", "c1")
-            check = PublishedCheck("x", "c1", ODD, 2**40, "d", is_open=True)
+            check = PublishedCheck("x", "c1", UNUSUAL_TEXT, 2**40, "d", is_open=True)
             await tx.save_check(thread, check)
             assert await tx.claim_check(thread, newer, "x") == check
             assert await tx.claim_check(thread, older, "x") is None
             assert await tx.claim_check(thread, newer, "x") == check
 
     async def test_checks_of_older_plans_only_are_dropped(self, harness: StoreHarness) -> None:
-        older, thread = harness.make_plan(pr=7), thread_of(harness)
+        older, thread = harness.make_plan(pr=7), make_thread(harness)
         newer = harness.make_plan(pr=7, at=NOW + MINUTE)
         async with harness.store.begin() as tx:
             for name in ("b", "a", "still"):
                 await tx.claim_check(thread, older, name)
                 await tx.save_check(thread, PublishedCheck(name, "c1", name, 1, "d"))
             await tx.claim_check(thread, newer, "still")
-            assert [
-                dropped_check.name for dropped_check in await tx.list_dropped_checks(thread, newer)
-            ] == ["a", "b"]
+            assert [check.name for check in await tx.list_dropped_checks(thread, newer)] == [
+                "a",
+                "b",
+            ]
             assert await tx.list_dropped_checks(thread, older) == []
             assert await tx.list_dropped_checks(replace(thread, commit="c2"), newer) == []
 
@@ -146,21 +147,21 @@ class ReportTests(StoreTests):
         older = harness.make_plan(pr=7)
         assert older.request.github is not None
         owner, repo = older.request.github.owner, older.request.github.repo
-        thread = replace(thread_of(harness), owner=owner, repo=repo)
+        thread = replace(make_thread(harness), owner=owner, repo=repo)
         newer = harness.make_plan(pr=7, at=NOW + MINUTE)
         async with harness.store.begin() as tx:
             assert await tx.get_reported_commit(older) == ""
-            await tx.acquire_lease(thread, older, "a", NOT_HELD)
-            await tx.acquire_lease(replace(thread, commit="c2"), older, "a", NOT_HELD)
+            await tx.acquire_lease(thread, older, "a", ZERO_TTL)
+            await tx.acquire_lease(replace(thread, commit="c2"), older, "a", ZERO_TTL)
             assert await tx.get_reported_commit(older) == "c1"
-            await tx.acquire_lease(replace(thread, commit="c3"), newer, "a", NOT_HELD)
+            await tx.acquire_lease(replace(thread, commit="c3"), newer, "a", ZERO_TTL)
             assert [await tx.get_reported_commit(plan) for plan in (older, newer)] == ["", "c3"]
 
     async def test_open_checks_of_older_commits_are_found_until_they_end(
         self, harness: StoreHarness
     ) -> None:
-        older, first = harness.make_plan(pr=7), thread_of(harness)
-        newer, second = harness.make_plan(pr=7, at=NOW + MINUTE), thread_of(harness, commit="c2")
+        older, first = harness.make_plan(pr=7), make_thread(harness)
+        newer, second = harness.make_plan(pr=7, at=NOW + MINUTE), make_thread(harness, commit="c2")
         async with harness.store.begin() as tx:
             for name in ("b", "a", "done"):
                 await tx.claim_check(first, older, name)
@@ -172,8 +173,8 @@ class ReportTests(StoreTests):
             outdated = await tx.list_outdated_checks(second, newer, is_superseded=False)
             assert [(check.name, check.commit) for check in outdated] == [("a", "c1"), ("b", "c1")]
             assert await tx.list_outdated_checks(first, older, is_superseded=False) == []
-            own = await tx.list_outdated_checks(first, older, is_superseded=True)
-            assert [check.name for check in own] == ["a", "b"]
-            for check in own:
+            own_checks = await tx.list_outdated_checks(first, older, is_superseded=True)
+            assert [check.name for check in own_checks] == ["a", "b"]
+            for check in own_checks:
                 await tx.save_check(first, replace(check, is_open=False))
             assert await tx.list_outdated_checks(second, newer, is_superseded=False) == []

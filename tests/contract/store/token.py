@@ -6,24 +6,26 @@ import pytest
 
 from foretell.domain.errors import Conflict
 from foretell.ports import Role, Token
-from tests.contract.store.harness import MINUTE, NOW, ODD, StoreHarness, StoreTests, new_id
+from tests.contract.store.harness import MINUTE, NOW, UNUSUAL_TEXT, StoreHarness, StoreTests, new_id
 
 
 class TokenTests(StoreTests):
     async def test_a_token_is_found_by_its_digest_and_listed_newest_first(
         self, harness: StoreHarness
     ) -> None:
-        own = Token(new_id(), ODD, Role.PLANNER, "d1", harness.workspace.id, NOW, NOW + MINUTE)
-        newer = replace(own, id=new_id(), digest="d2", created_at=NOW + MINUTE, expires_at=None)
+        older = Token(
+            new_id(), UNUSUAL_TEXT, Role.PLANNER, "d1", harness.workspace.id, NOW, NOW + MINUTE
+        )
+        newer = replace(older, id=new_id(), digest="d2", created_at=NOW + MINUTE, expires_at=None)
         admin = Token(new_id(), "admin", Role.ADMIN, "d3", None, NOW - MINUTE)
         async with harness.store.begin() as tx:
-            for token in (own, newer, admin):
+            for token in (older, newer, admin):
                 await tx.insert_token(token)
         async with harness.store.begin() as tx:
-            assert await tx.find_token("d1") == own
+            assert await tx.find_token("d1") == older
             assert await tx.find_token("D1") is None
-            assert list(await tx.list_tokens(harness.workspace.id)) == [newer, own]
-            assert list(await tx.list_tokens(None)) == [newer, own, admin]
+            assert list(await tx.list_tokens(harness.workspace.id)) == [newer, older]
+            assert list(await tx.list_tokens(None)) == [newer, older, admin]
 
     async def test_a_token_is_revoked_once(self, harness: StoreHarness) -> None:
         token = Token(new_id(), "ci", Role.VIEWER, "d1", harness.workspace.id, NOW)
@@ -46,7 +48,7 @@ class TokenTests(StoreTests):
         self, harness: StoreHarness
     ) -> None:
         token = Token(new_id(), "ci", Role.VIEWER, "d1", harness.workspace.id, NOW)
-        plan = await harness.computing()
+        plan = await harness.insert_plan()
         async with harness.store.begin() as tx:
             await tx.insert_token(token)
             for names in (
@@ -64,7 +66,7 @@ class TokenTests(StoreTests):
     async def test_a_plan_is_found_only_in_its_own_workspace_and_deployment(
         self, harness: StoreHarness
     ) -> None:
-        plan = await harness.computing()
+        plan = await harness.insert_plan()
         async with harness.store.begin() as tx:
             for workspace, deployment, ref in (
                 ("other", harness.deployment.slug, plan.id),

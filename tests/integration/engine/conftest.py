@@ -4,10 +4,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.integration.engine.engine_world import World, open_world
+from tests.integration.engine.harness import EngineHarness, open_harness
 
 
 @pytest.fixture
-async def world(database: str) -> AsyncIterator[World]:
-    async with open_world(database) as new_world:
-        yield new_world
+async def harness(database: str) -> AsyncIterator[EngineHarness]:
+    async with open_harness(database) as harness:
+        yield harness

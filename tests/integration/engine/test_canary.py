@@ -15,13 +15,14 @@ from foretell.testing.scripted import ScriptedAgent
 from foretell.web.files import render_plan_file
 from foretell.worker.queue import Queue
 from tests.fakes import FakeAgents
-from tests.integration.engine.engine_world import MINUTE, World, a_policy
+from tests.integration.engine.crashing_worker import SignalingReporter
+from tests.integration.engine.harness import MINUTE, EngineHarness, make_policy
 
 CANARY = "canary-5f0c9d"
 SECRETS = SecretResolver({"TOKEN": CANARY}, None)
 
 
-class Leaking(ScriptedAgent):
+class LeakingAgent(ScriptedAgent):
     """An agent that resolves its config, and then fails in many ways with the secret."""
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
@@ -38,26 +39,26 @@ class Leaking(ScriptedAgent):
             raise RuntimeError(f"cannot log in with {config}") from error
 
 
-def leaking_world(world: World) -> World:
-    world.agents = FakeAgents(Leaking(Pending({"run": 1}, MINUTE)))
-    world.specs = [
-        type(world.specs[0])(
-            world.specs[0].id, "agent", "scripted", {"token": {"env": "TOKEN"}, "url": "u"}
+def install_leaking_agent(harness: EngineHarness) -> EngineHarness:
+    harness.agents = FakeAgents(LeakingAgent(Pending({"run": 1}, MINUTE)))
+    harness.specs = [
+        type(harness.specs[0])(
+            harness.specs[0].id, "agent", "scripted", {"token": {"env": "TOKEN"}, "url": "u"}
         )
     ]
-    world.policies = [a_policy("rule")]
-    return world
+    harness.policies = [make_policy("rule")]
+    return harness
 
 
 async def test_a_secret_in_an_agents_error_is_never_stored(
-    world: World, capfd: pytest.CaptureFixture[str]
+    harness: EngineHarness, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    await leaking_world(world).write()
-    plan, report = await world.completed()
-    await world.tasks.sweep()
-    state = await world.the_invocation(plan)
+    await install_leaking_agent(harness).save_inventory()
+    plan, report = await harness.run_plan()
+    await harness.tasks.sweep()
+    state = await harness.get_invocation(plan)
     assert (state.status, state.reason) == (Status.ERRORED, "internal")
-    stored = world.dump()
+    stored = harness.dump()
     assert '"env": "TOKEN"' in stored or '"env":"TOKEN"' in stored.replace("\\", "")
     outputs = [
         stored,
@@ -68,24 +69,21 @@ async def test_a_secret_in_an_agents_error_is_never_stored(
     assert CANARY not in "".join([*outputs, *capfd.readouterr()])
 
 
-async def test_the_worker_logs_no_secret(world: World, capfd: pytest.CaptureFixture[str]) -> None:
-    await leaking_world(world).write()
-    agent = world.agents.find("scripted")
-    assert isinstance(agent, Leaking)
+async def test_the_worker_logs_no_secret(
+    harness: EngineHarness, capfd: pytest.CaptureFixture[str]
+) -> None:
+    await install_leaking_agent(harness).save_inventory()
+    agent = harness.agents.find("scripted")
+    assert isinstance(agent, LeakingAgent)
     agent.script[:] = [Pending({"run": 1}, 0 * MINUTE)]
-    plan = await world.submit()
-    is_canceled = asyncio.Event()
-
-    class Telling:
-        async def report(self, *_: object) -> None:
-            is_canceled.set()
-
-    world.reporters = [Telling()]
-    queue = Queue(QueueDatabase(world.dsn), world.tasks.get_handlers())
+    plan = await harness.submit()
+    reporter = SignalingReporter()
+    harness.reporters = [reporter]
+    queue = Queue(QueueDatabase(harness.dsn), harness.tasks.get_handlers())
     running = asyncio.create_task(queue.run())
     async with asyncio.timeout(20):
-        await is_canceled.wait()
+        await reporter.all_reported.wait()
         await queue.stop()
         await running
-    assert (await world.the_invocation(plan)).reason == "internal"
-    assert CANARY not in "".join([world.dump(), *capfd.readouterr()])
+    assert (await harness.get_invocation(plan)).reason == "internal"
+    assert CANARY not in "".join([harness.dump(), *capfd.readouterr()])

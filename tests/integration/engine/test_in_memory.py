@@ -41,25 +41,24 @@ from foretell.formats.document import encode_report
 from foretell.ports import Step
 from foretell.testing.scripted import ScriptedAgent
 from tests.fakes import FakeAgents, ScriptedValidator
-from tests.integration.engine.engine_world import MINUTE, World, new_id
+from tests.integration.engine.harness import MINUTE, EngineHarness, new_id
 from tests.unit.formats.golden_plans import SCENARIOS, Scenario
 
-UNIQUE = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}|\d{4}-\d\d-\d\dT[0-9:.]+Z")
-"""What differs from plan to plan."""
+ID_OR_TIMESTAMP = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}|\d{4}-\d\d-\d\dT[0-9:.]+Z")
 
 
 class ScenarioInput:
     """An inventory, agents and rules that lead to the targets of a scenario."""
 
     def __init__(self, scenario: Scenario) -> None:
-        self._answers: dict[tuple[str, str], InvocationState] = {}
+        self._invocations: dict[tuple[str, str], InvocationState] = {}
         self.agents: dict[str, AgentSpec] = {}
         self.policies: dict[str, Policy] = {}
         self.verdicts: dict[str, Verdict] = {}
         self.resources = []
         names = dict.fromkeys(target.environment_name for target in scenario.targets)
-        own = "resource.metadata.environment == environment.name"
-        self.environments = [Environment(EnvironmentId(new_id()), name, own) for name in names]
+        selector = "resource.metadata.environment == environment.name"
+        self.environments = [Environment(EnvironmentId(new_id()), name, selector) for name in names]
         for number, target in enumerate(scenario.targets):
             identifier = f"resource-{number}"
             metadata = {
@@ -78,7 +77,7 @@ class ScenarioInput:
 
     def _add(self, identifier: str, invocation: InvocationState) -> None:
         agent = invocation.agent
-        self._answers[identifier, agent.name] = invocation
+        self._invocations[identifier, agent.name] = invocation
         if agent.name:
             self.agents[agent.name] = AgentSpec(AgentId(new_id()), agent.name, agent.type)
         for verdict in invocation.verdicts:
@@ -87,8 +86,8 @@ class ScenarioInput:
             self.policies[verdict.rule] = Policy(new_id(), verdict.rule, selector, (rule,))
             self.verdicts[verdict.rule] = verdict
 
-    async def answer(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        invocation = self._answers[str(context.side.resource["identifier"]), context.agent.name]
+    async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
+        invocation = self._invocations[str(context.side.resource["identifier"]), context.agent.name]
         match invocation.status:
             case Status.ERRORED:
                 raise AgentRejected(invocation.message)
@@ -97,20 +96,20 @@ class ScenarioInput:
             case Status.COMPUTING:
                 return Pending({"asked": True}, MINUTE, "queued")
             case Status.COMPLETED:
-                return Done(tuple(map(as_result, invocation.results)), invocation.message)
+                return Done(tuple(map(to_kind_result, invocation.results)), invocation.message)
 
-    def installed(self) -> FakeAgents:
+    def make_agents(self) -> FakeAgents:
         types = {agent.type for agent in self.agents.values()} - {"github-actions"}
-        return FakeAgents(*(ScriptedAgent(self.answer, type=type) for type in sorted(types)))
+        return FakeAgents(*(ScriptedAgent(self.plan, type=type) for type in sorted(types)))
 
 
-def as_result(state: ResultState) -> KindResult:
+def to_kind_result(state: ResultState) -> KindResult:
     changes = {field.name: getattr(state, field.name) for field in fields(KindChanges)}
     changes["content_hash"] = digest("h1", state.diff)
     return KindResult(state.kind, "", "", state.has_changes, **changes)
 
 
-def without_unique_values(report: PlanReport) -> Any:
+def normalize_report(report: PlanReport) -> Any:
     def normalize(value: Any) -> Any:
         match value:
             case dict():
@@ -118,7 +117,7 @@ def without_unique_values(report: PlanReport) -> Any:
             case list():
                 return [normalize(part) for part in value]
             case str():
-                return UNIQUE.sub("…", value)
+                return ID_OR_TIMESTAMP.sub("…", value)
             case _:
                 return value
 
@@ -131,36 +130,36 @@ def scenario(request: pytest.FixtureRequest) -> Scenario:
 
 
 async def test_a_plan_in_memory_gives_the_report_of_a_server(
-    world: World, scenario: Scenario
+    harness: EngineHarness, scenario: Scenario
 ) -> None:
     scenario_input = ScenarioInput(scenario)
-    world.agents, world.validator = (
-        scenario_input.installed(),
+    harness.agents, harness.validator = (
+        scenario_input.make_agents(),
         ScriptedValidator(scenario_input.verdicts),
     )
-    world.policies = list(scenario_input.policies.values())
+    harness.policies = list(scenario_input.policies.values())
     selector = "jobAgent.name in resource.metadata.agents"
-    world.deployment = type(world.deployment)(
-        world.deployment.id, "web", "Web", job_agent_selector=selector
+    harness.deployment = type(harness.deployment)(
+        harness.deployment.id, "web", "Web", job_agent_selector=selector
     )
-    world.environments, world.resources = scenario_input.environments, scenario_input.resources
-    world.specs = list(scenario_input.agents.values())
+    harness.environments, harness.resources = scenario_input.environments, scenario_input.resources
+    harness.specs = list(scenario_input.agents.values())
     request = PlanRequest("v2")
     if scenario.status is PlanStatus.FAILED:
-        world.resources = [Resource(ResourceId(new_id()), "r", "r")]
-        world.environments = [Environment(EnvironmentId(new_id()), "e")]
+        harness.resources = [Resource(ResourceId(new_id()), "r", "r")]
+        harness.environments = [Environment(EnvironmentId(new_id()), "e")]
         request = PlanRequest("v2", resource_selector="resource.name < 1")
-    await world.write()
+    await harness.save_inventory()
 
-    plan = await world.submit(request)
-    # While other jobs wait, `drain` would ask a pending agent again too early.
+    plan = await harness.submit(request)
+    # While other jobs wait, `drain` would poll a pending agent again too early.
     for step in (Step.FAN_OUT, Step.INVOKE, Step.SETTLE, Step.VALIDATE, Step.SETTLE):
-        await world.run(step)
-    await world.drain()
-    on_server = await world.report(plan)
+        await harness.run_jobs(step)
+    await harness.drain()
+    on_server = await harness.get_report(plan)
 
-    async with world.store.begin() as tx:
+    async with harness.store.begin() as tx:
         inputs = await tx.get_plan_inputs(plan)
-    in_memory = await world.plan_in_memory(inputs, request)
-    assert without_unique_values(in_memory) == without_unique_values(on_server)
+    in_memory = await harness.plan_in_memory(inputs, request)
+    assert normalize_report(in_memory) == normalize_report(on_server)
     assert len(on_server.targets) == len(scenario.targets)

@@ -1,4 +1,4 @@
-"""Step 3: ask an agent until it answers or times out."""
+"""Step 3: call an agent until it finishes or times out."""
 
 import asyncio
 from datetime import timedelta
@@ -14,39 +14,39 @@ from foretell.domain.verdict import RESERVED_INPUT_KEYS
 from foretell.ports import Step
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, ScriptEntry, make_result
 from tests.fakes import FakeAgents
-from tests.integration.engine.engine_world import (
+from tests.integration.engine.harness import (
     MINUTE,
     SECOND,
-    World,
-    a_policy,
-    some_resources,
+    EngineHarness,
+    make_policy,
+    make_resources,
     with_agents,
 )
 
 CANARY = "canary-7f3a"
 
 
-def asking(world: World, *script: ScriptEntry, **more: Any) -> ScriptedAgent:
-    agent = ScriptedAgent(*script, **more)
-    world.agents = FakeAgents(agent)
+def install_agent(harness: EngineHarness, *script: ScriptEntry, **options: Any) -> ScriptedAgent:
+    agent = ScriptedAgent(*script, **options)
+    harness.agents = FakeAgents(agent)
     return agent
 
 
-async def test_a_pending_answer_is_saved_with_the_next_job(world: World) -> None:
+async def test_a_pending_outcome_is_saved_with_the_next_job(harness: EngineHarness) -> None:
     state = {"run": "r-1", "n": [1, 2.5, None]}
-    agent = asking(world, Pending(state, 7 * SECOND, "queued behind two"), CHANGED)
-    await world.write()
-    plan = await world.fanned_out()
-    await world.run(Step.INVOKE)
-    (job,) = await world.queued()
+    agent = install_agent(harness, Pending(state, 7 * SECOND, "queued behind two"), CHANGED)
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    (job,) = await harness.list_jobs()
     assert (job.step, job.after_seconds) == (Step.INVOKE, 7)
-    assert (await world.the_invocation(plan)).message == "queued behind two"
-    await world.drain()
+    assert (await harness.get_invocation(plan)).message == "queued behind two"
+    await harness.drain()
     assert [previous_state for _, previous_state in agent.plan_calls] == [None, state]
-    assert (await world.plan(plan.id)).status is PlanStatus.COMPLETED
+    assert (await harness.get_plan(plan.id)).status is PlanStatus.COMPLETED
 
 
-async def test_all_kinds_of_an_answer_are_saved_together(world: World) -> None:
+async def test_all_kinds_of_an_outcome_are_saved_together(harness: EngineHarness) -> None:
     outcome = Done(
         (
             make_result("manifest"),
@@ -55,10 +55,10 @@ async def test_all_kinds_of_an_answer_are_saved_together(world: World) -> None:
         ),
         "rendered",
     )
-    asking(world, outcome)
-    await world.write()
-    plan, report = await world.completed()
-    state = await world.the_invocation(plan)
+    install_agent(harness, outcome)
+    await harness.save_inventory()
+    plan, report = await harness.run_plan()
+    state = await harness.get_invocation(plan)
     assert [(result.kind, result.has_changes) for result in state.results] == [
         ("manifest", True),
         ("values", False),
@@ -66,13 +66,13 @@ async def test_all_kinds_of_an_answer_are_saved_together(world: World) -> None:
     ]
     assert (state.status, state.message) == (Status.COMPLETED, "rendered")
     assert report.targets[0].has_changes is True
-    async with world.store.begin() as tx:
+    async with harness.store.begin() as tx:
         stored = await tx.get_result(plan.id, state.results[2].id)
     assert stored == (Status.COMPLETED, outcome.results[2])
 
 
 @pytest.mark.parametrize(
-    ("results", "words"),
+    ("results", "message"),
     [
         ((), "no result"),
         ((make_result(""),), "without a kind"),
@@ -81,54 +81,54 @@ async def test_all_kinds_of_an_answer_are_saved_together(world: World) -> None:
     ],
 )
 async def test_missing_reserved_and_duplicate_kinds_are_errors(
-    world: World, results: Any, words: str
+    harness: EngineHarness, results: Any, message: str
 ) -> None:
-    asking(world, Done(results))
-    await world.write()
-    plan, _ = await world.completed()
-    state = await world.the_invocation(plan)
+    install_agent(harness, Done(results))
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    state = await harness.get_invocation(plan)
     assert (state.status, state.reason) == (Status.ERRORED, "rejected")
-    assert words in state.message
+    assert message in state.message
     assert state.results == ()
 
 
-async def test_the_delay_grows_while_an_agent_is_unavailable(world: World) -> None:
-    agent = asking(world, *[AgentUnavailable("502 from the gateway")] * 9, CHANGED)
-    await world.write()
-    plan = await world.fanned_out()
-    pauses = []
+async def test_the_delay_grows_while_an_agent_is_unavailable(harness: EngineHarness) -> None:
+    agent = install_agent(harness, *[AgentUnavailable("502 from the gateway")] * 9, CHANGED)
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    delays = []
     for _ in range(9):
-        await world.run(Step.INVOKE)
-        (job,) = await world.queued()
-        pauses.append(job.after_seconds)
-    assert pauses == [1, 2, 4, 8, 16, 32, 60, 60, 60]
-    assert (await world.the_invocation(plan)).message == "502 from the gateway"
-    await world.drain()
-    assert (await world.the_invocation(plan)).status is Status.COMPLETED
+        await harness.run_jobs(Step.INVOKE)
+        (job,) = await harness.list_jobs()
+        delays.append(job.after_seconds)
+    assert delays == [1, 2, 4, 8, 16, 32, 60, 60, 60]
+    assert (await harness.get_invocation(plan)).message == "502 from the gateway"
+    await harness.drain()
+    assert (await harness.get_invocation(plan)).status is Status.COMPLETED
     assert len(agent.plan_calls) == 10
 
 
-async def test_a_requested_retry_delay_is_used(world: World) -> None:
-    asking(world, AgentUnavailable("429", retry_after=17 * SECOND), CHANGED)
-    await world.write()
-    await world.fanned_out()
-    await world.run(Step.INVOKE)
-    (job,) = await world.queued()
+async def test_a_requested_retry_delay_is_used(harness: EngineHarness) -> None:
+    install_agent(harness, AgentUnavailable("429", retry_after=17 * SECOND), CHANGED)
+    await harness.save_inventory()
+    await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    (job,) = await harness.list_jobs()
     assert job.after_seconds == 17
 
 
 async def test_an_unavailable_agent_times_out_with_its_last_error(
-    world: World,
+    harness: EngineHarness,
 ) -> None:
-    agent = asking(world, AgentUnavailable("502 from the gateway"), timeout=5 * MINUTE)
-    await world.write()
-    began = world.clock.now()
-    plan, report = await world.completed()
-    state = await world.the_invocation(plan)
+    agent = install_agent(harness, AgentUnavailable("502 from the gateway"), timeout=5 * MINUTE)
+    await harness.save_inventory()
+    started_at = harness.clock.now()
+    plan, report = await harness.run_plan()
+    state = await harness.get_invocation(plan)
     assert (state.status, state.reason) == (Status.ERRORED, "timeout")
     assert "502 from the gateway" in state.message
     assert "300 s" in state.message
-    assert world.clock.now() - began == 5 * MINUTE
+    assert harness.clock.now() - started_at == 5 * MINUTE
     assert len(agent.abandoned) == 1
     assert plan.status is PlanStatus.COMPLETED
     assert report.summary is not None
@@ -136,58 +136,58 @@ async def test_an_unavailable_agent_times_out_with_its_last_error(
 
 
 @pytest.mark.parametrize(
-    "line",
+    "entry",
     [
         Pending({}, timedelta(days=1)),
         AgentUnavailable("maintenance", retry_after=timedelta(days=1)),
     ],
 )
 async def test_the_next_attempt_is_never_after_the_deadline(
-    world: World, line: ScriptEntry
+    harness: EngineHarness, entry: ScriptEntry
 ) -> None:
-    asking(world, line, timeout=5 * MINUTE)
-    await world.write()
-    began = world.clock.now()
-    plan, _ = await world.completed()
-    assert (await world.the_invocation(plan)).reason == "timeout"
-    assert world.clock.now() - began == 5 * MINUTE
+    install_agent(harness, entry, timeout=5 * MINUTE)
+    await harness.save_inventory()
+    started_at = harness.clock.now()
+    plan, _ = await harness.run_plan()
+    assert (await harness.get_invocation(plan)).reason == "timeout"
+    assert harness.clock.now() - started_at == 5 * MINUTE
 
 
-async def test_the_timeout_starts_with_the_first_attempt(world: World) -> None:
-    agent = asking(world, Pending({}, MINUTE), timeout=3 * MINUTE)
-    await world.write()
-    await world.fanned_out()
-    world.clock.advance(10 * MINUTE)
-    await world.drain()
+async def test_the_timeout_starts_with_the_first_attempt(harness: EngineHarness) -> None:
+    agent = install_agent(harness, Pending({}, MINUTE), timeout=3 * MINUTE)
+    await harness.save_inventory()
+    await harness.fan_out()
+    harness.clock.advance(10 * MINUTE)
+    await harness.drain()
     assert len(agent.plan_calls) == 3
 
 
-async def test_the_deadline_of_the_plan_ends_its_invocations(world: World) -> None:
-    asking(world, Pending({"run": 1}, MINUTE), timeout=timedelta(days=1))
-    await world.write()
-    began = world.clock.now()
-    plan, _ = await world.completed()
-    assert (await world.the_invocation(plan)).reason == "timeout"
-    assert world.clock.now() - began == world.limits.deadline
+async def test_the_deadline_of_the_plan_ends_its_invocations(harness: EngineHarness) -> None:
+    install_agent(harness, Pending({"run": 1}, MINUTE), timeout=timedelta(days=1))
+    await harness.save_inventory()
+    started_at = harness.clock.now()
+    plan, _ = await harness.run_plan()
+    assert (await harness.get_invocation(plan)).reason == "timeout"
+    assert harness.clock.now() - started_at == harness.limits.deadline
 
 
-async def test_an_agent_that_hangs_is_interrupted_and_abandoned(world: World) -> None:
-    async def hangs(context: DispatchContext, state: JsonObject | None) -> Outcome:
+async def test_an_agent_that_hangs_is_interrupted_and_abandoned(harness: EngineHarness) -> None:
+    async def hang(context: DispatchContext, state: JsonObject | None) -> Outcome:
         await asyncio.Event().wait()
         raise AssertionError
 
-    agent = asking(world, hangs, timeout=timedelta(milliseconds=50))
-    await world.write()
-    plan, _ = await world.completed()
-    assert (await world.the_invocation(plan)).reason == "timeout"
+    agent = install_agent(harness, hang, timeout=timedelta(milliseconds=50))
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    assert (await harness.get_invocation(plan)).reason == "timeout"
     assert len(agent.abandoned) == 1
 
 
-async def test_a_rejected_invocation_is_not_tried_again(world: World) -> None:
-    agent = asking(world, AgentRejected("no such chart", reason="conflict"))
-    await world.write()
-    plan, _ = await world.completed()
-    state = await world.the_invocation(plan)
+async def test_a_rejected_invocation_is_not_tried_again(harness: EngineHarness) -> None:
+    agent = install_agent(harness, AgentRejected("no such chart", reason="conflict"))
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    state = await harness.get_invocation(plan)
     assert (state.status, state.reason, state.message) == (
         Status.ERRORED,
         "conflict",
@@ -200,62 +200,62 @@ async def test_a_rejected_invocation_is_not_tried_again(world: World) -> None:
     "bug", [ValueError(CANARY), TimeoutError(CANARY), KeyError(CANARY), RecursionError(CANARY)]
 )
 async def test_an_unexpected_error_of_an_agent_is_reported_by_its_type_only(
-    world: World, bug: Exception
+    harness: EngineHarness, bug: Exception
 ) -> None:
-    world.resources = some_resources(2)
+    harness.resources = make_resources(2)
 
-    async def breaks_once(context: DispatchContext, state: JsonObject | None) -> Outcome:
+    async def fail_first_target(context: DispatchContext, state: JsonObject | None) -> Outcome:
         if context.side.resource["identifier"] == "r00":
             raise bug
         return CHANGED
 
-    asking(world, breaks_once)
-    await world.write()
-    plan, _ = await world.completed()
-    broken, fine = await world.invocations(plan)
+    install_agent(harness, fail_first_target)
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    broken, healthy = await harness.list_invocations(plan)
     assert (broken.status, broken.reason) == (Status.ERRORED, "internal")
     assert type(bug).__name__ in broken.message
     assert CANARY not in broken.message
-    assert fine.status is Status.COMPLETED
+    assert healthy.status is Status.COMPLETED
 
 
-async def test_an_answer_of_a_wrong_type_is_an_error(world: World) -> None:
-    async def says_nothing(context: DispatchContext, state: JsonObject | None) -> Outcome:
+async def test_an_outcome_of_a_wrong_type_is_an_error(harness: EngineHarness) -> None:
+    async def return_none(context: DispatchContext, state: JsonObject | None) -> Outcome:
         return cast(Outcome, None)
 
-    asking(world, says_nothing)
-    await world.write()
-    plan, _ = await world.completed()
-    state = await world.the_invocation(plan)
+    install_agent(harness, return_none)
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    state = await harness.get_invocation(plan)
     assert (state.status, state.reason) == (Status.ERRORED, "internal")
 
 
 async def test_an_agent_that_is_not_installed_is_unsupported(
-    world: World,
+    harness: EngineHarness,
 ) -> None:
-    world.agents = FakeAgents(ScriptedAgent(type="other"))
-    await world.write()
-    plan, _ = await world.completed()
-    state = await world.the_invocation(plan)
+    harness.agents = FakeAgents(ScriptedAgent(type="other"))
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    state = await harness.get_invocation(plan)
     assert state.status is Status.UNSUPPORTED
     assert "'scripted'" in state.message
     assert "Installed: other" in state.message
 
 
-async def test_an_unsupported_target_has_the_agents_reason(world: World) -> None:
-    asking(world, Unsupported("this source can't be planned"))
-    await world.write()
-    plan, _ = await world.completed()
-    state = await world.the_invocation(plan)
+async def test_an_unsupported_target_has_the_agents_reason(harness: EngineHarness) -> None:
+    install_agent(harness, Unsupported("this source can't be planned"))
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    state = await harness.get_invocation(plan)
     assert (state.status, state.message) == (Status.UNSUPPORTED, "this source can't be planned")
 
 
-async def test_a_failing_agent_does_not_stop_the_other_one(world: World) -> None:
+async def test_a_failing_agent_does_not_stop_the_other_one(harness: EngineHarness) -> None:
     broken = ScriptedAgent(AgentRejected("no"), type="a-broken")
-    world = with_agents(world, broken, ScriptedAgent(UNCHANGED, type="b-fine"))
-    await world.write()
-    plan, report = await world.completed()
-    assert [invocation.status for invocation in await world.invocations(plan)] == [
+    harness = with_agents(harness, broken, ScriptedAgent(UNCHANGED, type="b-fine"))
+    await harness.save_inventory()
+    plan, report = await harness.run_plan()
+    assert [invocation.status for invocation in await harness.list_invocations(plan)] == [
         Status.ERRORED,
         Status.COMPLETED,
     ]
@@ -263,112 +263,118 @@ async def test_a_failing_agent_does_not_stop_the_other_one(world: World) -> None
     assert (row.status, row.has_changes, row.message) == (Status.ERRORED, None, "no")
 
 
-PULL = PlanRequest("v2", github=CommitRef("acme", "shop", "abc", 7))
+GITHUB_REQUEST = PlanRequest("v2", github=CommitRef("acme", "shop", "abc", 7))
 
 
-async def stop_by(world: World, how: str, plan: Plan) -> None:
-    if how == "cancelled":
-        await world.cancel(plan)
+async def stop_plan(harness: EngineHarness, reason: str, plan: Plan) -> None:
+    if reason == "cancelled":
+        await harness.cancel(plan)
     else:
-        await world.submit(PULL)
+        await harness.submit(GITHUB_REQUEST)
 
 
-@pytest.mark.parametrize("how", ["cancelled", "superseded"])
-async def test_stopping_a_plan_abandons_its_pending_invocations(world: World, how: str) -> None:
-    agent = asking(world, Pending({"run": 1}, 30 * MINUTE))
-    await world.write()
-    plan = await world.fanned_out(PULL)
-    await world.run(Step.INVOKE)
-    await stop_by(world, how, plan)
-    woken = [job for job in await world.queued() if job.step is Step.INVOKE]
-    assert [job.after_seconds <= 0 for job in woken] == [True]
-    await world.run(Step.INVOKE)
+@pytest.mark.parametrize("reason", ["cancelled", "superseded"])
+async def test_stopping_a_plan_abandons_its_pending_invocations(
+    harness: EngineHarness, reason: str
+) -> None:
+    agent = install_agent(harness, Pending({"run": 1}, 30 * MINUTE))
+    await harness.save_inventory()
+    plan = await harness.fan_out(GITHUB_REQUEST)
+    await harness.run_jobs(Step.INVOKE)
+    await stop_plan(harness, reason, plan)
+    jobs = [job for job in await harness.list_jobs() if job.step is Step.INVOKE]
+    assert [job.after_seconds <= 0 for job in jobs] == [True]
+    await harness.run_jobs(Step.INVOKE)
     assert len(agent.plan_calls) == 1
     assert [state for _, state in agent.abandoned] == [{"run": 1}]
-    state = await world.the_invocation(plan)
-    assert (state.status, state.reason) == (Status.ERRORED, how)
-    await world.tasks.settle(plan.id)
-    ended = await world.plan(plan.id)
-    assert (ended.status, ended.reason) == (PlanStatus.FAILED, how)
+    state = await harness.get_invocation(plan)
+    assert (state.status, state.reason) == (Status.ERRORED, reason)
+    await harness.tasks.settle(plan.id)
+    stopped = await harness.get_plan(plan.id)
+    assert (stopped.status, stopped.reason) == (PlanStatus.FAILED, reason)
 
 
-@pytest.mark.parametrize("how", ["cancelled", "superseded"])
-async def test_stopping_a_plan_abandons_its_running_invocations(world: World, how: str) -> None:
-    working, go_on = asyncio.Event(), asyncio.Event()
+@pytest.mark.parametrize("reason", ["cancelled", "superseded"])
+async def test_stopping_a_plan_abandons_its_running_invocations(
+    harness: EngineHarness, reason: str
+) -> None:
+    started, may_finish = asyncio.Event(), asyncio.Event()
 
-    async def works(context: DispatchContext, state: JsonObject | None) -> Outcome:
-        working.set()
-        await go_on.wait()
+    async def plan_slowly(context: DispatchContext, state: JsonObject | None) -> Outcome:
+        started.set()
+        await may_finish.wait()
         return Pending({"run": 2}, MINUTE)
 
-    agent = asking(world, works)
-    await world.write()
-    plan = await world.fanned_out(PULL)
-    (job,) = await world.take(Step.INVOKE)
-    asking_now = asyncio.create_task(world.tasks.invoke(job.id))
-    await working.wait()
-    await stop_by(world, how, plan)
-    go_on.set()
-    await asking_now
-    await world.run(Step.INVOKE)
+    agent = install_agent(harness, plan_slowly)
+    await harness.save_inventory()
+    plan = await harness.fan_out(GITHUB_REQUEST)
+    (job,) = await harness.take_jobs(Step.INVOKE)
+    invoke_task = asyncio.create_task(harness.tasks.invoke(job.id))
+    await started.wait()
+    await stop_plan(harness, reason, plan)
+    may_finish.set()
+    await invoke_task
+    await harness.run_jobs(Step.INVOKE)
     assert [state for _, state in agent.abandoned] == [{"run": 2}]
-    assert (await world.the_invocation(plan)).reason == how
-    assert (await world.plan(plan.id)).status is PlanStatus.FAILED
+    assert (await harness.get_invocation(plan)).reason == reason
+    assert (await harness.get_plan(plan.id)).status is PlanStatus.FAILED
 
 
-async def test_a_late_answer_does_not_overwrite_a_settled_invocation(
-    world: World,
+async def test_a_late_outcome_does_not_overwrite_a_settled_invocation(
+    harness: EngineHarness,
 ) -> None:
-    """A job can run twice if its worker was considered dead. The first answer counts."""
-    working, go_on = asyncio.Event(), asyncio.Event()
+    """A job can run twice if its worker was considered dead. The first outcome is kept."""
+    started, may_finish = asyncio.Event(), asyncio.Event()
 
-    async def works(context: DispatchContext, state: JsonObject | None) -> Outcome:
-        working.set()
-        await go_on.wait()
+    async def plan_slowly(context: DispatchContext, state: JsonObject | None) -> Outcome:
+        started.set()
+        await may_finish.wait()
         return Pending({"late": True}, MINUTE)
 
-    agent = asking(world, works)
-    await world.write()
-    plan = await world.fanned_out()
-    (job,) = await world.take(Step.INVOKE)
-    late = asyncio.create_task(world.tasks.invoke(job.id))
-    await working.wait()
+    agent = install_agent(harness, plan_slowly)
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    (job,) = await harness.take_jobs(Step.INVOKE)
+    late_task = asyncio.create_task(harness.tasks.invoke(job.id))
+    await started.wait()
     agent.script[:] = [CHANGED]
-    await world.tasks.invoke(job.id)
-    before = await world.the_invocation(plan)
-    go_on.set()
-    await late
-    assert await world.the_invocation(plan) == before
+    await harness.tasks.invoke(job.id)
+    before = await harness.get_invocation(plan)
+    may_finish.set()
+    await late_task
+    assert await harness.get_invocation(plan) == before
     assert before.status is Status.COMPLETED
     assert len(agent.abandoned) == 1
 
 
 @pytest.mark.parametrize("fault", [AgentUnavailable("away"), ValueError("bug")])
 async def test_an_error_in_abandon_does_not_keep_the_invocation_open(
-    world: World, fault: Exception
+    harness: EngineHarness, fault: Exception
 ) -> None:
-    agent = asking(world, Pending({}, MINUTE), timeout=3 * MINUTE)
+    agent = install_agent(harness, Pending({}, MINUTE), timeout=3 * MINUTE)
     agent.abandon_error = fault
-    await world.write()
-    plan, _ = await world.completed()
-    assert (await world.the_invocation(plan)).reason == "timeout"
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    assert (await harness.get_invocation(plan)).reason == "timeout"
     assert plan.status is PlanStatus.COMPLETED
 
 
-async def test_an_answer_is_judged_before_the_invocation_is_settled(world: World) -> None:
-    world.policies = [a_policy("rule")]
-    await world.write()
-    plan = await world.fanned_out()
-    await world.run(Step.INVOKE)
-    await world.run(Step.SETTLE)
-    (job,) = await world.queued()
-    assert (job.step, job.id) == (Step.VALIDATE, (await world.the_invocation(plan)).id)
-    assert (await world.the_invocation(plan)).status is Status.COMPUTING
+async def test_results_are_validated_before_the_invocation_is_settled(
+    harness: EngineHarness,
+) -> None:
+    harness.policies = [make_policy("rule")]
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    await harness.run_jobs(Step.SETTLE)
+    (job,) = await harness.list_jobs()
+    assert (job.step, job.id) == (Step.VALIDATE, (await harness.get_invocation(plan)).id)
+    assert (await harness.get_invocation(plan)).status is Status.COMPUTING
 
 
-async def test_without_rules_an_answer_settles_the_invocation(world: World) -> None:
-    await world.write()
-    plan = await world.fanned_out()
-    await world.run(Step.INVOKE)
-    assert [(job.step, job.id) for job in await world.queued()] == [(Step.SETTLE, plan.id)]
-    assert (await world.the_invocation(plan)).status is Status.COMPLETED
+async def test_without_rules_an_outcome_settles_the_invocation(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    assert [(job.step, job.id) for job in await harness.list_jobs()] == [(Step.SETTLE, plan.id)]
+    assert (await harness.get_invocation(plan)).status is Status.COMPLETED

@@ -11,112 +11,112 @@ from foretell.domain.result import Pending
 from foretell.ports import Step
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.fakes import RecordingReporter
-from tests.integration.engine.engine_world import Queued, World, some_resources, with_agents
+from tests.integration.engine.harness import EngineHarness, QueuedJob, make_resources, with_agents
 
-FOR_GITHUB = PlanRequest("v2", github=CommitRef("acme", "shop", "abc123", 7))
-POLLS_AT_MAX_DELAY = Pending({}, timedelta(minutes=1))
-
-
-async def waits(world: World) -> list[float]:
-    return [job.after_seconds for job in await world.queued() if job.step is Step.REPORT]
+GITHUB_REQUEST = PlanRequest("v2", github=CommitRef("acme", "shop", "abc123", 7))
+PENDING = Pending({}, timedelta(minutes=1))
 
 
-async def test_a_new_plan_and_its_report_job_are_saved_together(world: World) -> None:
+async def list_report_delays(harness: EngineHarness) -> list[float]:
+    return [job.after_seconds for job in await harness.list_jobs() if job.step is Step.REPORT]
+
+
+async def test_a_new_plan_and_its_report_job_are_saved_together(harness: EngineHarness) -> None:
     reporter = RecordingReporter()
-    world.reporters.append(reporter)
-    await world.write()
-    await world.submit(FOR_GITHUB)
-    assert await waits(world) == [0]
-    await world.run(Step.REPORT)
+    harness.reporters.append(reporter)
+    await harness.save_inventory()
+    await harness.submit(GITHUB_REQUEST)
+    assert await list_report_delays(harness) == [0]
+    await harness.run_jobs(Step.REPORT)
     ((plan, report),) = reporter.calls
     assert plan.status is PlanStatus.COMPUTING
     assert report.summary is None
 
 
-async def test_a_plan_without_github_gets_no_report_jobs(world: World) -> None:
-    await world.write()
-    await world.fanned_out()
-    assert await waits(world) == []
+async def test_a_plan_without_github_gets_no_report_jobs(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    await harness.fan_out()
+    assert await list_report_delays(harness) == []
 
 
-async def test_a_plan_without_a_reporter_is_logged(world: World) -> None:
-    await world.write()
-    plan = await world.submit(FOR_GITHUB)
+async def test_a_plan_without_a_reporter_is_logged(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    plan = await harness.submit(GITHUB_REQUEST)
     with capture_logs() as lines:
-        await world.run(Step.REPORT)
+        await harness.run_jobs(Step.REPORT)
         assert lines == []
-        await world.run(Step.FAN_OUT)
-        await world.run(Step.INVOKE)
-        await world.run(Step.SETTLE)
-        await world.run(Step.REPORT)
+        await harness.run_jobs(Step.FAN_OUT)
+        await harness.run_jobs(Step.INVOKE)
+        await harness.run_jobs(Step.SETTLE)
+        await harness.run_jobs(Step.REPORT)
     assert [line["plan"] for line in lines if line["event"] == "report.no_credentials"] == [plan.id]
 
 
-async def test_a_plan_without_github_logs_no_missing_credentials(world: World) -> None:
-    await world.write()
-    await world.submit()
+async def test_a_plan_without_github_logs_no_missing_credentials(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    await harness.submit()
     with capture_logs() as lines:
         for step in (Step.FAN_OUT, Step.INVOKE, Step.SETTLE, Step.REPORT):
-            await world.run(step)
+            await harness.run_jobs(step)
     assert lines == []
 
 
 async def test_many_settled_targets_are_one_update_and_the_result_has_no_delay(
-    world: World,
+    harness: EngineHarness,
 ) -> None:
-    world.resources = some_resources(5)
-    world = with_agents(
-        world, ScriptedAgent(CHANGED), ScriptedAgent(POLLS_AT_MAX_DELAY, CHANGED, type="slow")
+    harness.resources = make_resources(5)
+    harness = with_agents(
+        harness, ScriptedAgent(CHANGED), ScriptedAgent(PENDING, CHANGED, type="slow")
     )
-    await world.write()
-    await world.submit(FOR_GITHUB)
-    await world.run(Step.REPORT)
-    await world.run(Step.FAN_OUT)
-    assert await waits(world) == [2]
-    await world.run(Step.REPORT)
-    await world.run(Step.INVOKE)
-    await world.run(Step.SETTLE)
-    assert await waits(world) == [10]
-    world.clock.advance(timedelta(minutes=1))
-    await world.run(Step.INVOKE)
-    await world.run(Step.SETTLE)
-    (end,) = await waits(world)
-    assert end < 5  # from the time that the waiting update was asked for
+    await harness.save_inventory()
+    await harness.submit(GITHUB_REQUEST)
+    await harness.run_jobs(Step.REPORT)
+    await harness.run_jobs(Step.FAN_OUT)
+    assert await list_report_delays(harness) == [2]
+    await harness.run_jobs(Step.REPORT)
+    await harness.run_jobs(Step.INVOKE)
+    await harness.run_jobs(Step.SETTLE)
+    assert await list_report_delays(harness) == [10]
+    harness.clock.advance(timedelta(minutes=1))
+    await harness.run_jobs(Step.INVOKE)
+    await harness.run_jobs(Step.SETTLE)
+    (final_delay,) = await list_report_delays(harness)
+    assert final_delay < 5  # counted from when the pending update was enqueued
 
 
-async def test_the_delay_between_updates_grows_with_the_plans_age(world: World) -> None:
-    world.resources = some_resources(2)
-    world = with_agents(
-        world, ScriptedAgent(CHANGED), ScriptedAgent(POLLS_AT_MAX_DELAY, type="slow")
-    )
-    await world.write()
-    plan = await world.submit(FOR_GITHUB)
-    await world.run(Step.FAN_OUT)
-    await world.run(Step.INVOKE)
-    await world.run(Step.REPORT)
-    world.clock.advance(timedelta(minutes=4))
-    await world.tasks.settle(plan.id)
-    assert await waits(world) == [480]
+async def test_the_delay_between_updates_grows_with_the_plans_age(harness: EngineHarness) -> None:
+    harness.resources = make_resources(2)
+    harness = with_agents(harness, ScriptedAgent(CHANGED), ScriptedAgent(PENDING, type="slow"))
+    await harness.save_inventory()
+    plan = await harness.submit(GITHUB_REQUEST)
+    await harness.run_jobs(Step.FAN_OUT)
+    await harness.run_jobs(Step.INVOKE)
+    await harness.run_jobs(Step.REPORT)
+    harness.clock.advance(timedelta(minutes=4))
+    await harness.tasks.settle(plan.id)
+    assert await list_report_delays(harness) == [480]
 
 
-async def test_a_rate_limited_reporter_is_called_again_after_its_delay(world: World) -> None:
+async def test_a_rate_limited_reporter_is_called_again_after_its_delay(
+    harness: EngineHarness,
+) -> None:
     reporter = RecordingReporter(RateLimited("later", timedelta(seconds=42)))
-    world.reporters.append(reporter)
-    await world.write()
-    plan = await world.submit(FOR_GITHUB)
-    await world.run(Step.REPORT)
-    assert Queued(Step.REPORT, plan.id, 42.0) in await world.queued()
-    await world.run(Step.REPORT)
+    harness.reporters.append(reporter)
+    await harness.save_inventory()
+    plan = await harness.submit(GITHUB_REQUEST)
+    await harness.run_jobs(Step.REPORT)
+    assert QueuedJob(Step.REPORT, plan.id, 42.0) in await harness.list_jobs()
+    await harness.run_jobs(Step.REPORT)
     assert len(reporter.calls) == 1
 
 
-async def test_a_failing_reporter_does_not_affect_the_others(world: World) -> None:
+async def test_a_failing_reporter_does_not_affect_the_others(harness: EngineHarness) -> None:
     broken, limited = Unavailable("away"), RateLimited("later", timedelta(seconds=42))
     other = RecordingReporter()
-    world.reporters += [RecordingReporter(broken), RecordingReporter(limited), other]
-    await world.write()
-    plan = await world.submit(FOR_GITHUB)
+    harness.reporters += [RecordingReporter(broken), RecordingReporter(limited), other]
+    await harness.save_inventory()
+    plan = await harness.submit(GITHUB_REQUEST)
     with pytest.raises(ExceptionGroup) as caught:
-        await world.tasks.report(plan.id)
+        await harness.tasks.report(plan.id)
     assert caught.value.exceptions == (broken,)
     assert len(other.calls) == 1

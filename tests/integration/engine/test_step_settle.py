@@ -14,44 +14,46 @@ from foretell.kit.clock import SystemClock
 from foretell.ports import Step
 from foretell.testing.scripted import UNCHANGED, ScriptedAgent
 from tests.fakes import FakeAgents, RecordingReporter
-from tests.integration.engine.engine_world import World, new_id, some_resources
+from tests.integration.engine.harness import EngineHarness, make_resources, new_id
 
 
-async def test_a_plan_with_an_open_invocation_is_not_complete(world: World) -> None:
-    world.resources = some_resources(2)
-    await world.write()
-    plan = await world.fanned_out()
-    first, _ = await world.take(Step.INVOKE)
-    await world.tasks.invoke(first.id)
-    await world.run(Step.SETTLE)
-    assert (await world.plan(plan.id)).status is PlanStatus.COMPUTING
+async def test_a_plan_with_an_open_invocation_is_not_complete(harness: EngineHarness) -> None:
+    harness.resources = make_resources(2)
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    first, _ = await harness.take_jobs(Step.INVOKE)
+    await harness.tasks.invoke(first.id)
+    await harness.run_jobs(Step.SETTLE)
+    assert (await harness.get_plan(plan.id)).status is PlanStatus.COMPUTING
 
 
-async def test_a_plan_that_was_not_fanned_out_is_not_complete(world: World) -> None:
-    await world.write()
-    plan = await world.submit()
-    await world.tasks.settle(plan.id)
-    assert (await world.plan(plan.id)).status is PlanStatus.COMPUTING
+async def test_a_plan_that_was_not_fanned_out_is_not_complete(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    plan = await harness.submit()
+    await harness.tasks.settle(plan.id)
+    assert (await harness.get_plan(plan.id)).status is PlanStatus.COMPUTING
 
 
 @pytest.mark.parametrize("attempt", range(5))
-async def test_simultaneous_answers_complete_the_plan_once(world: World, attempt: int) -> None:
-    world.resources = some_resources(2)
-    await world.write()
-    plan = await world.fanned_out()
-    both = await world.take(Step.INVOKE)
+async def test_simultaneous_invocations_complete_the_plan_once(
+    harness: EngineHarness, attempt: int
+) -> None:
+    harness.resources = make_resources(2)
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    jobs = await harness.take_jobs(Step.INVOKE)
 
-    async def whole(id: str) -> None:
-        await world.tasks.invoke(id)
-        await world.tasks.settle(plan.id)
+    async def invoke_and_settle(id: str) -> None:
+        await harness.tasks.invoke(id)
+        await harness.tasks.settle(plan.id)
 
-    await asyncio.gather(*(whole(job.id) for job in both))
-    settled = await world.plan(plan.id)
+    await asyncio.gather(*(invoke_and_settle(job.id) for job in jobs))
+    settled = await harness.get_plan(plan.id)
     assert settled.status is PlanStatus.COMPLETED
-    await world.take(Step.SETTLE)
-    assert [(job.step, job.id) for job in await world.queued()] == [(Step.REPORT, plan.id)]
-    await asyncio.gather(*(world.tasks.settle(plan.id) for _ in range(3)))
-    assert await world.plan(plan.id) == settled
+    await harness.take_jobs(Step.SETTLE)
+    assert [(job.step, job.id) for job in await harness.list_jobs()] == [(Step.REPORT, plan.id)]
+    await asyncio.gather(*(harness.tasks.settle(plan.id) for _ in range(3)))
+    assert await harness.get_plan(plan.id) == settled
 
 
 class CountingClock(SystemClock):
@@ -62,120 +64,122 @@ class CountingClock(SystemClock):
         return super().now()
 
 
-async def test_simultaneous_jobs_load_the_results_once(world: World) -> None:
-    await world.write()
-    plan = await world.fanned_out()
-    await world.run(Step.INVOKE)
+async def test_simultaneous_jobs_load_the_results_once(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
     clock = CountingClock()
-    await asyncio.gather(*(settle(world.store, clock, bytes(32), plan.id) for _ in range(3)))
+    await asyncio.gather(*(settle(harness.store, clock, bytes(32), plan.id) for _ in range(3)))
     assert clock.readings == 1, "each job that builds the document reads the time of completion"
 
 
-async def test_the_saved_document_equals_the_report(world: World) -> None:
-    world.resources = some_resources(3)
-    await world.write()
-    plan, report = await world.completed()
-    async with world.store.begin() as tx:
+async def test_the_saved_document_equals_the_report(harness: EngineHarness) -> None:
+    harness.resources = make_resources(3)
+    await harness.save_inventory()
+    plan, report = await harness.run_plan()
+    async with harness.store.begin() as tx:
         document = await tx.get_document(plan.id)
     assert document is not None
     assert document == encode_report(report)
     assert read_report(json.loads(document)).summary == report.summary
 
 
-async def test_an_invalid_character_does_not_keep_a_plan_computing(world: World) -> None:
-    odd = "\udcff \x00 \ue000d800 \ud800"
-    world.agents = FakeAgents(ScriptedAgent(ValueError(odd)))
-    world.resources[0] = type(world.resources[0])(world.resources[0].id, "r00", odd)
-    await world.write()
-    plan, report = await world.completed()
+async def test_an_invalid_character_does_not_keep_a_plan_computing(harness: EngineHarness) -> None:
+    invalid_text = "\udcff \x00 \ue000d800 \ud800"
+    harness.agents = FakeAgents(ScriptedAgent(ValueError(invalid_text)))
+    harness.resources[0] = type(harness.resources[0])(harness.resources[0].id, "r00", invalid_text)
+    await harness.save_inventory()
+    plan, report = await harness.run_plan()
     assert plan.status is PlanStatus.COMPLETED
-    assert report.targets[0].target.resource_name == odd
+    assert report.targets[0].target.resource_name == invalid_text
 
 
-async def test_a_stopped_plan_is_never_completed(world: World) -> None:
-    await world.write()
-    plan = await world.fanned_out()
-    (job,) = await world.take(Step.INVOKE)
-    await world.tasks.invoke(job.id)
-    await world.cancel(plan)
-    await world.drain()
-    settled = await world.plan(plan.id)
+async def test_a_stopped_plan_is_never_completed(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    (job,) = await harness.take_jobs(Step.INVOKE)
+    await harness.tasks.invoke(job.id)
+    await harness.cancel(plan)
+    await harness.drain()
+    settled = await harness.get_plan(plan.id)
     assert (settled.status, settled.reason) == (PlanStatus.FAILED, PlanReason.CANCELED)
-    assert (await world.the_invocation(plan)).status is Status.COMPLETED
+    assert (await harness.get_invocation(plan)).status is Status.COMPLETED
 
 
-async def test_reporters_get_the_completed_plan(world: World) -> None:
+async def test_reporters_get_the_completed_plan(harness: EngineHarness) -> None:
     reporter = RecordingReporter()
-    world.reporters = [reporter]
-    world.agents = FakeAgents(ScriptedAgent(UNCHANGED))
-    await world.write()
-    plan, report = await world.completed()
+    harness.reporters = [reporter]
+    harness.agents = FakeAgents(ScriptedAgent(UNCHANGED))
+    await harness.save_inventory()
+    plan, report = await harness.run_plan()
     assert reporter.calls == [(plan, report)]
 
 
 async def test_a_failing_reporter_is_retried_and_stops_no_other(
-    world: World,
+    harness: EngineHarness,
 ) -> None:
-    failing, fine = RecordingReporter(ValueError("502")), RecordingReporter()
-    world.reporters = [failing, fine]
-    await world.write()
-    plan = await world.fanned_out()
-    await world.run(Step.INVOKE)
-    await world.run(Step.SETTLE)
+    failing, healthy = RecordingReporter(ValueError("502")), RecordingReporter()
+    harness.reporters = [failing, healthy]
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    await harness.run_jobs(Step.SETTLE)
     with pytest.raises(ExceptionGroup):
-        await world.tasks.report(plan.id)
-    assert (len(failing.calls), len(fine.calls)) == (0, 1)
-    assert (await world.plan(plan.id)).status is PlanStatus.COMPLETED
-    await world.tasks.report(plan.id)
+        await harness.tasks.report(plan.id)
+    assert (len(failing.calls), len(healthy.calls)) == (0, 1)
+    assert (await harness.get_plan(plan.id)).status is PlanStatus.COMPLETED
+    await harness.tasks.report(plan.id)
     assert len(failing.calls) == 1
 
 
-async def test_reporting_without_reporters_does_nothing(world: World) -> None:
-    await world.write()
-    plan, _ = await world.completed()
-    await world.tasks.report(plan.id)
-    await world.tasks.report(new_id())
-    assert await world.queued() == []
+async def test_reporting_without_reporters_does_nothing(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    await harness.tasks.report(plan.id)
+    await harness.tasks.report(new_id())
+    assert await harness.list_jobs() == []
 
 
-async def test_watchers_see_that_a_plan_completes(world: World) -> None:
-    await world.write()
-    plan = await world.submit()
+async def test_watchers_see_that_a_plan_completes(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    plan = await harness.submit()
 
-    async def until_complete() -> None:
-        async with world.store.watch(plan.id) as wakes:
-            async for _ in wakes:
-                if (await world.plan(plan.id)).status is PlanStatus.COMPLETED:
+    async def wait_until_complete() -> None:
+        async with harness.store.watch(plan.id) as notifications:
+            async for _ in notifications:
+                if (await harness.get_plan(plan.id)).status is PlanStatus.COMPLETED:
                     return
 
     async with asyncio.timeout(20):
-        await asyncio.gather(until_complete(), world.drain())
+        await asyncio.gather(wait_until_complete(), harness.drain())
 
 
-async def test_a_push_is_compared_with_the_last_one_of_the_same_scope(world: World) -> None:
-    """Also without GitHub."""
-    world.resources = some_resources(2)
-    await world.write()
-    plans = []
+async def test_a_push_is_compared_with_the_last_one_of_the_same_scope(
+    harness: EngineHarness,
+) -> None:
+    """The comparison needs no reporter."""
+    harness.resources = make_resources(2)
+    await harness.save_inventory()
+    pushes = []
     for sha, selector in (("a" * 40, ""), ("b" * 40, "false"), ("c" * 40, ""), ("d" * 40, "")):
         github = CommitRef("acme", "shop", sha, 7)
         request = PlanRequest("v2", github=github, environment_selector=selector)
-        plan = await world.fanned_out(request)
-        await world.run(Step.INVOKE)
-        await world.run(Step.SETTLE)
-        report = await world.report(plan)
+        plan = await harness.fan_out(request)
+        await harness.run_jobs(Step.INVOKE)
+        await harness.run_jobs(Step.SETTLE)
+        report = await harness.get_report(plan)
         assert report.status is PlanStatus.COMPLETED
-        async with world.store.begin() as tx:
+        async with harness.store.begin() as tx:
             document = await tx.get_document(plan.id)
         assert read_report(json.loads(document or b"")).push == report.push
-        plans.append(report.push and (report.push.commit, report.push.same))
-    assert plans == [None, None, ("a" * 40, 2), ("c" * 40, 2)]
+        pushes.append(report.push and (report.push.commit, report.push.same))
+    assert pushes == [None, None, ("a" * 40, 2), ("c" * 40, 2)]
 
 
-async def test_without_a_pull_request_there_is_no_previous_push(world: World) -> None:
-    await world.write()
+async def test_without_a_pull_request_there_is_no_previous_push(harness: EngineHarness) -> None:
+    await harness.save_inventory()
     for sha in ("a" * 40, "b" * 40):
-        plan = await world.fanned_out(PlanRequest("v2", github=CommitRef("acme", "shop", sha)))
-        await world.run(Step.INVOKE)
-        await world.run(Step.SETTLE)
-        assert (await world.report(plan)).push is None
+        plan = await harness.fan_out(PlanRequest("v2", github=CommitRef("acme", "shop", sha)))
+        await harness.run_jobs(Step.INVOKE)
+        await harness.run_jobs(Step.SETTLE)
+        assert (await harness.get_report(plan)).push is None

@@ -1,4 +1,4 @@
-"""The regular cleanup of overdue, lost and expired plans, and of what agents left behind."""
+"""The periodic cleanup of overdue, lost and expired plans, and of what agents left behind."""
 
 from dataclasses import replace
 
@@ -11,51 +11,53 @@ from foretell.inventory.secrets import SecretResolver
 from foretell.ports import Step
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.fakes import FakeAgents
-from tests.integration.engine.engine_world import (
+from tests.integration.engine.harness import (
     MINUTE,
-    World,
-    a_policy,
+    EngineHarness,
+    make_policy,
+    make_resources,
     new_id,
-    some_resources,
     with_agents,
 )
 
 HOUR = 60 * MINUTE
 
 
-async def swept(world: World, environ: dict[str, str] | None = None) -> Leftovers:
-    return await sweep(world.store, world.agents, SecretResolver(environ or {}, None), world.clock)
+async def run_sweep(harness: EngineHarness, environ: dict[str, str] | None = None) -> Leftovers:
+    return await sweep(
+        harness.store, harness.agents, SecretResolver(environ or {}, None), harness.clock
+    )
 
 
-async def test_an_overdue_plan_that_was_never_fanned_out_fails(world: World) -> None:
-    await world.write()
-    plan = await world.submit()
-    await world.take()
-    world.clock.advance(world.limits.deadline)
-    await swept(world)
-    swept_plan = await world.plan(plan.id)
+async def test_an_overdue_plan_that_was_never_fanned_out_fails(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    plan = await harness.submit()
+    await harness.take_jobs()
+    harness.clock.advance(harness.limits.deadline)
+    await run_sweep(harness)
+    swept_plan = await harness.get_plan(plan.id)
     assert (swept_plan.status, swept_plan.reason) == (PlanStatus.FAILED, PlanReason.DEADLINE)
-    await swept(world)
-    assert await world.plan(plan.id) == swept_plan
+    await run_sweep(harness)
+    assert await harness.get_plan(plan.id) == swept_plan
 
 
-async def test_an_overdue_plan_completes_with_its_current_results(world: World) -> None:
-    world.resources = some_resources(3)
+async def test_an_overdue_plan_completes_with_its_current_results(harness: EngineHarness) -> None:
+    harness.resources = make_resources(3)
     agent = ScriptedAgent(Pending({"run": 1}, 20 * MINUTE, "queued"))
-    world.agents = FakeAgents(agent)
-    await world.write()
-    plan = await world.fanned_out()
-    first, *_ = await world.take(Step.INVOKE)
+    harness.agents = FakeAgents(agent)
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    first, *_ = await harness.take_jobs(Step.INVOKE)
     agent.script[:] = [CHANGED]
-    await world.tasks.invoke(first.id)
+    await harness.tasks.invoke(first.id)
     agent.script[:] = [Pending({"run": 1}, 20 * MINUTE, "queued")]
-    world.clock.advance(world.limits.deadline)
-    await world.take()
-    await swept(world)
-    await world.drain()
-    swept_plan = await world.plan(plan.id)
+    harness.clock.advance(harness.limits.deadline)
+    await harness.take_jobs()
+    await run_sweep(harness)
+    await harness.drain()
+    swept_plan = await harness.get_plan(plan.id)
     assert swept_plan.status is PlanStatus.COMPLETED
-    states = await world.invocations(plan)
+    states = await harness.list_invocations(plan)
     assert sorted((state.status, state.reason) for state in states) == [
         (Status.COMPLETED, ""),
         (Status.ERRORED, "timeout"),
@@ -63,116 +65,116 @@ async def test_an_overdue_plan_completes_with_its_current_results(world: World) 
     ]
 
 
-async def test_nothing_is_overdue_before_its_deadline(world: World) -> None:
-    await world.write()
-    plan = await world.submit()
-    world.clock.advance(world.limits.deadline - MINUTE)
-    await swept(world)
-    assert (await world.plan(plan.id)).status is PlanStatus.COMPUTING
+async def test_nothing_is_overdue_before_its_deadline(harness: EngineHarness) -> None:
+    await harness.save_inventory()
+    plan = await harness.submit()
+    harness.clock.advance(harness.limits.deadline - MINUTE)
+    await run_sweep(harness)
+    assert (await harness.get_plan(plan.id)).status is PlanStatus.COMPUTING
 
 
-async def test_the_sweep_enqueues_lost_jobs(world: World) -> None:
+async def test_the_sweep_enqueues_lost_jobs(harness: EngineHarness) -> None:
     """All jobs are lost after each step, and the sweep finds the plan every time."""
-    world.policies = [a_policy("rule")]
-    world.resources = some_resources(2)
-    await world.write()
-    plan = await world.submit()
-    attempts = []
+    harness.policies = [make_policy("rule")]
+    harness.resources = make_resources(2)
+    await harness.save_inventory()
+    plan = await harness.submit()
+    recovered_steps = []
     for _ in range(5):
-        await world.take()
-        assert await world.queued() == []
-        await swept(world)
-        steps = set(await world.steps())
-        attempts.append(steps)
+        await harness.take_jobs()
+        assert await harness.list_jobs() == []
+        await run_sweep(harness)
+        steps = set(await harness.list_queued_steps())
+        recovered_steps.append(steps)
         for step in steps:
-            await world.run(step)
-    assert attempts == [
+            await harness.run_jobs(step)
+    assert recovered_steps == [
         {Step.FAN_OUT},
         {Step.INVOKE},
         {Step.SETTLE},
         {Step.VALIDATE},
         {Step.SETTLE},
     ]
-    assert (await world.plan(plan.id)).status is PlanStatus.COMPLETED
+    assert (await harness.get_plan(plan.id)).status is PlanStatus.COMPLETED
 
 
-async def test_the_sweep_does_not_touch_delayed_jobs(world: World) -> None:
-    world.agents = FakeAgents(ScriptedAgent(Pending({}, 5 * MINUTE)))
-    await world.write()
-    await world.fanned_out()
-    await world.run(Step.INVOKE)
-    before = await world.queued()
-    await swept(world)
-    assert await world.queued() == before
+async def test_the_sweep_does_not_touch_delayed_jobs(harness: EngineHarness) -> None:
+    harness.agents = FakeAgents(ScriptedAgent(Pending({}, 5 * MINUTE)))
+    await harness.save_inventory()
+    await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    before = await harness.list_jobs()
+    await run_sweep(harness)
+    assert await harness.list_jobs() == before
 
 
-async def is_there(world: World, plan_id: PlanId) -> bool:
-    async with world.store.begin() as tx:
+async def plan_exists(harness: EngineHarness, plan_id: PlanId) -> bool:
+    async with harness.store.begin() as tx:
         return await tx.get_plan(plan_id) is not None
 
 
-async def test_an_expired_plan_is_deleted_with_all_of_its_rows(world: World) -> None:
-    world.policies = [a_policy("rule")]
-    await world.write()
-    plan, _ = await world.completed()
-    world.clock.advance(world.limits.retention - MINUTE)
-    await swept(world)
-    assert await is_there(world, plan.id)
-    world.clock.advance(MINUTE)
-    await swept(world)
-    assert not await is_there(world, plan.id)
+async def test_an_expired_plan_is_deleted_with_all_of_its_rows(harness: EngineHarness) -> None:
+    harness.policies = [make_policy("rule")]
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    harness.clock.advance(harness.limits.retention - MINUTE)
+    await run_sweep(harness)
+    assert await plan_exists(harness, plan.id)
+    harness.clock.advance(MINUTE)
+    await run_sweep(harness)
+    assert not await plan_exists(harness, plan.id)
     for table in ("", "_target", "_target_result", "_target_result_validation"):
-        assert await world.rows(f"SELECT count(*) FROM deployment_plan{table}") == [(0,)]
+        assert await harness.query(f"SELECT count(*) FROM deployment_plan{table}") == [(0,)]
 
 
-async def test_an_expired_plan_stays_while_an_invocation_is_open(world: World) -> None:
+async def test_an_expired_plan_stays_while_an_invocation_is_open(harness: EngineHarness) -> None:
     agent = ScriptedAgent(Pending({"run": 1}, 5 * MINUTE))
-    world.agents = FakeAgents(agent)
-    await world.write()
-    plan = await world.fanned_out()
-    await world.run(Step.INVOKE)
-    await world.cancel(plan)
-    world.clock.advance(HOUR)
-    await swept(world)
-    assert await is_there(world, plan.id)
-    await world.drain()
+    harness.agents = FakeAgents(agent)
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    await harness.cancel(plan)
+    harness.clock.advance(HOUR)
+    await run_sweep(harness)
+    assert await plan_exists(harness, plan.id)
+    await harness.drain()
     assert len(agent.abandoned) == 1
-    await swept(world)
-    assert not await is_there(world, plan.id)
+    await run_sweep(harness)
+    assert not await plan_exists(harness, plan.id)
 
 
-async def test_agents_sweep_with_the_live_invocations(world: World) -> None:
+async def test_agents_sweep_with_the_active_invocations(harness: EngineHarness) -> None:
     agent = ScriptedAgent(Pending({}, 5 * MINUTE), leftovers=Leftovers(2, ("app-1",)))
-    world.agents = FakeAgents(agent)
-    world.resources = some_resources(2)
-    world.specs = [replace(world.specs[0], config={"token": {"env": "TOKEN"}})]
-    await world.write()
-    plan = await world.fanned_out()
-    invocation_id = (await world.invocations(plan))[0].id
+    harness.agents = FakeAgents(agent)
+    harness.resources = make_resources(2)
+    harness.specs = [replace(harness.specs[0], config={"token": {"env": "TOKEN"}})]
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    invocation_id = (await harness.list_invocations(plan))[0].id
     agent.script[:] = [CHANGED]
-    await world.tasks.invoke(invocation_id)
-    leftovers = await swept(world, {"TOKEN": "s3cret"})
+    await harness.tasks.invoke(invocation_id)
+    leftovers = await run_sweep(harness, {"TOKEN": "s3cret"})
     assert leftovers == Leftovers(2, ("agent: app-1",))
-    ((config, older_than, live),) = agent.swept
+    ((config, older_than, active_ids),) = agent.swept
     assert config == {"token": "s3cret"}
     assert older_than == DEFAULT_PLAN_TTL
-    assert live == await world.live()
-    assert len(live) == 1
-    assert invocation_id not in live
+    assert active_ids == await harness.list_active_invocations()
+    assert len(active_ids) == 1
+    assert invocation_id not in active_ids
 
 
-async def test_an_error_in_one_sweep_does_not_stop_the_others(world: World) -> None:
-    away, broken = ScriptedAgent(type="a-away"), ScriptedAgent(type="b-broken")
-    away.sweep_error = AgentUnavailable("502")
+async def test_an_error_in_one_sweep_does_not_stop_the_others(harness: EngineHarness) -> None:
+    unavailable, broken = ScriptedAgent(type="a-away"), ScriptedAgent(type="b-broken")
+    unavailable.sweep_error = AgentUnavailable("502")
     broken.sweep_error = ValueError("canary")
-    fine = ScriptedAgent(type="d-fine", leftovers=Leftovers(1))
-    world = with_agents(world, away, broken, fine)
-    world.specs.append(
+    healthy = ScriptedAgent(type="d-fine", leftovers=Leftovers(1))
+    harness = with_agents(harness, unavailable, broken, healthy)
+    harness.specs.append(
         AgentSpec(AgentId(new_id()), "c-secret", "d-fine", {"token": {"env": "MISSING"}})
     )
-    world.specs.append(AgentSpec(AgentId(new_id()), "e-unknown", "nobody"))
-    await world.write()
-    leftovers = await swept(world)
+    harness.specs.append(AgentSpec(AgentId(new_id()), "e-unknown", "nobody"))
+    await harness.save_inventory()
+    leftovers = await run_sweep(harness)
     assert leftovers.removed == 1
     first, second, third = leftovers.stuck
     assert first == "a-away: 502"
@@ -180,25 +182,31 @@ async def test_an_error_in_one_sweep_does_not_stop_the_others(world: World) -> N
     assert third.startswith("c-secret: ")
 
 
-async def test_canceling_stops_a_plan_once_and_enqueues_its_open_invocations(world: World) -> None:
-    world.resources = some_resources(2)
+async def test_canceling_stops_a_plan_once_and_enqueues_its_open_invocations(
+    harness: EngineHarness,
+) -> None:
+    harness.resources = make_resources(2)
     agent = ScriptedAgent(Pending({"run": 1}, 5 * MINUTE))
-    world.agents = FakeAgents(agent)
-    await world.write()
-    plan = await world.fanned_out()
-    await world.run(Step.INVOKE)
-    stopped = await world.cancel(plan)
+    harness.agents = FakeAgents(agent)
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    stopped = await harness.cancel(plan)
     assert stopped is not None
     assert (stopped.status, stopped.reason) == (PlanStatus.FAILED, PlanReason.CANCELED)
-    world.clock.advance(MINUTE)
-    assert await world.cancel(plan) == stopped
-    await world.drain()
+    harness.clock.advance(MINUTE)
+    assert await harness.cancel(plan) == stopped
+    await harness.drain()
     assert len(agent.abandoned) == 2
-    assert {invocation.reason for invocation in await world.invocations(plan)} == {"cancelled"}
+    assert {invocation.reason for invocation in await harness.list_invocations(plan)} == {
+        "cancelled"
+    }
 
 
-async def test_canceling_a_completed_or_missing_plan_changes_nothing(world: World) -> None:
-    await world.write()
-    plan, _ = await world.completed()
-    assert await world.cancel(plan) == plan
-    assert await world.cancel(replace(plan, id=PlanId(new_id()))) is None
+async def test_canceling_a_completed_or_missing_plan_changes_nothing(
+    harness: EngineHarness,
+) -> None:
+    await harness.save_inventory()
+    plan, _ = await harness.run_plan()
+    assert await harness.cancel(plan) == plan
+    assert await harness.cancel(replace(plan, id=PlanId(new_id()))) is None

@@ -11,7 +11,7 @@ from foretell.domain.plan import CommitRef, PlanRequest, PlanStatus
 from foretell.domain.result import Status
 from foretell.ports import Step
 from tests.fakes import FakeAgents
-from tests.integration.engine.engine_world import World, some_resources
+from tests.integration.engine.harness import EngineHarness, make_resources
 from tests.services.terraform_cloud.state import Script
 from tests.terraform_cloud_harness import (
     ENVIRON,
@@ -28,9 +28,11 @@ async def cloud(tmp_path: Path) -> AsyncIterator[TerraformCloudHarness]:
         yield new_cloud
 
 
-async def planned_by(world: World, cloud: TerraformCloudHarness, targets: int = 1) -> None:
-    cloud.agent._tools = replace(cloud.agent._tools, clock=world.clock)
-    cloud.fake.state.clock = world.clock
+async def set_up_targets(
+    harness: EngineHarness, cloud: TerraformCloudHarness, targets: int = 1
+) -> None:
+    cloud.agent._tools = replace(cloud.agent._tools, clock=harness.clock)
+    cloud.fake.state.clock = harness.clock
     for number in range(targets):
         cloud.fake.add("acme", f"web-{number}", Script(plan=UPDATE_PLAN))
     config = {
@@ -42,21 +44,21 @@ async def planned_by(world: World, cloud: TerraformCloudHarness, targets: int = 
         },
         "repository": {"url": f"{cloud.repository}?ref=main"},
     }
-    world.agents = FakeAgents(cloud.agent)
-    world.specs = [replace(spec, type=cloud.agent.type, config=config) for spec in world.specs]
-    world.resources = [
+    harness.agents = FakeAgents(cloud.agent)
+    harness.specs = [replace(spec, type=cloud.agent.type, config=config) for spec in harness.specs]
+    harness.resources = [
         replace(resource, name=f"web-{number}")
-        for number, resource in enumerate(some_resources(targets))
+        for number, resource in enumerate(make_resources(targets))
     ]
-    world.deployment = replace(world.deployment, plan=PlanSettings(enabled=True))
-    await world.write()
+    harness.deployment = replace(harness.deployment, plan=PlanSettings(enabled=True))
+    await harness.save_inventory()
 
 
 async def test_every_target_is_planned_without_listing_runs(
-    world: World, cloud: TerraformCloudHarness
+    harness: EngineHarness, cloud: TerraformCloudHarness
 ) -> None:
-    await planned_by(world, cloud, targets=3)
-    plan, report = await world.completed()
+    await set_up_targets(harness, cloud, targets=3)
+    plan, report = await harness.run_plan()
     assert plan.status is PlanStatus.COMPLETED
     assert [target.has_changes for target in report.targets] == [True] * 3
     assert len({target.results[0].content_hash for target in report.targets}) == 3
@@ -65,63 +67,63 @@ async def test_every_target_is_planned_without_listing_runs(
     assert len({run.configuration_version.content for run in cloud.fake.runs}) == 1
 
 
-@pytest.mark.parametrize("how", ["cancelled", "superseded"])
+@pytest.mark.parametrize("reason", ["cancelled", "superseded"])
 async def test_a_stopped_plan_cancels_its_runs(
-    world: World, cloud: TerraformCloudHarness, how: str
+    harness: EngineHarness, cloud: TerraformCloudHarness, reason: str
 ) -> None:
-    await planned_by(world, cloud, targets=2)
-    pull = PlanRequest("v2", github=CommitRef("acme", "infra", "1" * 40, 7))
-    plan = await world.fanned_out(pull)
-    await world.run(Step.INVOKE)
+    await set_up_targets(harness, cloud, targets=2)
+    request = PlanRequest("v2", github=CommitRef("acme", "infra", "1" * 40, 7))
+    plan = await harness.fan_out(request)
+    await harness.run_jobs(Step.INVOKE)
     assert cloud.fake.runs == []
-    await world.run(Step.INVOKE)
+    await harness.run_jobs(Step.INVOKE)
     assert len(cloud.fake.runs) == 2
-    if how == "cancelled":
-        await world.cancel(plan)
+    if reason == "cancelled":
+        await harness.cancel(plan)
     else:
-        await world.submit(replace(pull, github=CommitRef("acme", "infra", "2" * 40, 7)))
-    await world.drain()
-    assert (await world.plan(plan.id)).reason == how
+        await harness.submit(replace(request, github=CommitRef("acme", "infra", "2" * 40, 7)))
+    await harness.drain()
+    assert (await harness.get_plan(plan.id)).reason == reason
     assert [run.ended_as for run in cloud.fake.runs[:2]] == ["canceled", "canceled"]
 
 
 async def test_a_waiting_target_shows_its_position_in_the_queue(
-    world: World, cloud: TerraformCloudHarness
+    harness: EngineHarness, cloud: TerraformCloudHarness
 ) -> None:
-    await planned_by(world, cloud, targets=3)
+    await set_up_targets(harness, cloud, targets=3)
     cloud.fake.state.organizations["acme"].concurrency = 1
-    plan = await world.fanned_out()
+    plan = await harness.fan_out()
     for _ in range(3):
-        await world.run(Step.INVOKE)
-    messages = [target.message for target in (await world.report(plan)).targets]
+        await harness.run_jobs(Step.INVOKE)
+    messages = [target.message for target in (await harness.get_report(plan)).targets]
     assert sum("number 1 in the queue" in message for message in messages) == 1
     assert sum("number 2 in the queue" in message for message in messages) == 1
 
 
 async def test_a_deployment_that_does_not_enable_the_agent_causes_no_call(
-    world: World, cloud: TerraformCloudHarness
+    harness: EngineHarness, cloud: TerraformCloudHarness
 ) -> None:
-    await planned_by(world, cloud)
-    world.deployment = replace(world.deployment, plan=PlanSettings())
-    await world.write()
-    _, report = await world.completed()
+    await set_up_targets(harness, cloud)
+    harness.deployment = replace(harness.deployment, plan=PlanSettings())
+    await harness.save_inventory()
+    _, report = await harness.run_plan()
     assert [target.status for target in report.targets] == [Status.UNSUPPORTED]
     assert cloud.fake.calls == []
 
 
-async def test_no_secret_is_stored(world: World, cloud: TerraformCloudHarness) -> None:
-    await planned_by(world, cloud)
-    await world.completed()
+async def test_no_secret_is_stored(harness: EngineHarness, cloud: TerraformCloudHarness) -> None:
+    await set_up_targets(harness, cloud)
+    await harness.run_plan()
     for secret in (TOKEN, ENVIRON["DB_PW"], "SIGNED"):
-        assert secret not in world.dump()
+        assert secret not in harness.dump()
 
 
 async def test_a_target_that_times_out_leaves_fingerprints(
-    world: World, cloud: TerraformCloudHarness
+    harness: EngineHarness, cloud: TerraformCloudHarness
 ) -> None:
-    await planned_by(world, cloud)
-    plan = await world.fanned_out()
-    world.clock.advance(world.limits.deadline)
-    await world.drain()
-    assert (await world.the_invocation(plan)).reason == "timeout"
-    assert await world.rows("SELECT FROM secret_fingerprint")
+    await set_up_targets(harness, cloud)
+    plan = await harness.fan_out()
+    harness.clock.advance(harness.limits.deadline)
+    await harness.drain()
+    assert (await harness.get_invocation(plan)).reason == "timeout"
+    assert await harness.query("SELECT FROM secret_fingerprint")

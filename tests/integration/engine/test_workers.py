@@ -24,36 +24,36 @@ from foretell.store.queue.driver import QueueDatabase
 from foretell.testing.scripted import ScriptedAgent, make_result
 from foretell.worker.queue import Queue, QueueOptions
 from tests.fakes import FakeAgents
-from tests.integration.engine.engine_world import World, a_policy, some_resources
+from tests.integration.engine.crashing_worker import SignalingReporter, run_worker
 from tests.integration.engine.faulty_store import FaultyStore
-from tests.integration.engine.mortal_worker import Signaling, work
+from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
 
 TIMEOUT = 300
-"""Only a plan that hangs takes as long, on a busy machine, too."""
+"""Long enough for a busy machine: only a plan that hangs reaches it."""
 INTERRUPT_EVERY = 100
 
 
 @pytest.fixture(autouse=True)
-def _quiet() -> Iterator[None]:
+def _silence_logs() -> Iterator[None]:
     """Don't render the tracebacks of hundreds of intended errors, which takes long."""
     with structlog.testing.capture_logs():
         yield
 
 
-BRISK = QueueOptions(
+FAST_OPTIONS = QueueOptions(
     stale_after=timedelta(seconds=1),
     retry_after=timedelta(milliseconds=5),
     max_retry_delay=timedelta(milliseconds=40),
     grace_period=timedelta(0),
 )
-SOON = timedelta(milliseconds=1)
+SHORT_DELAY = timedelta(milliseconds=1)
 
 
-async def whole(world: World, plan: Plan, targets: int) -> None:
+async def assert_complete(harness: EngineHarness, plan: Plan, targets: int) -> None:
     """Check that the plan, its targets and their verdicts are complete."""
-    completed = await world.plan(plan.id)
+    completed = await harness.get_plan(plan.id)
     assert completed.status is PlanStatus.COMPLETED
-    states = await world.invocations(plan)
+    states = await harness.list_invocations(plan)
     assert len(states) == targets
     for state in states:
         assert state.status is Status.COMPLETED, state
@@ -61,58 +61,58 @@ async def whole(world: World, plan: Plan, targets: int) -> None:
         assert [verdict.status for verdict in state.verdicts] == [VerdictStatus.PASSED]
 
 
-class Trouble:
-    """Random errors with a seed: of the store, of agents, and interrupted workers."""
+class FaultInjector:
+    """Injects seeded random errors into the store and the agent, and interrupts workers."""
 
-    def __init__(self, seed: int, often: float) -> None:
+    def __init__(self, seed: int, fault_rate: float) -> None:
         self._random = Random(seed)
-        self._often = often
+        self._fault_rate = fault_rate
         self.count = 0
         self._commits = 0
         self.interrupts = asyncio.Event()
 
-    def strikes(self) -> bool:
-        struck = self._random.random() < self._often
-        self.count += struck
-        return struck
+    def should_fail(self) -> bool:
+        fails = self._random.random() < self._fault_rate
+        self.count += fails
+        return fails
 
-    def store(self) -> None:
+    def on_commit(self) -> None:
         self._commits += 1
         if self._commits % INTERRUPT_EVERY == 0:
             self.interrupts.set()
-        if self.strikes():
+        if self.should_fail():
             raise Unavailable("the database went away")
 
-    async def agent(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        if self.strikes():
-            raise AgentUnavailable("locked", retry_after=SOON)
+    async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
+        if self.should_fail():
+            raise AgentUnavailable("locked", retry_after=SHORT_DELAY)
         if state is None and self._random.random() < 0.3:
-            return Pending({"run": context.invocation_id}, SOON)
+            return Pending({"run": context.invocation_id}, SHORT_DELAY)
         return Done((make_result("plan"), make_result("other", has_changes=False)))
 
 
 @asynccontextmanager
-async def two_workers(world: World, trouble: Trouble) -> AsyncIterator[None]:
-    """Run two workers. One of them is interrupted and replaced all the time."""
+async def run_two_workers(harness: EngineHarness, faults: FaultInjector) -> AsyncIterator[None]:
+    """Run two workers. One of them is interrupted and replaced repeatedly."""
 
-    def queue() -> Queue:
-        return Queue(QueueDatabase(world.dsn), world.tasks.get_handlers(), BRISK)
+    def make_queue() -> Queue:
+        return Queue(QueueDatabase(harness.dsn), harness.tasks.get_handlers(), FAST_OPTIONS)
 
-    async def one_after_the_other() -> None:
+    async def keep_restarting() -> None:
         while True:
-            running = asyncio.create_task(queue().run())
+            running = asyncio.create_task(make_queue().run())
             tasks.add(running)
-            # Not after a time: on a busy machine, the workers would only start and stop.
-            await trouble.interrupts.wait()
-            trouble.interrupts.clear()
+            # Count commits, not seconds, so that a worker makes progress on a busy machine.
+            await faults.interrupts.wait()
+            faults.interrupts.clear()
             running.cancel()
             await asyncio.wait({running})
             tasks.remove(running)
-            trouble.count += 1
+            faults.count += 1
 
     tasks: set[asyncio.Task[None]] = {
-        asyncio.create_task(queue().run()),
-        asyncio.create_task(one_after_the_other()),
+        asyncio.create_task(make_queue().run()),
+        asyncio.create_task(keep_restarting()),
     }
     try:
         yield
@@ -122,81 +122,83 @@ async def two_workers(world: World, trouble: Trouble) -> AsyncIterator[None]:
         await asyncio.wait(tasks)
 
 
-async def run_plans(world: World, *, seed: int, plans: int, targets: int, often: float) -> None:
-    trouble = Trouble(seed, often)
-    reporter = Signaling(plans)
-    world = replace(
-        world,
+async def run_plans(
+    harness: EngineHarness, *, seed: int, plans: int, targets: int, fault_rate: float
+) -> None:
+    faults = FaultInjector(seed, fault_rate)
+    reporter = SignalingReporter(plans)
+    harness = replace(
+        harness,
         clock=SystemClock(),  # type: ignore[arg-type]
-        agents=FakeAgents(ScriptedAgent(trouble.agent)),
+        agents=FakeAgents(ScriptedAgent(faults.plan)),
         reporters=[reporter],
-        resources=some_resources(targets),
-        policies=[a_policy("rule")],
+        resources=make_resources(targets),
+        policies=[make_policy("rule")],
         limits=PlanLimits(plans, plans, plans, plans),
     )
-    await world.write()
-    submitted = [await world.submit() for _ in range(plans)]
-    faulty = replace(world, store=FaultyStore(world.store, trouble.store))
-    async with asyncio.timeout(TIMEOUT), two_workers(faulty, trouble):
-        await reporter.all_told.wait()
-    assert trouble.count > plans
+    await harness.save_inventory()
+    submitted = [await harness.submit() for _ in range(plans)]
+    faulty = replace(harness, store=FaultyStore(harness.store, faults.on_commit))
+    async with asyncio.timeout(TIMEOUT), run_two_workers(faulty, faults):
+        await reporter.all_reported.wait()
+    assert faults.count > plans
     for plan in submitted:
-        await whole(world, plan, targets)
+        await assert_complete(harness, plan, targets)
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_a_plan_settles_whatever_fails(world: World, seed: int) -> None:
+async def test_a_plan_settles_despite_random_faults(harness: EngineHarness, seed: int) -> None:
     """Settle a hundred plans, ten at a time."""
-    await run_plans(world, seed=seed, plans=10, targets=4, often=0.05)
+    await run_plans(harness, seed=seed, plans=10, targets=4, fault_rate=0.05)
 
 
-async def test_a_larger_plan_settles_through_more_trouble(world: World) -> None:
-    await run_plans(world, seed=60, plans=1, targets=60, often=0.15)
+async def test_a_larger_plan_settles_despite_frequent_faults(harness: EngineHarness) -> None:
+    await run_plans(harness, seed=60, plans=1, targets=60, fault_rate=0.15)
 
 
 async def test_a_worker_killed_at_every_point_between_two_commits_loses_nothing(
-    world: World,
+    harness: EngineHarness,
 ) -> None:
-    world.policies = [a_policy("rule")]
-    await world.write()
-    mortal = await asyncio.create_subprocess_exec(  # noqa: TID251
-        *(sys.executable, "-m", "tests.integration.engine.mortal_worker", world.dsn),
+    harness.policies = [make_policy("rule")]
+    await harness.save_inventory()
+    process = await asyncio.create_subprocess_exec(  # noqa: TID251
+        *(sys.executable, "-m", "tests.integration.engine.crashing_worker", harness.dsn),
         cwd=Path(__file__).parents[3],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )
-    assert mortal.stdin is not None
-    assert mortal.stdout is not None
-    deaths = 0
+    assert process.stdin is not None
+    assert process.stdout is not None
+    kills = 0
     async with asyncio.timeout(TIMEOUT):
         while True:
-            plan = await world.submit()
-            mortal.stdin.write(f"{deaths + 1}\n".encode())
-            ended = int(await mortal.stdout.readline())
-            if ended == 0:
+            plan = await harness.submit()
+            process.stdin.write(f"{kills + 1}\n".encode())
+            exit_code = int(await process.stdout.readline())
+            if exit_code == 0:
                 break
-            assert ended == -9
-            deaths += 1
-            await finish(world)
-            await settled_in_full(world, plan)
-        await settled_in_full(world, plan)
-        mortal.stdin.close()
-        assert await mortal.wait() == 0
-    # fan-out, twice asking and saving, judging, settling, reporting: each before and after.
-    assert deaths >= 14
+            assert exit_code == -9
+            kills += 1
+            await finish_jobs(harness)
+            await assert_recovered(harness, plan)
+        await assert_recovered(harness, plan)
+        process.stdin.close()
+        assert await process.wait() == 0
+    # Before and after 7 commits: fan-out, two attempts, saving, validating, settling, reporting.
+    assert kills >= 14
 
 
-async def finish(world: World) -> None:
-    """Let another worker process what is left."""
-    if await world.rows("SELECT 1 FROM pgqueuer LIMIT 1"):
-        await work(replace(world), Signaling(), lambda: None)
+async def finish_jobs(harness: EngineHarness) -> None:
+    """Let another worker process the remaining jobs."""
+    if await harness.query("SELECT 1 FROM pgqueuer LIMIT 1"):
+        await run_worker(replace(harness), SignalingReporter(), lambda: None)
 
 
-async def settled_in_full(world: World, plan: Plan) -> None:
-    completed = await world.plan(plan.id)
+async def assert_recovered(harness: EngineHarness, plan: Plan) -> None:
+    completed = await harness.get_plan(plan.id)
     assert completed.status is PlanStatus.COMPLETED
-    state = await world.the_invocation(plan)
+    state = await harness.get_invocation(plan)
     assert state.status is Status.COMPLETED
     assert [result.kind for result in state.results] == ["plan"]
     assert len(state.verdicts) == 1
-    assert Step.INVOKE not in await world.steps()
+    assert Step.INVOKE not in await harness.list_queued_steps()

@@ -1,4 +1,4 @@
-"""A plan that is judged by real rules: PostgreSQL and OPA's library."""
+"""The engine with a real database and OPA's library."""
 
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -8,12 +8,12 @@ import pytest
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import OpaLibrary
 from foretell.store.postgres import open_store
-from tests.integration.policy.gate import Gate
+from tests.integration.policy.harness import PolicyHarness
 
 
 @pytest.fixture
-async def gate(database: str, opa_library: Path) -> AsyncIterator[Gate]:
+async def harness(database: str, opa_library: Path) -> AsyncIterator[PolicyHarness]:
     store = await open_store(database)
     async with Opa(OpaLibrary(opa_library, size=1)) as opa:
-        yield Gate(store, database, opa)
+        yield PolicyHarness(store, database, opa)
     await store.close()

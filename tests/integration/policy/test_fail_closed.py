@@ -14,17 +14,15 @@ from foretell.domain.verdict import Rule, Verdict
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import OpaCli
 from foretell.ports import Validator
-from tests.integration.policy.gate import Gate, policy
+from tests.integration.policy.harness import PolicyHarness, make_policy
 
-POLLS_AT_MAX_DELAY = timedelta(days=1)
+DAY = timedelta(days=1)
 CONFIG = {"kinds": {"case": {"manifest": False}}}
-DENIES = PolicyRule("denies", 'package main\ndeny contains "no"')
+DENYING_RULE = PolicyRule("denies", 'package main\ndeny contains "no"')
 RULE = PolicyRule("r", 'package main\ndeny contains "no" if input.manifest.has_changes')
 
 
-class AwayEngine:
-    """A rule engine that is never available."""
-
+class UnavailableEngine:
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:
         raise InvalidRequest("away")
 
@@ -32,9 +30,7 @@ class AwayEngine:
         raise ConnectionError("away")
 
 
-class ForgetfulEngine(AwayEngine):
-    """A rule engine that leaves out a rule."""
-
+class NoVerdictEngine(UnavailableEngine):
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
         return []
 
@@ -43,16 +39,16 @@ class ForgetfulEngine(AwayEngine):
     ("engine", "cause"),
     [
         (Opa(OpaCli(Path("/nonexistent/opa"))), "was not found"),
-        (ForgetfulEngine(), "did not return a verdict for each rule"),
+        (NoVerdictEngine(), "did not return a verdict for each rule"),
     ],
-    ids=["missing program", "forgetful"],
+    ids=["missing program", "missing verdict"],
 )
 async def test_without_a_working_engine_rules_are_errored(
-    gate: Gate, engine: Validator, cause: str
+    harness: PolicyHarness, engine: Validator, cause: str
 ) -> None:
-    gate.validator = engine
-    await gate.write(["case"], policy("guard", RULE))
-    report = await gate.plan(CONFIG)
+    harness.validator = engine
+    await harness.save_inventory(["case"], make_policy("guard", RULE))
+    report = await harness.run_plan(CONFIG)
     (verdict,) = report.targets[0].verdicts
     assert (verdict.rule, verdict.status.value) == ("r", "errored")
     assert cause in verdict.message
@@ -60,16 +56,16 @@ async def test_without_a_working_engine_rules_are_errored(
     assert choose_conclusion(report.status, report.reason, report.summary) is Conclusion.FAILURE
 
 
-async def test_an_engine_that_raises_leaves_the_invocation_open(gate: Gate) -> None:
-    gate.validator = AwayEngine()
-    await gate.write(["case"], policy("guard", RULE))
+async def test_an_engine_that_raises_leaves_the_invocation_open(harness: PolicyHarness) -> None:
+    harness.validator = UnavailableEngine()
+    await harness.save_inventory(["case"], make_policy("guard", RULE))
     with pytest.raises(ConnectionError):
-        await gate.plan(CONFIG)
-    ((status,),) = await gate.rows("SELECT status FROM deployment_plan")
+        await harness.run_plan(CONFIG)
+    ((status,),) = await harness.query("SELECT status FROM deployment_plan")
     assert status == PlanStatus.COMPUTING
-    async with gate.store.begin() as tx:
-        (plan,) = await tx.list_overdue_plans(gate.clock.now() + POLLS_AT_MAX_DELAY)
-    assert len(await gate.computing(plan)) == 1
+    async with harness.store.begin() as tx:
+        (plan,) = await tx.list_overdue_plans(harness.clock.now() + DAY)
+    assert len(await harness.list_open_invocations(plan)) == 1
 
 
 @pytest.mark.parametrize(
@@ -81,15 +77,15 @@ async def test_an_engine_that_raises_leaves_the_invocation_open(gate: Gate) -> N
         ("a: 1\na: 2\n", "is repeated"),
         ('{"kind"', "document 1"),
     ],
-    ids=["an open list", "a list", "a text", "a key twice", "half JSON"],
+    ids=["unclosed list", "list", "string", "duplicate key", "truncated JSON"],
 )
 async def test_invalid_manifests_are_an_error_of_every_rule(
-    gate: Gate, text: str, cause: str
+    harness: PolicyHarness, text: str, cause: str
 ) -> None:
-    """A rule wouldn't find any object in text."""
-    finds = PolicyRule("r", 'package main\ndeny contains "no" if input.manifest.proposed[_]')
-    await gate.write(["case"], policy("guard", finds))
-    report = await gate.plan({"kinds": {"case": {"manifest": text}}})
+    """Otherwise, the rule would find no objects in the unparsed text, and pass."""
+    rule = PolicyRule("r", 'package main\ndeny contains "no" if input.manifest.proposed[_]')
+    await harness.save_inventory(["case"], make_policy("guard", rule))
+    report = await harness.run_plan({"kinds": {"case": {"manifest": text}}})
     (verdict,) = report.targets[0].verdicts
     assert verdict.status.value == "errored", verdict
     assert "the 'manifest' text can't be parsed as Kubernetes objects" in verdict.message
@@ -108,26 +104,26 @@ async def test_invalid_manifests_are_an_error_of_every_rule(
     ],
 )
 async def test_a_policy_applies_if_its_selector_depends_on_a_missing_key(
-    gate: Gate, selector: str
+    harness: PolicyHarness, selector: str
 ) -> None:
     """A misspelled key or a missing label must not disable a policy."""
-    await gate.write(["case"], policy("guard", DENIES, selector=selector))
-    report = await gate.plan(CONFIG)
+    await harness.save_inventory(["case"], make_policy("guard", DENYING_RULE, selector=selector))
+    report = await harness.run_plan(CONFIG)
     assert [verdict.status.value for verdict in report.targets[0].verdicts] == ["denied"]
 
 
-async def test_a_selector_can_check_whether_a_key_exists(gate: Gate) -> None:
+async def test_a_selector_can_check_whether_a_key_exists(harness: PolicyHarness) -> None:
     selector = 'has(resource.metadata.tier) && resource.metadata.tier == "gold"'
-    await gate.write(["case"], policy("guard", DENIES, selector=selector))
-    assert (await gate.plan(CONFIG)).targets[0].verdicts == ()
+    await harness.save_inventory(["case"], make_policy("guard", DENYING_RULE, selector=selector))
+    assert (await harness.run_plan(CONFIG)).targets[0].verdicts == ()
 
 
 async def test_an_invalid_selector_is_an_error_of_its_own_policy_only(
-    gate: Gate,
+    harness: PolicyHarness,
 ) -> None:
-    broken = policy("a-broken", DENIES, RULE, selector="resource.name > 3")
-    await gate.write(["case"], broken, policy("b-sound", DENIES))
-    report = await gate.plan(CONFIG)
+    broken = make_policy("a-broken", DENYING_RULE, RULE, selector="resource.name > 3")
+    await harness.save_inventory(["case"], broken, make_policy("b-sound", DENYING_RULE))
+    report = await harness.run_plan(CONFIG)
     verdicts = report.targets[0].verdicts
     assert [(verdict.policy, verdict.rule, verdict.status.value) for verdict in verdicts] == [
         ("a-broken", "denies", "errored"),

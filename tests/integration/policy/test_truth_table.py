@@ -10,7 +10,7 @@ from foretell.domain.inventory import PolicyRule
 from foretell.domain.summary import Conclusion, PlanReport, choose_conclusion, choose_exit_code
 from foretell.formats.document import encode_report
 from foretell.formats.markdown.comment import format_comment
-from tests.integration.policy.gate import KINDS, Gate, policy
+from tests.integration.policy.harness import KINDS, PolicyHarness, make_policy
 
 RULE = """package main
 
@@ -29,20 +29,22 @@ OUTCOMES = ("passes", "violates", "errs")
 OTHER_TARGETS = {"a-first": ("changed", "passes"), "z-last": ("unchanged", "passes")}
 
 
-def _config(cases: dict[str, tuple[str, str]], kinds: int) -> dict[str, Any]:
+def _make_config(cases: dict[str, tuple[str, str]], kinds: int) -> dict[str, Any]:
     """Return a config in which only the last kind has the case's changes."""
-    quiet = dict.fromkeys(KINDS[: kinds - 1], False)
+    unchanged = dict.fromkeys(KINDS[: kinds - 1], False)
     return {
         "kinds": {
-            name: {**quiet, KINDS[kinds - 1]: CHANGES[changes]}
+            name: {**unchanged, KINDS[kinds - 1]: CHANGES[changes]}
             for name, (changes, _) in cases.items()
         },
         "says": {name: outcome for name, (_, outcome) in cases.items()},
     }
 
 
-def _expected(cases: dict[str, tuple[str, str]], *, mandatory: bool) -> tuple[int, int, Conclusion]:
-    """Return the exit code with --detailed-exitcode and the check's conclusion."""
+def _predict_conclusions(
+    cases: dict[str, tuple[str, str]], *, mandatory: bool
+) -> tuple[int, int, Conclusion]:
+    """Return the exit codes without and with --detailed-exitcode, and the check's conclusion."""
     outcomes = {outcome for _, outcome in cases.values()}
     if "errs" in outcomes:
         return 1, 1, Conclusion.FAILURE
@@ -53,7 +55,7 @@ def _expected(cases: dict[str, tuple[str, str]], *, mandatory: bool) -> tuple[in
     return 0, 2, Conclusion.NEUTRAL
 
 
-def _conclusions(report: PlanReport) -> tuple[int, int, Conclusion]:
+def _get_conclusions(report: PlanReport) -> tuple[int, int, Conclusion]:
     status, summary = report.status, report.summary
     return (
         choose_exit_code(status, summary),
@@ -64,16 +66,16 @@ def _conclusions(report: PlanReport) -> tuple[int, int, Conclusion]:
 
 @pytest.mark.parametrize("mandatory", [True, False], ids=["mandatory", "advisory"])
 async def test_every_report_has_the_denials_and_errors(
-    gate: Gate, mandatory: bool, subtests: pytest.Subtests
+    harness: PolicyHarness, mandatory: bool, subtests: pytest.Subtests
 ) -> None:
     rule = PolicyRule("nocase", RULE, mandatory=mandatory)
-    await gate.write(["a-first", "case", "z-last"], policy("guard", rule))
+    await harness.save_inventory(["a-first", "case", "z-last"], make_policy("guard", rule))
     for changes, outcome, targets, kinds in product(CHANGES, OUTCOMES, (1, 3), (1, 3)):
         with subtests.test(f"{changes}, {outcome}, {targets} targets, {kinds} kinds"):
             cases = {"case": (changes, outcome)} | (OTHER_TARGETS if targets > 1 else {})
             selector = 'resource.identifier == "case"' if targets == 1 else ""
-            report = await gate.plan(_config(cases, kinds), resources=selector)
-            assert _conclusions(report) == _expected(cases, mandatory=mandatory)
+            report = await harness.run_plan(_make_config(cases, kinds), resources=selector)
+            assert _get_conclusions(report) == _predict_conclusions(cases, mandatory=mandatory)
             _check_reports(report, outcome, mandatory=mandatory)
 
 
@@ -87,7 +89,7 @@ def _check_reports(report: PlanReport, outcome: str, *, mandatory: bool) -> None
     text = format_comment(report)
     match outcome:
         case "violates":
-            assert [verdict["message"] for verdict in verdict["denials"]] == ["case may not"]
+            assert [denial["message"] for denial in verdict["denials"]] == ["case may not"]
             assert "**nocase** on production / case: case may not" in text
         case "errs":
             assert "line 9" in verdict["message"]
@@ -98,16 +100,17 @@ def _check_reports(report: PlanReport, outcome: str, *, mandatory: bool) -> None
     assert document["summary"]["validationErrors"] == (outcome == "errs")
 
 
-async def test_a_failing_rule_does_not_change_the_verdicts_of_others(gate: Gate) -> None:
-
-    errs = PolicyRule("a-errs", "package main\ndeny contains 1 + input.agent_type")
-    says = PolicyRule("b-says", 'package main\ndeny contains "no"')
+async def test_a_failing_rule_does_not_change_the_verdicts_of_others(
+    harness: PolicyHarness,
+) -> None:
+    fails = PolicyRule("a-errs", "package main\ndeny contains 1 + input.agent_type")
+    denies = PolicyRule("b-says", 'package main\ndeny contains "no"')
     loops = PolicyRule(
         "c-crashes", 'package main\nf(x) := f(x)\ndeny contains "x" if f(input) == 1'
     )
     denies_too = PolicyRule("d-says", 'package main\ndeny contains "no"', mandatory=False)
-    await gate.write(["case"], policy("guard", errs, says, loops, denies_too))
-    report = await gate.plan(_config({"case": ("changed", "passes")}, 1))
+    await harness.save_inventory(["case"], make_policy("guard", fails, denies, loops, denies_too))
+    report = await harness.run_plan(_make_config({"case": ("changed", "passes")}, 1))
     verdicts = report.targets[0].verdicts
     assert [(verdict.rule, verdict.status.value) for verdict in verdicts] == [
         ("a-errs", "errored"),
@@ -115,19 +118,19 @@ async def test_a_failing_rule_does_not_change_the_verdicts_of_others(gate: Gate)
         ("c-crashes", "errored"),
         ("d-says", "denied"),
     ]
-    assert _conclusions(report) == (1, 1, Conclusion.FAILURE)
+    assert _get_conclusions(report) == (1, 1, Conclusion.FAILURE)
 
 
-async def test_a_saved_rule_that_no_longer_compiles_is_an_error(gate: Gate) -> None:
+async def test_a_saved_rule_that_no_longer_compiles_is_an_error(harness: PolicyHarness) -> None:
     """It was saved with another version of OPA, or directly in the database."""
     broken = PolicyRule("broken", 'package main\ndeny contains "x" if {')
-    await gate.write(["case"], policy("guard", broken))
-    report = await gate.plan(_config({"case": ("unchanged", "passes")}, 1))
+    await harness.save_inventory(["case"], make_policy("guard", broken))
+    report = await harness.run_plan(_make_config({"case": ("unchanged", "passes")}, 1))
     assert [verdict.status.value for verdict in report.targets[0].verdicts] == ["errored"]
-    assert _conclusions(report) == (1, 1, Conclusion.FAILURE)
+    assert _get_conclusions(report) == (1, 1, Conclusion.FAILURE)
 
 
-async def test_a_rule_can_read_fields_of_every_kind(gate: Gate) -> None:
+async def test_a_rule_can_read_fields_of_every_kind(harness: PolicyHarness) -> None:
     """The sides are parsed, not text."""
     rego = """package main
 deny contains msg if {
@@ -138,28 +141,32 @@ deny contains msg if {
 	input[kind].has_changes
 	msg := sprintf("%s becomes %s for %s", [kind, object.kind, input.environment.name])
 }"""
-    await gate.write(["case"], policy("guard", PolicyRule("r", rego)))
-    report = await gate.plan({"kinds": {"case": {"manifest": True, "cr": True}}})
+    await harness.save_inventory(["case"], make_policy("guard", PolicyRule("r", rego)))
+    report = await harness.run_plan({"kinds": {"case": {"manifest": True, "cr": True}}})
     (verdict,) = report.targets[0].verdicts
-    assert [verdict.message for verdict in verdict.denials] == [
+    assert [denial.message for denial in verdict.denials] == [
         "cr becomes B for production",
         "manifest becomes B for production",
     ]
 
 
-async def test_without_matching_policies_there_is_no_verdict(gate: Gate) -> None:
+async def test_without_matching_policies_there_is_no_verdict(harness: PolicyHarness) -> None:
     rule = PolicyRule("r", 'package main\ndeny contains "no"')
-    await gate.write(["case"], policy("guard", rule, selector='environment.name == "staging"'))
-    report = await gate.plan(_config({"case": ("unchanged", "passes")}, 1))
+    await harness.save_inventory(
+        ["case"], make_policy("guard", rule, selector='environment.name == "staging"')
+    )
+    report = await harness.run_plan(_make_config({"case": ("unchanged", "passes")}, 1))
     assert report.targets[0].verdicts == ()
-    assert _conclusions(report) == (0, 0, Conclusion.SUCCESS)
+    assert _get_conclusions(report) == (0, 0, Conclusion.SUCCESS)
 
 
-async def test_verdicts_are_stored_with_the_first_result_of_an_invocation(gate: Gate) -> None:
+async def test_verdicts_are_stored_with_the_first_result_of_an_invocation(
+    harness: PolicyHarness,
+) -> None:
     rules = [PolicyRule(name, f'package {name}\ndeny contains "no"') for name in ("a", "b")]
-    await gate.write(["case"], policy("guard", *rules))
-    await gate.plan(_config({"case": ("changed", "passes")}, 3))
-    rows = await gate.rows(
+    await harness.save_inventory(["case"], make_policy("guard", *rules))
+    await harness.run_plan(_make_config({"case": ("changed", "passes")}, 3))
+    rows = await harness.query(
         "SELECT part.id = part.invocation_id, verdict.policy, verdict.rule, verdict.status "
         "FROM deployment_plan_target_result_validation AS verdict "
         "JOIN deployment_plan_target_result AS part ON part.id = verdict.result_id "

@@ -34,32 +34,32 @@ asyncio.run(main())
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
-    # Short, and open to the account that the server runs as when root runs the tests.
+    # A short path that the server's account can access, even if root runs the tests.
     with tempfile.TemporaryDirectory(prefix="fe-") as name:
         Path(name).chmod(0o711)
         yield Path(name)
 
 
-def server_pid(folder: Path) -> int:
+def read_server_pid(folder: Path) -> int:
     return int((folder / "postgres/data/postmaster.pid").read_text().split("\n")[0])
 
 
-async def ask(dsn: str, statement: str) -> object:
+async def query(dsn: str, statement: str) -> object:
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
         cursor = await connection.execute(statement.encode())
         row = await cursor.fetchone() if cursor.description else None
         return row and row[0]
 
 
-async def answers(dsn: str) -> bool:
+async def is_reachable(dsn: str) -> bool:
     try:
-        return await ask(dsn, "SELECT 1") == 1
+        return await query(dsn, "SELECT 1") == 1
     except psycopg.OperationalError:
         return False
 
 
 @asynccontextmanager
-async def other_process(folder: Path) -> AsyncIterator[asyncio.subprocess.Process]:
+async def run_other_process(folder: Path) -> AsyncIterator[asyncio.subprocess.Process]:
     child = await asyncio.create_subprocess_exec(  # noqa: TID251
         *(sys.executable, "-c", JOIN_AND_WAIT, str(folder)),
         stdin=subprocess.PIPE,
@@ -73,13 +73,13 @@ async def other_process(folder: Path) -> AsyncIterator[asyncio.subprocess.Proces
         await child.communicate()
 
 
-async def first_line(child: asyncio.subprocess.Process) -> str:
+async def read_line(child: asyncio.subprocess.Process) -> str:
     assert child.stdout is not None
     return (await child.stdout.readline()).decode().strip()
 
 
 @contextmanager
-def mounted(folder: Path, option: str) -> Iterator[None]:
+def mount_tmpfs(folder: Path, option: str) -> Iterator[None]:
     argv = ["mount", "-t", "tmpfs", "-o", option, "tmpfs", str(folder)]
     if subprocess.run(argv, capture_output=True, check=False).returncode != 0:
         pytest.skip("mounting is not allowed here")
@@ -89,11 +89,11 @@ def mounted(folder: Path, option: str) -> Iterator[None]:
         subprocess.run(["umount", "-l", str(folder)], check=True)
 
 
-async def test_a_server_starts_answers_and_stops(folder: Path) -> None:
+async def test_a_server_starts_responds_and_stops(folder: Path) -> None:
     async with EmbeddedPostgres(folder, ephemeral=True) as dsn:
-        assert await ask(dsn, "SELECT 1") == 1
-        assert str(await ask(dsn, "SHOW listen_addresses")) == ""
-    assert not await answers(dsn)
+        assert await query(dsn, "SELECT 1") == 1
+        assert str(await query(dsn, "SHOW listen_addresses")) == ""
+    assert not await is_reachable(dsn)
     assert not (folder / "postgres/data/postmaster.pid").exists()
 
 
@@ -106,10 +106,10 @@ async def test_start_and_stop_are_idempotent(folder: Path) -> None:
 
 async def test_data_survives_a_restart(folder: Path) -> None:
     async with EmbeddedPostgres(folder) as dsn:
-        assert await ask(dsn, "SHOW fsync") == "on"
-        await ask(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
+        assert await query(dsn, "SHOW fsync") == "on"
+        await query(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
     async with EmbeddedPostgres(folder) as dsn:
-        assert await ask(dsn, "SELECT n FROM kept") == 7
+        assert await query(dsn, "SELECT n FROM kept") == 7
 
 
 async def test_two_users_in_one_process_share_the_server(folder: Path) -> None:
@@ -117,67 +117,67 @@ async def test_two_users_in_one_process_share_the_server(folder: Path) -> None:
     dsns = await asyncio.gather(first.start(), second.start())
     assert dsns[0] == dsns[1]
     await first.stop()
-    assert await answers(dsns[1])
+    assert await is_reachable(dsns[1])
     await second.stop()
-    assert not await answers(dsns[1])
+    assert not await is_reachable(dsns[1])
 
 
 async def test_the_last_process_stops_the_shared_server(folder: Path) -> None:
     server = EmbeddedPostgres(folder, ephemeral=True)
     dsn = await server.start()
-    async with other_process(folder) as child:
-        assert await first_line(child) == dsn
+    async with run_other_process(folder) as child:
+        assert await read_line(child) == dsn
         await server.stop()
-        assert await answers(dsn)
+        assert await is_reachable(dsn)
         await child.communicate(b"\n")
         assert child.returncode == 0
-    assert not await answers(dsn)
+    assert not await is_reachable(dsn)
 
 
 async def test_the_server_stops_after_its_only_user_was_killed(folder: Path) -> None:
-    async with other_process(folder) as child:
-        dsn = await first_line(child)
-        pid = server_pid(folder)
+    async with run_other_process(folder) as child:
+        dsn = await read_line(child)
+        pid = read_server_pid(folder)
         child.kill()
         await child.wait()
     async with asyncio.timeout(10):
-        while await answers(dsn):
+        while await is_reachable(dsn):
             await asyncio.sleep(0.01)
-    async with EmbeddedPostgres(folder, ephemeral=True) as again:
-        assert again == dsn
-        assert server_pid(folder) != pid
+    async with EmbeddedPostgres(folder, ephemeral=True) as new_dsn:
+        assert new_dsn == dsn
+        assert read_server_pid(folder) != pid
 
 
 async def test_a_new_user_gets_a_server_while_the_last_one_is_killed(folder: Path) -> None:
-    async with other_process(folder) as child:
-        await first_line(child)
+    async with run_other_process(folder) as child:
+        await read_line(child)
         child.kill()
         async with EmbeddedPostgres(folder, ephemeral=True) as dsn:
-            assert await ask(dsn, "SELECT pg_sleep(0.2) IS NOT NULL")
+            assert await query(dsn, "SELECT pg_sleep(0.2) IS NOT NULL")
 
 
 async def test_killing_one_user_does_not_stop_the_server(folder: Path) -> None:
     async with EmbeddedPostgres(folder, ephemeral=True) as dsn:
-        pid = server_pid(folder)
-        async with other_process(folder) as child:
-            await first_line(child)
+        pid = read_server_pid(folder)
+        async with run_other_process(folder) as child:
+            await read_line(child)
             child.kill()
             await child.wait()
-        assert await answers(dsn)
-        assert server_pid(folder) == pid
+        assert await is_reachable(dsn)
+        assert read_server_pid(folder) == pid
 
 
 async def test_a_killed_server_is_restarted_with_its_data(folder: Path) -> None:
     server = EmbeddedPostgres(folder)
     dsn = await server.start()
-    await ask(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
-    os.kill(server_pid(folder), signal.SIGKILL)
-    again = EmbeddedPostgres(folder)
-    dsn = await again.start()
-    assert await ask(dsn, "SELECT n FROM kept") == 7
-    await again.stop()
+    await query(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
+    os.kill(read_server_pid(folder), signal.SIGKILL)
+    restarted = EmbeddedPostgres(folder)
+    dsn = await restarted.start()
+    assert await query(dsn, "SELECT n FROM kept") == 7
+    await restarted.stop()
     await server.stop()
-    assert not await answers(dsn)
+    assert not await is_reachable(dsn)
 
 
 async def test_a_stale_pid_file_with_the_id_of_another_process_is_ignored(
@@ -185,29 +185,29 @@ async def test_a_stale_pid_file_with_the_id_of_another_process_is_ignored(
 ) -> None:
     async with EmbeddedPostgres(folder, ephemeral=True):
         text = (folder / "postgres/data/postmaster.pid").read_text()
-    async with other_process(folder / "another") as child:
-        await first_line(child)
+    async with run_other_process(folder / "another") as child:
+        await read_line(child)
         stale = folder / "postgres/data/postmaster.pid"
         stale.write_text("\n".join([str(child.pid), *text.split("\n")[1:]]))
         async with EmbeddedPostgres(folder, ephemeral=True) as dsn:
-            assert await ask(dsn, "SELECT 1") == 1
+            assert await query(dsn, "SELECT 1") == 1
         assert child.returncode is None
 
 
 async def test_a_killed_server_is_restarted_while_it_is_used(folder: Path) -> None:
     async with EmbeddedPostgres(folder, ephemeral=True) as dsn:
-        await ask(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
-        killed = server_pid(folder)
-        os.kill(killed, signal.SIGKILL)
+        await query(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
+        killed_pid = read_server_pid(folder)
+        os.kill(killed_pid, signal.SIGKILL)
         async with asyncio.timeout(60):
-            while Path(f"/proc/{killed}").exists() or not await answers(dsn):
+            while Path(f"/proc/{killed_pid}").exists() or not await is_reachable(dsn):
                 await asyncio.sleep(0)
-        assert await ask(dsn, "SELECT n FROM kept") == 7
-        again = server_pid(folder)
-    assert not await answers(dsn)
+        assert await query(dsn, "SELECT n FROM kept") == 7
+        new_pid = read_server_pid(folder)
+    assert not await is_reachable(dsn)
     # PostgreSQL removes its PID file shortly before its process ends.
     async with asyncio.timeout(60):
-        while Path(f"/proc/{again}").exists():
+        while Path(f"/proc/{new_pid}").exists():
             await asyncio.sleep(0.01)
 
 
@@ -216,29 +216,29 @@ async def test_an_interrupted_initialization_is_repeated(folder: Path) -> None:
     leftover.mkdir(parents=True)
     (leftover / "PG_VERSION").write_text("18\n")
     async with EmbeddedPostgres(folder, ephemeral=True) as dsn:
-        assert await answers(dsn)
+        assert await is_reachable(dsn)
 
 
-async def test_other_users_can_not_connect(folder: Path) -> None:
+async def test_other_users_cannot_connect(folder: Path) -> None:
     async with EmbeddedPostgres(folder, ephemeral=True) as dsn:
         data_folder = folder / "postgres" / "data"
         assert stat.S_IMODE(data_folder.stat().st_mode) == 0o700
         assert stat.S_IMODE((data_folder / ".s.PGSQL.5432").stat().st_mode) == 0o700
         with pytest.raises(psycopg.OperationalError, match=r"no pg_hba\.conf entry"):
-            await ask(dsn.replace("foretell@", "postgres@"), "SELECT 1")
+            await query(dsn.replace("foretell@", "postgres@"), "SELECT 1")
 
 
 async def test_a_long_path_with_a_comma_works(folder: Path) -> None:
     deep = folder / ("a," + "x" * 120)
     async with EmbeddedPostgres(deep, ephemeral=True) as dsn:
-        assert await answers(dsn)
+        assert await is_reachable(dsn)
 
 
 async def test_a_cluster_of_another_version_is_not_changed(folder: Path) -> None:
     async with EmbeddedPostgres(folder, ephemeral=True):
         pass
-    mark = folder / "postgres/data/PG_VERSION"
-    mark.write_text("15\n")
+    version_file = folder / "postgres/data/PG_VERSION"
+    version_file.write_text("15\n")
     with pytest.raises(Unavailable, match=r"created by PostgreSQL 15.*FORETELL_DATABASE_URL"):
         await EmbeddedPostgres(folder, ephemeral=True).start()
 
@@ -272,38 +272,38 @@ def test_root_runs_initdb_as_nobody_or_the_first_other_user(
     assert account.uid == expected_uid
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root has to run it as somebody else")
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root runs the server as another user")
 class TestAsRoot:
     async def test_the_server_runs_as_an_unused_account(self, folder: Path) -> None:
         users = Path("/etc/passwd").read_text()
         async with EmbeddedPostgres(folder, ephemeral=True):
-            status = Path(f"/proc/{server_pid(folder)}/status").read_text()
+            status = Path(f"/proc/{read_server_pid(folder)}/status").read_text()
         assert "Uid:\t60743\t60743\t60743\t60743" in status
         assert Path("/etc/passwd").read_text() == users
 
-    async def test_programs_in_a_closed_folder_are_copied(
+    async def test_programs_in_a_private_folder_are_copied(
         self, folder: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        closed = folder / "closed"
-        closed.mkdir(mode=0o700)
-        inside = closed / "site-packages"
+        private_folder = folder / "closed"
+        private_folder.mkdir(mode=0o700)
+        inside = private_folder / "site-packages"
         inside.symlink_to(binaries.find_bin_dir().parent.parent.parent)
         monkeypatch.setattr(binaries, "_is_accessible", lambda *_: False)
         async with EmbeddedPostgres(folder / "d", ephemeral=True) as dsn:
-            assert await answers(dsn)
-            program = os.readlink(f"/proc/{server_pid(folder / 'd')}/exe")
+            assert await is_reachable(dsn)
+            program = os.readlink(f"/proc/{read_server_pid(folder / 'd')}/exe")
         assert Path(program).is_relative_to(folder / "d" / "postgres")
 
     async def test_a_folder_that_the_server_cannot_enter_is_named(self, folder: Path) -> None:
-        closed = folder / "closed"
-        closed.mkdir(mode=0o700)
-        with pytest.raises(Unavailable, match=f"can't access {closed}"):
-            await EmbeddedPostgres(closed / "deeper" / "data").start()
+        private_folder = folder / "closed"
+        private_folder.mkdir(mode=0o700)
+        with pytest.raises(Unavailable, match=f"can't access {private_folder}"):
+            await EmbeddedPostgres(private_folder / "deeper" / "data").start()
 
     async def test_a_full_disk_is_an_error(self, folder: Path) -> None:
-        with mounted(folder, "size=8m"), pytest.raises(Unavailable, match="disk is full"):
+        with mount_tmpfs(folder, "size=8m"), pytest.raises(Unavailable, match="disk is full"):
             await EmbeddedPostgres(folder / "data").start()
 
     async def test_a_read_only_disk_is_an_error(self, folder: Path) -> None:
-        with mounted(folder, "ro"), pytest.raises(Unavailable, match="disk is read-only"):
+        with mount_tmpfs(folder, "ro"), pytest.raises(Unavailable, match="disk is read-only"):
             await EmbeddedPostgres(folder / "data").start()

@@ -13,7 +13,7 @@ from foretell.domain.plan import DeploymentId
 from foretell.store.codec import decode, dump
 from foretell.store.migrate import migrate, migrate_async
 
-GIVEN = {
+REQUIRED_COLUMNS = {
     ("deployment_plan", "id", "uuid", "NO"),
     ("deployment_plan", "workspace_id", "uuid", "NO"),
     ("deployment_plan", "deployment_id", "uuid", "NO"),
@@ -27,19 +27,19 @@ GIVEN = {
     ("deployment_plan_target_result", "kind", "text", "NO"),
     ("deployment_plan_target_result_validation", "id", "uuid", "NO"),
 }
-COLUMNS = """
+COLUMNS_QUERY = """
 SELECT table_name, column_name, data_type, is_nullable FROM information_schema.columns
 WHERE table_schema = 'public'
 """
 
 
-def _columns(dsn: str) -> set[tuple[str, ...]]:
+def _list_columns(dsn: str) -> set[tuple[str, ...]]:
     with psycopg.connect(dsn) as connection:
-        return set(connection.execute(COLUMNS).fetchall())
+        return set(connection.execute(COLUMNS_QUERY).fetchall())
 
 
 @pytest.fixture
-def empty(new_database: str) -> str:
+def empty_database(new_database: str) -> str:
     """A database without any table."""
     with psycopg.connect(new_database, autocommit=True) as connection:
         connection.execute("DROP SCHEMA public CASCADE")
@@ -47,27 +47,29 @@ def empty(new_database: str) -> str:
     return new_database
 
 
-def test_the_names_of_the_rfcs_are_kept(new_database: str) -> None:
-    assert _columns(new_database) >= GIVEN
+def test_the_schema_has_the_required_columns(new_database: str) -> None:
+    assert _list_columns(new_database) >= REQUIRED_COLUMNS
 
 
 def test_migrating_twice_changes_nothing(new_database: str) -> None:
-    before = _columns(new_database)
+    before = _list_columns(new_database)
     migrate(new_database)
-    assert _columns(new_database) == before
+    assert _list_columns(new_database) == before
 
 
-async def test_simultaneous_migrations_are_applied_once(empty: str, new_database: str) -> None:
-    await asyncio.gather(migrate_async(empty), migrate_async(empty))
-    assert _columns(empty) >= GIVEN
+async def test_simultaneous_migrations_are_applied_once(
+    empty_database: str, new_database: str
+) -> None:
+    await asyncio.gather(migrate_async(empty_database), migrate_async(empty_database))
+    assert _list_columns(empty_database) >= REQUIRED_COLUMNS
 
 
-def test_a_failed_migration_changes_nothing(empty: str) -> None:
-    with psycopg.connect(empty, autocommit=True) as connection:
+def test_a_failed_migration_changes_nothing(empty_database: str) -> None:
+    with psycopg.connect(empty_database, autocommit=True) as connection:
         connection.execute("CREATE TABLE token (id INTEGER)")
     with pytest.raises(Exception, match='"token" already exists'):
-        migrate(empty)
-    assert _columns(empty) == {("token", "id", "integer", "YES")}
+        migrate(empty_database)
+    assert _list_columns(empty_database) == {("token", "id", "integer", "YES")}
 
 
 def test_an_old_result_without_a_kind_has_an_empty_one(new_database: str) -> None:
@@ -84,7 +86,7 @@ def test_a_missing_server_is_unavailable() -> None:
         migrate(f"postgresql://nobody@/none?host=/nowhere-{uuid4()}")
 
 
-def test_a_timeout_in_microseconds_is_converted(empty: str) -> None:
+def test_a_timeout_in_microseconds_is_converted(empty_database: str) -> None:
     deployment = Deployment(
         DeploymentId(str(uuid4())),
         "web",
@@ -94,8 +96,8 @@ def test_a_timeout_in_microseconds_is_converted(empty: str) -> None:
     )
     old_body = dump(deployment).decode().replace('"PT90S"', "90000000")
     assert "90000000" in old_body
-    migrate(empty, "0006")
-    with psycopg.connect(empty, autocommit=True) as connection:
+    migrate(empty_database, "0006")
+    with psycopg.connect(empty_database, autocommit=True) as connection:
         connection.execute(
             "INSERT INTO workspace (id, slug, name) VALUES (%s, 'w', 'w')", [uuid4()]
         )
@@ -104,6 +106,6 @@ def test_a_timeout_in_microseconds_is_converted(empty: str) -> None:
             "SELECT %s, id, 'web', 'Web', %s FROM workspace",
             [deployment.id, old_body],
         )
-        migrate(empty)
+        migrate(empty_database)
         ((body,),) = connection.execute("SELECT body::text FROM deployment")
     assert decode(Deployment, body) == deployment

@@ -20,9 +20,9 @@ from foretell.ports import FinalStatus, Job, Step
 from foretell.store.embedded import EmbeddedPostgres
 from foretell.store.migrate import migrate_async
 from foretell.store.postgres import PostgresStore, open_store
-from tests.contract.store.harness import DONE, NOW, SMALL, StoreHarness
+from tests.contract.store.harness import DONE, NOW, UNCHANGED, StoreHarness
 
-PATIENCE_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 texts = st.text(st.characters(codec=None), max_size=8)
 bodies = st.dictionaries(
     texts,
@@ -52,7 +52,7 @@ async def harness(store: PostgresStore) -> StoreHarness:
 
 
 async def test_any_request_and_state_can_be_stored(harness: StoreHarness) -> None:
-    _, (id, *_) = await harness.fanned_out()
+    _, (id, *_) = await harness.fan_out()
     requests: list[tuple[PlanRequest, dict[str, object]]] = []
 
     @settings(max_examples=60, suppress_health_check=list(HealthCheck))
@@ -75,8 +75,8 @@ async def test_any_request_and_state_can_be_stored(harness: StoreHarness) -> Non
 async def test_the_summary_can_be_read_without_the_document(
     harness: StoreHarness, database: str
 ) -> None:
-    plan, _ = await harness.fanned_out()
-    completed = (await harness.plan(plan.id)).complete(NOW)
+    plan, _ = await harness.fan_out()
+    completed = (await harness.get_plan(plan.id)).complete(NOW)
     async with harness.store.begin() as tx:
         await tx.complete_plan(completed, b'{"summary":{"total":4},"targets":["x"]}')
     with psycopg.connect(database) as connection:
@@ -84,43 +84,43 @@ async def test_the_summary_can_be_read_without_the_document(
     assert rows == [("completed", {"total": 4})]
 
 
-def _count(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Count every statement that is sent from now on."""
-    sent: list[str] = []
+def _record_statements(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Record the first word of every statement that is sent from now on."""
+    statements: list[str] = []
     send = psycopg.AsyncConnection.execute
 
-    async def counted(connection: Any, query: bytes, *args: Any) -> Any:
-        sent.append(query.decode().split(maxsplit=1)[0])
+    async def record_and_send(connection: Any, query: bytes, *args: Any) -> Any:
+        statements.append(query.decode().split(maxsplit=1)[0])
         return await send(connection, query, *args)
 
-    monkeypatch.setattr(psycopg.AsyncConnection, "execute", counted)
-    return sent
+    monkeypatch.setattr(psycopg.AsyncConnection, "execute", record_and_send)
+    return statements
 
 
-async def test_an_attempt_takes_one_statement_and_an_answer_three(
+async def test_an_attempt_takes_one_statement_and_saving_results_three(
     harness: StoreHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan, (id, *_) = await harness.fanned_out()
-    sent = _count(monkeypatch)
+    plan, (id, *_) = await harness.fan_out()
+    statements = _record_statements(monkeypatch)
     async with harness.store.begin() as tx:
         invocation = await tx.start_attempt(id, NOW)
-    assert sent == ["UPDATE"]
-    sent.clear()
+    assert statements == ["UPDATE"]
+    statements.clear()
     assert invocation is not None
     async with harness.store.begin() as tx:
         assert await tx.save_done(invocation.id, DONE, NOW, settled=True)
         await tx.enqueue([Job(Step.SETTLE, plan.id)])
-    assert sent == ["BEGIN", "WITH", "--", "COMMIT"]
+    assert statements == ["BEGIN", "WITH", "--", "COMMIT"]
 
 
 async def test_every_other_operation_takes_one_statement(
     harness: StoreHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan, (first, second, *_) = await harness.fanned_out()
-    await harness.answer(first, SMALL, settled=False)
+    plan, (first, second, *_) = await harness.fan_out()
+    await harness.save_results(first, UNCHANGED, settled=False)
     async with harness.store.begin() as tx:
         await tx.mark_masked(plan.id)
-    sent = _count(monkeypatch)
+    statements = _record_statements(monkeypatch)
     async with harness.store.begin() as tx:
         assert await tx.get_invocation_to_validate(first)
         assert await tx.save_verdicts(first, (), NOW)
@@ -129,33 +129,33 @@ async def test_every_other_operation_takes_one_statement(
         assert await tx.count_open_invocations(plan.id) == (2, 0)
         await tx.get_targets(plan.id)
         await tx.get_plan_inputs(plan)
-    assert len(sent) == 7 + len(["BEGIN", "COMMIT"])
+    assert len(statements) == 7 + len(["BEGIN", "COMMIT"])
 
 
 async def test_a_fan_out_takes_the_same_statements_for_any_number_of_targets(
     harness: StoreHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = await harness.computing()
-    sent = _count(monkeypatch)
+    plan = await harness.insert_plan()
+    statements = _record_statements(monkeypatch)
     async with harness.store.begin() as tx:
-        await tx.insert_targets(plan, harness.planned(plan, agents=50), NOW)
+        await tx.insert_targets(plan, harness.make_targets(plan, agents=50), NOW)
         await tx.enqueue_open_invocations(plan.id)
-    # Beside them two COPYs: the targets and the invocations.
-    assert sent == ["BEGIN", "UPDATE", "SELECT", "--", "COMMIT"]
+    # The two COPY statements for targets and invocations aren't recorded.
+    assert statements == ["BEGIN", "UPDATE", "SELECT", "--", "COMMIT"]
 
 
 async def test_only_repeatable_writes_do_not_wait_for_the_disk(harness: StoreHarness) -> None:
-    _, (id, *_) = await harness.fanned_out()
+    _, (id, *_) = await harness.fan_out()
 
-    async def waits(tx: Any) -> str:
+    async def get_synchronous_commit(tx: Any) -> str:
         return str((await (await tx._connection.execute("SHOW synchronous_commit")).fetchone())[0])
 
     async with harness.store.begin() as tx:
         assert await tx.save_pending(id, Pending({}, timedelta(0)))
-        assert await waits(tx) == "off"
+        assert await get_synchronous_commit(tx) == "off"
     async with harness.store.begin() as tx:
         await tx.insert_plan(harness.make_plan())
-        assert await waits(tx) == "on"
+        assert await get_synchronous_commit(tx) == "on"
 
 
 async def test_an_exception_in_a_transaction_reaches_the_caller(harness: StoreHarness) -> None:
@@ -164,7 +164,7 @@ async def test_an_exception_in_a_transaction_reaches_the_caller(harness: StoreHa
             raise KeyError("mine")
 
 
-async def test_a_server_that_never_answers_is_unavailable() -> None:
+async def test_a_server_that_never_responds_is_unavailable() -> None:
     with pytest.raises(Unavailable, match="the database does not respond"):
         await open_store(
             "postgresql://x@/x?host=/nowhere", size=1, timeout=timedelta(milliseconds=200)
@@ -196,34 +196,34 @@ async def test_a_connection_is_replaced_after_a_large_document(database: str) ->
     store = await open_store(database, size=1)
     try:
         harness = await StoreHarness(store).save_inventory()
-        plan, _ = await harness.fanned_out()
-        completed = (await harness.plan(plan.id)).complete(NOW)
-        used = []
+        plan, _ = await harness.fan_out()
+        completed = (await harness.get_plan(plan.id)).complete(NOW)
+        pids = []
         for size in (10, 2_000_000):
             async with store.begin() as tx:
-                used.append(await _backend_pid(tx))
+                pids.append(await _get_backend_pid(tx))
                 await tx.complete_plan(completed, b'{"x":"%s"}' % (b"x" * size))
         async with store.begin() as tx:
-            used.append(await _backend_pid(tx))
+            pids.append(await _get_backend_pid(tx))
     finally:
         await store.close()
-    assert used[0] == used[1] != used[2]
+    assert pids[0] == pids[1] != pids[2]
 
 
 async def test_a_connection_is_replaced_after_many_jobs(database: str) -> None:
     store = await open_store(database, size=1)
     try:
-        used = []
+        pids = []
         for count in (1, 3000, 1):
             async with store.begin() as tx:
-                used.append(await _backend_pid(tx))
+                pids.append(await _get_backend_pid(tx))
                 await tx.enqueue([Job(Step.INVOKE, str(number)) for number in range(count)])
     finally:
         await store.close()
-    assert used[0] == used[1] != used[2]
+    assert pids[0] == pids[1] != pids[2]
 
 
-async def _backend_pid(tx: Any) -> int:
+async def _get_backend_pid(tx: Any) -> int:
     return int((await (await tx._connection.execute("SELECT pg_backend_pid()")).fetchone())[0])
 
 
@@ -250,24 +250,24 @@ async def test_one_error_makes_the_pool_check_all_connections(database: str) -> 
         await store.close()
 
 
-async def test_a_store_survives_its_server() -> None:
+async def test_a_store_survives_a_server_restart() -> None:
     with TemporaryDirectory(prefix="foretell-test-") as folder:
         server = EmbeddedPostgres(Path(folder), ephemeral=True)
         dsn = await server.start()
         await migrate_async(dsn)
         store = await open_store(dsn, size=2, timeout=timedelta(seconds=20))
         harness = await StoreHarness(store).save_inventory()
-        plan, (id, *others) = await harness.fanned_out()
-        async with asyncio.timeout(PATIENCE_SECONDS), store.watch(plan.id) as wakes:
-            await anext(wakes)
+        plan, (id, *others) = await harness.fan_out()
+        async with asyncio.timeout(TIMEOUT_SECONDS), store.watch(plan.id) as notifications:
+            await anext(notifications)
             await server.stop()
             with pytest.raises(Unavailable):
                 async with store.begin() as tx:
                     await tx.get_plan(plan.id)
             await server.start()
             await _settle_all(harness, [id, *others])
-            while (await _open(harness, id)) is not None:
-                await anext(wakes)
+            while (await _start_attempt(harness, id)) is not None:
+                await anext(notifications)
         await store.close()
         await server.stop()
 
@@ -276,37 +276,37 @@ async def _settle_all(harness: StoreHarness, ids: list[InvocationId]) -> None:
     for id in ids:
         while True:
             try:
-                if not await harness.answer(id, SMALL):
+                if not await harness.save_results(id, UNCHANGED):
                     break
             except Unavailable:
-                # The pool finds out by trying that a connection is dead; the next is a new one.
+                # The pool detects a dead connection only when it's used, and then replaces it.
                 continue
             break
 
 
-async def _open(harness: StoreHarness, id: InvocationId) -> object:
+async def _start_attempt(harness: StoreHarness, id: InvocationId) -> object:
     async with harness.store.begin() as tx:
         return await tx.start_attempt(id, NOW)
 
 
 async def test_a_store_closes_connections_that_it_is_checking(database: str) -> None:
-    others = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()"
-    for pause in range(20):
+    count_connections = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()"
+    for iterations in range(20):
         store = await open_store(database)
         with pytest.raises(Unavailable):
             async with store.begin():
                 raise Unavailable("the database is unavailable")
-        for _ in range(pause):  # closed at another point of the look each time
+        for _ in range(iterations):  # close at a different point of the check each time
             await asyncio.sleep(0)
         await store.close()
         assert asyncio.all_tasks() == {asyncio.current_task()}
     async with await psycopg.AsyncConnection.connect(database) as connection:
         async with asyncio.timeout(10):
-            while await _first_value(connection, others) != 1:
+            while await _fetch_value(connection, count_connections) != 1:
                 await asyncio.sleep(0.01)
 
 
-async def _first_value(connection: psycopg.AsyncConnection[Any], query: str) -> Any:
+async def _fetch_value(connection: psycopg.AsyncConnection[Any], query: str) -> Any:
     row = await (await connection.execute(query.encode())).fetchone()
     await connection.rollback()
     return row[0] if row else None

@@ -12,7 +12,7 @@ PACKAGE = Path(foretell.store.__file__).parent
 PARAMETER = re.compile(rb"%\((\w+)\)s")
 
 
-def _numbered(text: bytes) -> bytes:
+def _number_placeholders(text: bytes) -> bytes:
     """Return the statement with the server's own placeholders: `$1` and so on."""
     names = list(dict.fromkeys(PARAMETER.findall(text)))
     return PARAMETER.sub(lambda match: b"$%d" % (names.index(match[1]) + 1), text)
@@ -22,17 +22,21 @@ def test_the_server_can_plan_every_statement(database: str) -> None:
     with psycopg.connect(database, autocommit=True) as connection:
         for name, statement in load_queries().items():
             if not statement.text.startswith(b"COPY"):
-                connection.execute(f"PREPARE {name}_ AS ".encode() + _numbered(statement.text))
+                connection.execute(
+                    f"PREPARE {name}_ AS ".encode() + _number_placeholders(statement.text)
+                )
 
 
 def test_only_reads_without_locks_run_outside_of_a_transaction(database: str) -> None:
-    alone = {name for name, statement in load_queries().items() if not statement.in_transaction}
+    standalone = {
+        name for name, statement in load_queries().items() if not statement.in_transaction
+    }
     with psycopg.connect(database, autocommit=True) as connection:
         connection.execute("SET default_transaction_read_only = on")
-        for name in alone - {"start_attempt"}:
+        for name in standalone - {"start_attempt"}:
             text = PARAMETER.sub(b"NULL", load_queries()[name].text)
             connection.execute(text)
-    assert "start_attempt" in alone
+    assert "start_attempt" in standalone
 
 
 def test_every_statement_is_used() -> None:

@@ -9,14 +9,14 @@ from foretell.store.queue.driver import QueueDatabase
 from foretell.worker.queue import Queue, QueueOptions
 
 
-async def never_ends(id_: str) -> None:
+async def hang(id_: str) -> None:
     print(id_, flush=True)
     await asyncio.Event().wait()
 
 
 async def main() -> None:
     options = QueueOptions(stale_after=timedelta(seconds=1))
-    await Queue(QueueDatabase(sys.argv[1]), {Step.INVOKE: never_ends}, options).run()
+    await Queue(QueueDatabase(sys.argv[1]), {Step.INVOKE: hang}, options).run()
 
 
 asyncio.run(main())

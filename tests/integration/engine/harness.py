@@ -1,4 +1,4 @@
-"""A small inventory on a real database, and the engine's steps as calls."""
+"""A small inventory on a real database, and methods that run the engine's steps."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -64,7 +64,7 @@ def new_id() -> str:
 
 
 @dataclass(frozen=True)
-class Queued:
+class QueuedJob:
     """A waiting job, and its delay from the time when it was enqueued."""
 
     step: Step
@@ -73,7 +73,7 @@ class Queued:
 
 
 @dataclass
-class World:
+class EngineHarness:
     """A workspace with one deployment. Tests can replace every field."""
 
     dsn: str
@@ -92,14 +92,13 @@ class World:
     environments: list[Environment] = field(
         default_factory=lambda: [Environment(EnvironmentId(new_id()), "production")]
     )
-    resources: list[Resource] = field(default_factory=lambda: some_resources(1))
+    resources: list[Resource] = field(default_factory=lambda: make_resources(1))
     specs: list[AgentSpec] = field(
         default_factory=lambda: [AgentSpec(AgentId(new_id()), "agent", "scripted")]
     )
     policies: list[Policy] = field(default_factory=list)
 
-    async def write(self) -> "World":
-        """Save the current inventory."""
+    async def save_inventory(self) -> "EngineHarness":
         items: list[InventoryItem] = [
             self.deployment,
             *self.environments,
@@ -157,50 +156,50 @@ class World:
         request = request or PlanRequest("v2")
         return (await runner.run(self.workspace.slug, request, inputs, self.policies)).report
 
-    async def fanned_out(self, request: PlanRequest | None = None) -> Plan:
-        """Return a new plan with its targets."""
+    async def fan_out(self, request: PlanRequest | None = None) -> Plan:
+        """Submit a plan and run its fan-out step."""
         plan = await self.submit(request)
-        await self.run(Step.FAN_OUT)
-        return await self.plan(plan.id)
+        await self.run_jobs(Step.FAN_OUT)
+        return await self.get_plan(plan.id)
 
     async def cancel(self, plan: Plan) -> Plan | None:
         return await cancel(self.store, self.clock, plan.id)
 
-    async def plan(self, plan_id: PlanId) -> Plan:
+    async def get_plan(self, plan_id: PlanId) -> Plan:
         async with self.store.begin() as tx:
             plan = await tx.get_plan(plan_id)
         assert plan is not None
         return plan
 
-    async def report(self, plan: Plan) -> PlanReport:
+    async def get_report(self, plan: Plan) -> PlanReport:
         async with self.store.begin() as tx:
             report = await tx.get_report(plan.id)
         assert report is not None
         return report
 
-    async def targets(self, plan: Plan) -> Sequence[TargetRollup]:
-        return (await self.report(plan)).targets
+    async def list_targets(self, plan: Plan) -> Sequence[TargetRollup]:
+        return (await self.get_report(plan)).targets
 
-    async def invocations(self, plan: Plan) -> list[InvocationState]:
-        return [i for row in await self.targets(plan) for i in row.target.invocations]
+    async def list_invocations(self, plan: Plan) -> list[InvocationState]:
+        return [i for row in await self.list_targets(plan) for i in row.target.invocations]
 
-    async def the_invocation(self, plan: Plan) -> InvocationState:
-        (only,) = await self.invocations(plan)
-        return only
+    async def get_invocation(self, plan: Plan) -> InvocationState:
+        (invocation,) = await self.list_invocations(plan)
+        return invocation
 
-    async def queued(self) -> list[Queued]:
-        """Return the waiting jobs by step and id."""
-        rows = await self.rows(
+    async def list_jobs(self) -> list[QueuedJob]:
+        """Return the waiting jobs, sorted by step and id."""
+        rows = await self.query(
             "SELECT entrypoint, convert_from(payload, 'UTF8'), "
             "extract(epoch FROM execute_after - created)::float8 "
             "FROM pgqueuer WHERE status = 'queued' ORDER BY 1, 2"
         )
-        return [Queued(Step(step), id, round(after, 1)) for step, id, after in rows]
+        return [QueuedJob(Step(step), id, round(after, 1)) for step, id, after in rows]
 
-    async def steps(self) -> list[Step]:
-        return [job.step for job in await self.queued()]
+    async def list_queued_steps(self) -> list[Step]:
+        return [job.step for job in await self.list_jobs()]
 
-    async def rows(self, statement: str) -> list[Any]:
+    async def query(self, statement: str) -> list[Any]:
         async with await psycopg.AsyncConnection.connect(self.dsn, autocommit=True) as connection:
             cursor = await connection.execute(statement.encode())
             return await cursor.fetchall()
@@ -209,75 +208,75 @@ class World:
         """Return the whole database, decrypted."""
         return dump_database(self.dsn, KEY)
 
-    async def take(self, step: Step | None = None) -> list[Queued]:
+    async def take_jobs(self, step: Step | None = None) -> list[QueuedJob]:
         """Take the jobs of one step, or all, out of the queue as a worker does."""
-        jobs = [job for job in await self.queued() if step in (None, job.step)]
+        jobs = [job for job in await self.list_jobs() if step in (None, job.step)]
         for job in jobs:
-            await self.rows(
+            await self.query(
                 f"DELETE FROM pgqueuer WHERE dedupe_key = '{job.step}:{job.id}' RETURNING id"
             )
         return jobs
 
-    async def run(self, step: Step) -> int:
+    async def run_jobs(self, step: Step) -> int:
         """Run each waiting job of the step, and return their number."""
-        jobs = await self.take(step)
+        jobs = await self.take_jobs(step)
         for job in jobs:
             await self.tasks.get_handlers()[job.step](job.id)
         return len(jobs)
 
     async def drain(self, *, rounds: int = 50) -> None:
-        """Run jobs until none is left. If all are delayed, move the clock."""
+        """Run jobs until none is left. If all are delayed, advance the clock."""
         for _ in range(rounds):
-            jobs = await self.queued()
+            jobs = await self.list_jobs()
             if not jobs:
                 return
             soonest = min(job.after_seconds for job in jobs)
             self.clock.advance(timedelta(seconds=max(soonest, 0)))
-            for job in await self.take():
+            for job in await self.take_jobs():
                 await self.tasks.get_handlers()[job.step](job.id)
-        raise AssertionError(f"jobs wait after {rounds} rounds: {await self.queued()}")
+        raise AssertionError(f"jobs remain after {rounds} rounds: {await self.list_jobs()}")
 
-    async def completed(self, request: PlanRequest | None = None) -> tuple[Plan, PlanReport]:
+    async def run_plan(self, request: PlanRequest | None = None) -> tuple[Plan, PlanReport]:
         """Run a new plan until it completes."""
         plan = await self.submit(request)
         await self.drain()
-        return await self.plan(plan.id), await self.report(plan)
+        return await self.get_plan(plan.id), await self.get_report(plan)
 
-    async def live(self) -> frozenset[str]:
+    async def list_active_invocations(self) -> frozenset[str]:
         async with self.store.begin() as tx:
             return frozenset(await tx.list_active_invocations())
 
 
-def some_resources(count: int) -> list[Resource]:
+def make_resources(count: int) -> list[Resource]:
     return [
         Resource(ResourceId(new_id()), f"r{n:02}", f"r{n:02}", metadata={"n": n})
         for n in range(count)
     ]
 
 
-def a_policy(*rules: str, selector: str = "", mandatory: bool = True) -> Policy:
+def make_policy(*rules: str, selector: str = "", mandatory: bool = True) -> Policy:
     policy_rules = tuple(PolicyRule(rule, "package x", mandatory=mandatory) for rule in rules)
     return Policy(new_id(), "gate", selector, policy_rules)
 
 
-def with_agents(world: World, *agents: Agent) -> World:
-    """Return the same world with these agents, each of them in the inventory."""
+def with_agents(harness: EngineHarness, *agents: Agent) -> EngineHarness:
+    """Return a copy of the harness with these agents installed and in its inventory."""
     specs = [AgentSpec(AgentId(new_id()), agent.type, agent.type) for agent in agents]
-    return replace(world, agents=FakeAgents(*agents), specs=specs)
+    return replace(harness, agents=FakeAgents(*agents), specs=specs)
 
 
 @asynccontextmanager
-async def open_world(dsn: str) -> AsyncIterator[World]:
+async def open_harness(dsn: str) -> AsyncIterator[EngineHarness]:
     store = await open_store(dsn, KEY, size=5)
     try:
-        yield World(dsn, store)
+        yield EngineHarness(dsn, store)
     finally:
         await store.close()
 
 
-async def at_once(*steps: Any) -> list[Any]:
-    """Run all steps in parallel, and return their results and domain errors."""
-    results = await asyncio.gather(*steps, return_exceptions=True)
+async def run_concurrently(*coroutines: Any) -> list[Any]:
+    """Run the coroutines concurrently, and return their results and domain errors."""
+    results = await asyncio.gather(*coroutines, return_exceptions=True)
     for result in results:
         if isinstance(result, BaseException) and not isinstance(result, ForetellError):
             raise result

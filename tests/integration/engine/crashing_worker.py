@@ -1,0 +1,82 @@
+"""Workers that kill themselves.
+
+For each number N on stdin, a child process runs a worker and kills itself at the Nth call of
+FaultyStore's hook. Prints each child's exit code: -9 if it was killed, 0 if it reported the plan.
+"""
+
+import asyncio
+import os
+import signal
+import sys
+from collections.abc import Callable
+from datetime import timedelta
+
+from foretell.domain.plan import Plan
+from foretell.domain.result import Pending
+from foretell.domain.summary import PlanReport
+from foretell.store.queue.driver import QueueDatabase
+from foretell.testing.scripted import CHANGED, ScriptedAgent
+from foretell.worker.queue import Queue, QueueOptions
+from tests.fakes import FakeAgents
+from tests.integration.engine.faulty_store import FaultyStore
+from tests.integration.engine.harness import EngineHarness, open_harness
+
+OPTIONS = QueueOptions(
+    stale_after=timedelta(milliseconds=300), retry_after=timedelta(milliseconds=10)
+)
+
+
+class SignalingReporter:
+    """A reporter that signals when all plans were reported."""
+
+    def __init__(self, count: int = 1) -> None:
+        self._plan_count = count
+        self._reported_ids: set[str] = set()
+        self.all_reported = asyncio.Event()
+
+    async def report(self, plan: Plan, report: PlanReport) -> None:
+        self._reported_ids.add(plan.id)
+        if len(self._reported_ids) >= self._plan_count:
+            self.all_reported.set()
+
+
+async def run_worker(
+    harness: EngineHarness, reporter: SignalingReporter, hook: Callable[[], None]
+) -> None:
+    """Run a worker until every plan is reported."""
+    harness.agents = FakeAgents(ScriptedAgent(Pending({"run": 1}, timedelta(0)), CHANGED))
+    harness.reporters = [reporter]
+    store = FaultyStore(harness.store, hook)
+    harness.store = store
+    queue = Queue(QueueDatabase(harness.dsn), harness.tasks.get_handlers(), OPTIONS)
+    running = asyncio.create_task(queue.run())
+    await reporter.all_reported.wait()
+    await queue.stop()
+    await running
+
+
+async def _run_until_killed(dsn: str, kill_after: int) -> None:
+    calls_left = kill_after
+
+    def count_down_to_kill() -> None:
+        nonlocal calls_left
+        calls_left -= 1
+        if calls_left == 0:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    async with open_harness(dsn) as harness:
+        await run_worker(harness, SignalingReporter(), count_down_to_kill)
+
+
+def main(dsn: str) -> None:
+    for line in sys.stdin:
+        child = os.fork()
+        if child == 0:
+            asyncio.run(_run_until_killed(dsn, int(line)))
+            os._exit(0)
+        _, status = os.waitpid(child, 0)
+        print(os.waitstatus_to_exitcode(status), flush=True)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
