@@ -654,9 +654,7 @@ async def test_only_the_command_line_reads_paths_without_a_setting(
 async def test_a_chart_does_not_see_the_servers_environment(
     tools: AgentTools, charts: Charts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("HELM_NAMESPACE", CANARY)
-    monkeypatch.setenv("KUBECONFIG", CANARY)
-    monkeypatch.setenv("HELM_DEBUG", "true")
+    monkeypatch.setenv("HELM_DRIVER", CANARY)  # helm fails if it sees an unknown driver
     outcome = await run_plan(tools, source=charts.commit())
     assert CANARY not in repr(outcome)
 

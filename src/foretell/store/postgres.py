@@ -65,11 +65,8 @@ RECONNECT_SECONDS = 0.5
 class Watchers:
     """Wakes the tasks that wait for plans in this process, with one LISTEN connection."""
 
-    def __init__(
-        self, connect: Callable[[], Awaitable[Connection]], poll_interval: timedelta = POLL_INTERVAL
-    ) -> None:
+    def __init__(self, connect: Callable[[], Awaitable[Connection]]) -> None:
         self._connect = connect
-        self._poll_seconds = poll_interval.total_seconds()
         self._waiters: defaultdict[str, set[asyncio.Event]] = defaultdict(set)
         self._listen_task: asyncio.Task[None] | None = None
 
@@ -99,7 +96,7 @@ class Watchers:
     async def _yield_on_change(self, event: asyncio.Event) -> AsyncIterator[None]:
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(self._poll_seconds):
+                async with asyncio.timeout(POLL_INTERVAL.total_seconds()):
                     await event.wait()
             # Clear it first, so that a change while the caller reads the plan wakes it again.
             event.clear()

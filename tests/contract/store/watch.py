@@ -1,13 +1,29 @@
 """Tests of waiting for a plan."""
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from datetime import timedelta
 
-from foretell.domain.plan import PlanReason
+import pytest
+
+from foretell.domain.plan import PlanId, PlanReason
 from foretell.domain.result import Status
-from foretell.ports import FinalStatus
+from foretell.ports import FinalStatus, Store
 from tests.contract.store.harness import NOW, UNCHANGED, StoreHarness, StoreTests
 
 TIMEOUT_SECONDS = 30.0
+
+
+@asynccontextmanager
+async def watch_without_polling(store: Store, id: PlanId) -> AsyncIterator[AsyncIterator[None]]:
+    """Start the store's first watcher. Polling would wake it even if notifications were lost."""
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setattr("foretell.store.postgres.POLL_INTERVAL", timedelta(hours=1))
+        async with asyncio.timeout(TIMEOUT_SECONDS), store.watch(id) as notifications:
+            await anext(notifications)  # at the start
+            await anext(notifications)  # the store is listening
+            yield notifications
 
 
 class WatchTests(StoreTests):
@@ -15,27 +31,21 @@ class WatchTests(StoreTests):
         self, harness: StoreHarness
     ) -> None:
         plan, ids = await harness.fan_out()
-
-        async def wait_until_open(count: int) -> None:
-            async with harness.store.watch(plan.id) as notifications:
-                async for _ in notifications:
-                    async with harness.store.begin() as tx:
-                        if sum(await tx.count_open_invocations(plan.id)) <= count:
-                            return
-
-        async with asyncio.timeout(TIMEOUT_SECONDS):
-            await wait_until_open(4)
-            waiting = [asyncio.create_task(wait_until_open(0)) for _ in range(3)]
+        async with (
+            watch_without_polling(harness.store, plan.id) as first,
+            harness.store.watch(plan.id) as second,
+        ):
+            await anext(second)
             for id in ids[1:]:
                 await harness.save_results(id, UNCHANGED)
+                await asyncio.gather(anext(first), anext(second))
             async with harness.store.begin() as tx:
                 await tx.save_final_status(ids[0], FinalStatus(Status.ERRORED, "timeout"), NOW)
-            await asyncio.gather(*waiting)
+            await asyncio.gather(anext(first), anext(second))
 
     async def test_a_watcher_is_notified_if_a_plan_is_stopped(self, harness: StoreHarness) -> None:
         plan = await harness.insert_plan()
-        async with asyncio.timeout(TIMEOUT_SECONDS), harness.store.watch(plan.id) as notifications:
-            await anext(notifications)
+        async with watch_without_polling(harness.store, plan.id) as notifications:
             async with harness.store.begin() as tx:
                 await tx.save_failed_plan(plan.fail(PlanReason.CANCELED, NOW))
             await anext(notifications)

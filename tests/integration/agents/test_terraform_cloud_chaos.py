@@ -67,4 +67,5 @@ async def test_random_errors_lead_to_one_run_with_one_result(tmp_path: Path, see
             assert outcome.results[0].has_changes is True
         runs = Counter(run.message.split(":")[0] for run in harness.fake.runs)
         assert list(runs.values()) == [1] * 5
-        assert any(call.status in FAILURES for call in harness.fake.calls)
+        statuses = {call.status for call in harness.fake.calls if call.status in FAILURES}
+        assert len(statuses) > 1, "only the base class's single fault was injected"

@@ -538,16 +538,15 @@ async def test_without_a_known_permission_a_comment_is_ignored(webhook: WebhookH
 
 
 async def test_a_failed_reaction_to_a_comment_does_not_prevent_the_plan(
-    webhook: WebhookHarness,
+    webhook: WebhookHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await webhook.process(webhook.pull.event("opened"))
-    assert webhook.forge is not None
     comment = webhook.pull.comment("foretell plan")
 
     async def react(*_: object) -> None:
         raise Unavailable("GitHub is away")
 
-    webhook.forge.add_reaction = react  # type: ignore[method-assign, assignment]
+    monkeypatch.setattr(webhook.forge, "add_reaction", react)
     await webhook.process(comment, "issue_comment")
     assert len(await webhook.plan_states()) == 2
 

@@ -58,6 +58,7 @@ async def test_a_secret_in_an_agents_error_is_never_stored(
     await harness.tasks.sweep()
     state = await harness.get_invocation(plan)
     assert (state.status, state.reason) == (Status.ERRORED, "internal")
+    assert "RuntimeError" in state.message
     stored = harness.dump()
     assert '"env": "TOKEN"' in stored or '"env":"TOKEN"' in stored.replace("\\", "")
     outputs = [
@@ -85,5 +86,5 @@ async def test_the_worker_logs_no_secret(
         await reporter.all_reported.wait()
         await queue.stop()
         await running
-    assert (await harness.get_invocation(plan)).reason == "internal"
+    assert "RuntimeError" in (await harness.get_invocation(plan)).message
     assert CANARY not in "".join([harness.dump(), *capfd.readouterr()])

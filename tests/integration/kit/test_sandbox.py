@@ -101,13 +101,14 @@ async def test_the_child_has_no_environment_and_writes_no_files_or_output(
 
 
 async def test_the_child_has_no_network(sandbox: Sandbox) -> None:
+    if not process.describe_network_isolation().startswith("unshare"):
+        pytest.skip("unshare can't create a network namespace on this machine")
     server = await asyncio.start_server(lambda _r, w: w.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     expression = f"__import__('socket').create_connection(('127.0.0.1', {port})).close()"
     async with server:
-        if process.describe_network_isolation().startswith("unshare"):
-            with pytest.raises(FunctionFailed):
-                await sandbox.call(expression)
+        with pytest.raises(FunctionFailed, match=r"unreachable|refused"):
+            await sandbox.call(expression)
 
 
 async def test_concurrent_calls_get_their_own_results() -> None:

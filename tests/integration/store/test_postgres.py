@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from datetime import timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -14,13 +14,14 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from foretell.domain.errors import OutcomeUnknown, Unavailable
-from foretell.domain.plan import InvocationId, PlanRequest
+from foretell.domain.plan import PlanRequest
 from foretell.domain.result import Pending, Status
 from foretell.ports import FinalStatus, Job, Step
 from foretell.store.embedded import EmbeddedPostgres
 from foretell.store.migrate import migrate_async
 from foretell.store.postgres import PostgresStore, open_store
 from tests.contract.store.harness import DONE, NOW, UNCHANGED, StoreHarness
+from tests.contract.store.watch import watch_without_polling
 
 TIMEOUT_SECONDS = 30.0
 texts = st.text(st.characters(codec=None), max_size=8)
@@ -251,42 +252,28 @@ async def test_one_error_makes_the_pool_check_all_connections(database: str) -> 
 
 
 async def test_a_store_survives_a_server_restart() -> None:
-    with TemporaryDirectory(prefix="foretell-test-") as folder:
+    async with AsyncExitStack() as stack:
+        folder = stack.enter_context(TemporaryDirectory(prefix="foretell-test-"))
         server = EmbeddedPostgres(Path(folder), ephemeral=True)
         dsn = await server.start()
+        stack.push_async_callback(server.stop)
         await migrate_async(dsn)
         store = await open_store(dsn, size=2, timeout=timedelta(seconds=20))
+        stack.push_async_callback(store.close)
         harness = await StoreHarness(store).save_inventory()
-        plan, (id, *others) = await harness.fan_out()
-        async with asyncio.timeout(TIMEOUT_SECONDS), store.watch(plan.id) as notifications:
-            await anext(notifications)
+        plan, ids = await harness.fan_out()
+        async with watch_without_polling(store, plan.id) as notifications:
             await server.stop()
             with pytest.raises(Unavailable):
-                async with store.begin() as tx:
-                    await tx.get_plan(plan.id)
+                await harness.get_plan(plan.id)
             await server.start()
-            await _settle_all(harness, [id, *others])
-            while (await _start_attempt(harness, id)) is not None:
-                await anext(notifications)
-        await store.close()
-        await server.stop()
-
-
-async def _settle_all(harness: StoreHarness, ids: list[InvocationId]) -> None:
-    for id in ids:
-        while True:
-            try:
-                if not await harness.save_results(id, UNCHANGED):
-                    break
-            except Unavailable:
+            await anext(notifications)  # the store is listening again
+            while True:
                 # The pool detects a dead connection only when it's used, and then replaces it.
-                continue
-            break
-
-
-async def _start_attempt(harness: StoreHarness, id: InvocationId) -> object:
-    async with harness.store.begin() as tx:
-        return await tx.start_attempt(id, NOW)
+                with suppress(Unavailable):
+                    assert await harness.save_results(ids[0], UNCHANGED)
+                    break
+            await anext(notifications)
 
 
 async def test_a_store_closes_connections_that_it_is_checking(database: str) -> None:
