@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from foretell.api.server import serve_app
+from tests.canary import assert_absent
 from tests.ci_jobs import (
     GITHUB_TOKEN,
     Branches,
@@ -100,7 +101,7 @@ async def test_the_action_installs_once_and_keeps_one_comment(runner: Runner, ca
     log = "".join(capfd.readouterr())
     assert len(re.findall(r"::stop-commands::(\w+)\n.*?color: blue.*?\n::\1::", log, re.S)) == 2
     published = log + str([call.body for call in github.calls])
-    assert CANARY not in published
+    assert_absent(CANARY, published)
     assert GITHUB_TOKEN not in published
 
 
@@ -124,5 +125,5 @@ async def test_the_component_runs_in_the_image(image: Image) -> None:
         await asyncio.to_thread(subprocess.run, command, check=True, timeout=300)
     [note] = gitlab.notes.values()
     assert "color: blue" in note["body"]
-    assert CANARY not in note["body"]
+    assert_absent(CANARY, note["body"])
     assert gitlab.statuses["foretell / Web"].state == "success"

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from tests.canary import assert_absent
 from tests.real.git_server import serve_git
 from tests.real.gitops import (
     CANARY,
@@ -85,7 +86,7 @@ async def test_a_helm_release_gets_its_values_and_post_renderers(planner: Planne
     done = await planner.manifests(CHART | {ROOT: root}, {"charts/web/values.yaml": "a: new"})
     assert list_changes(done) == ["modify ConfigMap/shop/shop-web"]
     assert "a: new\n  b: map\n  c: inline\n  d: patch" in done.results[0].proposed
-    assert CANARY not in repr(done)
+    assert_absent(CANARY, repr(done))
 
 
 async def test_a_server_pulls_only_from_allowed_sources(
@@ -98,7 +99,7 @@ async def test_a_server_pulls_only_from_allowed_sources(
         root = manifest("HelmRepository", "charts", url=remote.url)
         root += manifest("HelmRelease", "x", chart={"spec": {"chart": chart, "sourceRef": source}})
         done = await planner.manifests({ROOT: root}, {}, allowedSources=list(allowed))
-        assert CANARY not in repr(done)
+        assert_absent(CANARY, repr(done))
         return done.results[0].has_changes
 
     assert await plan("web") is None
@@ -259,7 +260,7 @@ async def test_secrets_of_an_application_are_masked(planner: Planner, root: str)
     files = OVERLAY | CHART | {"charts/web/templates/fail.yaml": "{{ fail .Values.password }}"}
     done = await planner.manifests(files | {ROOT: ""}, {ROOT: root})
     assert "add Application/default/web" in list_changes(done)
-    assert CANARY not in repr(done)
+    assert_absent(CANARY, repr(done))
 
 
 async def test_too_many_generators_are_unknown(planner: Planner) -> None:

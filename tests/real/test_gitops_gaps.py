@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from tests.canary import assert_absent
 from tests.real.gitops import (
     CANARY,
     CHART,
@@ -69,7 +70,7 @@ async def test_omitted_objects_are_listed_and_their_secrets_masked(planner: Plan
     files = OVERLAY | {KUSTOMIZATION: f"resources: [../../base, '{REMOTE}']"}
     done = await planner.kustomize(files, edits)
     assert list_changes(done) == ["modify Deployment/default/web"]
-    assert CANARY not in repr(done)
+    assert_absent(CANARY, repr(done))
     assert "Secret/default/db: may be added" in done.message
 
 
@@ -80,7 +81,7 @@ async def test_secret_variables_are_masked_in_another_cluster(planner: Planner) 
     edits = {ROOT: root, "apps/web.yaml": manifest("ConfigMap", "web", data={"a": "${password}"})}
     done = await planner.manifests({ROOT: ""}, edits)
     assert "add ConfigMap/default/web" in list_changes(done)
-    assert CANARY not in repr(done)
+    assert_absent(CANARY, repr(done))
 
 
 @pytest.mark.parametrize(
@@ -93,7 +94,7 @@ async def test_a_patch_of_a_secret_is_masked(planner: Planner, patch: str) -> No
     files = {ROOT: flux_root(), "apps/db.yaml": SECRET.replace(CANARY, "old")}
     done = await planner.manifests(files, {ROOT: root})
     assert "modify Secret/default/db" in list_changes(done)
-    assert CANARY not in repr(done)
+    assert_absent(CANARY, repr(done))
 
 
 async def test_a_moved_source_ignore_is_unknown(planner: Planner) -> None:
@@ -194,7 +195,7 @@ async def test_each_change_and_gap_belongs_to_one_application(planner: Planner) 
         done = await planner.manifests(files, edits, part=name, parts=("web", "db", "x", "missing"))
         assert (list_changes(done), done.results[0].has_changes) == expected
         assert "Application/default/x" not in done.message
-        assert CANARY not in repr(done)
+        assert_absent(CANARY, repr(done))
 
 
 async def test_a_secret_of_an_application_is_masked_in_the_root(planner: Planner) -> None:
@@ -203,4 +204,4 @@ async def test_a_secret_of_an_application_is_masked_in_the_root(planner: Planner
     edits = {ROOT: root, "apps/a.yaml": manifest("ConfigMap", "db", data={"password": CANARY})}
     done = await planner.manifests({ROOT: ""}, edits, parts=("apps",))
     assert list_changes(done) == ["add ConfigMap/default/notes"]
-    assert CANARY not in repr(done)
+    assert_absent(CANARY, repr(done))

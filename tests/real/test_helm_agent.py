@@ -27,6 +27,7 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
+from tests.canary import assert_absent
 from tests.real.git_server import serve_git
 
 CANARY = "canary-8d1f-secret"
@@ -255,14 +256,14 @@ async def test_a_changed_secret_shows_without_its_value(tools: AgentTools, chart
     assert (change.kind, change.action) == ("Secret", Action.MODIFY)
     assert results["values"].has_changes is True
     for secret in (CANARY, "old-hunter2"):
-        assert secret not in repr(outcome)
+        assert_absent(secret, repr(outcome))
 
 
 async def test_a_secret_of_the_chart_is_masked_in_the_values(
     tools: AgentTools, charts: Charts
 ) -> None:
     outcome = await run_plan(tools, source=charts.commit())
-    assert "from-the-chart" not in repr(outcome)
+    assert_absent("from-the-chart", repr(outcome))
 
 
 async def test_a_referenced_secret_is_masked_outside_of_secrets(

@@ -24,6 +24,7 @@ from foretell.domain.result import Done, KindResult
 from foretell.ports import AgentTools
 from foretell.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
+from tests.canary import assert_absent
 
 CANARY = "canary-77aa-secret"
 PASSWORD = "newest-4f7a"
@@ -381,7 +382,7 @@ async def test_a_chart_cannot_guess_a_secret_of_the_live_release(
     publish_release(remote, "---\n" + CONFIG_MAP % "has live-77aa21" + secret)
     outcome = await run_plan(tools, make_live_config(archive))
     assert "live-77aa21 or live-77aa22" in get_manifest(outcome).proposed
-    assert "live-77aa21" not in get_manifest(outcome).current
+    assert_absent("live-77aa21", get_manifest(outcome).current)
 
 
 @pytest.mark.parametrize("status", ["failed", "pending-upgrade"])

@@ -9,6 +9,7 @@ import pytest
 from foretell.domain.result import Action
 from foretell.domain.summary import count_changes
 from foretell.formats.kubernetes import CompareOptions, compare
+from tests.canary import assert_absent
 
 EXTRA = """\
 apiVersion: v1
@@ -73,7 +74,8 @@ def test_changed_values_show_renames_and_mask_the_secret(render: Render) -> None
     assert tags["ConfigMap", Action.ADD][0].startswith("renamed from shop-")
     assert tags["Secret", Action.MODIFY] == ("non-deterministic: data.random",)
     secret = next(change for change in result.changes if change.kind == "Secret")
-    assert not [text for text in ("s3cr3t", "hunter2") if text in repr(secret)]
+    for text in ("s3cr3t", "hunter2"):
+        assert_absent(text, repr(secret))
 
 
 def test_removed_chart_keeps_annotated_objects(render: Render) -> None:

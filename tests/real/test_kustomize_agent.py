@@ -21,6 +21,7 @@ from foretell.testing.agents import (
     make_side,
     plan_until_done,
 )
+from tests.canary import assert_absent
 from tests.real.git_server import serve_git
 from tests.real.gitops import (
     CANARY,
@@ -175,7 +176,7 @@ async def test_addresses_and_plugins_are_unknown(planner: Planner, field: str) -
     assert (done.results[0].has_changes, list_changes(done)) == (None, [])
     assert "changes are unknown" in done.message
     assert "everything is deleted" not in done.message
-    assert CANARY not in repr(done)
+    assert_absent(CANARY, repr(done))
 
 
 async def test_changes_next_to_a_remote_base_are_shown(planner: Planner) -> None:
@@ -223,7 +224,7 @@ async def test_a_folder_of_manifests_is_read_with_its_subfolders(planner: Planne
     done = await planner.manifests(files, edits, namespace="shop", exclude=["drafts"])
     assert list_changes(done) == ["add Secret/shop/db", "delete Deployment/shop/web"]
     assert done.results[0].resources[0].file == "cluster/db/secret.yml"
-    assert CANARY not in repr(done)
+    assert_absent(CANARY, repr(done))
 
 
 async def test_no_link_leads_out_of_a_folder_of_manifests(planner: Planner) -> None:

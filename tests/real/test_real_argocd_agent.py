@@ -27,6 +27,7 @@ from foretell.testing.agents import (
     plan_until_done,
 )
 from foretell.testing.clock import ManualClock
+from tests.canary import assert_absent
 from tests.real.argo_repository import (
     FILES,
     SLOW_TEMPLATE,
@@ -332,7 +333,7 @@ async def test_a_changed_secret_is_unknown(
     repository.write("plain/secret.yaml", secret % "canary-new-50fa")
     outcome = await harness.plan(pin_revision(template, repository.commit()))
     assert index_by_kind(outcome)["manifest"].has_changes is None
-    assert "canary" not in repr(outcome)
+    assert_absent("canary", repr(outcome))
 
 
 async def test_the_error_of_a_broken_source_says_why(

@@ -12,6 +12,7 @@ import pytest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import KEPT_TAG, Action
 from foretell.testing.agents import FakeRateLimiter, make_context, make_side, plan_until_done
+from tests.canary import assert_absent
 from tests.integration.agents.argocd_harness import (
     TOKEN,
     URL,
@@ -549,7 +550,7 @@ async def test_a_password_in_an_application_is_masked_and_its_change_shows(
     changed = index_by_kind(outcome)["cr"]
     assert (same.has_changes, changed.has_changes) == (False, True)
     assert same.content_hash != changed.content_hash
-    assert "canary-" not in repr(outcome) + repr(same)
+    assert_absent("canary-", repr(outcome) + repr(same))
 
 
 async def test_unchanged_values_in_text_are_no_change(harness: ArgoCdHarness) -> None:
@@ -589,7 +590,7 @@ async def test_a_secret_of_one_kind_is_masked_in_the_other(
     template["spec"]["source"]["helm"] = {"valuesObject": {parameter: "canary-72"}}
     outcome = await harness.plan(template)
     assert [result.has_changes for result in index_by_kind(outcome).values()] == [True, True]
-    assert "canary-" not in repr(outcome)
+    assert_absent("canary-", repr(outcome))
 
 
 async def test_an_error_has_no_password_of_the_application(harness: ArgoCdHarness) -> None:

@@ -18,6 +18,7 @@ from foretell.formats.markdown.check import make_target_check
 from foretell.formats.markdown.comment import format_comment
 from foretell.ports import Step
 from foretell.testing.scripted import ScriptedAgent
+from tests.canary import assert_absent
 from tests.database_dump import dump_database
 from tests.fakes import FakeAgents, RecordingReporter, ScriptedValidator
 from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
@@ -62,7 +63,7 @@ def list_rule_inputs(harness: EngineHarness) -> Sequence[JsonObject]:
 
 
 def assert_masked(document: bytes) -> None:
-    assert PASSWORD not in document.decode().lower()
+    assert_absent(PASSWORD, document.decode())
     for text in ("start", "note", "cannot use"):
         assert f"{text} (sensitive value 1)" in document.decode()
     assert b"START (SENSITIVE VALUE 1)" in document
@@ -76,18 +77,18 @@ async def test_no_report_row_or_rule_input_has_the_secret(
     harness.reporters = [reporter]
     for invocation in (await harness.list_invocations(plan))[::order]:
         await harness.tasks.invoke(invocation.id)
-        assert PASSWORD not in dump_database(harness.dsn, None)
+        assert_absent(PASSWORD, dump_database(harness.dsn, None))
         await harness.tasks.validate(invocation.id)
         await harness.tasks.report(plan.id)
     await harness.drain()
     *progress, final = (report for _, report in reporter.calls)
-    assert PASSWORD not in repr(progress).lower()
+    assert_absent(PASSWORD, repr(progress))
     assert "ConfigMap/web" in format_comment(progress[-1])
     assert final.status is PlanStatus.COMPLETED
     assert_masked(encode_report(final))
-    assert PASSWORD not in harness.dump().lower()
+    assert_absent(PASSWORD, harness.dump())
     assert len(list_rule_inputs(harness)) == 2
-    assert PASSWORD not in str(list_rule_inputs(harness))
+    assert_absent(PASSWORD, str(list_rule_inputs(harness)))
 
 
 async def test_only_fingerprints_are_stored_and_they_differ_by_plan(
@@ -95,7 +96,7 @@ async def test_only_fingerprints_are_stored_and_they_differ_by_plan(
 ) -> None:
     for submitted in (plan, await harness.fan_out()):
         await harness.tasks.invoke((await harness.list_invocations(submitted))[0].id)
-    assert PASSWORD not in harness.dump().lower()
+    assert_absent(PASSWORD, harness.dump())
     assert len(await harness.query("SELECT DISTINCT fingerprints FROM secret_fingerprint")) == 2
 
 
@@ -123,7 +124,7 @@ async def test_a_stopped_plan_is_masked_and_skips_the_rules(
     }
     assert list_rule_inputs(harness) == []
     assert await harness.query("SELECT FROM secret_fingerprint") == []
-    assert PASSWORD not in harness.dump().lower()
+    assert_absent(PASSWORD, harness.dump())
 
 
 async def test_a_plan_in_memory_is_masked_before_rules_read_it(
@@ -201,8 +202,8 @@ async def test_a_chain_of_retries_inherits_the_secrets(harness: EngineHarness, p
     last_retry, report = await harness.run_plan(replace(plan.request, retry_of=first_retry.id))
 
     assert agent.planned == ["r02", "r02"]
-    assert PASSWORD not in f"{harness.dump()} {list_rule_inputs(harness)}"
-    assert rotated not in f"{report} {list_rule_inputs(harness)[-3:]}"
+    assert_absent(PASSWORD, f"{harness.dump()} {list_rule_inputs(harness)}")
+    assert_absent(rotated, f"{report} {list_rule_inputs(harness)[-3:]}")
     assert "-  run: (sensitive value 1)\n+  run: (sensitive value 2)" in str(report.targets[1].diff)
     async with harness.store.begin() as tx:
         assert await tx.list_secret_hashes(last_retry.id) == {}

@@ -14,6 +14,7 @@ from foretell.domain.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.engine.submit import cancel
 from foretell.formats.markdown.comment import format_comment
 from foretell.web.routes import lists
+from tests.canary import assert_absent
 from tests.fleet import PULL_REQUEST, Fleet, get_page_path
 from tests.integration.api.harness import CANARY
 
@@ -24,7 +25,7 @@ async def read_page(client: AsyncClient, path: str) -> str:
     """Return the text of a page on one line."""
     response = await client.get(path)
     assert response.status_code == 200, response.text
-    assert CANARY not in response.text
+    assert_absent(CANARY, response.text)
     return " ".join(unescape(re.sub("<[^>]*>", "", response.text.replace("</td>", " "))).split())
 
 

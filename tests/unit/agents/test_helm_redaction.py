@@ -13,6 +13,7 @@ from foretell.formats.kubernetes import collect_secrets
 from foretell.formats.secrets.masking import MASK, Secrets
 from foretell.formats.secrets.names import SecretNames
 from foretell.kit.agent_errors import mask_errors, reject_unreachable_hosts
+from tests.canary import assert_absent
 
 CANARY = "canary'\"\\4c1e?&"
 OLD, NEW = "(sensitive value)", "(sensitive value, changed)"
@@ -80,7 +81,7 @@ def test_values_that_a_secret_contains_are_masked() -> None:
         HASH_KEY,
     )
     assert result.current == '"n": 1\n"on": true\nurl: postgres://x:***@db\nuser: admin\n'
-    assert "hunter2" not in repr(result)
+    assert_absent("hunter2", repr(result))
 
 
 def test_the_content_hash_covers_the_real_values_and_the_key() -> None:

@@ -18,6 +18,7 @@ from foretell.formats.kubernetes import (
     compare,
 )
 from foretell.formats.markdown.comment import format_comparison_comment
+from tests.canary import assert_absent
 from tests.unit.formats.manifests import (
     config_map,
     deployment,
@@ -579,7 +580,7 @@ def test_a_copy_of_a_secret_stays_masked_beside_a_random_word() -> None:
         current_second_render=render("Zp0vT3xL"), proposed_second_render=render("uE7cY2nA")
     )
     result = compare(render("k2Jf81mQ"), render("9wHs5bRd").replace("now", "soon"), options)
-    assert "Birch-Saddle" not in result.current + result.proposed + result.diff
+    assert_absent("Birch-Saddle", result.current + result.proposed + result.diff)
 
 
 def test_generated_names_are_matched_by_content_even_if_most_of_it_changes() -> None:

@@ -7,6 +7,7 @@ import pytest
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.comparison import make_target_report
 from foretell.formats.kubernetes import compare
+from tests.canary import assert_absent
 from tests.unit.formats.manifests import config_map, diff, list_changes, stream
 
 
@@ -114,7 +115,8 @@ def test_repeated_key_is_a_warning_without_its_value() -> None:
     )
     secret = template % ("Secret", "stringData", "s3cr3t") + "  mode: hunter\n" * 3
     result = compare("", secret)
-    assert not [value for value in ("s3cr3t", "hunter") if value in repr(result)]
+    for value in ("s3cr3t", "hunter"):
+        assert_absent(value, repr(result))
     assert result.warnings[0].endswith("the last value wins (and 2 more like it)")
 
 

@@ -16,6 +16,7 @@ from foretell.formats.kubernetes import (
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.secrets.names import SecretNames
 from foretell.formats.yaml import load_documents
+from tests.canary import assert_absent
 from tests.unit.formats.manifests import (
     config_map,
     deployment,
@@ -222,7 +223,7 @@ def test_random_value_of_a_secret_is_masked() -> None:
 
 def test_warnings_and_errors_have_no_values() -> None:
     duplicate = secret(stringData={"p": "s3cr3t"})
-    assert "s3cr3t" not in repr(diff([duplicate, duplicate], [duplicate]))
+    assert_absent("s3cr3t", repr(diff([duplicate, duplicate], [duplicate])))
     for text in (
         "kind: Secret\napiVersion: v1\nmetadata: {name: s}\nstringData: {p: s3cr3t",
         "stringData: {p: s3cr3t}",
@@ -280,7 +281,7 @@ def test_copy_of_a_value_is_masked_in_other_objects(copy: str) -> None:
         config_map("c", k=copy, other="seen"),
     ]
     result = diff([], rendered)
-    assert "s3cr3t" not in repr(result)
+    assert_absent("s3cr3t", repr(result))
     assert base64.b64encode(b"s3cr3t").decode()[:7] not in repr(result)
     assert "other: seen" in result.proposed
     assert result.warnings == (
@@ -300,13 +301,13 @@ def test_copy_of_a_value_is_masked_in_other_objects(copy: str) -> None:
 def test_copy_of_a_password_from_a_file_in_a_secret_is_masked(content: str) -> None:
     rendered = [secret(stringData={"f": content}), config_map("c", k="x 0th3r-s3cr3t y")]
     result = diff([], rendered)
-    assert "s3cr3t" not in repr(result)
+    assert_absent("s3cr3t", repr(result))
     assert "k: x *** y" in result.proposed
 
 
 def test_copy_of_a_value_from_a_malformed_secret_is_masked() -> None:
     rendered = [secret(data=[], stringData={"p": "s3cr3t"}), config_map("c", k="s3cr3t")]
-    assert "s3cr3t" not in repr(diff([], rendered))
+    assert_absent("s3cr3t", repr(diff([], rendered)))
 
 
 def test_copy_in_arguments_and_variables_is_masked() -> None:
@@ -423,7 +424,7 @@ def test_manifest_of_a_secret_in_a_text_is_masked(text: str) -> None:
 
 def test_secret_in_a_text_is_masked_though_a_repeated_key_replaces_it() -> None:
     text = "kind: Secret\napiVersion: v1\nstringData: {p: s3cr3t}\nstringData: {}\n"
-    assert "s3cr3t" not in repr(diff([], [config_map("c", manifest=text)]))
+    assert_absent("s3cr3t", repr(diff([], [config_map("c", manifest=text)])))
 
 
 def test_text_about_secrets_is_readable() -> None:
@@ -461,7 +462,7 @@ def test_passwords_in_the_values_of_a_chart_are_masked(
     header = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "x", "namespace": "n"}}
     sides = [json.loads(json.dumps(header | {"spec": values}).replace("%d", n)) for n in "12"]
     result = diff(sides[:1], sides[1:])
-    assert "s3cr3t" not in repr(result)
+    assert_absent("s3cr3t", repr(result))
     assert (result.additions, result.deletions) == (1, 1)
     assert result.warnings == (f"a secret is readable in {kind}/n/x; it is masked in this report",)
 

@@ -1,0 +1,13 @@
+"""Search output for a secret."""
+
+from base64 import b64encode
+
+
+def assert_absent(secret: str, output: str) -> None:
+    """Fail if `output` has the secret, or base64 that starts with it. Case is ignored.
+
+    Diffs show a Secret's `stringData` as `data`, so a leaked value isn't plain text.
+    """
+    encoded = b64encode(secret.encode()).decode()[: len(secret) * 4 // 3]
+    for text in (secret, encoded):
+        assert text.lower() not in output.lower(), f"the output contains {text!r}"
