@@ -2,7 +2,7 @@
 
 import typer
 
-from foretell.cli.options import CommandExit
+from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.settings import read_settings
 
 
@@ -22,4 +22,4 @@ def agents() -> None:
     for entry_point, problem in installed.list_problems().items():
         typer.echo(f"foretell: {entry_point} can't be loaded: {problem}", err=True)
     if installed.list_problems():
-        raise CommandExit(1)
+        raise CommandExit(EXIT_ERROR)

@@ -12,7 +12,7 @@ import typer
 from typer.core import TyperGroup
 
 from foretell.cli.memory import restart_with_system_allocator
-from foretell.cli.options import CommandExit
+from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.domain.errors import ForetellError
 
 COMMANDS: Final = {
@@ -72,7 +72,6 @@ def _load_command(name: str, markup_mode: Any) -> Any:
     return typer.main.get_group(parent).commands[name]
 
 
-FAILED = 1
 USAGE_ERROR = 2
 
 app = typer.Typer(
@@ -132,19 +131,19 @@ def run(arguments: Sequence[str] | None = None) -> int:
         return command_exit.code
     except SystemExit as error:
         # typer exits with 2 for a usage error, but here 2 means "there are changes".
-        return FAILED if error.code == USAGE_ERROR else int(error.code or 0)
+        return EXIT_ERROR if error.code == USAGE_ERROR else int(error.code or 0)
     except ForetellError as error:
         typer.echo(_format_error(error), err=True)
-        return FAILED
+        return EXIT_ERROR
     except BrokenPipeError:
         # The reader has closed the pipe (`| head`). Python would print an error at exit.
         sys.stderr.close()
-        return FAILED
+        return EXIT_ERROR
     except Exception as error:
         if sys.flags.dev_mode:
             raise
         typer.echo(_format_error(_describe_unexpected_error(error)), err=True)
-        return FAILED
+        return EXIT_ERROR
     return 0
 
 
@@ -156,7 +155,10 @@ def _format_error(error: object) -> str:
 
 
 def _describe_unexpected_error(error: Exception) -> object:
-    """Return the error's type and location, without its message, which may contain a secret."""
+    """Describe a bug by its exception type and location: the message may contain a secret.
+
+    A ForetellError or an OSError is returned unchanged.
+    """
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
     if isinstance(error, ForetellError | OSError):

@@ -11,8 +11,8 @@ from typing import Annotated, Final
 
 import typer
 
-from foretell.cli.options import CommandExit
-from foretell.cli.runner import FAILED, BackendConfig, LockTimeout, StopTimeout, describe_error, log
+from foretell.cli.options import EXIT_ERROR, CommandExit
+from foretell.cli.runner import BackendConfig, LockTimeout, StopTimeout, describe_error, log
 from foretell.cli.signals import stop_on_signal
 from foretell.cli.tfplan import (
     HideOption,
@@ -132,7 +132,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         _print_plan_mismatch(expect_plan, plan, plan_key, masker.rules, cache_dir)
     else:
         log(describe_error(result.error))
-    raise CommandExit(FAILED)
+    raise CommandExit(EXIT_ERROR)
 
 
 def _check_arguments(folder: Path, expect_plan: str) -> None:
@@ -152,8 +152,8 @@ def _read_input_files(folder: Path, names: list[str]) -> Iterator[str]:
     """Yield the text of the named files, and of the variables files that load automatically."""
     auto_loaded = *folder.glob("terraform.tfvars*"), *folder.glob("*.auto.tfvars*")
     for file in (*auto_loaded, *(folder / name for name in names)):
-        with suppress(OSError):  # Terraform reports it
-            if file.is_file():  # a pipe can be read only once
+        with suppress(OSError):  # Terraform reports unreadable files itself
+            if file.is_file():  # reading a pipe would leave nothing for Terraform
                 yield file.read_text("utf-8", "replace")
 
 

@@ -23,7 +23,7 @@ class ArgoServer:
 
     def open_client(self) -> "ArgoCD":
         """Return a client. The caller closes it."""
-        from foretell.agents.argocd.client import connect  # imports the HTTP library
+        from foretell.agents.argocd.client import connect  # slow to import
 
         return connect(self.url, self.token, ca_file=self.ca_file)
 
@@ -49,7 +49,7 @@ async def fetch_applications(server: ArgoServer, repository: str) -> list[Applic
 
     Raises NotFound if the token can't see any.
     """
-    from foretell.agents.argocd.discovery import convert_applications  # imports the HTTP library
+    from foretell.agents.argocd.discovery import convert_applications  # slow to import
 
     async with server.open_client() as argo:
         applications = convert_applications(await argo.list_applications(), repository)

@@ -53,12 +53,12 @@ class DeploymentRef:
 
     @property
     def path(self) -> str:
-        """The path relative to the server's URL."""
+        """The deployment's API path, relative to the server's URL."""
         workspace, deployment = quote(self.workspace, safe=""), quote(self.deployment, safe="")
         return f"v1/workspaces/{workspace}/deployments/{deployment}"
 
     def make_plan_path(self, plan_id: PlanId) -> str:
-        """Return the path of one of the deployment's plans."""
+        """Return the API path of one of the deployment's plans."""
         return f"{self.path}/plan/{quote(plan_id, safe='')}"
 
 
@@ -209,6 +209,7 @@ async def parse_events(lines: AsyncIterator[str]) -> AsyncIterator[Event]:
 
 
 def _read_plan(response: Response) -> PlanReport:
+    """Parse a plan report, and add the URL of its web page from the Link header."""
     page = re.search(
         r'<(https?://[\w.:/%~\[\]-]+)>; rel="alternate"', response.headers.get("link", "")
     )
@@ -249,7 +250,7 @@ def make_error(response: Response) -> ForetellError:
 
 
 def _read_problem(response: Response) -> Mapping[str, Any]:
-    """Return the problem document of an error response, or make one from its status and text."""
+    """Return a response's problem details (RFC 9457), or build them from its status and text."""
     try:
         problem = response.json()
     except InvalidRequest:

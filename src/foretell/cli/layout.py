@@ -74,7 +74,7 @@ class RepositoryLayout:
         self._flux_clusters = {
             path.parent.parent for path in self.contents if path.match("flux-system/gotk-sync.yaml")
         }
-        self._referenced = {
+        self._kustomization_references = {
             reference
             for folder, text in self._kustomizations.items()
             for reference in _list_references(folder, text)
@@ -91,9 +91,9 @@ class RepositoryLayout:
         ]
 
     def _find_overlays(self) -> Iterator[DetectedTarget]:
-        """Yield a target for each kustomization, except bases, components and cluster folders."""
+        """Yield a target per kustomization, except bases, components and Flux cluster folders."""
         for folder, text in self._kustomizations.items():
-            is_base_or_component = folder in self._referenced or re.search(
+            is_base_or_component = folder in self._kustomization_references or re.search(
                 r"(?m)^kind: *Component", text
             )
             if not is_base_or_component and self._flux_clusters.isdisjoint(
@@ -111,7 +111,7 @@ class RepositoryLayout:
             and _MANIFEST.search(text)
             and re.search(r"(?m)^(metadata|items):", text)
             and excluded_folders.isdisjoint(path.parents)
-            and path not in self._referenced
+            and path not in self._kustomization_references
         ]
         # The root of a repository has all kinds of files, so its manifests are planned one by one.
         folders = {file.parent for file in files} - {Path()}
@@ -161,6 +161,7 @@ class RepositoryLayout:
         return chart_count == 1 and ("values" in str(file) or in_environments_folder)
 
     def _find_root_modules(self) -> Iterator[DetectedTarget]:
+        """Yield targets for Terraform root modules, one per environment that has a tfvars file."""
         folders = {
             path.parent
             for path, text in self.contents.items()
@@ -191,6 +192,7 @@ def _find_manifest_root(file: Path, folders: set[Path]) -> Path:
 
 
 def _get_environment(path: Path) -> str:
+    """Return the environment name in a path, such as "prod" for `overlays/prod`, or ""."""
     return _extract_environment(path)[0]
 
 

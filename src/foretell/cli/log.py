@@ -15,7 +15,7 @@ from foretell.settings import Settings
 def configure_logging(settings: Settings) -> None:
     """Set up logging for this process.
 
-    Uses plain tracebacks, because structlog's own print local variables, which may contain secrets.
+    Uses plain tracebacks, because structlog's default shows local variables, including secrets.
     """
     level = logging.getLevelNamesMapping()[settings.log_level.upper()]
     logging.basicConfig(stream=sys.stderr, level=max(level, logging.WARNING), format="%(message)s")

@@ -6,13 +6,13 @@ import sys
 
 
 def restart_with_system_allocator() -> None:
-    """Replace this process with one that uses malloc, on Linux, unless PYTHONMALLOC is set.
+    """On Linux, restart this process with malloc as its allocator, unless PYTHONMALLOC is set.
 
-    Python's own allocator returns memory only in whole arenas of 1 MiB. A few small objects that
-    outlive a large plan keep dozens of them in use. Python chooses its allocator at startup.
+    Python's own allocator frees memory only in whole arenas of 1 MiB. A few small objects that
+    outlive a large plan keep dozens of arenas in use. The allocator can't change after startup.
     """
     if sys.platform == "linux" and "PYTHONMALLOC" not in os.environ:
-        # One heap for all threads, because malloc_trim doesn't shrink the others.
+        # One heap for all threads, because malloc_trim doesn't shrink per-thread heaps.
         environment = {"PYTHONMALLOC": "malloc", "MALLOC_ARENA_MAX": "1", **os.environ}
         os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], environment)
 

@@ -5,11 +5,15 @@ import shutil
 import sys
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
 from foretell.domain.errors import InvalidRequest
+
+EXIT_ERROR: Final = 1
+EXIT_CHANGES: Final = 2
+EXIT_DENIED: Final = 3
 
 ServerOption = Annotated[
     str, typer.Option("--server", envvar="FORETELL_URL", help="The server's URL.")

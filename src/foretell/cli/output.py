@@ -115,8 +115,10 @@ def _print_reports(console: Console, reports: Sequence[PlanReport]) -> None:
     _print_section(console, Section("Notes for several deployments", "*", shared))
 
 
-def _print_section(console: Console, section: Section, omitted: Container[Finding] = ()) -> None:
-    findings = [finding for finding in section.findings if finding not in omitted]
+def _print_section(
+    console: Console, section: Section, omitted_findings: Container[Finding] = ()
+) -> None:
+    findings = [finding for finding in section.findings if finding not in omitted_findings]
     if findings:
         console.print(Text(f"\n{section.title}", style="bold"))
     for finding in findings:
@@ -128,7 +130,10 @@ def _print_section(console: Console, section: Section, omitted: Container[Findin
 
 
 def _print_report(
-    console: Console, report: PlanReport, sections: Sequence[Section], omitted: Container[Finding]
+    console: Console,
+    report: PlanReport,
+    sections: Sequence[Section],
+    omitted_findings: Container[Finding],
 ) -> None:
     title = escape_invisible(f"{report.deployment_name}  {report.tag}")
     console.print(Text(title, style="bold"))
@@ -145,7 +150,7 @@ def _print_report(
     elif report.targets:
         print_table(console, TARGET_COLUMNS, report.targets)
     for section in sections:
-        _print_section(console, section, omitted)
+        _print_section(console, section, omitted_findings)
     print_diffs(console, group_diffs(edits), "json")
     if report.summary is not None:
         line = format_summary_line(report.targets, report.summary)
@@ -178,8 +183,8 @@ def _format_cell(cell: Cell) -> Text:
     )
 
 
-def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str) -> None:
-    """Print each diff below its title. `full_output` is the format that shows all lines."""
+def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_format: str) -> None:
+    """Print each diff. Truncated diffs end with a hint to use `--output <untruncated_format>`."""
     for group in groups:
         if group.is_helm_values:
             continue
@@ -191,16 +196,18 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], full_output: str)
         for line in lines:
             console.print(_format_line(line))
         if group.is_collapsed:
-            hint = f"{format_count(omitted, 'line')} folded; --output {full_output} shows all"
+            hint = (
+                f"{format_count(omitted, 'line')} folded; --output {untruncated_format} shows all"
+            )
             console.print(Text(hint, style="dim"))
         else:
-            print_omitted_line_count(console, omitted, full_output)
+            print_omitted_line_count(console, omitted, untruncated_format)
         if group.note:
             console.print(Text(escape_invisible(group.note), style="bold"))
     targets = {name for group in groups if group.is_helm_values for name in group.target_names}
     if targets:
-        note = f"The values of {format_count(len(targets), 'target')} change too"
-        console.print(Text(f"\n{note}; --output {full_output} shows them", style="dim"))
+        note = f"The Helm values of {format_count(len(targets), 'target')} change too"
+        console.print(Text(f"\n{note}; --output {untruncated_format} shows them", style="dim"))
 
 
 def _format_line(line: DiffLine) -> Text:
@@ -210,11 +217,11 @@ def _format_line(line: DiffLine) -> Text:
     return text
 
 
-def print_omitted_line_count(console: Console, count: int, full_output: str) -> None:
+def print_omitted_line_count(console: Console, count: int, untruncated_format: str) -> None:
     """Print the number of omitted lines, and the output format that shows them."""
     if count:
         console.print(
-            Text(f"… {count:,} more lines; --output {full_output} shows all", style="bold")
+            Text(f"… {count:,} more lines; --output {untruncated_format} shows all", style="bold")
         )
 
 

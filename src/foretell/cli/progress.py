@@ -38,11 +38,13 @@ class _TerminalProgress:
         self._tasks: dict[str, TaskID] = {}
         self._wait_reasons = _WaitReasons(progress.console)
 
-    def update(self, name: str, done: int, total: int, wait_reason: str) -> None:
-        if name not in self._tasks:
-            self._tasks[name] = self._progress.add_task(name, total=total or None)
-        self._progress.update(self._tasks[name], completed=done, total=total or None)
-        self._wait_reasons.print(name, wait_reason)
+    def update(self, deployment_name: str, done: int, total: int, wait_reason: str) -> None:
+        if deployment_name not in self._tasks:
+            self._tasks[deployment_name] = self._progress.add_task(
+                deployment_name, total=total or None
+            )
+        self._progress.update(self._tasks[deployment_name], completed=done, total=total or None)
+        self._wait_reasons.print(deployment_name, wait_reason)
 
 
 class _PlainProgress:
@@ -51,12 +53,13 @@ class _PlainProgress:
         self._printed_steps: dict[str, int] = {}
         self._wait_reasons = _WaitReasons(console)
 
-    def update(self, name: str, done: int, total: int, wait_reason: str) -> None:
+    def update(self, deployment_name: str, done: int, total: int, wait_reason: str) -> None:
+        """Print the progress, at most `_MAX_LINES` times per deployment."""
         step = done * _MAX_LINES // total if total else 0
-        if step > self._printed_steps.get(name, 0):
-            self._printed_steps[name] = step
-            self._console.print(f"{name}: {done} of {total} targets")
-        self._wait_reasons.print(name, wait_reason)
+        if step > self._printed_steps.get(deployment_name, 0):
+            self._printed_steps[deployment_name] = step
+            self._console.print(f"{deployment_name}: {done} of {total} targets")
+        self._wait_reasons.print(deployment_name, wait_reason)
 
 
 class _WaitReasons:
@@ -66,7 +69,7 @@ class _WaitReasons:
         self._console = console
         self._printed: set[str] = set()
 
-    def print(self, name: str, wait_reason: str) -> None:
+    def print(self, deployment_name: str, wait_reason: str) -> None:
         if wait_reason and wait_reason not in self._printed:
             self._printed.add(wait_reason)
-            self._console.print(f"{name} is waiting: {escape_invisible(wait_reason)}")
+            self._console.print(f"{deployment_name} is waiting: {escape_invisible(wait_reason)}")

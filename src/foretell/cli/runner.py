@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperCommand
 
-from foretell.cli.options import CommandExit
+from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.cli.signals import stop_on_signal
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.runner_result import (
@@ -27,7 +27,6 @@ from foretell.runner.job import Pod, run_job
 from foretell.runner.operations import Operation, Request
 from foretell.runner.steps import RunControl
 
-FAILED: Final = 1
 USAGE_ERROR: Final = 2
 _IMAGE_ROOT: Final = Path("/captf")
 _TERMINATION_LOG: Final = Path("/dev/termination-log")
@@ -68,14 +67,15 @@ class _RunnerCommand(TyperCommand):
     """Writes a result for usage errors too, because the owner of a Job reads nothing else."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        # The parser stops at the first error, which may come before --result.
+        """Parse the flags. After a usage error, write it to the result file and exit."""
+        # Find --result and --op here, because the parser may fail before it reaches them.
         tokens = [token for argument in args for token in argument.split("=", 1)]
         flags = dict(pairwise(tokens))  # maps each flag to the token after it
         try:
             remaining = super().parse_args(ctx, args)
-            _check_guards(ctx.params)
+            _check_safety_flags(ctx.params)
         except typer.TyperException as error:
-            # An extra argument may be a password that lacks its --backend-config.
+            # Don't quote extra arguments: they may be passwords meant for --backend-config.
             message = re.sub(r"(?s)(extra argument\S*) .*", r"\1", error.format_message())
             failure = RunError(ErrorKind.STEP, "flags", message)
             op = flags["--op"] if flags.get("--op") in tuple(Operation) else ""
@@ -84,7 +84,7 @@ class _RunnerCommand(TyperCommand):
         return remaining
 
 
-def _check_guards(flags: dict[str, Any]) -> None:
+def _check_safety_flags(flags: dict[str, Any]) -> None:
     """Raise BadParameter if a flag asks for a safety check that the run wouldn't perform."""
     expect_plan, guard_deletes = flags["expect_plan"], flags["guard_deletes"]
     if flags["op"] == Operation.DESTROY and (expect_plan is not None or guard_deletes):
@@ -174,8 +174,8 @@ def _write_result(result: RunResult, file: Path) -> int:
         file.write_bytes(encode_result(result))
     except OSError as error:
         log(f"Cannot write the result to {file}: {error.strerror}. Set --result to another file")
-        return FAILED
-    return FAILED if result.error else 0
+        return EXIT_ERROR
+    return EXIT_ERROR if result.error else 0
 
 
 def describe_error(error: RunError) -> str:

@@ -46,7 +46,7 @@ def _log_broken_agents(backend: "Backend") -> None:
 async def _sweep_until(stopping: asyncio.Event, backend: "Backend") -> None:
     """Sweep at startup, to clean up after earlier processes, and then at regular intervals."""
     interval_seconds = backend.settings.sweep_every.total_seconds()
-    gc.freeze()  # so that collections skip the imported modules
+    gc.freeze()  # so that the garbage collector skips the imported modules
     while not stopping.is_set():
         try:
             await backend.tasks.sweep()
@@ -96,7 +96,7 @@ async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
     configure_logging(settings)
     if demo:
         settings = await allow_demo_repository(settings)
-    # Listen first: if the port is in use, no token is created and no example is changed.
+    # Listen first: if the port is in use, no token is created and the demo isn't reset.
     async with open_backend(settings) as backend, serve_api(backend) as url:
         token = await ensure_first_token(backend.store, backend.clock) if first_token else None
         if token is not None and not demo:

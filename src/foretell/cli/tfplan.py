@@ -15,7 +15,7 @@ from typing import Annotated, Final
 import orjson
 import typer
 
-from foretell.cli.options import CommandExit
+from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit
 from foretell.cli.output import make_console
 from foretell.domain.digest import MIN_KEY_BYTES
 from foretell.domain.errors import InvalidRequest
@@ -48,8 +48,6 @@ _INHERITED_ENV_VARS: Final = (
 _MESSAGE_CHARS: Final = 1000
 
 
-FAILED: Final = 1
-DIFFERENT: Final = 2
 _COLORS: Final = {
     **dict.fromkeys(("+", "+/.", "./+"), 32),  # green
     **dict.fromkeys(("-", "-/+", "+/-", "?"), 31),  # red
@@ -174,7 +172,7 @@ async def _run_show_json(path: Path, executable: str) -> CompletedProcess:
 
 
 def _find_initialized_folder(plan: Path) -> Path:
-    """Return the folder with the providers: the current one, or that of the plan."""
+    """Return the folder where `terraform init` ran: the current folder, or the plan file's."""
     current, plan_folder = Path.cwd(), plan.absolute().parent
     if (plan_folder / ".terraform").exists() and not (current / ".terraform").exists():
         return plan_folder
@@ -286,15 +284,15 @@ def format_plan(plan: Plan, verdict: PlanVerdict, output: Output) -> str:
 
 
 def _color_line(line: Line) -> str:
-    """Color the line. Rich is too slow for plans with 100,000 lines."""
+    """Add ANSI colors to a line. The library `rich` is too slow for 100,000 lines."""
     color = _COLORS.get(line.sign or "")
     return f"\x1b[{color}m{line.format_plain()}\x1b[0m" if color else line.format_plain()
 
 
 def _choose_exit_code(verdict: PlanVerdict, *, detailed: bool) -> int:
     if verdict.category in (PlanCategory.ERRORED, PlanCategory.CANCELED):
-        return FAILED
-    return DIFFERENT if detailed and verdict.has_changes is not False else 0
+        return EXIT_ERROR
+    return EXIT_CHANGES if detailed and verdict.has_changes is not False else 0
 
 
 @app.command("hash")
@@ -349,7 +347,7 @@ def compare_plans(
     else:
         lines = [str(difference) for difference in differences]
         _write("\n".join(lines or ["Both plans make the same changes."]) + "\n")
-    raise CommandExit(DIFFERENT if differences else 0)
+    raise CommandExit(EXIT_CHANGES if differences else 0)
 
 
 def _write(text: str) -> None:

@@ -112,16 +112,20 @@ async def _find_workspace(tx: Tx, ref: str) -> Workspace | None:
 async def _fetch_tokens(store: Store, workspace_ref: str) -> tuple[list[Token], dict[str, str]]:
     async with store.begin() as tx:
         workspace = await _find_workspace(tx, workspace_ref)
-        slugs = {str(existing.id): existing.slug for existing in await tx.list_workspaces()}
-        return list(await tx.list_tokens(workspace.id if workspace else None)), slugs
+        workspace_slugs = {
+            str(existing.id): existing.slug for existing in await tx.list_workspaces()
+        }
+        return list(await tx.list_tokens(workspace.id if workspace else None)), workspace_slugs
 
 
-def _print_tokens(tokens: list[Token], slugs: dict[str, str]) -> None:
+def _print_tokens(tokens: list[Token], workspace_slugs: dict[str, str]) -> None:
     table = Table(box=None, pad_edge=False, header_style="bold")
     for title in ("Id", "Name", "Role", "Workspace", "Created", "Expires"):
         table.add_column(title, overflow="fold")
     for token in tokens:
-        workspace = slugs.get(str(token.workspace_id), "") if token.workspace_id else "(all)"
+        workspace = (
+            workspace_slugs.get(str(token.workspace_id), "") if token.workspace_id else "(all)"
+        )
         cells = (token.id, token.name, token.role, workspace, f"{token.created_at:%Y-%m-%d}")
         table.add_row(*(Text(escape_invisible(cell)) for cell in (*cells, _format_expiry(token))))
     make_console().print(table)

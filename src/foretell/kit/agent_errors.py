@@ -52,7 +52,7 @@ def reject_unreachable_hosts(enabled: bool) -> Iterator[None]:
 
 
 def mask_values(message: str, values: object, names: SecretNames) -> str:
-    """Mask the secrets among a renderer's values. A template may quote one when it fails."""
+    """Mask any secrets from `values`, such as Helm values, that an error message quotes."""
     secrets = Secrets(names)
     secrets.collect(values)
     return secrets.mask_text(message)

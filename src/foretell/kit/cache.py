@@ -42,13 +42,13 @@ class CacheLimit:
 
     @classmethod
     def from_settings(cls, settings: AgentSettings) -> Self:
-        """Return the limit of a server. A local plan has none, because measuring takes too long."""
+        """Return the cache size limit. Local plans have no limit, because measuring is slow."""
         return cls(settings.cache_dir, None if settings.trusted else settings.max_cache_bytes)
 
     async def evict_if_full(self) -> None:
-        """Delete the least recently used entries if the cache is full. Call it before adding one.
+        """Make room for a new cache entry by deleting the least recently used entries.
 
-        Raises AgentRejected if the entries that may be in use fill the cache.
+        Raises AgentRejected if the cache is full of entries that may still be in use.
         """
         if self.max_bytes is not None:
             await asyncio.to_thread(_evict, self.cache_dir, self.max_bytes)
@@ -58,7 +58,7 @@ NO_CACHE_LIMIT: Final = CacheLimit(Path(), None)
 
 
 def _evict(cache_dir: Path, max_bytes: int) -> None:
-    """Delete unused entries, oldest first, until the cache fits. Raises AgentRejected if not."""
+    """Delete unused entries, oldest first. Raises AgentRejected if the cache is still full."""
     entries = sorted(_list_entries(cache_dir))
     total = sum(entry.size_bytes for entry in entries)
     for entry in entries:
@@ -66,7 +66,7 @@ def _evict(cache_dir: Path, max_bytes: int) -> None:
             total -= entry.size_bytes
     if total >= max_bytes:
         raise AgentRejected(
-            f"the server's cache is full: the repositories and charts of the last hour take "
+            f"the server's cache is full: the repositories and charts used in the last hour take "
             f"{total:,} bytes. Plan again later, or raise FORETELL_MAX_CACHE_SIZE"
         )
 

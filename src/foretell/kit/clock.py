@@ -14,7 +14,7 @@ class SystemClock:
         self._latest = datetime.min.replace(tzinfo=UTC)
 
     def now(self) -> datetime:
-        """Return the current time, or the latest returned one if that is later."""
+        """Return the current time, but never a time before the previous result."""
         self._latest = max(self._latest, datetime.now(UTC))  # noqa: TID251 - this is the Clock
         return self._latest
 

@@ -41,7 +41,7 @@ class Daemon:
         return self._child.poll()
 
     def read_log_tail(self) -> str:
-        """Return the end of its output, at most 4,000 bytes."""
+        """Return the end of the daemon's output, at most 4,000 bytes."""
         with self._log.open("rb") as log:
             end = log.seek(0, os.SEEK_END)
             log.seek(max(self._log_start, end - _LOG_TAIL_BYTES))

@@ -57,7 +57,7 @@ class Response:
     body: bytes = field(repr=False)
 
     def json(self) -> Any:
-        """Return the parsed body. Raises InvalidRequest with a part of it if it isn't JSON."""
+        """Return the parsed body. Raises InvalidRequest with an excerpt if it isn't JSON."""
         try:
             return orjson.loads(self.body)
         except orjson.JSONDecodeError as error:
@@ -219,7 +219,7 @@ class HttpClient:
                 raise InvalidRequest(f"{self._format_safe_url('')}: {problem}") from error
             raise
         try:
-            # A chunk is decompressed before it's counted. Nested encodings can make it huge.
+            # Nested encodings could expand one chunk enormously before the size check sees it.
             if response.headers.get("content-encoding", "").lower() not in ("", "identity", "gzip"):
                 raise httpx.DecodingError("expected gzip or no Content-Encoding")
             body = bytearray()
@@ -241,7 +241,7 @@ class HttpClient:
         return Response(response.status_code, dict(response.headers), bytes(body))
 
     def _build_url(self, path: str) -> str:
-        """Return the URL of a path. httpx's own `base_url` also lets a path be another URL."""
+        """Append `path` to the base URL. httpx's `base_url` would let it name another host."""
         return f"{self._url}/{path.lstrip('/')}"
 
     def _format_safe_url(self, path: str) -> str:
@@ -291,7 +291,7 @@ def _explain_tls_error(error: BaseException | None) -> str:
         if isinstance(error, ssl.SSLCertVerificationError):
             return (
                 f"its certificate is not trusted: {error.verify_message}. Configure a file "
-                "with the certificate of its authority"
+                "with its CA certificate"
             )
         if isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER":
             return "the server doesn't use TLS on this port. Try http://"
@@ -300,6 +300,7 @@ def _explain_tls_error(error: BaseException | None) -> str:
 
 
 def _load_certificates(ca_file: str) -> Any:
+    """Return httpx's `verify` argument: a context for `ca_file`, or True for the default CAs."""
     try:
         return ssl.create_default_context(cafile=ca_file) if ca_file else True
     except (OSError, ssl.SSLError) as error:

@@ -13,7 +13,7 @@ FILE_NAME = "secret.key"
 
 
 def read_installation_key(settings: Settings) -> bytes:
-    """Return the configured key, else the one in the data folder. Create it if it doesn't exist.
+    """Return FORETELL_SECRET_KEY, or else the key in the data folder, created on first use.
 
     Raises InvalidRequest if the key has less than 32 bytes, or the file can't be read or written.
     """
@@ -74,5 +74,5 @@ async def check_shared_key(settings: Settings, store: Store) -> bytes:
 
 
 def make_installation_key_id(key: bytes) -> str:
-    """Return the id of the key in the database. It reveals nothing about the key."""
+    """Return a digest that identifies the key in the database without revealing it."""
     return digest_with_key("key-id", key)

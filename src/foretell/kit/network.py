@@ -46,13 +46,13 @@ class Network:
 
     @classmethod
     def from_settings(cls, settings: AgentSettings, *hosts: str) -> "Network":
-        """Return the network that the settings allow, extended by `hosts`."""
+        """Return the network restrictions from the settings, with `hosts` also allowed."""
         return cls(None if settings.trusted else (*settings.private_hosts, *hosts))
 
     async def resolve(self, host: str) -> str:
         """Return an allowed IP address of `host`.
 
-        Connect to this address and not to the name, which can have another address a moment later.
+        Connect to this address: a second lookup could return a different one (DNS rebinding).
         Raises InvalidRequest if `host` has no allowed address, Unavailable if it can't be resolved.
         """
         loop = asyncio.get_running_loop()
@@ -70,7 +70,7 @@ class Network:
         )
 
     async def check(self, host: str) -> None:
-        """Raise the same errors as `resolve`. Does nothing if the network is unrestricted."""
+        """Raise an error, as `resolve` does, if the network is restricted and rejects `host`."""
         if self.private_hosts is not None:
             await self.resolve(host)
 
@@ -103,7 +103,7 @@ class Network:
         if self.private_hosts is None:
             return await run(argv, limits=limits, env=env, cwd=cwd, stdin=stdin)
         async with _open_proxy(self) as proxy:
-            # Programs in Go never use a proxy for 127.0.0.1.
+            # Go programs bypass the proxy for 127.0.0.1, so block all ports except the proxy's.
             port = None if self._allows("", "127.0.0.1") else proxy.port
             completed = await run(
                 argv,
@@ -121,7 +121,7 @@ UNRESTRICTED: Final = Network()
 
 
 def is_public(ip: _IpAddress) -> bool:
-    """Return whether anybody can reach this address on the internet."""
+    """Return whether the address is publicly routable, and not a cloud metadata service."""
     if isinstance(ip, ipaddress.IPv6Address):
         return ip in _GLOBAL_UNICAST and ip.is_global
     return ip.is_global and not ip.is_multicast and not any(ip in net for net in _METADATA_NETWORKS)
@@ -139,7 +139,7 @@ def _find_embedded_address(ip: _IpAddress) -> _IpAddress:
 def _parse_networks(hosts: Sequence[str]) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
     networks = []
     for host in hosts:
-        with suppress(ValueError):  # it's a name
+        with suppress(ValueError):  # a host name, not a network
             networks.append(ipaddress.ip_network(host, strict=False))
     return networks
 
@@ -153,13 +153,13 @@ class _Proxy:
     errors: list[InvalidRequest | Unavailable] = field(default_factory=list)
 
     def make_env(self) -> Mapping[str, str]:
-        """Return the proxy variables for curl, which must not resolve names itself, and for Go."""
+        """Return proxy variables for curl and Go. `socks5h` makes curl leave DNS to the proxy."""
         address = f"://127.0.0.1:{self.port}"
         curl = dict.fromkeys(("http_proxy", "https_proxy"), f"socks5h{address}")
         return curl | dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"socks5{address}")
 
     async def serve(self, reader: StreamReader, writer: StreamWriter) -> None:
-        """Handle one client's connection."""
+        """Handle one SOCKS5 client's connection."""
         with suppress(OSError, EOFError):
             try:
                 _, method_count = await reader.readexactly(2)

@@ -4,17 +4,17 @@ from typing import Final
 
 from foretell.formats.secrets.masking import mask_credentials
 
-_MASKED_LENGTH: Final = 100_000
+_MAX_LENGTH_TO_MASK: Final = 100_000
 """How much of a program's output is masked. More would be slow, and messages show much less."""
 
 
 def tail(output: bytes | str, limit: int = 2000) -> str:
     """Return the last `limit` characters of a program's output, from the start of a line, masked.
 
-    Programs print the reason last. The text is masked before it is cut to `limit`, so that no
+    Programs print their error last. The text is masked before it is cut to `limit`, so that no
     partial token remains.
     """
-    end = output[-_MASKED_LENGTH:]
+    end = output[-_MAX_LENGTH_TO_MASK:]
     text = end.decode("utf-8", "replace") if isinstance(end, bytes) else end
     text = mask_credentials(text).strip()
     if len(text) <= limit:

@@ -145,24 +145,24 @@ def _find_executable(name: str, path: str) -> str:
     executable = shutil.which(name, path=path)
     if executable is None:
         raise ExecutableNotFound(
-            f"{os.path.basename(name)} was not found, or may not be run: "
-            "install it, put it on PATH, or name its full path in the settings"
+            f"{os.path.basename(name)} was not found, or isn't executable: "
+            "install it, put it on PATH, or set its full path in the settings"
         )
     return os.path.abspath(executable)
 
 
 def _add_limits(argv: list[str], limits: Limits) -> list[str]:
     """Wrap `argv` in the commands that set its resource limits and restrict its network."""
-    resources = []
+    limit_args = []
     if not process_tree.can_measure_memory():
-        resources.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
+        limit_args.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
     if limits.file_bytes is not None:
-        resources.append(f"FSIZE={limits.file_bytes}")
+        limit_args.append(f"FSIZE={limits.file_bytes}")
     if limits.allowed_port is not None and sys.platform == "linux":
-        resources.append(f"PORT={limits.allowed_port}")
-    if resources:
+        limit_args.append(f"PORT={limits.allowed_port}")
+    if limit_args:
         python = [sys.executable, "-I", "-S", "-c", _SET_LIMITS_AND_EXEC]
-        argv = [*python, ",".join(resources), *argv]
+        argv = [*python, ",".join(limit_args), *argv]
     return argv if limits.network else isolate_network(argv)
 
 
@@ -220,10 +220,13 @@ class _Child:
     async def _start(
         self, argv: Sequence[str], stdin_fd: int, cwd: Path | None, env: Mapping[str, str]
     ) -> asyncio.subprocess.Process:
-        """Start the child with our own pipes. With asyncio's, `wait` waits for grandchildren."""
+        """Start the process with our own pipes.
+
+        With asyncio's pipes, `wait` would also wait for any descendants that inherit them.
+        """
         stdout, stderr = [await self._open_output(stream) for stream in ("stdout", "stderr")]
         try:
-            return await asyncio.create_subprocess_exec(  # noqa: TID251 - the shared wrapper
+            return await asyncio.create_subprocess_exec(  # noqa: TID251 - this module wraps it
                 *argv,
                 stdin=stdin_fd,
                 stdout=stdout,
@@ -279,7 +282,7 @@ class _Child:
             stop_task.cancel()
 
     async def _stop_on_request(self, process: asyncio.subprocess.Process) -> None:
-        """When the supervisor stops, signal the process, and kill it after the grace period."""
+        """Once a stop is requested, signal the process, and kill it after the grace period."""
         if self.supervisor is None:
             return
         await self.supervisor.stopping.wait()
@@ -295,16 +298,16 @@ class _Child:
         await asyncio.wait([output.closed for output in self.outputs], timeout=_DRAIN_SECONDS)
         return returncode
 
-    async def _watch_memory(self, leader: int) -> None:
-        """Kill the session of the process `leader` and raise if it exceeds the memory limit."""
+    async def _watch_memory(self, leader_pid: int) -> None:
+        """Kill all processes of a session, and raise, if together they exceed the memory limit."""
         for poll in itertools.count(1):
             await asyncio.sleep(_MEMORY_POLL_SECONDS)
             if poll % _POLLS_PER_FULL_SCAN == 0:
-                memory_by_pid = process_tree.measure_session_memory(leader)
+                memory_by_pid = process_tree.measure_session_memory(leader_pid)
             else:
-                memory_by_pid = process_tree.measure_tree_memory(leader)
+                memory_by_pid = process_tree.measure_tree_memory(leader_pid)
             if sum(memory_by_pid.values()) > self.limits.memory_bytes:
-                process_tree.kill(leader)
+                process_tree.kill(leader_pid)
                 raise MemoryExceeded(
                     f"{self.name} used more than {self.limits.memory_bytes:,} bytes of memory and "
                     "was killed: reduce its input, or raise the memory limit"
@@ -361,7 +364,7 @@ class _Output(asyncio.Protocol):
 
 @contextmanager
 def _open_input(data: bytes | None) -> Iterator[int]:
-    """Yield the descriptor of a temporary file with `data`. A write to a pipe could block."""
+    """Yield a file descriptor for stdin with `data`. Uses a file, because a pipe could block."""
     if data is None:
         yield asyncio.subprocess.DEVNULL
         return

@@ -32,17 +32,17 @@ class _Process(NamedTuple):
 
 
 def can_measure_memory() -> bool:
-    """Return whether the system has /proc. macOS doesn't: memory is limited by the kernel there."""
+    """Return whether the system has /proc. macOS doesn't."""
     return _PROC.joinpath("self/stat").exists()
 
 
-def measure_session_memory(leader: int) -> dict[int, int]:
-    """Return the memory in bytes of each process in the session of `leader`, and of descendants.
+def measure_session_memory(leader_pid: int) -> dict[int, int]:
+    """Return the memory in bytes, by pid, of the processes in a session and their descendants.
 
     Shared pages count for each process that maps them. Empty without /proc.
     """
     processes = _read_processes()
-    pids = {pid for pid, process in processes.items() if process.session == leader}
+    pids = {pid for pid, process in processes.items() if process.session == leader_pid}
     children = pids
     while children:
         children = {pid for pid, process in processes.items() if process.parent in pids} - pids
@@ -50,27 +50,27 @@ def measure_session_memory(leader: int) -> dict[int, int]:
     return {pid: processes[pid].memory_bytes for pid in pids}
 
 
-def measure_tree_memory(leader: int) -> dict[int, int]:
-    """Return the memory in bytes of `leader` and each of its descendants.
+def measure_tree_memory(leader_pid: int) -> dict[int, int]:
+    """Return the memory in bytes of `leader_pid` and each of its descendants.
 
     This is faster than `measure_session_memory`, but misses orphaned processes. It falls back to
     that function if the kernel doesn't list the children of a process (CONFIG_PROC_CHILDREN).
     """
     memory_by_pid: dict[int, int] = {}
-    pending = [leader]
+    pending = [leader_pid]
     while pending:
         pid = pending.pop()
         process, children = _read_process(pid), _read_children(pid)
         if process is not None:
             memory_by_pid[pid] = process.memory_bytes
             if children is None:
-                return measure_session_memory(leader)
+                return measure_session_memory(leader_pid)
             pending += children
     return memory_by_pid
 
 
 def _read_children(pid: int) -> list[int] | None:
-    """Return the children of all threads, None if the kernel doesn't list them."""
+    """Return the pids of a process's children, or None if the kernel doesn't list them."""
     children: list[int] = []
     try:
         for thread in os.listdir(_PROC / str(pid) / "task"):
@@ -83,10 +83,10 @@ def _read_children(pid: int) -> list[int] | None:
     return children
 
 
-def kill(leader: int) -> None:
+def kill(leader_pid: int) -> None:
     """Send SIGKILL to all processes of the session. Ignores processes that have ended."""
-    pids = measure_session_memory(leader)
-    send_signal(leader, signal.SIGKILL)
+    pids = measure_session_memory(leader_pid)
+    send_signal(leader_pid, signal.SIGKILL)
     for pid in pids:
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, signal.SIGKILL)
@@ -109,10 +109,10 @@ def kill_by_env_var(variable: str, value: str) -> None:
                 os.kill(pid, signal.SIGKILL)
 
 
-def send_signal(leader: int, signum: signal.Signals) -> None:
-    """Send a signal to the process group of `leader`."""
+def send_signal(leader_pid: int, signum: signal.Signals) -> None:
+    """Send a signal to the process group of `leader_pid`."""
     with suppress(ProcessLookupError, PermissionError):
-        os.killpg(leader, signum)
+        os.killpg(leader_pid, signum)
 
 
 def _read_processes() -> dict[int, _Process]:
@@ -132,7 +132,8 @@ def _read_process(pid: int) -> _Process | None:
     except OSError:
         return None
     fields = text.rpartition(b")")[2].split()
-    return _Process(int(fields[1]), int(fields[3]), int(fields[21]) * _PAGE_BYTES)
+    parent, session, resident_pages = int(fields[1]), int(fields[3]), int(fields[21])
+    return _Process(parent, session, resident_pages * _PAGE_BYTES)
 
 
 def remove_folder(folder: Path) -> None:

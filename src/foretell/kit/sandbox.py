@@ -68,7 +68,7 @@ T = TypeVar("T")
 
 
 class Sandbox:
-    """Up to `size` children that call `target` ("package.module:function").
+    """Up to `size` child processes that call `entry_point` ("package.module:function").
 
     The function takes and returns one JSON value. Children start when they are needed, and stay for
     later calls. `limits.timeout` applies to a call, `limits.memory_bytes` to the child's address
@@ -76,8 +76,8 @@ class Sandbox:
     a network. Use the sandbox in one event loop, and close it there.
     """
 
-    def __init__(self, target: str, limits: Limits, *, size: int = 1) -> None:
-        self._target, self._limits = target, limits
+    def __init__(self, entry_point: str, limits: Limits, *, size: int = 1) -> None:
+        self._entry_point, self._limits = entry_point, limits
         self._semaphore = asyncio.Semaphore(size)
         self._idle: list[_Child] = []
         self._closed = False
@@ -89,37 +89,37 @@ class Sandbox:
         await self.aclose()
 
     async def call(self, payload: Any, timeout: timedelta | None = None) -> Any:
-        """Return the function's result. `timeout` can only shorten the limit.
+        """Call the function in a child process. `timeout` can only shorten the time limit.
 
         Raises FunctionFailed if the function raises. Raises TimedOut, MemoryExceeded,
         OutputTooLarge or ChildDied if the child was stopped: the same payload will fail again.
         """
         request = json.dumps(payload, default=_encode_mapping).encode()
-        response = json.loads(await self._send_request(request, self._target, timeout))
+        response = json.loads(await self._send_request(request, self._entry_point, timeout))
         if "failure" in response:
-            self._raise_failure(self._target, response["failure"])
+            self._raise_failure(self._entry_point, response["failure"])
         return response["value"]
 
     async def _send_request(
-        self, request: bytes, name: str, timeout: timedelta | None = None
+        self, request: bytes, task_name: str, timeout: timedelta | None = None
     ) -> bytes:
         async with self._acquire_child() as child:
-            child.name = name
+            child.task_name = task_name
             return await child.send_request(
                 request, min(timeout or self._limits.timeout, self._limits.timeout)
             )
 
     async def aclose(self) -> None:
-        """Kill the idle children. Busy ones are killed after their call."""
+        """Kill the idle child processes. Busy processes are killed when their call ends."""
         self._closed = True
         while self._idle:
             await self._idle.pop().kill()
 
     @asynccontextmanager
     async def _acquire_child(self) -> AsyncIterator["_Child"]:
-        """Yield an idle or a new child. It's reused only if it responded."""
+        """Yield an idle or a new child process. It's killed, not reused, if the block raises."""
         async with self._semaphore:
-            child = self._idle.pop() if self._idle else _Child(self._target, self._limits)
+            child = self._idle.pop() if self._idle else _Child(self._entry_point, self._limits)
             try:
                 yield child
             except BaseException:
@@ -130,12 +130,13 @@ class Sandbox:
             else:
                 self._idle.append(child)
 
-    def _raise_failure(self, name: str, failure: Mapping[str, str]) -> NoReturn:
+    def _raise_failure(self, task_name: str, failure: Mapping[str, str]) -> NoReturn:
         if failure["type"] == "MemoryError":
-            raise _make_memory_error(name, self._limits)
+            raise _make_memory_error(task_name, self._limits)
         if failure["type"] == "ResponseTooLarge":
             raise OutputTooLarge(
-                f"{name} returned more than {self._limits.output_bytes:,} bytes: reduce its output"
+                f"{task_name} returned more than {self._limits.output_bytes:,} bytes: "
+                "reduce its output"
             )
         raise FunctionFailed(failure["type"], failure["message"])
 
@@ -150,18 +151,18 @@ class FunctionSandbox(Sandbox):
         super().__init__(ANY_FUNCTION, limits, size=size or os.cpu_count() or 1)
 
     async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
-        """Return the function's result, or raise its ForetellError.
+        """Run the function in a child process. Return its result, or raise its ForetellError.
 
         Raises FunctionFailed for any other exception, and ProcessError if it exceeds a limit.
         """
-        name = f"the step {function.__name__.strip('_').replace('_', ' ')!r}"
+        task_name = f"the step {function.__name__.strip('_').replace('_', ' ')!r}"
         call = pickle.dumps(partial(function, *args, **kwargs))
         try:
-            response = await self._send_request(call, name)
+            response = await self._send_request(call, task_name)
         except (TimedOut, MemoryExceeded) as error:
             raise type(error)(f"{error.message}: its input is too large") from error
         if response.startswith(b"{"):  # a failure is JSON, a result is a pickle
-            self._raise_failure(name, json.loads(response)["failure"])
+            self._raise_failure(task_name, json.loads(response)["failure"])
         result: T | ForetellError = _DataUnpickler(io.BytesIO(response)).load()
         if isinstance(result, ForetellError):
             raise result
@@ -178,7 +179,7 @@ class ThreadIsolation:
 
 @contextmanager
 def reject_expensive_input(subject: str) -> Iterator[None]:
-    """Raise InvalidRequest if a child exceeds a limit, and Unavailable if it dies otherwise."""
+    """Raise InvalidRequest if a sandbox process exceeds a limit, and Unavailable if it crashes."""
     try:
         yield
     except ChildDied as error:
@@ -193,6 +194,7 @@ class _DataUnpickler(pickle.Unpickler):
     """Loads data only, and no functions: hostile content may have taken over the child."""
 
     def find_class(self, module: str, name: str) -> Any:
+        """Allow only data types in a pickle. Any other callable could run arbitrary code."""
         value = getattr(sys.modules.get(module), name, None)
         is_data = isinstance(value, type) and (
             is_dataclass(value) or issubclass(value, Enum | ForetellError | PurePath | timedelta)
@@ -203,10 +205,9 @@ class _DataUnpickler(pickle.Unpickler):
 
 
 class _Child:
-    def __init__(self, target: str, limits: Limits) -> None:
-        self._target, self._limits = target, limits
-        self.name = target
-        """The name of its current task, for messages."""
+    def __init__(self, entry_point: str, limits: Limits) -> None:
+        self._entry_point, self._limits = entry_point, limits
+        self.task_name = entry_point
         self._process: asyncio.subprocess.Process | None = None
 
     async def send_request(self, request: bytes, timeout: timedelta) -> bytes:
@@ -217,18 +218,18 @@ class _Child:
             )
             if "failure" in ready:
                 reason = "{type}: {message}".format_map(ready["failure"])
-                raise ChildDied(f"{self._target} could not be loaded: {reason}")
+                raise ChildDied(f"{self._entry_point} could not be loaded: {reason}")
         return await self._with_timeout(timeout, self._exchange(self._process, request))
 
     def uses_too_much_memory(self) -> bool:
-        """Return whether it holds so much memory that it should be replaced."""
+        """Return whether the child process holds so much memory that it should be replaced."""
         if self._process is None:
             return False
         used_bytes = sum(process_tree.measure_tree_memory(self._process.pid).values())
         return used_bytes > self._limits.memory_bytes * _MAX_IDLE_MEMORY_RATIO
 
     async def kill(self) -> None:
-        """Kill the child at once: it has nothing to clean up."""
+        """Kill the child process at once: it has nothing to clean up."""
         if self._process is None:
             return
         process_tree.kill(self._process.pid)
@@ -247,7 +248,7 @@ class _Child:
         )
         python = [sys.executable, "-I", "-B", "-c", _CHILD_SCRIPT]
         return await asyncio.create_subprocess_exec(  # noqa: TID251 - a long-lived child
-            *isolate_network([*python, self._target, *map(str, limit_args)]),
+            *isolate_network([*python, self._entry_point, *map(str, limit_args)]),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
@@ -261,7 +262,8 @@ class _Child:
                 return await awaitable
         except TimeoutError as error:
             raise TimedOut(
-                f"{self.name} did not finish within {timeout.total_seconds():g} s and was killed"
+                f"{self.task_name} did not finish within {timeout.total_seconds():g} s "
+                "and was killed"
             ) from error
 
     async def _exchange(self, process: asyncio.subprocess.Process, request: bytes) -> bytes:
@@ -282,16 +284,18 @@ class _Child:
 
     def _make_exit_error(self, returncode: int) -> ProcessError:
         if returncode == -signal.SIGXCPU:
-            return TimedOut(f"{self.name} used up its CPU time and was killed")
+            return TimedOut(f"{self.task_name} used up its CPU time and was killed")
         if returncode in (-signal.SIGABRT, -signal.SIGSEGV):
             # This is how native code exits when it runs out of memory.
-            return _make_memory_error(self.name, self._limits)
-        return ChildDied(f"the child that runs {self.name} ended with status {returncode}")
+            return _make_memory_error(self.task_name, self._limits)
+        return ChildDied(
+            f"the child process that runs {self.task_name} ended with status {returncode}"
+        )
 
 
-def _make_memory_error(name: str, limits: Limits) -> MemoryExceeded:
+def _make_memory_error(task_name: str, limits: Limits) -> MemoryExceeded:
     return MemoryExceeded(
-        f"{name} needed more than {limits.memory_bytes:,} bytes of memory and was stopped"
+        f"{task_name} needed more than {limits.memory_bytes:,} bytes of memory and was stopped"
     )
 
 

@@ -18,15 +18,16 @@ from typing import Any, BinaryIO
 from foretell.domain.errors import ForetellError
 
 ANY_FUNCTION = "-"
-"""The target of a child that gets a function with each call."""
+"""The entry point of a child that gets a function with each call."""
 _MAX_OPEN_FILES = 32
 """Enough for imports."""
 _LENGTH_BYTES = 4
+_MAX_ERROR_CHARS = 4000
 
 
 def main() -> None:
-    """Set the limits, load the target function, and handle calls."""
-    target = sys.argv[1]
+    """Set the limits, import the entry point, and handle calls."""
+    entry_point = sys.argv[1]
     memory_bytes, cpu_seconds, max_response_bytes, file_bytes = map(int, sys.argv[2:6])
     requests, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
     _silence_standard_streams()
@@ -41,8 +42,8 @@ def main() -> None:
     try:
         handle = (
             _handle_pickled_call
-            if target == ANY_FUNCTION
-            else partial(_handle_json_call, _import_function(target))
+            if entry_point == ANY_FUNCTION
+            else partial(_handle_json_call, _import_function(entry_point))
         )
     except BaseException as error:
         return _send(responses, _encode_failure(type(error).__name__, str(error)))
@@ -67,8 +68,8 @@ def _silence_standard_streams() -> None:
     os.close(null)
 
 
-def _import_function(target: str) -> Callable[[Any], Any]:
-    module, _, name = target.partition(":")
+def _import_function(entry_point: str) -> Callable[[Any], Any]:
+    module, _, name = entry_point.partition(":")
     function: Callable[[Any], Any] = getattr(importlib.import_module(module), name)
     return function
 
@@ -77,7 +78,7 @@ def _handle_json_call(function: Callable[[Any], Any], request: bytes) -> bytes:
     try:
         return json.dumps({"value": function(json.loads(request))}).encode()
     except BaseException as error:
-        return _encode_failure(type(error).__name__, str(error)[:4000])
+        return _encode_failure(type(error).__name__, str(error)[:_MAX_ERROR_CHARS])
 
 
 def _handle_pickled_call(request: bytes) -> bytes:
@@ -87,7 +88,7 @@ def _handle_pickled_call(request: bytes) -> bytes:
     except ForetellError as error:
         return pickle.dumps(error)
     except BaseException as error:
-        return _encode_failure(type(error).__name__, str(error)[:4000])
+        return _encode_failure(type(error).__name__, str(error)[:_MAX_ERROR_CHARS])
 
 
 def _encode_failure(error_type: str, message: str) -> bytes:

@@ -48,16 +48,16 @@ def get_scratch_folder() -> Path:
 
 @contextmanager
 def make_staging_dir(parent: Path, prefix: str = ".") -> Iterator[Path]:
-    """Create a temporary folder in the cache, with the file `OWNER_LOCK_FILE` in it.
+    """Yield a temporary folder in `parent`, a cache folder. It contains `OWNER_LOCK_FILE`.
 
-    Unlike files in the scratch folder, its content can be moved or hard-linked to the rest of the
-    cache.
+    It's on the cache's file system, so its content can be moved or hard-linked into the cache.
     """
     parent.mkdir(parents=True, exist_ok=True)
     staging_dir = Path(tempfile.mkdtemp(process_tree.STAGING_SUFFIX, prefix, parent))
     link = get_scratch_folder() / staging_dir.name
     lock_fd = _lock_folder(staging_dir)
     try:
+        # If this process is killed, the cleanup script finds the folder through this link.
         link.symlink_to(staging_dir.absolute())
         yield staging_dir
     finally:
@@ -67,7 +67,7 @@ def make_staging_dir(parent: Path, prefix: str = ".") -> Iterator[Path]:
 
 
 def remove_leftovers(cache_dir: Path | None = None) -> None:
-    """Remove the scratch and staging folders that this user's dead processes left behind."""
+    """Remove the temporary folders that this user's dead processes left behind."""
     _remove_unlocked(Path(tempfile.gettempdir()), f"{_PREFIX}*")
     if cache_dir is not None:
         for parent in _STAGING_PARENTS:
@@ -91,4 +91,4 @@ def _remove_unlocked(root: Path, pattern: str) -> None:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 process_tree.remove_folder(lock_file.parent)
         except OSError:
-            continue  # another user's, or still in use
+            continue  # the folder belongs to another user, or is still in use

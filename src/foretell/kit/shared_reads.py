@@ -20,7 +20,10 @@ class SharedReads:
         self._pending: dict[Hashable, asyncio.Task[Any]] = {}
 
     async def run(self, store: Store, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
-        """Return the result of `read`, which must be immutable. Equal keys share one read."""
+        """Return the result of `read`. Simultaneous calls with the same key share one result.
+
+        The result must therefore be immutable.
+        """
         if key not in self._pending:
             self._pending[key] = asyncio.create_task(self._start(store, key, read))
         task: asyncio.Task[T] = self._pending[key]

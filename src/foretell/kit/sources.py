@@ -32,7 +32,7 @@ class SourceTree:
 
     @property
     def name(self) -> str:
-        """Return its name for messages, such as `charts/web at v1.2`."""
+        """Return a name for messages, such as `charts/web at v1.2`."""
         return f"{self.path} at {self.revision}" if self.revision else self.path
 
     def resolve(self) -> Path:
@@ -52,7 +52,7 @@ class AllowList:
 
     @classmethod
     def from_settings(cls, settings: AgentSettings, entries: Iterable[UrlOrPath]) -> Self:
-        """Allow only `entries` on a server, and everything on a person's own machine."""
+        """Allow only `entries` on a server, and everything in a local plan."""
         return cls(None if settings.trusted else tuple(entries))
 
     def allows(self, location: UrlOrPath) -> bool:
@@ -60,7 +60,7 @@ class AllowList:
         return self.entries is None or any(_is_within(location, entry) for entry in self.entries)
 
     def make_checkouts(self, settings: AgentSettings) -> Checkouts:
-        """Return checkouts that read only the listed folders. The listed hosts can be private."""
+        """Return a git checkout cache that can use the listed folders and private hosts."""
         hosts = [entry.host for entry in self.entries or () if isinstance(entry, Url)]
         folders = [entry for entry in self.entries or () if isinstance(entry, Path)]
         return Checkouts(
@@ -71,7 +71,7 @@ class AllowList:
         )
 
 
-def is_source(location: UrlOrPath, source: Source | None) -> bool:
+def is_planned_repository(location: UrlOrPath, source: Source | None) -> bool:
     """Return whether `location` is the repository being planned locally."""
     if source is None or not isinstance(location, Path):
         return False
@@ -90,17 +90,17 @@ class Sources:
         self._allowed = AllowList.from_settings(settings, settings.chart_roots)
         self._roots = (Path("/"),) if settings.trusted else settings.chart_roots
         self._checkouts = self._allowed.make_checkouts(settings)
-        self._source_checkouts = AllowList(None).make_checkouts(settings)
+        self._unrestricted_checkouts = AllowList(None).make_checkouts(settings)
 
     async def find(
         self, path: str, *, repo_url: str | None, revision: str | None, source: Source | None
     ) -> SourceTree:
-        """Return the tree that `path` is in.
+        """Return the checkout or local folder that contains `path`.
 
         That is the repository `repo_url` at `revision` (HEAD by default). Without a `repo_url` it
         is `source`, the repository being planned, or else a folder of this machine.
 
-        Raises AgentRejected if it may not be read, AgentUnavailable if the remote doesn't respond.
+        Raises AgentRejected if access isn't allowed, AgentUnavailable if the remote is down.
         """
         if repo_url is not None:
             revision = revision or "HEAD"
@@ -116,7 +116,7 @@ class Sources:
         return await asyncio.to_thread(self._find_local, path)
 
     async def check_out_source(self, source: Source) -> Path:
-        """Return the tree of the repository being planned."""
+        """Return a folder with the files of the repository being planned."""
         if not source.revision:  # a copy of the work tree, which never changes
             return Path(source.repository)
         return await self._check_out(Path(source.repository), source.revision, source)
@@ -124,8 +124,8 @@ class Sources:
     async def _check_out(self, repository: UrlOrPath, revision: str, source: Source | None) -> Path:
         checkouts = self._checkouts
         if isinstance(repository, Path):
-            if is_source(repository, source):
-                checkouts = self._source_checkouts
+            if is_planned_repository(repository, source):
+                checkouts = self._unrestricted_checkouts
             elif repository.is_absolute():
                 repository = self._resolve_allowed_path(repository)
             else:

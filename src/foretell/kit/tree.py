@@ -32,7 +32,7 @@ def is_inside_any(path: Path, folders: Iterable[Path]) -> bool:
 
 
 def safe_join(root: Path, relative: str) -> Path:
-    """Return the real path of `relative` in `root`, which may not exist.
+    """Return the real path of `relative` in `root`. The path doesn't have to exist.
 
     Raises AgentRejected if it leaves `root`: by `..`, as an absolute path or through a link.
     """
@@ -47,10 +47,10 @@ def safe_join(root: Path, relative: str) -> Path:
 
 
 def _resolve(path: Path) -> Path:
-    """Resolve the part of the path that exists. Raises OSError for a link that can't be read.
+    """Resolve symlinks in the existing part of a path. Raises OSError for an unreadable symlink.
 
-    Without `strict`, Python skips such a link, for example one with a very long path. The system
-    still follows it.
+    Without `strict`, Python would leave such a symlink unresolved (for example, if its path is too
+    long), although the operating system still follows it.
     """
     try:
         return Path(os.path.realpath(path, strict=True))
@@ -61,9 +61,9 @@ def _resolve(path: Path) -> Path:
 
 
 def safe_join_tree(root: Path, relative: str) -> Path:
-    """Return the same as `safe_join`, after checking all links that can be reached from it.
+    """Like `safe_join`, but also reject symlinks below the path that lead outside `root`.
 
-    Use it before a program that follows links reads the folder, as Helm does.
+    Call it before you pass a folder to a program that follows symlinks, such as Helm.
     """
     top = safe_join(root, relative)
     pending, checked = [top], set[Path]()
@@ -127,7 +127,7 @@ def copy_files(source: Path, names: Iterable[str], destination: Path) -> None:
 
 
 def link(source: str, destination: str) -> None:
-    """Create a hard link, or a copy if the file system has no links. Don't write to it."""
+    """Create a hard link, or a copy if that fails. Treat `destination` as read-only."""
     try:
         os.link(source, destination)
     except OSError:

@@ -23,7 +23,7 @@ async def unpack_wheel(requirement: str, folder: Path) -> None:
 
     `requirement` is a line of a requirements file, with hashes. The Python version that the wheel
     requires is ignored: only its programs or libraries are used. The package index is the one that
-    pip or uv is configured for. Raises Unavailable with the last line that they print.
+    pip or uv is configured for. Raises Unavailable with the installer's last line of output.
     """
     folder.mkdir(parents=True, exist_ok=True)
     requirements = folder / "requirements.txt"

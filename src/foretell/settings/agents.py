@@ -30,24 +30,24 @@ def find_entry_points(group: str) -> list[EntryPoint]:
 
 
 @cache
-def load_declared_models() -> tuple[type[BaseModel], ...]:
+def load_agent_settings_models() -> tuple[type[BaseModel], ...]:
     """Return the settings models of all installed agents."""
     return tuple(dict.fromkeys(point.load() for point in find_entry_points(ENTRY_POINT_GROUP)))
 
 
 @cache
 def make_settings_model() -> type[Settings]:
-    """Return the model of all settings.
+    """Return the pydantic model of Foretell's and all agents' settings.
 
     Raises TypeError if an agent declares a name that is already in use.
     """
     owners = dict.fromkeys(Settings.model_fields, Settings.__name__)
-    for model in load_declared_models():
+    for model in load_agent_settings_models():
         for name in model.model_fields:
             if name in owners:
                 raise TypeError(f"{model.__name__} and {owners[name]} both declare {name}")
             owners[name] = model.__name__
-    return new_class("AllSettings", (Settings, *load_declared_models()))
+    return new_class("AllSettings", (Settings, *load_agent_settings_models()))
 
 
 def make_settings(**values: Any) -> Settings:
@@ -66,6 +66,6 @@ def make_agent_settings(settings: Settings, *, trusted: bool) -> AgentSettings:
         private_hosts=settings.private_hosts,
         declared={
             model: model(**{name: values[name] for name in model.model_fields if name in values})
-            for model in load_declared_models()
+            for model in load_agent_settings_models()
         },
     )

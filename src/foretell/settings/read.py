@@ -115,7 +115,7 @@ def _read_file(path: str) -> Mapping[str, Any]:
 
 
 def _make_problem(error: ErrorDetails, file: str) -> Problem:
-    """Return the problem of a setting in `file`, or of a variable if `file` is ""."""
+    """Describe an invalid setting. `file` is "" if it came from an environment variable."""
     name, *nested = map(str, error["loc"])
     field = ".".join([name if file else _get_env_var_name(name), *nested])
     if error["type"] == "extra_forbidden":

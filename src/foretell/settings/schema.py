@@ -24,7 +24,7 @@ from foretell.ports import Forks, PlanLimits, PullRequestFilters, Role
 def find_data_dir() -> Path:
     """Return `$XDG_DATA_HOME/foretell`, by default in ~/.local/share.
 
-    For root it is /var/lib/foretell: the database runs as another user, who can't read root's home.
+    For root it is /var/lib/foretell: the embedded database's user can't read root's home.
     """
     if os.geteuid() == 0 and "XDG_DATA_HOME" not in os.environ:
         return Path("/var/lib/foretell")

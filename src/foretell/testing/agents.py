@@ -63,6 +63,7 @@ class _LocalTemplates(Templates):
     ) -> dict[str, Any]:
         request = {"templates": list(templates.items()), "variables": variables}
         try:
+            # Convert to JSON and back in both directions, as the real sandbox does.
             values = json.loads(json.dumps(render(json.loads(json.dumps(request)))))
         except Exception as error:
             raise AgentRejected(f"template {error}") from error
@@ -73,6 +74,7 @@ class _LocalIsolation:
     """Run functions in this process, with copies of arguments and results as on a server."""
 
     async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
+        """Run the function in a thread. Pickles its arguments and result, as the sandbox does."""
         call = pickle.loads(pickle.dumps(partial(function, *args, **kwargs)))
         result = await asyncio.to_thread(call)
         result_copy: T = pickle.loads(pickle.dumps(result))
@@ -88,7 +90,7 @@ async def agent_tools(
 ) -> AsyncIterator[AgentTools]:
     """Make the tools that a worker gives to its agents; secrets come from `environ` only.
 
-    `trusted` is for the user's own command line, which may read every file and reach every host.
+    With `trusted`, as in a local plan, agents may read every file and reach every host.
     """
     settings = settings or Settings(private_hosts=("127.0.0.1", "localhost"))
     async with _LocalTemplates(size=1) as templates:
@@ -129,7 +131,7 @@ def make_side(
 def make_context(
     agent_type: str, *, current: Side | None, proposed: Side | None, plan: str = "p-1"
 ) -> DispatchContext:
-    """Return the context of one invocation. Agents may cache per plan: vary `plan` to avoid it."""
+    """Return the context of one invocation. Use a new `plan` id to bypass an agent's cache."""
     return DispatchContext(
         invocation_id=InvocationId("i-1"),
         plan_id=PlanId(plan),
@@ -169,7 +171,7 @@ async def plan_until_done(agent: Agent, context: DispatchContext) -> tuple[Done,
     raise AssertionError(f"the agent isn't done after {MAX_CALLS} calls")
 
 
-def _remove_timing(done: Done) -> tuple[Any, ...]:
+def _get_results_and_message(done: Done) -> tuple[Any, ...]:
     return done.results, done.message
 
 
@@ -194,7 +196,7 @@ class AgentContract:
     async def test_the_same_context_gives_the_same_result(self, case: AgentCase) -> None:
         first, _ = await plan_until_done(case.agent, case.valid)
         second, _ = await plan_until_done(case.agent, case.valid)
-        assert _remove_timing(first) == _remove_timing(second)
+        assert _get_results_and_message(first) == _get_results_and_message(second)
 
     async def test_planning_can_resume_from_any_earlier_state(self, case: AgentCase) -> None:
         done, pending_outcomes = await plan_until_done(case.agent, case.valid)
@@ -206,7 +208,7 @@ class AgentContract:
                     break
                 state = outcome.state
             assert isinstance(outcome, Done)
-            assert _remove_timing(outcome) == _remove_timing(done)
+            assert _get_results_and_message(outcome) == _get_results_and_message(done)
 
     async def test_states_are_json_and_delays_are_not_negative(self, case: AgentCase) -> None:
         _, pending_outcomes = await plan_until_done(case.agent, case.valid)
@@ -223,7 +225,7 @@ class AgentContract:
     async def test_abandon_without_a_plan_does_nothing(self, case: AgentCase) -> None:
         await case.agent.abandon(case.valid, None)
 
-    async def test_sweep_keeps_live_invocations(self, case: AgentCase) -> None:
+    async def test_sweep_keeps_the_objects_of_running_invocations(self, case: AgentCase) -> None:
         context = case.valid
         await case.agent.plan(context, None)
         leftovers = await case.agent.sweep(

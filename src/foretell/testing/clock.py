@@ -16,5 +16,5 @@ class ManualClock:
     def advance(self, duration: timedelta) -> None:
         """Move the clock forward. Raises ValueError for a negative duration."""
         if duration < timedelta(0):
-            raise ValueError(f"a clock never goes back: {duration}")
+            raise ValueError(f"cannot advance the clock by a negative duration: {duration}")
         self._now += duration

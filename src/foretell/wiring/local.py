@@ -31,10 +31,10 @@ def make_tools(
     clock: Clock | None = None,
     isolation: Isolation | None = None,
 ) -> AgentTools:
-    """Return the tools for agents, by default with the clock of this machine.
+    """Return the services that agents use. `clock` defaults to the system clock.
 
-    Without `isolation`, agents are trusted as on a command line: they may read the caller's own
-    files and environment, and content is read in this process.
+    `isolation` is the sandbox for untrusted content. Without it, as in a local plan, agents can
+    read the user's files and environment, and they parse content in this process.
     """
     trusted = isolation is None
     return AgentTools(
@@ -51,15 +51,15 @@ def make_tools(
 
 def find_installed_agents(settings: Settings) -> Agents:
     """Return the registry of installed agents, without starting anything."""
-    secret_key = bytes(MIN_KEY_BYTES)
-    return Registry(make_tools(settings, Templates(), InMemoryRateLimiter(), secret_key))
+    placeholder_key = bytes(MIN_KEY_BYTES)
+    return Registry(make_tools(settings, Templates(), InMemoryRateLimiter(), placeholder_key))
 
 
 @asynccontextmanager
 async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[PlanRunner]:
-    """Yield a runner for plans of the caller's own repository, on the caller's own machine.
+    """Yield a `PlanRunner` for local plans, which need no server or database.
 
-    Without rules there is no rule engine: it's slow to import.
+    OPA support is loaded only with `has_rules`, because it's slow to import.
     """
     make_private(settings.cache_dir)
     remove_leftovers(settings.cache_dir)

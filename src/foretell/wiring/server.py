@@ -46,7 +46,7 @@ class Backend:
     """Reads inventories and selectors. It's separate so that requests don't wait for renders."""
 
     def make_queue(self) -> Queue:
-        """Return a worker for this process, without starting it."""
+        """Return this process's job queue consumer, without starting it."""
         options = QueueOptions(
             self.settings.worker_concurrency, {Step.REPORT: MAX_CONCURRENT_REPORTS}
         )
@@ -55,9 +55,9 @@ class Backend:
 
 @asynccontextmanager
 async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
-    """Yield the backend on a migrated database, an embedded one if none is configured.
+    """Yield the services that the API and the worker share, after migrating the database.
 
-    Raises Unavailable without a database.
+    Starts an embedded database if none is configured. Raises Unavailable if it can't connect.
     """
     make_private(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
@@ -101,7 +101,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
 
 @asynccontextmanager
 async def serve_api(backend: Backend) -> AsyncIterator[str]:
-    """Serve the API and the pages, and yield the URL. Waits for running requests at the end."""
+    """Serve the API and the web UI, and yield the URL. Waits for running requests on exit."""
     from foretell.api.app import create_app  # slow to import, and `worker` doesn't need it
     from foretell.api.approvals import open_approvals
     from foretell.api.server import serve_app

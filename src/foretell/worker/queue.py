@@ -69,7 +69,8 @@ class QueueDriver(Protocol):
 
     async def requeue(
         self, worker_id: UUID, job_id: int | None = None, *, after: timedelta, failures: int
-    ) -> None: ...
+    ) -> None:
+        """Requeue one job of `worker_id`, or all of them, and add `failures` to their attempts."""
 
 
 class QueueDatabase(Protocol):
@@ -119,6 +120,7 @@ class Queue:
         await self._stopped.wait()
 
     async def _run_session(self) -> None:
+        """Connect, and run jobs until `stop`, a lost connection or too much clock skew."""
         async with self._database.open() as driver:
             if abs(skew := await driver.measure_clock_skew()) > MAX_CLOCK_SKEW:
                 _log_clock_skew(skew)
@@ -157,7 +159,7 @@ class Queue:
 
 
 def _log_clock_skew(skew: timedelta) -> None:
-    # Certificates, tokens and the times in charts would be wrong, too.
+    # A wrong clock would also break certificate checks, tokens and timestamps in rendered charts.
     _log.warning(
         "worker.wrong_clock",
         error="this machine's clock differs from the database's, so this worker doesn't plan."
@@ -188,7 +190,7 @@ class _Session:
             # By default, pgqueuer deletes a failed job. `_run_job` requeues it before that.
             register = self._manager.entrypoint(
                 step,
-                concurrency_limit=options.limits.get(step, 0),
+                concurrency_limit=options.limits.get(step, 0),  # 0 is unlimited
                 accepts_context=False,
                 on_failure="hold",
             )
@@ -204,7 +206,7 @@ class _Session:
                 max_concurrent_tasks=max(self._options.concurrency, 2 * batch_size),
                 heartbeat_timeout=self._options.stale_after,
                 shutdown_on_listener_failure=True,
-                log_aggregation_interval=NO_DELAY,
+                log_aggregation_interval=timedelta(0),  # disables aggregation
             )
         )
 

@@ -80,7 +80,7 @@ class Tasks:
         }
 
     async def submit(self, submission: Submission) -> Plan:
-        """Create a plan. Called by requests, not by the queue."""
+        """Create a plan. Called directly, not as a queued job."""
         return await submit(
             self.store, self.selectors, self.clock, self.ids, self.limits, submission
         )
@@ -104,7 +104,7 @@ class Tasks:
         await settle(self.store, self.clock, self.installation_key, PlanId(id))
 
     async def report(self, id: str) -> None:
-        """Publish the current state of a plan."""
+        """Send a plan's current state to the reporters, such as the pull request comment."""
         await report(self.store, self.reporters, PlanId(id))
 
     async def sweep(self) -> None:

@@ -185,7 +185,9 @@ async def test_a_missing_program_is_an_error_with_a_solution(tmp_path: Path) -> 
         await run(["nosuch"], limits=LIMITS)
     not_executable = tmp_path / "plain"
     not_executable.write_text("")
-    with pytest.raises(process.ExecutableNotFound, match="plain was not found, or may not be run"):
+    with pytest.raises(
+        process.ExecutableNotFound, match="plain was not found, or isn't executable"
+    ):
         await run([str(not_executable)], limits=LIMITS)
     broken = tmp_path / "broken"
     broken.write_text("#!/nowhere/at/all\n")

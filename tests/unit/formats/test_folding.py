@@ -139,7 +139,7 @@ def test_a_terminal_shows_values_only_if_no_object_changes(
     )
     text = capsys.readouterr().out
     assert ("+tag: 2" in text) is not has_objects
-    assert ("The values of 1 target change too" in text) is has_objects
+    assert ("The Helm values of 1 target change too" in text) is has_objects
 
 
 def test_hooks_with_the_same_name_are_titled_by_their_phase() -> None:

@@ -9,7 +9,7 @@ import typer
 
 from foretell.cli.demo.helm_wheel import find_configured_helm, find_or_download_helm
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
-from foretell.cli.options import CommandExit, Output, get_command_name
+from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
 from foretell.cli.output import write_reports
 from foretell.cli.plan.command import choose_worst_exit_code
 from foretell.cli.plan.local import LocalPlanOptions, plan_locally
@@ -45,13 +45,13 @@ def demo(
     with tempfile.TemporaryDirectory(prefix="foretell-demo-") as folder:
         reports = asyncio.run(_plan_example(read_settings(), keep or Path(folder) / "shop"))
     write_reports(reports, output)
-    code = choose_worst_exit_code(reports, detailed=True, allow_empty=False)
+    exit_code = choose_worst_exit_code(reports, detailed=True, allow_empty=False)
     if output is Output.TABLE:
-        typer.echo(_format_next_steps(code, keep))
-    raise CommandExit(1 if code == 1 else 0)
+        typer.echo(_format_next_steps(exit_code, keep))
+    raise CommandExit(EXIT_ERROR if exit_code == EXIT_ERROR else 0)
 
 
-def _format_next_steps(code: int, folder: Path | None) -> str:
+def _format_next_steps(exit_code: int, folder: Path | None) -> str:
     purpose, command = (
         ("To plan your own changes to the example", f"plan --local -f {folder}/inventory.yaml")
         if folder
@@ -59,7 +59,7 @@ def _format_next_steps(code: int, folder: Path | None) -> str:
     )
     return f"""
 A change that several targets share is shown and counted once.
-The exit code of `foretell plan` would be {_EXIT_CODE_MEANINGS[code]}.
+The exit code of `foretell plan` would be {_EXIT_CODE_MEANINGS[exit_code]}.
 
 {purpose}:
 

@@ -20,12 +20,12 @@ from foretell.settings import Settings
 if TYPE_CHECKING:
     from foretell.wiring.server import Backend
 
-_SLUG: Final = "    slug: storefront\n"
-_CHART: Final = "      chart: charts/storefront\n"
+_SLUG_LINE: Final = "    slug: storefront\n"
+_CHART_LINE: Final = "      chart: charts/storefront\n"
 
 
 async def allow_demo_repository(settings: Settings) -> Settings:
-    """Return settings that allow a server to read the example's repository."""
+    """Return settings that allow a server to read the demo repository."""
     overrides = {
         "helm": await find_or_download_helm(settings.cache_dir, find_configured_helm(settings)),
         "chart_roots": (*settings.chart_roots, _get_repository_folder(settings)),
@@ -34,7 +34,7 @@ async def allow_demo_repository(settings: Settings) -> Settings:
 
 
 async def create_example(backend: "Backend") -> Path:
-    """Create the example with its first release deployed everywhere. Returns its inventory file."""
+    """Create the demo repository and workspace, and return the inventory file."""
     folder = _get_repository_folder(backend.settings)
     shutil.rmtree(folder, ignore_errors=True)
     await make_repository(folder)
@@ -42,12 +42,12 @@ async def create_example(backend: "Backend") -> Path:
     file.write_text(add_repository(file.read_text(), folder))
     loaded = load_inventory([file])
     await _save_inventory(backend, loaded)
-    await _record_deployments(backend, loaded.inventory)
+    await _record_base_version_as_deployed(backend, loaded.inventory)
     return file
 
 
 async def start_demo_plan(backend: "Backend") -> str:
-    """Request the example's plan. Returns a path that signs in to its workspace, and opens it."""
+    """Submit the demo plan. Return a URL path that signs the user in and opens the plan."""
     from foretell.auth.sessions import SESSION_TTL, create_login_code
     from foretell.auth.tokens import Grant, create_token
     from foretell.engine.submit import Submission, submit
@@ -59,7 +59,7 @@ async def start_demo_plan(backend: "Backend") -> str:
     async with store.begin() as tx:
         code = await create_login_code(tx, token.id, clock.now())
         deployment = await tx.find_deployment(workspace_id, "storefront")
-    assert deployment is not None, "`create_example` has saved it"
+    assert deployment is not None, "`create_example` saves this deployment"
     submission = Submission(workspace_id, deployment.id, PlanRequest(HEAD_TAG))
     plan = await submit(store, tasks.selectors, clock, ids, tasks.limits, submission)
     return f"/login?code={code}&next={make_page_path('demo', deployment.slug, plan.id)}"
@@ -70,10 +70,12 @@ def _get_repository_folder(settings: Settings) -> Path:
 
 
 def add_repository(inventory: str, repository: Path) -> str:
-    """Add the chart's repository and revision, and the GitHub repository that gets the checks."""
+    """Add the chart's `repoURL` and `revision`, and GitHub metadata, to the demo inventory."""
     source = f"      repoURL: {repository}\n      revision: '{{{{ version.tag }}}}'\n"
     labels = "    metadata: {github/owner: acme, github/repo: shop}\n"
-    return inventory.replace(_CHART, _CHART + source).replace(_SLUG, _SLUG + labels)
+    return inventory.replace(_CHART_LINE, _CHART_LINE + source).replace(
+        _SLUG_LINE, _SLUG_LINE + labels
+    )
 
 
 async def _save_inventory(backend: "Backend", loaded: LoadedInventory) -> None:
@@ -85,7 +87,7 @@ async def _save_inventory(backend: "Backend", loaded: LoadedInventory) -> None:
             await tx.put_items(workspace.id, [*index_items(loaded.inventory, kind).values()])
 
 
-async def _record_deployments(backend: "Backend", inventory: Inventory) -> None:
+async def _record_base_version_as_deployed(backend: "Backend", inventory: Inventory) -> None:
     matches = backend.tasks.selectors.make_matcher()
     request = PlanRequest(BASE_TAG)
     async with backend.store.begin() as tx:

@@ -257,7 +257,7 @@ async def _read_and_compare(
         if request.ignore:
             ignore = await rules.read(request.ignore, _read_ignore_file(request.ignore))
             options = replace(options, ignore=ignore)
-        # In a thread, because jq rules need this event loop.
+        # Compare in a thread: ignore rules that use jq wait for this event loop.
         comparison = await asyncio.to_thread(
             _compare, before, after, request.second_render_paths, options
         )
@@ -271,7 +271,7 @@ async def _read_sides(request: Request) -> tuple[Side, Side]:
         return read_side(before_path), read_side(after_path)
     from foretell.settings import read_settings  # slow to import, and rarely needed
 
-    # Resolve links in the folders above, but not the path itself: it may be a link in git.
+    # Resolve symlinks in the parent folders only: the path itself may be a committed symlink.
     path = Path(os.path.abspath(request.paths[0]))
     path = path.parent.resolve() / path.name
     checkouts = Checkouts(read_settings().cache_dir / "checkouts")

@@ -93,13 +93,13 @@ def _read_file_or_folder(path: Path, name: str, checkout: _Checkout | None = Non
     if not path.is_dir():
         return Side(side_name, [(_read_manifest_file(path, side_name, MAX_BYTES), side_name)])
     names, warnings = _list_manifests(path, name)
-    remaining = MAX_BYTES
+    remaining_bytes = MAX_BYTES
     files = []
     for relative in names:
         file = checkout.safe_join(path / relative) if checkout else path / relative
         file_name = f"{name}/{relative}{name_suffix}"
-        content = _read_manifest_file(file, file_name, remaining)
-        remaining -= len(content)
+        content = _read_manifest_file(file, file_name, remaining_bytes)
+        remaining_bytes -= len(content)
         files.append((content, file_name))
     return Side(side_name, files, tuple(warnings))
 
@@ -147,13 +147,13 @@ def _walk(folder: Path) -> Iterator[Path]:
         yield from (Path(parent, name) for name in (*files, *links) if not name.startswith("."))
 
 
-def _read_manifest_file(path: Path, name: str, remaining: int) -> bytes:
-    """Read a text file of at most `remaining` bytes. Raises InvalidRequest with its `name`."""
+def _read_manifest_file(path: Path, name: str, remaining_bytes: int) -> bytes:
+    """Read a text file of at most `remaining_bytes`. `name` identifies it in error messages."""
     try:
-        if path.is_file() and path.stat().st_size > remaining:
-            raise _make_size_error(name, f"{path.stat().st_size:,} bytes", remaining)
+        if path.is_file() and path.stat().st_size > remaining_bytes:
+            raise _make_size_error(name, f"{path.stat().st_size:,} bytes", remaining_bytes)
         with open(path, "rb") as file:
-            content = _read_limited(file, name, remaining)
+            content = _read_limited(file, name, remaining_bytes)
     except OSError as error:
         raise InvalidRequest(f"cannot read {name}: {error.strerror}") from error
     if b"\0" in content and not content.startswith(_BOMS):
@@ -161,15 +161,19 @@ def _read_manifest_file(path: Path, name: str, remaining: int) -> bytes:
     return content
 
 
-def _read_limited(file: BinaryIO, name: str, remaining: int) -> bytes:
-    content = file.read(remaining + 1)
-    if len(content) > remaining:
-        raise _make_size_error(name, "too large", remaining)
+def _read_limited(file: BinaryIO, name: str, remaining_bytes: int) -> bytes:
+    content = file.read(remaining_bytes + 1)
+    if len(content) > remaining_bytes:
+        raise _make_size_error(name, "too large", remaining_bytes)
     return content
 
 
-def _make_size_error(name: str, size: str, remaining: int) -> InvalidRequest:
-    detail = "" if remaining == MAX_BYTES else f", of which {remaining:,} are left for this file"
+def _make_size_error(name: str, size: str, remaining_bytes: int) -> InvalidRequest:
+    detail = (
+        ""
+        if remaining_bytes == MAX_BYTES
+        else f", of which {remaining_bytes:,} are left for this file"
+    )
     return InvalidRequest(
         f"{name} is {size}. The limit for one side is {MAX_BYTES:,} bytes{detail}. Compare it "
         "in parts"

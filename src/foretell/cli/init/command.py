@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from foretell.cli.init.inventory import Deployments, format_inventory, group_targets
-from foretell.cli.init.roots import find_aliases, select_roots
+from foretell.cli.init.roots import find_repo_aliases, select_top_level_targets
 from foretell.cli.layout import RepositoryLayout
 from foretell.cli.options import CommandExit, Output, get_command_name
 from foretell.cli.output import write_reports
@@ -63,24 +63,25 @@ def init(
         for unused in sorted({file for target in targets for file in target.unused_files}):
             message = f"warning: {slug} is planned without {unused}: add the file if you deploy it"
             typer.echo(escape_invisible(message), err=True)
-    code = _show_first_plan(root, file, deployments) if plan else 0
+    exit_code = _show_first_plan(root, file, deployments) if plan else 0
     option = "" if file == Path(_DEFAULT_FILE) else f" --file {file}"
     typer.echo(f"\nCheck {file} and commit it. Then change a file, and run:\n")
     typer.echo(f"    {get_command_name()} plan --local{option}")
-    raise CommandExit(code)
+    raise CommandExit(exit_code)
 
 
 async def _find_deployments(root: Path) -> Deployments:
     settings = read_settings()
-    files = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
-    layout = RepositoryLayout(files)
+    worktree_copy = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
+    layout = RepositoryLayout(worktree_copy)
     repository_config: dict[str, object] = {
-        "repoAliases": find_aliases(layout, files, await read_origin(root))
+        "repoAliases": find_repo_aliases(layout, worktree_copy, await read_origin(root))
     }
     if (branch := await find_branch(root, "origin/HEAD")) not in ("", "main", "master"):
         repository_config["branch"] = branch
-    tools = make_tools(settings, Templates(), InMemoryRateLimiter(), bytes(MIN_KEY_BYTES))
-    targets = await select_roots(tools, files, layout, repository_config)
+    placeholder_key = bytes(MIN_KEY_BYTES)
+    tools = make_tools(settings, Templates(), InMemoryRateLimiter(), placeholder_key)
+    targets = await select_top_level_targets(tools, worktree_copy, layout, repository_config)
     if not targets:
         raise InvalidRequest(
             f"found no chart, kustomization, manifest or Terraform configuration in {root}. To "
@@ -110,9 +111,9 @@ async def _choose_base(root: Path, deployments: Deployments) -> tuple[str, str]:
 
     targets = [target for group in deployments.values() for target in group]
     paths = {str(path) for target in targets for path in (target.path, *target.files)}
-    # Kustomizations, Flux and Argo CD refer to other folders.
-    has_folders = any("path" in target.config for target in targets)
-    pathspecs = [*paths, "*.yaml", "*.yml", ":!.*"] if has_folders else paths
+    # Kustomizations, Flux and Argo CD can refer to YAML files anywhere in the repository.
+    may_use_other_folders = any("path" in target.config for target in targets)
+    pathspecs = [*paths, "*.yaml", "*.yml", ":!.*"] if may_use_other_folders else paths
     last_commit = await git("log", "-1", "--first-parent", "--format=%h %s", "--", *pathspecs)
     parent = f"{last_commit.partition(' ')[0]}^"
     parent_paths = await git("ls-tree", "-r", "-t", "-z", "--name-only", parent)

@@ -26,7 +26,7 @@ _TERRAFORM_DEFAULTS = """\
       env: []
     # A Terraform plan runs code with your credentials. To allow that, remove the next line.
     plan: {enabled: false}"""
-_CLUSTER = "cluster"
+_CLUSTER_RESOURCE_NAME = "cluster"
 _APPLICATIONS_COMMENT = """\
   # One row per Application or Flux Kustomization. Unlisted ones appear in their cluster's row."""
 
@@ -39,7 +39,7 @@ def group_targets(targets: Sequence[DetectedTarget], default_name: str) -> Deplo
     for target in targets:
         groups[target.agent, json.dumps(target.config)].append(target)
     deployments: dict[str, Sequence[DetectedTarget]] = {}
-    # Charts come first, because their slug is the name of the release.
+    # Name charts first: their slug is also the Helm release name, so it shouldn't get a suffix.
     for group in sorted(groups.values(), key=lambda group: group[0].agent != "helm"):
         first = group[0]
         name = make_slug(first.name or default_name)
@@ -53,6 +53,7 @@ def group_targets(targets: Sequence[DetectedTarget], default_name: str) -> Deplo
 
 def make_slug(name: str) -> str:
     """Return a name that is valid for a deployment and for a Helm release."""
+    # Helm allows 53 characters. Leave room for a numeric suffix.
     return re.sub(r"[^a-z0-9]+", "-", name.lower())[:48].strip("-") or "app"
 
 
@@ -70,7 +71,7 @@ def format_inventory(deployments: Deployments) -> str:
     lines += ["", "# Your clusters or accounts. An environment can have several.", "resources:"]
     cluster_environments = {target.environment for target in targets if target.agent != "terraform"}
     for name in environments:
-        resource = _CLUSTER if name in cluster_environments else "account"
+        resource = _CLUSTER_RESOURCE_NAME if name in cluster_environments else "account"
         lines.append(_format_resource(name, resource, environment=name))
     applications = [
         _format_resource(
@@ -84,13 +85,17 @@ def format_inventory(deployments: Deployments) -> str:
         lines += [_APPLICATIONS_COMMENT, *applications]
     lines += ["", "deployments:"]
     for slug, group in deployments.items():
-        lines += _format_deployment(slug, group, environments, has_applications=bool(applications))
+        lines += _format_deployment(
+            slug, group, environments, inventory_has_applications=bool(applications)
+        )
     return "\n".join(lines)
 
 
 def _list_applications(target: DetectedTarget) -> list[str]:
-    """Return the target's applications, to plan separately. Empty if it has only one."""
-    names = [name for name in target.applications if name != _CLUSTER and "{" not in name]
+    """Return the names of the target's Applications and Flux Kustomizations, if it has several."""
+    names = [
+        name for name in target.applications if name != _CLUSTER_RESOURCE_NAME and "{" not in name
+    ]
     return names if len(names) > 1 else []
 
 
@@ -106,14 +111,14 @@ def _format_deployment(
     targets: Sequence[DetectedTarget],
     all_environments: Sequence[str],
     *,
-    has_applications: bool,
+    inventory_has_applications: bool,
 ) -> Iterator[str]:
     agent, environments = targets[0].agent, sorted(target.environment for target in targets)
     yield f"  - name: {_quote(slug)}"
-    is_split = any(map(_list_applications, targets))
-    if has_applications:
+    has_own_applications = any(map(_list_applications, targets))
+    if inventory_has_applications:
         selector = f"resource.identifier in {json.dumps(environments)}"
-        selector += f' || resource.identifier.startsWith("{slug}.")' if is_split else ""
+        selector += f' || resource.identifier.startsWith("{slug}.")' if has_own_applications else ""
         yield f"    resourceSelector: {_quote(selector)}"
     elif environments != all_environments:
         selector = f"resource.metadata.environment in {json.dumps(environments)}"

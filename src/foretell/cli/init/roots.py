@@ -39,23 +39,23 @@ _REPO_URL = re.compile(r"\b(?:repoURL|url): *[\"']?([^\s\"',}]+)")
 _PATH = re.compile(r"\bpath: *[\"']?(?:\./)?(\w[\w./-]*)")
 
 
-def find_aliases(layout: RepositoryLayout, root: Path, origin: str) -> list[str]:
+def find_repo_aliases(layout: RepositoryLayout, root: Path, origin: str) -> list[str]:
     """Return the URLs that Flux and Argo CD objects may use for this repository.
 
     The list has `origin`. If no file mentions `origin`, as in a fork, it also has the URL that
     appears most often next to a path of this repository.
     """
-    votes = Counter[Url]()
+    mention_counts = Counter[Url]()
     for file in _list_gitops_files(layout):
         # The templates of an app of apps take the URL from the chart's values.
         text = layout.contents[file] + layout.contents.get(file.parent.parent / "values.yaml", "")
         has_local_path = any((root / path).exists() for path in _PATH.findall(text))
         for url in filter(None, map(_parse_url, _REPO_URL.findall(text))):
-            votes[url] += has_local_path
+            mention_counts[url] += has_local_path
     origin_urls = [str(origin_url)] if (origin_url := _parse_url(origin)) else []
-    if origin_urls and any(is_same_repository(url, origin) for url in votes):
+    if origin_urls and any(is_same_repository(url, origin) for url in mention_counts):
         return origin_urls
-    return [*(str(url) for url, count in votes.most_common(1) if count), *origin_urls]
+    return [*(str(url) for url, count in mention_counts.most_common(1) if count), *origin_urls]
 
 
 def _list_gitops_files(layout: RepositoryLayout) -> list[Path]:
@@ -77,6 +77,7 @@ class _PathRecorder(SourceRenderer):
     paths: set[Path] = field(default_factory=set)
 
     async def render(self, source: SourceSpec) -> RenderResult:
+        """Record the source's path in this repository, and render it. Skips remote charts."""
         match source:
             case Release(chart=RemoteChart()):
                 return RenderResult(())
@@ -92,13 +93,13 @@ class _PathRecorder(SourceRenderer):
         return await super().build(build)
 
     async def fetch_once(self, name: str, key: Sequence[str], fetch: object) -> NoReturn:
-        raise NotRenderable("only local files are recorded")
+        raise NotRenderable("`foretell init` doesn't fetch remote sources")
 
 
-async def select_roots(
+async def select_top_level_targets(
     tools: AgentTools, root: Path, layout: RepositoryLayout, repository_config: Mapping[str, Any]
 ) -> Sequence[DetectedTarget]:
-    """Return the layout's targets, except those that another one deploys with Flux or Argo CD.
+    """Return the detected targets that no other target deploys through Flux or Argo CD.
 
     Targets with Flux or Argo CD objects get `repository_config` (`repoAliases` and `branch`).
     """
@@ -110,9 +111,9 @@ async def select_roots(
         for target in layout.list_targets()
     ]
     config = FolderConfig.model_validate({"path": ".", **repository_config})
-    folders = [target for target in targets if gitops_paths and "path" in target.config]
-    # Render the folders with Flux or Argo CD objects first: they may eliminate the others.
-    for target in sorted(folders, key=lambda target: target.path not in gitops_paths):
+    folder_targets = [target for target in targets if gitops_paths and "path" in target.config]
+    # Render the folders with Flux or Argo CD objects first: they may deploy the other folders.
+    for target in sorted(folder_targets, key=lambda target: target.path not in gitops_paths):
         if target not in targets:
             continue
         recorder = _PathRecorder(tools, Sources(tools.settings), SharedRenderState(), config, root)
@@ -139,7 +140,7 @@ async def select_roots(
 
 
 def _list_plugin_folders(tree: ObjectTree, renderer: SourceRenderer) -> Iterator[Path]:
-    """Yield the folders that Argo CD renders with a plug-in. They may not build without it."""
+    """Yield the folders that Argo CD renders with a config management plug-in."""
     for application in (item for item in tree.objects if item.kind == "Application"):
         source = application.parse().get_map("spec").get_map("source")
         location = GitPath(*map(source.get_str, ("path", "repoURL", "targetRevision")))
@@ -149,7 +150,7 @@ def _list_plugin_folders(tree: ObjectTree, renderer: SourceRenderer) -> Iterator
 
 
 def _make_app_of_apps(chart: DetectedTarget) -> DetectedTarget:
-    """Return a chart's target with the agent `manifests`, which follows its Applications."""
+    """Switch a chart to the agent `manifests`, which also renders the chart's Applications."""
     helm = {"releaseName": make_slug(chart.name), **chart.config}
     return replace(chart, agent="manifests", config={"path": helm.pop("chart"), "helm": helm})
 

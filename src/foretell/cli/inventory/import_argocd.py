@@ -64,8 +64,8 @@ def import_argo_cd(
 
 
 def _warn_about_secrets(applications: Sequence[Application]) -> None:
-    """Warn about plain-text passwords: more people can read the file than the Applications."""
-    from foretell.agents.argocd.application_diff import has_plaintext_secrets  # loads slowly
+    """Warn about plain-text passwords, which the inventory file exposes outside of Argo CD."""
+    from foretell.agents.argocd.application_diff import has_plaintext_secrets  # slow to import
 
     names = [item.name for item in applications if has_plaintext_secrets(build_manifest(item))]
     if names:

@@ -15,7 +15,7 @@ from foretell.agents.argocd.config import ProposedCommit
 from foretell.agents.argocd.discovery import Discovery, convert_applications, discover_applications
 from foretell.cli.argocd import ArgoServer, make_argo_server, select_by_source
 from foretell.cli.log import configure_logging
-from foretell.cli.plan.local import make_report_with_context, run_plans
+from foretell.cli.plan.local import make_report_with_context_lines, run_plans
 from foretell.cli.progress import ProgressCallback
 from foretell.domain.errors import ForetellError, InvalidRequest
 from foretell.domain.inventory import Deployment, Inventory
@@ -97,14 +97,14 @@ async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> 
         await runner.sweep(inventories.proposed.inventory.agents)
         workspace = inventories.proposed.workspace
         plans = await run_plans(runner, workspace, request, all_inputs, (), progress)
-    reports = [make_report_with_context(plan, options.context) for plan in plans]
+    reports = [make_report_with_context_lines(plan, options.context) for plan in plans]
     return [_mark_unknown(report, inventories.unknown) for report in reports]
 
 
 def _mark_unknown(report: PlanReport, reasons: Mapping[str, str]) -> PlanReport:
-    """Change "no changes" to "unknown" for Applications whose definition is unknown."""
+    """Change "no changes" to "unknown" for the Applications in `reasons`, and add the reason."""
 
-    def mark(target: TargetState) -> TargetState:
+    def mark_target_unknown(target: TargetState) -> TargetState:
         reason = reasons.get(target.resource_identifier)
         if reason is None:
             return target
@@ -123,7 +123,7 @@ def _mark_unknown(report: PlanReport, reasons: Mapping[str, str]) -> PlanReport:
         )
         return replace(target, invocations=invocations)
 
-    targets = aggregate_targets([mark(row.target) for row in report.targets])
+    targets = aggregate_targets([mark_target_unknown(row.target) for row in report.targets])
     return replace(report, targets=targets, summary=summarize(targets)) if reasons else report
 
 
@@ -132,8 +132,8 @@ async def _fill_defaults_from_git(
 ) -> ArgoPlanOptions:
     """Take the commit id, the repository and the branch from the clone in the current folder.
 
-    Raises InvalidRequest if they are missing there, too. Names such as HEAD can't be sent to the
-    server, where they may refer to a different commit.
+    Raises InvalidRequest if neither the options nor the clone give the commit and the repository.
+    Argo CD needs a commit id, because it may resolve a name such as HEAD to a different commit.
     """
     try:
         clone = find_work_tree(Path.cwd())
@@ -153,7 +153,7 @@ async def _fill_defaults_from_git(
 
 
 async def _read_inventories(options: ArgoPlanOptions) -> Inventories:
-    """Read the affected Applications, and print them with the reasons on standard error."""
+    """Build inventories of the affected Applications, and print why each is affected."""
     server = make_argo_server(options.server, options.ca_file)
     change = await _read_change(options)
     commit = ProposedCommit.model_construct(

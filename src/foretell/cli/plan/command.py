@@ -16,6 +16,9 @@ from typer.core import TyperCommand
 
 from foretell.cli.options import (
     DEFAULT_SERVER,
+    EXIT_CHANGES,
+    EXIT_DENIED,
+    EXIT_ERROR,
     CaFileOption,
     CommandExit,
     ContextOption,
@@ -69,7 +72,7 @@ _MODES_BY_OPTION: Final = {
 
 
 def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode:
-    """Return the mode of a command line.
+    """Return where the command line asks to plan: locally, with Argo CD, or on a server.
 
     Raises InvalidRequest for an option that has no effect in this mode, unless it comes from an
     environment variable.
@@ -90,7 +93,7 @@ class PlanCommand(TyperCommand):
     """Shows the options of each mode under its own heading."""
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
-        """Write the options of each mode, then the common ones."""
+        """Write the help for the options, grouped by mode (local, server, Argo CD)."""
         sections: dict[str, list[tuple[str, str]]] = {mode.heading: [] for mode in PlanMode}
         for option in self.get_params(ctx):
             modes = _MODES_BY_OPTION.get(option.name or "")
@@ -103,7 +106,7 @@ class PlanCommand(TyperCommand):
 
 
 T = TypeVar("T")
-TERMINATED: Final = 128 + signal.SIGTERM
+EXIT_TERMINATED: Final = 128 + signal.SIGTERM
 """The exit code that shells report for a program that SIGTERM killed."""
 
 InventoryOption = Annotated[
@@ -258,7 +261,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     if comment:
         from foretell.cli.plan.comment import comment_on_pull_request
 
-        asyncio.run(comment_on_pull_request(reports, passed=code in (0, 2)))
+        asyncio.run(comment_on_pull_request(reports, passed=code in (0, EXIT_CHANGES)))
     raise CommandExit(code)
 
 
@@ -277,14 +280,14 @@ def _run_with_progress(plan: "Callable[[ProgressCallback], Coroutine[Any, Any, T
         try:
             return asyncio.run(_cancel_on_signals(plan(progress)))
         except asyncio.CancelledError:
-            raise CommandExit(TERMINATED) from None
+            raise CommandExit(EXIT_TERMINATED) from None
 
 
 async def _cancel_on_signals(plan: Coroutine[Any, Any, T]) -> T:
     """Cancel the plan on SIGTERM and SIGHUP, as Ctrl-C does: CI systems stop jobs that way."""
     task, is_main = asyncio.current_task(), current_thread() is main_thread()
     for signal_number in (signal.SIGTERM, signal.SIGHUP):
-        # In another thread, or with a handler, the calling program handles signals.
+        # Only the main thread can set handlers. Keep any handler that the calling program has set.
         if task is not None and is_main and signal.getsignal(signal_number) is signal.SIG_DFL:
             asyncio.get_running_loop().add_signal_handler(signal_number, task.cancel)
     return await plan
@@ -293,7 +296,7 @@ async def _cancel_on_signals(plan: Coroutine[Any, Any, T]) -> T:
 def choose_worst_exit_code(
     reports: "Sequence[PlanReport]", *, detailed: bool, allow_empty: bool, wait: bool = True
 ) -> int:
-    """Return the most severe exit code of the reports. The order is 1, 3, 2, 0.
+    """Return the most severe exit code of the reports.
 
     A plan that is still computing counts as failed only if the caller waited for it.
     """
@@ -305,4 +308,4 @@ def choose_worst_exit_code(
         for report in reports
         if wait or report.status is not PlanStatus.COMPUTING
     }
-    return next((code for code in (1, 3, 2) if code in codes), 0)
+    return next((code for code in (EXIT_ERROR, EXIT_DENIED, EXIT_CHANGES) if code in codes), 0)

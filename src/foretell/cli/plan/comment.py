@@ -18,7 +18,7 @@ from foretell.settings import read_settings
 
 
 async def select_pull_request(options: LocalPlanOptions, base: str, head: str) -> LocalPlanOptions:
-    """Return the options with the revisions of the job's pull request. `base` can be "".
+    """Return the options with the revisions of the CI job's pull request. `base` can be "".
 
     Raises InvalidRequest if the job can't comment, if the clone lacks the base, or if `head` is
     neither the pull request's head nor its merge commit. In the last case, the comment would

@@ -65,8 +65,8 @@ async def read_sides(
 ) -> tuple[InventoryRevision, InventoryRevision]:
     """Return the inventories at the base and the head, in the order of `revisions`.
 
-    If the base has no inventory, the head's is used for both, without the deployments whose files
-    are new. Raises InvalidRequest if something can't be read.
+    If the base revision has no inventory, it gets the head revision's inventory, minus the
+    deployments whose files are new. Raises InvalidRequest if something can't be read.
     """
     if revisions[1] == WORKTREE and not inventory.exists():
         raise InvalidRequest(
@@ -137,7 +137,7 @@ def _load_inventory_at(
 
 
 def _remove_new_deployments(loaded: LoadedInventory, head: Path, base: Path) -> LoadedInventory:
-    """Remove the deployments that use a file or folder which only the head has."""
+    """Remove the deployments that use a path which exists at `head` but not at `base`."""
     inventory = loaded.inventory
 
     def exists_at_base(deployment: Deployment) -> bool:
@@ -200,10 +200,10 @@ async def plan_locally(
         from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
 
         await write_policy_inputs(plans, options.policy_input)
-    # Uncommitted files are planned with the base's version, so that only the edits show as changes.
+    # Uncommitted files were planned with the base's tag, to keep the tag itself out of the diff.
     display_tag = options.tag or head.source.revision or WORKTREE
     reports = [
-        replace(make_report_with_context(plan, options.context), tag=display_tag, github=None)
+        replace(make_report_with_context_lines(plan, options.context), tag=display_tag, github=None)
         for plan in plans
     ]
     files = (RevisionFiles(side.folder, side.loaded.inventory, reports) for side in (base, head))
@@ -231,7 +231,7 @@ async def run_plans(
     return [task.result() for task in tasks]
 
 
-def make_report_with_context(plan: FinishedPlan, context: int | None) -> PlanReport:
+def make_report_with_context_lines(plan: FinishedPlan, context: int | None) -> PlanReport:
     """Return the plan's report with `context` unchanged lines around each change."""
     if context is None:
         return plan.report
@@ -252,7 +252,7 @@ def _create_policy_input_folder(folder: Path) -> None:
 def _select_deployments(
     base: InventoryRevision, head: InventoryRevision, slug: str
 ) -> list[Deployment]:
-    """Return the head's deployments and the removed ones, which only the base has."""
+    """Return the deployment `slug`, or else all deployments of both revisions."""
     all_deployments = (*base.loaded.inventory.deployments, *head.loaded.inventory.deployments)
     deployments = {deployment.slug: deployment for deployment in all_deployments}
     if not slug:
@@ -286,6 +286,6 @@ async def _print_rule_warnings(validator: Validator, policies: Iterable[Policy])
 
 
 def _merge_policies(base: InventoryRevision, head: InventoryRevision) -> list[Policy]:
-    """Return the base's policies and the head's new ones."""
+    """Return the policies of both revisions. If both have a policy, use the base version."""
     policies = (*head.loaded.inventory.policies, *base.loaded.inventory.policies)
     return [*{policy.name: policy for policy in policies}.values()]

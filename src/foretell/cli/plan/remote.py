@@ -63,7 +63,10 @@ async def plan_remotely(
 async def _apply_context_lines(
     client: Client, deployment: DeploymentRef, report: PlanReport, context: int | None
 ) -> PlanReport:
-    """Return the report with `context` lines around each change, once it's fully masked."""
+    """Return the report with `context` unchanged lines around each change.
+
+    Returns it unchanged if the server hasn't yet masked each target's secrets in all other targets.
+    """
     if context is None or not report.is_fully_masked:
         return report
     changes_by_result = {

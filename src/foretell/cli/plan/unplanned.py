@@ -38,17 +38,19 @@ class RevisionFiles:
             for text in strings
             for pattern in _template_to_globs(text, by_slug.get(slug))
         }
-        self.unplanned = [
+        self.unreferenced = [
             (target, path)
             for target in self.layout.list_targets()
-            for path in _list_unplanned(target, patterns)
+            for path in _list_unreferenced_paths(target, patterns)
         ]
 
-    def find_unplanned(self, slug: str) -> set[Path]:
-        """Return the unplanned paths that seem to belong to a deployment."""
+    def find_unreferenced_paths(self, slug: str) -> set[Path]:
+        """Return the paths that seem to belong to a deployment, but aren't in the inventory."""
         config_strings = self.config_strings.get(slug, set())
         return {
-            path for target, path in self.unplanned if _get_path_template(target) in config_strings
+            path
+            for target, path in self.unreferenced
+            if _get_path_template(target) in config_strings
         }
 
 
@@ -60,17 +62,19 @@ def warn_about_unplanned_files(
     The first report also lists new folders that belong to no deployment.
     """
     before, after = base.layout.contents, head.layout.contents
-    changed = _with_parents(file for file in before | after if before.get(file) != after.get(file))
-    deleted = changed - _with_parents(after)
+    changed = _with_parent_folders(
+        file for file in before | after if before.get(file) != after.get(file)
+    )
+    deleted = changed - _with_parent_folders(after)
     paths_by_slug = {}
     for report in reports:
-        changed_at_head = head.find_unplanned(report.deployment_slug) & changed
-        deleted_from_base = base.find_unplanned(report.deployment_slug) & deleted
+        changed_at_head = head.find_unreferenced_paths(report.deployment_slug) & changed
+        deleted_from_base = base.find_unreferenced_paths(report.deployment_slug) & deleted
         paths_by_slug[report.deployment_slug] = changed_at_head | deleted_from_base
     # A deployment that wasn't planned might read a new folder.
     has_all_deployments = all(slug in paths_by_slug for slug in head.config_strings)
     if reports and has_all_deployments:
-        new_folders = _find_unplanned_folders(reports, head) - _with_parents(before)
+        new_folders = _find_unreferenced_folders(reports, head) - _with_parent_folders(before)
         already_listed = {path for paths in paths_by_slug.values() for path in paths}
         paths_by_slug[reports[0].deployment_slug].update(new_folders - already_listed)
     warnings = {slug: _format_warning(paths) for slug, paths in paths_by_slug.items()}
@@ -80,21 +84,21 @@ def warn_about_unplanned_files(
     ]
 
 
-def _find_unplanned_folders(reports: Sequence[PlanReport], head: RevisionFiles) -> set[Path]:
+def _find_unreferenced_folders(reports: Sequence[PlanReport], head: RevisionFiles) -> set[Path]:
     """Return the charts, overlays and Terraform configurations that no deployment seems to read."""
     changes = (change for report in reports for row in report.targets for change in row.resources)
-    rendered = _with_parents(map(Path, {change.file for change in changes}))
-    # Flux and Argo CD can deploy an overlay whose changes name only the files of its base.
+    rendered = _with_parent_folders(map(Path, {change.file for change in changes}))
+    # An overlay that Flux or Argo CD deploys can look unused: its changes may name only base files.
     has_gitops = any(map(_GITOPS_GROUP.search, head.layout.contents.values()))
     skipped_agents = ("manifests", "kustomize") if has_gitops else ("manifests",)
     return {
         path
-        for target, path in head.unplanned
+        for target, path in head.unreferenced
         if path == target.path and path not in rendered and target.agent not in skipped_agents
     }
 
 
-def _with_parents(files: Iterable[Path]) -> set[Path]:
+def _with_parent_folders(files: Iterable[Path]) -> set[Path]:
     return {path for file in files for path in (file, *file.parents)}
 
 
@@ -120,7 +124,7 @@ def _template_to_globs(text: str, report: PlanReport | None) -> set[str]:
     return {glob for glob in globs if glob.strip("*/-_.:") or glob == "."}
 
 
-def _list_unplanned(target: DetectedTarget, patterns: Collection[str]) -> Iterator[Path]:
+def _list_unreferenced_paths(target: DetectedTarget, patterns: Collection[str]) -> Iterator[Path]:
     """Yield the target's folder, values files and variable files if no pattern matches them."""
     files = () if target.agent == "manifests" else (*target.files, *target.unused_files)
     for path in (target.path, *files):
@@ -140,8 +144,8 @@ def _get_path_template(target: DetectedTarget) -> str:
     return str(config.get("chart") or config["path"])
 
 
-def _format_warning(unplanned: Collection[Path]) -> str:
-    paths = sorted(map(str, unplanned))
+def _format_warning(unreferenced_paths: Collection[Path]) -> str:
+    paths = sorted(map(str, unreferenced_paths))
     if not paths:
         return ""
     names = join_names(paths, _MAX_LISTED_PATHS)

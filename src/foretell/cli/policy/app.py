@@ -10,6 +10,8 @@ import typer
 from foretell.cli.client import DeploymentRef, open_client
 from foretell.cli.options import (
     DEFAULT_SERVER,
+    EXIT_DENIED,
+    EXIT_ERROR,
     CommandExit,
     DeploymentOption,
     Server,
@@ -152,7 +154,7 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
     tests, failures = asyncio.run(_run_tests(files))
     typer.echo(f"{tests - failures} of {tests} passed")
     if failures:
-        raise CommandExit(1)
+        raise CommandExit(EXIT_ERROR)
 
 
 async def _record_examples(folder: Path, rule: str, server: Server, plan: PlanRef) -> list[Path]:
@@ -205,7 +207,7 @@ def evaluate(  # noqa: PLR0913 - a command's options are its parameters
 
 
 async def _evaluate(server: Server, plan: PlanRef, policies: Sequence[Policy]) -> int:
-    """Print every verdict. Return 1 if a rule failed, 3 if one blocks the change, otherwise 0."""
+    """Print every verdict, and return the most severe exit code."""
     codes = {0}
     async with _open_opa() as opa:
         async for policy_input in fetch_policy_inputs(server, plan):
@@ -213,7 +215,7 @@ async def _evaluate(server: Server, plan: PlanRef, policies: Sequence[Policy]) -
                 codes.add(_choose_exit_code(verdict))
                 for line in _describe_verdict(verdict):
                     typer.echo(escape_invisible(f"{policy_input.target_name}: {line}"))
-    return next(code for code in (1, 3, 0) if code in codes)
+    return next(code for code in (EXIT_ERROR, EXIT_DENIED, 0) if code in codes)
 
 
 async def _evaluate_policies(
@@ -229,8 +231,8 @@ async def _evaluate_policies(
 
 def _choose_exit_code(verdict: Verdict) -> int:
     if verdict.status is VerdictStatus.ERRORED:
-        return 1
-    return 3 if verdict.blocks else 0
+        return EXIT_ERROR
+    return EXIT_DENIED if verdict.blocks else 0
 
 
 def _describe_verdict(verdict: Verdict) -> Iterator[str]:
@@ -291,7 +293,7 @@ async def _send_override(
 
 
 def _read_standalone_policies(paths: Sequence[Path]) -> list[Policy]:
-    """Return a policy for each folder of rules without an inventory. It applies to all targets."""
+    """Return one policy for all targets per folder of Rego files that has no inventory."""
     files = [file for path in paths for file in _find_standalone_rules(path)]
     rules_by_folder: dict[Path, list[PolicyRule]] = {file.parent: [] for file in sorted(files)}
     for file in files:

@@ -87,7 +87,7 @@ def _find_completed_invocations(
 async def _read_input(
     read: ReadInput, row: TargetRollup, invocation: InvocationState
 ) -> PolicyInput:
-    """Fetch one invocation's policy input with `read`. If there is none, set the `error` field."""
+    """Fetch one invocation's policy input with `read`. If it's unavailable, set `error`."""
     agent, target = invocation.agent, row.target
     parts = [target.environment_name, target.resource_identifier]
     target_name = format_target_name(row)
@@ -107,7 +107,7 @@ async def _read_input(
 async def record_examples(
     opa: Opa, folder: Path, rules: Mapping[str, str], inputs: AsyncIterator[PolicyInput]
 ) -> list[Path]:
-    """Write an example for each rule and each input, and return the new files.
+    """Write a test case ("example") for each rule and each input, and return the new files.
 
     `rules` maps paths in `folder` to Rego source. A rule's current messages become the expected
     ones. Raises InvalidRequest if a file already exists or a rule fails.
@@ -126,6 +126,7 @@ async def record_examples(
 
 
 async def _make_example(opa: Opa, name: str, rego: str, policy_input: PolicyInput) -> str:
+    """Return a test case in YAML: the input, and the rule's messages as the expected result."""
     (verdict,) = await opa.evaluate([Rule("", name, rego)], policy_input.document)
     if verdict.status is VerdictStatus.ERRORED:
         raise InvalidRequest(f"{policy_input.target_name}: {name} failed: {verdict.message}")
@@ -139,7 +140,7 @@ async def _make_example(opa: Opa, name: str, rego: str, policy_input: PolicyInpu
 
 
 async def write_policy_inputs(plans: Iterable[FinishedPlan], folder: Path) -> None:
-    """Write a file for each agent on each target, in the format of a rule's examples."""
+    """Write each invocation's policy input to a YAML file for `foretell policy test`."""
     written: set[Path] = set()
     for plan in plans:
 

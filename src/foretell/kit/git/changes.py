@@ -30,7 +30,7 @@ class CommitFiles:
 async def list_changed_files(repository: Path, base: str, head: str) -> tuple[str, ...]:
     """Return the paths that changed in `head` since it branched off `base`.
 
-    A renamed file has both its paths. Raises InvalidRequest if a revision doesn't exist, or if the
+    Renames list both of their paths. Raises InvalidRequest if a revision doesn't exist, or if the
     two have no common commit.
     """
     options = ("--name-only", "--no-renames", "--no-ext-diff", "--no-relative", "-z")
@@ -48,7 +48,9 @@ async def read_commit_files(
     output = await _run_git(repository, "ls-tree", *options, revision)
     entries = [_Entry.parse(line) for line in output.split(b"\0") if line]
     to_read = [
-        entry for entry in entries if entry.is_link or (entry.is_text and should_read(entry.path))
+        entry
+        for entry in entries
+        if entry.is_link or (entry.is_small_regular_file and should_read(entry.path))
     ]
     contents = await _read_blobs(repository, to_read)
     contents_by_path = dict(zip((entry.path for entry in to_read), contents, strict=True))
@@ -123,7 +125,7 @@ class _Entry:
         return self.mode == _LINK
 
     @property
-    def is_text(self) -> bool:
+    def is_small_regular_file(self) -> bool:
         return self.mode not in (_LINK, _SUBMODULE) and self.size_bytes <= MAX_TEXT_BYTES
 
 

@@ -75,9 +75,9 @@ class Checkouts:
         self._network = network
         self._cache_limit = limit
         self._revision_pattern = _REVISION if roots is None else _REF_NAME
-        self._roots = roots
-        self._mirrors = cache_root / "mirrors"
-        self._trees = cache_root / "trees"
+        self._allowed_roots = roots
+        self._mirrors_dir = cache_root / "mirrors"
+        self._checkouts_dir = cache_root / "trees"
         self._env = env
         self._extractions: dict[tuple[UrlOrPath, str], asyncio.Task[Path]] = {}
         self._next_prune_at = 0.0
@@ -91,7 +91,7 @@ class Checkouts:
         if not self._revision_pattern.fullmatch(revision):
             raise AgentRejected(f"{revision!r} is not a revision: name a branch, a tag or a commit")
         if isinstance(repository, Path):
-            await self._find_objects_dir(repository)  # raises if it may not be read
+            await self._find_objects_dir(repository)  # raises if reading it isn't allowed
             sha = await self._resolve_commit(("-C", str(repository)), revision)
         else:
             sha = await self._resolve_remote(repository, revision)
@@ -109,15 +109,15 @@ class Checkouts:
         """
         if not FULL_SHA.fullmatch(sha):
             raise AgentRejected(f"{sha!r} is not a full commit id: resolve it first")
-        folder = self._trees / _make_folder_name(repository) / sha
+        folder = self._checkouts_dir / _make_folder_name(repository) / sha
         try:
-            os.utime(folder)
+            os.utime(folder)  # marks it as recently used
         except FileNotFoundError:
             await self._extract_once(repository, sha, folder)
         return folder
 
     async def is_on_a_branch(self, repository: UrlOrPath, sha: str) -> bool:
-        """Return whether a branch or tag contains the commit. Forks' commits aren't on any."""
+        """Return whether a branch or tag contains the commit. False for commits from forks."""
         if isinstance(repository, Path):
             return await self._is_on_branch_or_tag(("-C", str(repository)), sha)
         async with self._lock_mirror(repository) as mirror:
@@ -139,7 +139,7 @@ class Checkouts:
         output = await self._run_git("-C", str(source), "ls-files", *options)
         names = [os.fsdecode(name) for name in output.stdout.split(b"\0") if name]
         await self._prune_if_due()
-        folder = self._trees / _WORKTREE_COPIES
+        folder = self._checkouts_dir / _WORKTREE_COPIES
         with make_staging_dir(folder) as staging_dir:
             content = staging_dir / "tree"
             content.mkdir()
@@ -153,7 +153,9 @@ class Checkouts:
 
         Return how many were deleted.
         """
-        return await asyncio.to_thread(_prune, self._trees, self._mirrors, older_than, max_folders)
+        return await asyncio.to_thread(
+            _prune, self._checkouts_dir, self._mirrors_dir, older_than, max_folders
+        )
 
     async def _prune_if_due(self) -> None:
         if time.monotonic() >= self._next_prune_at:
@@ -169,7 +171,7 @@ class Checkouts:
         name = f"{revision}^{{commit}}"
         completed = await self._run_git(*repo_args, "rev-parse", "--verify", name)
         if b"not a git repository" in completed.stderr:
-            path = "the copy in the cache" if repo_args[0] != "-C" else repo_args[-1]
+            path = "the cached clone" if repo_args[0] != "-C" else repo_args[-1]
             raise AgentRejected(f"{path} is not a git repository")
         return completed.stdout.decode().strip() if completed.returncode == 0 else None
 
@@ -228,20 +230,23 @@ class Checkouts:
 
     @asynccontextmanager
     async def _lock_mirror(self, repository: Url) -> AsyncIterator[Path]:
-        """Lock the mirror against all workers of this machine: git itself would fail, not wait."""
-        self._mirrors.mkdir(parents=True, exist_ok=True)
-        mirror = self._mirrors / f"{_make_folder_name(repository)}.git"
+        """Lock and yield the repository's bare clone in the cache, creating it if needed.
+
+        The lock makes other workers wait. Concurrent git commands would fail instead.
+        """
+        self._mirrors_dir.mkdir(parents=True, exist_ok=True)
+        mirror = self._mirrors_dir / f"{_make_folder_name(repository)}.git"
         with open(mirror.with_suffix(".lock"), "w") as lock:
             await _acquire_lock(lock)
-            if _must_rebuild(mirror):
+            if _must_recreate_mirror(mirror):
                 await asyncio.to_thread(tree.remove, mirror)
             if not (mirror / "HEAD").exists():
                 await self._run_git("init", "--quiet", "--bare", "--template=", str(mirror))
-            os.utime(mirror)
+            os.utime(mirror)  # marks it as recently used
             yield mirror
 
     async def _extract_once(self, repository: UrlOrPath, sha: str, folder: Path) -> None:
-        """Share one extraction between all callers. Canceling a caller doesn't cancel it."""
+        """Check out a commit once for all concurrent callers, even if some are canceled."""
         key = (repository, sha)
         task = self._extractions.get(key)
         if task is None:
@@ -267,29 +272,29 @@ class Checkouts:
             return await self._write_tree(mirror / "objects", repository, sha, folder)
 
     async def _find_objects_dir(self, repository: Path) -> Path:
-        """Return the folder with the objects of a local repository.
+        """Return the git object folder of a local repository.
 
-        On a server, raise AgentRejected if it leads out of `roots`. Somebody may have committed a
-        repository that uses the objects of another one.
+        On a server, raises AgentRejected if the folder uses alternates or leads outside the allowed
+        folders. A crafted repository could otherwise read another repository's objects.
         """
         completed = await self._run_git("-C", str(repository), "rev-parse", "--git-path", "objects")
         if completed.returncode != 0:
             raise AgentRejected(f"{repository} is not a git repository")
         objects_dir = Path(repository, os.fsdecode(completed.stdout.rstrip(b"\n")))
-        if self._roots is not None:
+        if self._allowed_roots is not None:
             if (objects_dir / "info" / "alternates").exists():
                 raise AgentRejected(
                     f"{repository} uses the objects of another repository: make a complete clone"
                 )
-            await asyncio.to_thread(_check_within_roots, objects_dir, self._roots)
+            await asyncio.to_thread(_check_within_roots, objects_dir, self._allowed_roots)
         return objects_dir
 
     async def _write_tree(
         self, objects_dir: Path, repository: UrlOrPath, sha: str, folder: Path
     ) -> Path:
-        """Check out `sha` from an empty repository that only borrows the objects.
+        """Check out `sha` into `folder`, using a temporary repository that shares `objects_dir`.
 
-        The configuration and attributes of the real one may name programs, which git would run.
+        The original repository's config and attributes could make git run arbitrary programs.
         """
         await self._prune_if_due()
         await self._cache_limit.evict_if_full()
@@ -326,7 +331,7 @@ class Checkouts:
             )
 
 
-def _must_rebuild(mirror: Path) -> bool:
+def _must_recreate_mirror(mirror: Path) -> bool:
     """Return whether a mirror has grown too large, or has leftovers of a killed fetch."""
     packs = list(mirror.glob("objects/pack/*"))
     return (
@@ -338,7 +343,7 @@ def _must_rebuild(mirror: Path) -> bool:
 
 
 def _make_shared_repository(git_dir: Path, objects_dir: Path, sha: str) -> None:
-    """Make an empty bare repository that uses the objects in another one's folder.
+    """Make an empty bare repository that reads its git objects from `objects_dir`.
 
     Writing the files of gitrepository-layout(5) directly is faster than running `git init`.
     """
@@ -350,14 +355,14 @@ def _make_shared_repository(git_dir: Path, objects_dir: Path, sha: str) -> None:
     (git_dir / "objects" / "info" / "alternates").write_bytes(
         os.fsencode(objects_dir.resolve()) + b"\n"
     )
-    if len(sha) == 64:
+    if len(sha) == 64:  # a SHA-256 commit id
         (git_dir / "config").write_text(
             "[core]\nrepositoryformatversion = 1\n[extensions]\nobjectFormat = sha256\n"
         )
 
 
 def _check_within_roots(folder: Path, roots: Sequence[Path]) -> None:
-    """Raise AgentRejected if the folder, or a link in it, isn't in one of the roots."""
+    """Raise AgentRejected if the folder, or a link in it, is outside all allowed `roots`."""
     for root in roots:
         if is_inside_any(folder, [root]):
             safe_join_tree(root, os.path.relpath(folder.resolve(), root.resolve()))
@@ -368,7 +373,7 @@ def _check_within_roots(folder: Path, roots: Sequence[Path]) -> None:
 def _make_folder_name(repository: UrlOrPath) -> str:
     """Return a folder name for a repository.
 
-    Credentials are part of it, so that a caller only gets what its own credentials can fetch.
+    The name depends on the credentials, so a caller never gets files fetched with someone else's.
     """
     if isinstance(repository, Path):
         parts = [str(repository.resolve())]
@@ -378,7 +383,7 @@ def _make_folder_name(repository: UrlOrPath) -> str:
 
 
 async def _acquire_lock(file: IO[str]) -> None:
-    """Poll for the file lock. Blocking could use up the threads that its holder needs."""
+    """Poll for the file lock. Waiting in threads could leave none for the task that holds it."""
     while True:
         try:
             return fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -386,9 +391,9 @@ async def _acquire_lock(file: IO[str]) -> None:
             await asyncio.sleep(0.05)
 
 
-def _prune(trees: Path, mirrors: Path, older_than: timedelta, max_folders: int) -> int:
+def _prune(checkouts_dir: Path, mirrors_dir: Path, older_than: timedelta, max_folders: int) -> int:
     """Delete old checkouts and mirrors, and return how many."""
-    folders = [*trees.glob("*/*"), *mirrors.glob("*.git")]
+    folders = [*checkouts_dir.glob("*/*"), *mirrors_dir.glob("*.git")]
     now = time.time()
     newest_first = sorted((timedelta(seconds=now - path.stat().st_mtime), path) for path in folders)
     deleted = 0

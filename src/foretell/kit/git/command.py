@@ -72,8 +72,8 @@ class Remote:
     def make_config(self) -> dict[str, str]:
         """Return the configuration that makes git use this repository as `REMOTE`.
 
-        The credentials of an http(s) URL are in a header. Then git follows no redirects, because it
-        would send the header to the new server too.
+        Credentials in an http(s) URL are sent as a header. In that case redirects are disabled,
+        because git would send the header to the new server too.
         """
         config = {f"remote.{REMOTE}.url": str(self.url)}
         if self.url.scheme in HTTP_SCHEMES and (self.url.user or self.url.password):
@@ -94,8 +94,8 @@ class Remote:
             return await network.run(argv, limits=limits, env=env, stdin=stdin)
         if url.scheme != "ssh":
             raise InvalidRequest(f"{url}: use https or ssh, because {url.scheme} isn't encrypted")
-        if not network.is_listed(url.host):  # a listed name can also be an alias in ~/.ssh/config
-            # ssh has no proxy for this, but it can connect to the address that was checked.
+        if not network.is_listed(url.host):  # an allowlisted host may be an alias in ~/.ssh/config
+            # ssh doesn't use our SOCKS proxy, so pin it to the IP address that was checked.
             address = await network.resolve(url.host)
             name = url.host if url.port in (None, 22) else f"[{url.host}]:{url.port}"
             options = f" -oHostName={address} -oHostKeyAlias={shlex.quote(name)}"
@@ -119,7 +119,7 @@ async def run_git(
     limits = replace(LIMITS, timeout=timeout or LIMITS.timeout, network=remote is not None)
     if "fetch" in arguments:
         limits = replace(limits, file_bytes=MAX_FETCH_BYTES)
-    # A partial clone fetches missing objects with a program that its own configuration names.
+    # Local commands must not fetch: a partial clone could run a program named in its git config.
     transports = {} if remote else {"GIT_ALLOW_PROTOCOL": "none"}
     try:
         return await (remote.run if remote else run)(

@@ -104,8 +104,8 @@ class Client:
     async def watch(self, kind: str, version: str, on_change: Callable[[Object], None]) -> str:
         """Call `on_change` with the metadata of each changed object, for up to 5 minutes.
 
-        With the version "", all existing objects count as changed. Returns the version to resume
-        from, which is "" after it has expired.
+        `version` is a resourceVersion. With "", all existing objects count as changed. Returns the
+        resourceVersion to resume from, or "" if it has expired.
         """
         query = f"watch=true&allowWatchBookmarks=true&timeoutSeconds={_WATCH_SECONDS}"
         async with self._http.stream_lines(
@@ -171,7 +171,7 @@ def _make_type_meta(kind: str) -> Object:
 
 
 def _make_path(kind: str, namespace: str, name: str = "") -> str:
-    # Names come from users' objects. `../` in one would reach another namespace.
+    # Users control these names. A name with `../` would reach another namespace.
     for part in (namespace, name):
         if part.startswith(".") or set(part) & set("/%?#"):
             raise InvalidRequest(f"{part!r} is not a valid name in Kubernetes")

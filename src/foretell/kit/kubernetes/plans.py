@@ -11,7 +11,7 @@ _KIND: Final = "TerraformPlan"
 
 
 async def list_plans(client: Client, namespace: str, *, finished: bool = False) -> list[StoredPlan]:
-    """Return the live plans, Pending and destructive first. With `finished`, return all plans."""
+    """Return TerraformPlans, Pending and destructive first. `finished` includes finished plans."""
     selector = "" if finished else f"{PHASE_LABEL} notin ({','.join(sorted(TERMINAL))})"
     try:
         documents = await client.select(_KIND, namespace, labels=selector)

@@ -42,8 +42,8 @@ class TerraformCli:
     def reads_variables_on_apply(self) -> bool:
         """Return whether the apply of a plan file needs the plan's `-var-file` options again.
 
-        Ephemeral variables aren't in the file, and OpenTofu compares the others with their current
-        values. Old versions refuse the option.
+        The plan file omits ephemeral variables, and OpenTofu checks that the other variables still
+        have their planned values. Older versions reject `-var-file` with a plan file.
         """
         return tuple(map(int, self.version.split(".")[:2])) >= (1, 11)
 
@@ -63,7 +63,7 @@ async def find_terraform(executable: str) -> TerraformCli:
 
 
 async def _check_executable(path: Path) -> TerraformCli:
-    limits = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True)
+    limits = Limits(timedelta(seconds=30), memory_bytes=1024**3, output_bytes=65_536, network=True)
     try:
         completed = await run([str(path), "version", "-json"], limits=limits, env=AUTOMATION_ENV)
     except ProcessError as error:

@@ -83,7 +83,7 @@ def read_diagnostics(
     mask: Callable[[str], str] = str,
     names: SecretNames = DEFAULT_NAMES,
 ) -> str:
-    """Return the errors in `output`, without boxes, warnings, paths and secrets."""
+    """Return the errors in `output`, without box drawing, warnings, local paths and secrets."""
     text = _PREAMBLE.sub("", _RULER.sub("", _BOX.sub("", output)))
     for path, name in sorted(aliases.items(), key=lambda alias: -len(str(alias[0]))):
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
@@ -95,7 +95,7 @@ def read_diagnostics(
 
 
 def _mask_secret(names: SecretNames, match: re.Match[str]) -> str:
-    """Mask `password = "…"` in a quoted line, or `var.password is "…"` below it.
+    """Mask `password = "…"` or `var.password is "…"` in a Terraform error message.
 
     An unquoted value is only masked if it has a digit, so "the token is expired" stays readable.
     """

@@ -37,8 +37,8 @@ def format_backend_config(config: Mapping[str, Any]) -> str:
 def format_literal(value: Any, path: str) -> str:
     """Return the HCL expression of a JSON value or Decimal, on one line.
 
-    Strings come back in Unicode form NFC, because Terraform normalizes them. Raises AgentRejected
-    for other values; the message starts with `path`.
+    Terraform normalizes strings to Unicode NFC when it reads them. Raises AgentRejected
+    for unsupported values; the message starts with `path`.
     """
     return _format_literal(value, path, 0)
 
@@ -72,9 +72,9 @@ def _format_literal(value: Any, path: str, depth: int) -> str:
 
 
 def _quote(text: str, path: str) -> str:
-    r"""Return a quoted string without templates.
+    r"""Return a quoted HCL string, with `${` and `%{` escaped.
 
-    HCL rejects the surrogate pairs of ASCII JSON, and doesn't know `\b` and `\f`.
+    Unlike JSON, HCL doesn't accept escaped surrogate pairs, `\b` or `\f`.
     """
     if any("\ud800" <= character <= "\udfff" for character in text):
         raise AgentRejected(f"{path} contains a lone surrogate, which is invalid Unicode")

@@ -1,4 +1,4 @@
-"""Find the commit to plan, and check that it is allowed. A plan runs code of the repository."""
+"""Find the commit to plan, and check that it is allowed. A plan runs code from the repository."""
 
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -10,7 +10,7 @@ from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import CommitRef, PlanId
 from foretell.formats.urls import Url, UrlOrPath, parse_url_or_path
 from foretell.kit.git.checkouts import FULL_SHA, Checkouts
-from foretell.kit.sources import AllowList, is_source
+from foretell.kit.sources import AllowList, is_planned_repository
 from foretell.kit.terraform.settings import TerraformRepositorySettings
 from foretell.ports import AgentTools, Cache
 
@@ -40,7 +40,7 @@ class Commit:
 
     @property
     def name(self) -> str:
-        """The short commit, for messages."""
+        """The abbreviated commit id, for messages."""
         return self.sha[:12] or "uncommitted"
 
 
@@ -115,7 +115,7 @@ class Repositories:
         if self.allowed.allows(repository):
             return
         raise AgentRejected(
-            f"{repository} is not allowed: a plan runs code of the repository, so a server "
+            f"{repository} is not allowed: a plan runs code from the repository, so a server "
             "plans only the repositories in FORETELL_TERRAFORM_REPOSITORIES"
         )
 
@@ -137,13 +137,17 @@ def _add_token(repository: UrlOrPath, token: str) -> UrlOrPath:
 
 
 def _match_source(url: str, source: Source | None) -> Source | None:
-    """Return `source` if `url` refers to it."""
-    return source if url == LOCAL_REPOSITORY or is_source(parse_url_or_path(url), source) else None
+    """Return `source`, the repository being planned locally, if `url` refers to it."""
+    return (
+        source
+        if url == LOCAL_REPOSITORY or is_planned_repository(parse_url_or_path(url), source)
+        else None
+    )
 
 
 def _choose_revision(repository: UrlOrPath, version: Version, head: CommitRef | None) -> str:
     """Return the commit to plan. There is no fallback to a branch, which may be the wrong one."""
-    revision = _find_head(repository, head) or version.metadata.get(SHA_KEY)
+    revision = _find_pull_request_sha(repository, head) or version.metadata.get(SHA_KEY)
     if isinstance(revision, str) and revision:
         return revision
     if FULL_SHA.fullmatch(version.tag):
@@ -155,7 +159,7 @@ def _choose_revision(repository: UrlOrPath, version: Version, head: CommitRef | 
     )
 
 
-def _find_head(repository: UrlOrPath, head: CommitRef | None) -> str:
+def _find_pull_request_sha(repository: UrlOrPath, head: CommitRef | None) -> str:
     """Return the head commit if the pull request belongs to this repository."""
     if head is None:
         return ""
