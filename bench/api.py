@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import pickle
 import statistics
 import subprocess
 import sys
@@ -9,10 +10,10 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
+
+import httpx
 
 from bench import Line
 from foretell.api.app import create_app
@@ -30,6 +31,7 @@ from foretell.domain.plan import (
     EnvironmentId,
     InvocationId,
     JsonObject,
+    PlanId,
     PlanRequest,
     ResourceId,
     WorkspaceId,
@@ -52,7 +54,8 @@ from foretell.store.postgres import PostgresStore, open_store
 from foretell.web.app import add_pages
 
 TARGETS = 1000
-REQUESTS = 2000
+ROUNDS = 9
+REQUESTS_PER_CONNECTION = 50
 CONNECTIONS = 8
 GOAL = 1.5
 """Besides sending the bytes, each request reads the token and the plan's row from the database,
@@ -89,50 +92,23 @@ class InstantAgents:
         return {}
 
 
-@dataclass(frozen=True, slots=True)
-class Load:
-    """The throughput and latency of a server."""
-
-    per_second: float
-    p50_ms: float
-    p99_ms: float
-    body_bytes: int
-
-    def __str__(self) -> str:
-        return (
-            f"{self.per_second:,.0f} requests/s, p50 {self.p50_ms:.1f} ms, p99 {self.p99_ms:.1f} ms"
-        )
-
-
 def run() -> Iterator[Line]:
     """Compare the API's time per request with that of a server that only sends the bytes."""
-    with (
-        tempfile.TemporaryDirectory(prefix="foretell-bench-") as data,
-        tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder,
-    ):
-        yield asyncio.run(_measure(Path(data), Path(folder) / "document.json"))
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as data:
+        yield asyncio.run(_measure(Path(data)))
 
 
-async def _measure(data: Path, file: Path) -> Line:
-    async with EmbeddedPostgres(data, ephemeral=True) as dsn:
-        path, token, document = await create_finished_plan(dsn)
-        file.write_bytes(document)
-        headers = f"Authorization: Bearer {token}\r\n"
-        with start_server("memory", str(file)) as port:
-            baseline = await measure_load(port, path, headers)
-        with start_server("api", dsn) as port:
-            ours = await measure_load(port, path, headers)
-    note = f"{TARGETS} targets, {ours.body_bytes:,} bytes, {CONNECTIONS} connections: {ours}"
-    return Line(
-        "api-get-plan",
-        baseline.per_second / ours.per_second,
-        GOAL,
-        f"{note}\nfrom memory: {baseline}",
-    )
+async def _measure(data: Path) -> Line:
+    async with EmbeddedPostgres(data, ephemeral=True) as dsn, httpx.AsyncClient() as client:
+        plan_id, token = await create_finished_plan(dsn)
+        with start_server("api", dsn) as origin:
+            url = f"{origin}/v1/workspaces/bench/deployments/web/plan/{plan_id}"
+            response = await client.get(url, headers={"Authorization": f"Bearer {token}"})
+            return await compare_with_memory("api-get-plan", GOAL, response)
 
 
-async def create_finished_plan(dsn: str) -> tuple[str, str, bytes]:
-    """Return the path of a completed plan, a token for it, and its bytes."""
+async def create_finished_plan(dsn: str) -> tuple[PlanId, str]:
+    """Return the id of a completed plan, and a token that can read it."""
     await migrate_async(dsn)
     store = await open_store(dsn, bytes(32))
     try:
@@ -142,14 +118,11 @@ async def create_finished_plan(dsn: str) -> tuple[str, str, bytes]:
             await tx.put_workspace(workspace)
             await tx.put_items(workspace.id, [deployment, *_make_items()])
         plan_id = await _complete_plan(store, workspace, deployment)
-        async with store.begin() as tx:
-            document = await tx.get_document(plan_id)
-        assert document is not None
         grant = Grant("bench", Role.VIEWER, workspace.id)
         token, _ = await create_token(store, _CLOCK, _IDS, grant)
     finally:
         await store.close()
-    return f"/v1/workspaces/bench/deployments/web/plan/{plan_id}", token, document
+    return plan_id, token
 
 
 def _make_items() -> list[Any]:
@@ -180,54 +153,70 @@ async def _complete_plan(store: PostgresStore, workspace: Workspace, deployment:
 
 
 @contextmanager
-def start_server(kind: str, argument: str) -> Iterator[int]:
-    """Start a server in a child process, and yield its port. Its log is discarded."""
+def start_server(kind: str, argument: str) -> Iterator[str]:
+    """Start a server in a child process, and yield its URL. Its log is discarded."""
     command = [sys.executable, "-m", "bench.api", kind, argument]
     with subprocess.Popen(
         command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
     ) as child:
         try:
             assert child.stdout is not None
-            yield int(child.stdout.readline())
+            yield child.stdout.readline().strip()
         finally:
             child.terminate()
 
 
-async def measure_load(port: int, path: str, headers: str) -> Load:
-    """Request a path on several connections. Each line of `headers` ends with CRLF."""
-    request = f"GET {path} HTTP/1.1\r\nHost: bench\r\n{headers}\r\n".encode()
-    await _send_requests(port, request, REQUESTS // 10 // CONNECTIONS, [])
-    times: list[float] = []
-    started = time.perf_counter()
-    sizes = await asyncio.gather(
-        *(_send_requests(port, request, REQUESTS // CONNECTIONS, times) for _ in range(CONNECTIONS))
+@contextmanager
+def start_memory_server(response: httpx.Response) -> Iterator[str]:
+    """Start a server that always sends this response's headers and body, and yield its URL."""
+    headers = [header for header in response.headers.raw if header[0] != b"date"]  # uvicorn adds it
+    with tempfile.NamedTemporaryFile(prefix="foretell-bench-", buffering=0) as file:
+        pickle.dump((headers, response.content), file)
+        with start_server("memory", file.name) as origin:
+            yield origin
+
+
+async def compare_with_memory(name: str, goal: float, response: httpx.Response) -> Line:
+    """Repeat a response's request, alternating between Foretell and a server that replays it."""
+    request = response.raise_for_status().request
+    with start_memory_server(response) as origin:
+        ports = request.url.port, httpx.URL(origin).port
+        rounds = [[await _time_requests(port, request) for port in ports] for _ in range(ROUNDS)]
+    ours, baseline = map(statistics.median, zip(*rounds, strict=True))
+    note = (
+        f"{TARGETS} targets, {len(response.content):,} bytes, {CONNECTIONS} connections, cached: "
+        f"{ours * 1000:.2f} ms per request\nfrom memory: {baseline * 1000:.2f} ms\n"
+        f"the first request of a new process: {response.elapsed.total_seconds() * 1000:.0f} ms"
     )
-    elapsed = time.perf_counter() - started
-    percentiles = statistics.quantiles(times, n=100)
-    return Load(len(times) / elapsed, percentiles[49] * 1000, percentiles[98] * 1000, sizes[0])
+    return Line(name, ours / baseline, goal, note)
 
 
-async def _send_requests(port: int, request: bytes, number: int, times: list[float]) -> int:
-    """Send requests on one connection, append their durations to `times`, and return the size."""
+async def _time_requests(port: int | None, request: httpx.Request) -> float:
+    """Repeat a request on several connections, and return the seconds per request."""
+    headers = b"".join(b"%s: %s\r\n" % header for header in request.headers.raw)
+    message = b"GET %s HTTP/1.1\r\n%s\r\n" % (request.url.raw_path, headers)
+    started = time.perf_counter()
+    await asyncio.gather(*(_send_requests(port, message) for _ in range(CONNECTIONS)))
+    return (time.perf_counter() - started) / (CONNECTIONS * REQUESTS_PER_CONNECTION)
+
+
+async def _send_requests(port: int | None, message: bytes) -> None:
+    # httpx would take longer than the server.
     reader, writer = await asyncio.open_connection("127.0.0.1", port, limit=2**24)
-    size = 0
-    for _ in range(number):
-        started = time.perf_counter()
-        writer.write(request)
+    for _ in range(REQUESTS_PER_CONNECTION):
+        writer.write(message)
         head = await reader.readuntil(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 200"), head
         size = int(head.lower().partition(b"content-length: ")[2].split(b"\r\n")[0])
         await reader.readexactly(size)
-        times.append(time.perf_counter() - started)
     writer.close()
     await writer.wait_closed()
-    return size
 
 
 @asynccontextmanager
 async def _open_app(kind: str, argument: str) -> AsyncIterator[Any]:
     if kind == "memory":
-        yield _serve_from_memory(Path(argument).read_bytes())
+        yield _serve_from_memory(*pickle.loads(Path(argument).read_bytes()))
         return
     store = await open_store(argument, bytes(32))
     try:
@@ -249,16 +238,12 @@ async def _open_app(kind: str, argument: str) -> AsyncIterator[Any]:
         await store.close()
 
 
-def _serve_from_memory(document: bytes) -> Any:
-    length = str(len(document)).encode()
-    media_type = b"text/html" if document.startswith(b"<") else b"application/json"
-    headers = [(b"content-type", media_type), (b"content-length", length)]
-
+def _serve_from_memory(headers: list[tuple[bytes, bytes]], body: bytes) -> Any:
     async def app(scope: Any, receive: Any, send: Any) -> None:
         if scope["type"] != "http":
             return
         await send({"type": "http.response.start", "status": 200, "headers": headers})
-        await send({"type": "http.response.body", "body": document})
+        await send({"type": "http.response.body", "body": body})
 
     return app
 
@@ -267,7 +252,7 @@ async def _serve(kind: str, argument: str) -> None:
     configure_logging(read_settings())
     async with _open_app(kind, argument) as app, serve_app(app, "127.0.0.1", 0) as url:
         gc.freeze()  # as `foretell serve` does
-        print(urlsplit(url).port, flush=True)
+        print(url, flush=True)
         await asyncio.Event().wait()
 
 

@@ -12,7 +12,7 @@ import httpx
 from playwright.async_api import async_playwright
 
 from bench import Line
-from bench.api import create_finished_plan, measure_load, start_server
+from bench.api import compare_with_memory, create_finished_plan, start_memory_server, start_server
 from foretell.domain.plan import make_page_path
 from foretell.store.embedded import EmbeddedPostgres
 
@@ -29,54 +29,37 @@ window.usable = new Promise((resolve) => addEventListener("load", () =>
 
 def run() -> Iterator[Line]:
     """Compare with the same bytes from memory, and with a bare table of the same rows."""
-    with (
-        tempfile.TemporaryDirectory(prefix="foretell-bench-") as data,
-        tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder,
-    ):
-        yield from asyncio.run(_measure(Path(data), Path(folder) / "page.html"))
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as data:
+        yield from asyncio.run(_measure(Path(data)))
 
 
-async def _measure(data: Path, file: Path) -> list[Line]:
+async def _measure(data: Path) -> list[Line]:
     async with (
         EmbeddedPostgres(data, ephemeral=True) as dsn,
         httpx.AsyncClient(timeout=60) as client,
     ):
-        api_path, token, _ = await create_finished_plan(dsn)
-        path = make_page_path("bench", "web", api_path.rpartition("/")[2])
-        with start_server("api", dsn) as port:
-            origin = f"http://127.0.0.1:{port}"
+        plan_id, token = await create_finished_plan(dsn)
+        path = make_page_path("bench", "web", plan_id)
+        with start_server("api", dsn) as origin:
             await client.post(f"{origin}/login", data={"token": token}, headers={"Origin": origin})
-            session = client.cookies[_COOKIE]
-            lines = [await _measure_server(await client.get(origin + path), session, file)]
+            page = await client.get(origin + path)
+            lines = [await compare_with_memory("page-server", SERVER_GOAL, page)]
             if chromium := shutil.which("chromium"):
                 page = await client.get(f"{origin}{path}?view=targets")
-                lines.append(await _measure_browser(chromium, page, session, file))
+                lines.append(await _measure_browser(chromium, page, client.cookies[_COOKIE]))
             else:
                 print("page-browser skipped: install chromium")
             return lines
 
 
-async def _measure_server(page: httpx.Response, session: str, file: Path) -> Line:
-    file.write_bytes(page.raise_for_status().content)
-    headers = f"Cookie: {_COOKIE}={session}\r\n"
-    ours = await measure_load(page.url.port or 0, page.url.path, headers)
-    with start_server("memory", str(file)) as port:
-        baseline = await measure_load(port, page.url.path, headers)
-    note = (
-        f"{ours.body_bytes:,} bytes, cached: {ours}\nfrom memory: {baseline}\n"
-        f"the first request of a new process: {page.elapsed.total_seconds() * 1000:.0f} ms"
-    )
-    return Line("page-server", baseline.per_second / ours.per_second, SERVER_GOAL, note)
-
-
-async def _measure_browser(chromium: str, page: httpx.Response, session: str, file: Path) -> Line:
+async def _measure_browser(chromium: str, page: httpx.Response, session: str) -> Line:
     rows = page.text[page.text.index("<thead") : page.text.index("</table>")]
     cells = re.sub(
         r"<(/?t[rdh])\b[^>]*>|<[^>]*>", lambda tag: f"<{tag[1]}>" if tag[1] else "", rows
     )
-    file.write_text(f'<!doctype html><meta charset="utf-8"><table>{cells}</table>')
-    with start_server("memory", str(file)) as port:
-        times: dict[str, list[float]] = {str(page.url): [], f"http://127.0.0.1:{port}": []}
+    table = httpx.Response(200, html=f"<!doctype html><table>{cells}</table>")
+    with start_memory_server(table) as origin:
+        times: dict[str, list[float]] = {str(page.url): [], origin: []}
         async with async_playwright() as playwright:
             browser = await playwright.chromium.launch(
                 executable_path=chromium, args=["--disable-gpu"]
