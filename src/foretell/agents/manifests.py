@@ -119,8 +119,8 @@ async def compare_manifests(
     Raises AgentRejected if a side isn't valid Kubernetes YAML.
     """
 
-    def compare_in_child() -> Awaitable[ManifestDiff]:
-        # Check this here, because a child process gets two separate copies.
+    def compare_in_child_process() -> Awaitable[ManifestDiff]:
+        # Test identity here: the child process gets separate copies of the two sides.
         is_same_render = current is proposed
         hmac_key = derive_key_with_id(tools.secret_key, "content")
         return tools.isolation.run(
@@ -128,7 +128,7 @@ async def compare_manifests(
         )
 
     if not diff_config.use_cache:
-        return await compare_in_child()
+        return await compare_in_child_process()
     cache_key = digest(
         "manifest-diff",
         [None if side is None else (side.digest(), side.namespace) for side in (current, proposed)],
@@ -142,7 +142,7 @@ async def compare_manifests(
             f"{diff_config.post_process.__module__}.{diff_config.post_process.__qualname__}",
         ),
     )
-    return await tools.cache.get_or_create(cache_key, compare_in_child)
+    return await tools.cache.get_or_create(cache_key, compare_in_child_process)
 
 
 def compare_renders(
@@ -155,9 +155,9 @@ def compare_renders(
 ) -> ManifestDiff:
     """Compare both sides. If they are the same render, redacted values count as equal too."""
 
-    async def compare_with_rules() -> ManifestDiff:
+    async def compare_with_ignore_rules() -> ManifestDiff:
         async with open_compare_options(diff_config.settings) as (options, rules):
-            # In a thread, because a rule with jq waits for this loop.
+            # Use a thread: an `ignore` rule with jq blocks until this event loop has run jq.
             diff = await asyncio.to_thread(
                 _diff_manifests, current, proposed, diff_config, options, hmac_key
             )
@@ -165,7 +165,7 @@ def compare_renders(
             return replace(diff, warnings=(*diff.warnings, *rule_warnings))
 
     if diff_config.settings.ignore:
-        diff = asyncio.run(compare_with_rules())
+        diff = asyncio.run(compare_with_ignore_rules())
     else:
         options = CompareOptions(names=get_name_patterns(diff_config.settings))
         diff = _diff_manifests(current, proposed, diff_config, options, hmac_key)
@@ -206,7 +206,7 @@ def _diff_manifests(
         # Nothing was rendered, so "the chart renders no objects" would be wrong.
         comparison = replace(comparison, deletes_everything=False)
     result = make_kind_result(diff_config.kind, comparison, hmac_key, is_new_target=current is None)
-    # Placeholders are masked on every target that gets them.
+    # Don't list placeholders as secrets: each target already masks its own.
     result = replace(result, secrets=secrets.list_values() - diff_config.placeholders)
     if comparison.incomparable:
         # Two Secrets with redacted values may differ, so they must not have the same hash.
@@ -301,7 +301,7 @@ class ManifestAgent(Agent, Generic[C]):
     ) -> TargetDiff:
         """Compare both sides. Override it to add other kinds of results.
 
-        `placeholders` are those that the renderer got in place of secrets.
+        `placeholders` are the strings that the renderer got in place of secrets.
         """
         diff_config = DiffConfig(
             context.compare, placeholders, self.subject, post_process=self.post_process
@@ -320,7 +320,7 @@ class ManifestAgent(Agent, Generic[C]):
         proposed = await self._resolve_config(context.proposed, context, error_prefix="")
         current = await self._resolve_config(context.current, context, _CURRENT_PREFIX)
         sides = [side for side in (current, proposed) if side]
-        # Don't mask strings that the requester sent: that would confirm a guessed secret.
+        # Don't mask strings from the request: a mask would reveal that the sender guessed a secret.
         request_text = str([(side.raw.version, side.raw.request_config) for side in sides])
         connection_secrets = {
             secret for side in sides for secret in side.secrets if secret not in request_text

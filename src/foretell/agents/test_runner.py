@@ -105,7 +105,7 @@ def _make_content(side: Side | None, size: int) -> str:
 def _make_changes(
     context: DispatchContext, current: str, proposed: str, diff: TextDiff
 ) -> tuple[ResourceChange, ...]:
-    """Return the target as the one object that changes."""
+    """Return a single change that stands for the whole target, or () if the sides are equal."""
     if current == proposed:
         return ()
     action = Action.MODIFY

@@ -79,7 +79,7 @@ def write_chart(folder: Path, file: str, template: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("file", "template", "is_random", "has_low_entropy"),
+    ("file", "template", "uses_random_functions", "has_low_entropy"),
     [
         ("templates/a.yaml", "{{ randAlphaNum 12 }}", True, False),
         ("templates/a.yaml", "{{ randNumeric 1 }}", True, True),
@@ -91,11 +91,14 @@ def write_chart(folder: Path, file: str, template: str) -> None:
     ],
 )
 def test_random_functions_are_found_in_all_files_that_a_template_can_render(
-    tmp_path: Path, file: str, template: str, is_random: bool, has_low_entropy: bool
+    tmp_path: Path, file: str, template: str, uses_random_functions: bool, has_low_entropy: bool
 ) -> None:
     write_chart(tmp_path, file, template)
     content = read_chart(tmp_path)
-    assert (content.is_random, content.has_low_entropy) == (is_random, has_low_entropy)
+    assert (content.uses_random_functions, content.has_low_entropy) == (
+        uses_random_functions,
+        has_low_entropy,
+    )
 
 
 async def test_a_random_value_that_is_the_same_twice_by_chance_is_still_found(

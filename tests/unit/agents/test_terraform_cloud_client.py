@@ -196,11 +196,11 @@ def test_poll_delays_grow_to_a_limit_with_jitter() -> None:
 
 
 def test_an_attempt_is_the_first_only_if_it_follows_the_last_saved_one() -> None:
-    assert Progress().is_next_attempt(1)
-    assert not Progress().is_next_attempt(2)
-    assert not Progress().is_next_attempt(0)
-    assert Progress(attempt=3).is_next_attempt(4)
-    assert not Progress(attempt=3, is_run_lost=True).is_next_attempt(4)
+    assert Progress().is_up_to_date(1)
+    assert not Progress().is_up_to_date(2)
+    assert not Progress().is_up_to_date(0)
+    assert Progress(attempt=3).is_up_to_date(4)
+    assert not Progress(attempt=3, is_run_lost=True).is_up_to_date(4)
 
 
 def test_states_of_other_versions_can_be_read() -> None:

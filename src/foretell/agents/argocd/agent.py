@@ -84,7 +84,10 @@ class ArgoCdAgent(Agent):
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Sweep the server of `config`, or all used servers if its URL is a template."""
+        """Delete orphaned temporary Applications from the Argo CD server of `config`.
+
+        If its connection settings vary by target, sweep every server that this process has used.
+        """
         server_fields = {key: config[key] for key in _SERVER_KEYS if key in config}
         if "serverUrl" not in server_fields or any(map(is_unresolved, server_fields.values())):
             servers, timeout, secrets = self._servers.list_all(), DEFAULT_TIMEOUT, []

@@ -43,7 +43,7 @@ async def diff_applications(
     diff = await compare_manifests(
         tools, before, after, replace(diff_config, kind=CR, use_cache=False)
     )
-    # The hash covers masked values too, so it is keyed.
+    # Use an HMAC, because the hash covers the unmasked secrets.
     key = derive_key_with_id(tools.secret_key, "content")
     content_hash = digest_with_key(SCHEME, key.secret, proposed)
     return replace(diff, result=replace(diff.result, content_hash=content_hash))

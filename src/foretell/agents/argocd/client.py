@@ -388,6 +388,7 @@ class ServerPool:
     ) -> tuple[ConcurrencyLimit, asyncio.Semaphore]:
         """Return a server's limits on parallel renders and targets. The first call creates them."""
         if url not in self._limits:
+            # Allow 25% more targets than renders, so that one is ready when a render ends.
             target_semaphore = asyncio.Semaphore(concurrency + max(1, concurrency // 4))
             self._limits[url] = (ConcurrencyLimit(concurrency), target_semaphore)
         return self._limits[url]

@@ -107,7 +107,7 @@ class ArgoCdConfig(BaseModel):
     concurrency: Annotated[int, Field(ge=1, le=200)] = 40
 
     def get_temporary_project(self, project: str) -> str:
-        """Return the project of temporary Applications for those of `project`."""
+        """Return the AppProject for a temporary copy of an Application that is in `project`."""
         return self.plan_project or project
 
 
@@ -137,19 +137,20 @@ class DesiredApplication:
 
     @property
     def project(self) -> str:
-        """Return its AppProject."""
+        """Return the name of the Application's AppProject."""
         return str(self.spec.get("project") or "default")
 
     @property
     def sources(self) -> list[JsonMap]:
-        """Return its sources, each at the commit that is proposed for its branch."""
+        """Return the Application's sources, pinned to the proposed commits that affect them."""
         return [self._pin_to_proposed_commit(source) for source in list_sources(self.spec)]
 
     @property
     def needs_hydration(self) -> bool:
         """Return whether Argo CD has to hydrate the proposed commit before it can render it.
 
-        Without the branch of a commit, it is unknown whether that commit is hydrated already.
+        Applies only with a `sourceHydrator`. A commit counts as already hydrated only if it's known
+        to target the hydrated branch.
         """
         if not is_hydrated(self.spec):
             return False
@@ -186,11 +187,11 @@ async def configure_side(
     *,
     lookup_only: bool = False,
 ) -> ConfiguredSide:
-    """Read the config of a side. `head` is the commit that the request names.
+    """Resolve and validate the config of a side. `head` is the commit of the plan request.
 
-    `lookup_only` skips the check of protected fields, so the request can influence the result. Use
-    it only to look up the previous Application, and never render it. Raises AgentRejected for an
-    invalid template, reference or key.
+    With `lookup_only`, the request may set protected fields such as `repoURL`. Use that result only
+    to look up the previous Application, never to render. Raises AgentRejected for an invalid
+    template, reference or key.
     """
     with mask_errors():
         resolved = await CONFIG.resolve(side, tools, workspace_id)
@@ -227,7 +228,7 @@ async def _check_protected_fields(
 async def _parse_untrusted_template(
     text: str, side: Side, tools: AgentTools, workspace_id: WorkspaceId
 ) -> JsonMap:
-    """Parse a rendered template. Raises AgentRejected if the request added YAML to it."""
+    """Parse a rendered template. Raises AgentRejected if a request value injected YAML."""
     document = await tools.isolation.run(_read_document, text)
     sanitized_side = remove_yaml_syntax(side)
     if sanitized_side == side:

@@ -64,7 +64,7 @@ class NoRateLimit(RenderRateLimiter):
         """Return at once."""
 
     async def pause(self, duration: timedelta) -> None:
-        """Do nothing: the caller itself waits."""
+        """Do nothing: there is no shared rate limit to pause."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ class Request:
 class Slot:
     """Permission for one render. Set `overloaded` if the server refused it."""
 
-    generation: int
+    reduction_count: int
     overloaded: bool = False
 
 
@@ -97,7 +97,7 @@ class ConcurrencyLimit:
         self._limit = maximum
         self._running = 0
         self._successes = 0
-        self._generation = 0
+        self._reduction_count = 0
         self._waiters: deque[asyncio.Future[None]] = deque()
 
     @property
@@ -109,7 +109,7 @@ class ConcurrencyLimit:
     async def acquire(self) -> AsyncIterator[Slot]:
         """Wait for a slot, first come, first served."""
         await self._wait_for_slot()
-        slot = Slot(self._generation)
+        slot = Slot(self._reduction_count)
         try:
             yield slot
         finally:
@@ -132,6 +132,7 @@ class ConcurrencyLimit:
             raise
 
     def _grant_free_slots(self) -> None:
+        """Wake waiting renders, oldest first, until the concurrency limit is reached."""
         while self._waiters and self._running < self._limit:
             waiter = self._waiters.popleft()
             if not waiter.done():
@@ -144,8 +145,8 @@ class ConcurrencyLimit:
         Overloads of renders that started before the last reduction are ignored.
         """
         if slot.overloaded:
-            if slot.generation == self._generation:
-                self._generation += 1
+            if slot.reduction_count == self._reduction_count:
+                self._reduction_count += 1
                 self._successes = 0
                 self._maximum = max(1, self._limit - 1)
                 self._limit = max(1, self._limit // 2)

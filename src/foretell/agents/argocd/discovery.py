@@ -72,10 +72,11 @@ def convert_applications(
 async def discover_applications(
     client: ArgoCD, live_apps: Sequence[ServerApplication], commit: ProposedCommit, change: Change
 ) -> Discovery:
-    """Render the affected parents, and then their children, until nothing new is found.
+    """Return the Applications that a commit affects, following apps of apps and ApplicationSets.
 
-    `live_apps` are all Applications of the server. Raises Forbidden if the token can't read
-    ApplicationSets, and there is no generated Application to report that on.
+    `live_apps` are all Applications of the server. If the token can't read ApplicationSets, the
+    result has an error for each one that owns a live Application. If there is none, raises
+    Forbidden.
     """
     return await _ApplicationFinder(client, live_apps, commit).run(change)
 
@@ -100,7 +101,7 @@ class _ApplicationFinder:
         self._errors: dict[tuple[str, NamespacedName], str] = {}
 
     async def run(self, change: Change) -> Discovery:
-        """Render parents level by level, and return the Applications that the change affects."""
+        """Expand apps of apps and ApplicationSets, and return the affected Applications."""
         application_sets = await self._read_application_sets()
         for _ in range(MAX_DEPTH):
             async with asyncio.TaskGroup() as group:
@@ -123,7 +124,7 @@ class _ApplicationFinder:
         return Discovery(find_affected_applications(applications, change), render_errors)
 
     def _list_applications(self) -> list[Application]:
-        """Return all Applications as the parents that were rendered so far define them."""
+        """Return all Applications, with changes from rendered apps of apps and ApplicationSets."""
         parents = [parent for _, parent in sorted(self._definitions[APPLICATION].items())]
         return apply_definitions(self._existing, parents, self._commit.repository)
 
@@ -164,7 +165,7 @@ class _ApplicationFinder:
             after = {} if parent.is_removed else await self._render_children(parent, self._commit)
             before = {kind: self._list_children(key, kind) for kind in _KINDS}
             if key in self._existing and any(after.values()):
-                # If the commit repairs the parent, only its status lists the current children.
+                # If the current parent fails to render, keep the children from its status.
                 with suppress(InvalidRequest):
                     before = await self._render_children(self._existing[key])
             for kind in _KINDS:
@@ -205,8 +206,8 @@ class _ApplicationFinder:
         parents, commit = self._definitions[APPLICATION_SET].values(), self._commit
         before = {key: item for parent in parents for key, item in parent.before.items()}
         after = {key: item for parent in parents for key, item in parent.after.items()}
-        unmanaged = {key: item for key, item in existing.items() if key not in before}
-        before, after = unmanaged | before, unmanaged | after
+        without_parent = {key: item for key, item in existing.items() if key not in before}
+        before, after = without_parent | before, without_parent | after
         async with asyncio.TaskGroup() as group:
             for key in {*before, *after, *self._generated}:
                 current, proposed = before.get(key), after.get(key)
@@ -214,7 +215,7 @@ class _ApplicationFinder:
                     proposed = pin_git_generators(
                         proposed, commit.repository, commit.commit, commit.branch
                     )
-                # An ApplicationSet that the commit doesn't change is never generated.
+                # This default skips ApplicationSets that the commit doesn't change.
                 last_generated = self._generated.get(key, (current, current))
                 if (current, proposed) != last_generated:
                     group.create_task(self._generate(key, current, proposed))
@@ -230,7 +231,7 @@ class _ApplicationFinder:
                 child: {} for owner, child in self._list_generated() if owner == key
             }
             if current and after:
-                with suppress(InvalidRequest):  # the commit may repair it
+                with suppress(InvalidRequest):  # `current` may be broken, and fixed by the commit
                     before = await generate_applications(self._client, current)
             _, name = key
             self._definitions[APPLICATION][APPLICATION_SET, key] = ChildDefinitions(
@@ -239,7 +240,7 @@ class _ApplicationFinder:
 
     @contextmanager
     def _record_errors(self, kind: str, key: NamespacedName, document: object) -> Iterator[None]:
-        """Discard the earlier results of a parent, and record the error if the block fails.
+        """Clear the results of an app of apps or ApplicationSet, and record the block's error.
 
         Secrets in `document` are masked in the error.
         """

@@ -18,7 +18,10 @@ _YAML_SYNTAX: Final = re.compile(r"[^\w./@+=:-]|:(?![\w/])")
 
 
 def remove_yaml_syntax(side: Side) -> Side:
-    """Return the side without YAML syntax in its version and recorded variables."""
+    """Replace YAML's special characters in the values of the side that API clients control.
+
+    These are the version, and the variables if they come from a recorded version.
+    """
     is_recorded = side.inventory_variables is not None
     return replace(
         side,
@@ -33,7 +36,7 @@ def _replace_syntax(value: Any) -> Any:
 
 
 def has_same_structure(actual: Any, expected: Any) -> bool:
-    """Return whether `actual` differs only where `remove_yaml_syntax` changed `expected`."""
+    """Return whether both are equal, except for strings that `remove_yaml_syntax` sanitized."""
     if isinstance(actual, Mapping) and isinstance(expected, Mapping):
         actual, expected = list(actual.items()), list(expected.items())
     if isinstance(actual, list | tuple) and isinstance(expected, list | tuple):

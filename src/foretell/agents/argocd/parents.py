@@ -35,7 +35,7 @@ _PROJECT_ANNOTATION = "ctrlplane.dev/plan-project"
 async def generate_applications(client: ArgoCD, application_set: JsonObject) -> Documents:
     """Return the Applications that an ApplicationSet would generate. Nothing is created."""
     metadata, spec = application_set["metadata"], copy.deepcopy(application_set.get("spec") or {})
-    # A plugin generator receives the name, so its result may depend on it.
+    # A plugin generator needs the ApplicationSet's real name, because its result may depend on it.
     name = metadata["name"] if _has_plugin_generator(spec.get("generators")) else PREVIEW_NAME
     _move_project_to_annotation(spec.get("template"))
     with explain_forbidden(f"create applicationsets */{name}"):
@@ -56,7 +56,7 @@ def _has_plugin_generator(generators: Any) -> bool:
 
 
 def _move_project_to_annotation(template: Any) -> None:
-    """Let the server render a templated `project` as an annotation: its API rejects the field."""
+    """Move a templated `spec.project`, which Argo CD's API rejects, into an annotation."""
     match template:
         case {"metadata": dict(metadata), "spec": {"project": str(project)}} if "{{" in project:
             metadata["annotations"] = {
@@ -74,7 +74,7 @@ async def render_parent(
     live_app: ServerApplication | None,
     commits: tuple[ProposedCommit, ...],
 ) -> Sequence[str]:
-    """Return the manifests of `parent` after a merge of `commits`, each as JSON text.
+    """Return the manifests of an app of apps after a merge of `commits`, each as JSON text.
 
     Uses a temporary Application if `live_app` can't render them.
     """

@@ -19,7 +19,7 @@ from foretell.agents.argocd.query import (
     make_current_query,
     make_proposed_query,
 )
-from foretell.agents.argocd.render import RenderedApplication, Renderer, list_deleted_objects
+from foretell.agents.argocd.render import RenderedApplication, Renderer, make_deleted_object_stubs
 from foretell.agents.argocd.sources import prefix_with_source
 from foretell.agents.manifests import DiffConfig, ManifestDiff, compare_manifests
 from foretell.domain.context import DispatchContext
@@ -94,7 +94,7 @@ class Planner:
             self._render_current(target, current), self._render_proposed(target, proposed)
         )
         if before is not None and before.error and target.live_app is not None:
-            before = replace(before, text=list_deleted_objects(target.live_app, after))
+            before = replace(before, text=make_deleted_object_stubs(target.live_app, after))
         phases.begin("compare")
         results, notes = await self._compare(target, before, after, proposed)
         revision = after.revision if after else ""
@@ -153,7 +153,7 @@ class Planner:
         diff_config = DiffConfig(
             target.context.compare, frozenset(target.side.placeholders), "the Application"
         )
-        # Parameters end up in the objects, so both kinds must mask the same secrets.
+        # Parameters end up in the objects, so both diffs must mask the same secrets.
         parameters = tuple(map(json.dumps, _list_parameters(target)))
         manifest = await self._compare_manifests(
             target, before, after, query, replace(diff_config, related=parameters)
@@ -175,6 +175,7 @@ class Planner:
         result, live_app = manifest.result, target.live_app
         notes.extend(_describe_side_effects(target, before))
         if before is not None and before.error:
+            # Without a current render, "no changes" becomes unknown (None).
             result = replace(result, has_changes=result.has_changes or None)
         if (
             target.is_removed
@@ -209,7 +210,7 @@ class Planner:
     async def _render_again(
         self, target: Target, query: ManifestQuery
     ) -> RenderedApplication | None:
-        """Return a second render, or None if the server would only repeat the first."""
+        """Return a second render, or None if Argo CD is too old to bypass its cache."""
         if isinstance(query.application, LiveApplicationRef):
             with translate_errors(target.side.secrets):
                 if await target.server.client.get_version() < _NO_CACHE_SINCE:
@@ -218,7 +219,7 @@ class Planner:
 
 
 def _list_parameters(target: Target) -> list[JsonMap]:
-    """Return the parameters that the Application passes to its renderers, on both sides."""
+    """Return the `helm`, `kustomize`, `plugin` and `directory` options of both sides' sources."""
     current = list_sources(target.live_app.spec) if target.live_app else ()
     sources = (*current, *target.desired.sources)
     return [source[tool] for source in sources for tool in _RENDERER_FIELDS if source.get(tool)]
@@ -251,7 +252,10 @@ def _warn_about_temporary_name(
 
 
 def _changes_cluster(before: JsonMap, after: JsonMap) -> bool:
-    """Return whether the destination changes. Only Argo CD can match a name with a URL."""
+    """Return whether the destination cluster changes.
+
+    Return False if one side has only a `name` and the other only a `server`: they may be the same.
+    """
     old, new = (side.get("destination") or {} for side in (before, after))
     return any(old.get(key) and new.get(key) and old[key] != new[key] for key in ("server", "name"))
 

@@ -15,7 +15,7 @@ from foretell.agents.argocd.config import (
 )
 from foretell.agents.argocd.sources import (
     PLUGIN,
-    TARGET_REVISION,
+    TARGET_REVISION_VARIABLE,
     BuildEnvironment,
     find_known_type,
     join_target_revisions,
@@ -80,7 +80,7 @@ class Target:
 async def find_target(
     context: DispatchContext, side: ConfiguredSide, server: Server, tools: AgentTools
 ) -> Target:
-    """Find the live Application by its name, or by the name it was deployed under."""
+    """Look up the live Application by its proposed name, or by its current name if it's renamed."""
     started_at = tools.clock.now()
     live_app = await _find_live_app(server.client, side.application)
     if live_app is None and context.current is not None and context.proposed is not None:
@@ -102,7 +102,7 @@ async def find_target(
 def _require_same_project(live_app: Application, desired: DesiredApplication) -> None:
     """Raise AgentRejected if the previous Application is in another project.
 
-    Its name comes from variables that any planner token can record, so it isn't trusted.
+    Its name isn't trusted: it comes from the recorded version, which the `planner` role can set.
     """
     if live_app.project != desired.project:
         raise AgentRejected(
@@ -112,7 +112,7 @@ def _require_same_project(live_app: Application, desired: DesiredApplication) ->
 
 
 def _replace_secrets_with_placeholders(live_app: Application, side: ConfiguredSide) -> Application:
-    """Return the live Application with the same placeholders as the desired one."""
+    """Replace secrets in the live Application with the placeholders of the desired Application."""
     document, spec = side.application.document, side.application.spec
     metadata, sync = live_app.metadata, live_app.status.sync
     mask = partial(mask_deployed_secrets, placeholders=side.placeholders)
@@ -183,17 +183,19 @@ class LiveApplicationRef:
 
 
 def can_render_revision(spec: JsonMap) -> bool:
-    """Return whether the server can render a live Application at another revision.
+    """Return whether Argo CD can safely render a live Application at another revision.
 
-    Argo CD has two bugs here, at least up to 3.6. For several sources, servers write the requested
-    revisions into their copy of the Application and show them to everybody. And they substitute the
-    requested revision in parameters that use the Application's own target revision.
+    Two bugs prevent that, at least up to Argo CD 3.6. With multiple sources, it writes the
+    requested revisions into its cached Application, where other users see them. It also expands
+    `$ARGOCD_APP_SOURCE_TARGET_REVISION` to the requested revision instead of `targetRevision`.
     """
-    return not has_multiple_sources(spec) and TARGET_REVISION not in str(list_sources(spec))
+    return not has_multiple_sources(spec) and TARGET_REVISION_VARIABLE not in str(
+        list_sources(spec)
+    )
 
 
 def _make_live_ref(target: Target, revision: str = "") -> LiveApplicationRef | None:
-    """Return the Application on the server, or None if it can't be rendered at `revision`.
+    """Return a reference to the live Application, or None if it can't be rendered at `revision`.
 
     An Application that contains secrets is never rendered directly, because a chart could print
     them.
@@ -249,11 +251,11 @@ def _make_query(
     live_ref: LiveApplicationRef | None,
     purpose: str,
 ) -> ManifestQuery:
-    """Return the query for `application` with `sources`, which may be at other revisions.
+    """Return the query that renders `application` with `sources` in place of its own.
 
-    `types` are those of the sources, "" if unknown. Without `live_ref`, a temporary Application is
-    created for `purpose`. Queries of different plans never share a render, because a branch may
-    move between them.
+    `types` has each source's type, such as Helm, or "" if unknown. Without `live_ref`, the query
+    uses a temporary Application, whose name is derived from `purpose`. Queries of different plans
+    never share a render, because a branch may move between them.
     """
     sources = use_original_name(target.live_app, application, sources, types)
     temporary_project = target.side.config.get_temporary_project(application.project)
@@ -282,7 +284,7 @@ def use_original_name(
     sources: Sequence[JsonMap],
     types: Sequence[str],
 ) -> list[JsonMap]:
-    """Return sources that render under the name of `application`, even in a temporary one.
+    """Write the name of `application` into the sources, so a temporary copy renders the same.
 
     Outside its own namespace, Argo CD uses `<namespace>_<name>` as the Application's name.
     """
@@ -358,12 +360,12 @@ def _list_synced_revisions(application: Application) -> list[str] | None:
     revisions = list(sync.revisions) if has_multiple_sources(spec) else [sync.revision]
     if sync.status != "Synced" or len(revisions) != len(sources) or not all(revisions):
         return None
-    synced_sources = list_sources(sync.compared_to)  # empty from an old server
+    synced_sources = list_sources(sync.compared_to)  # older Argo CD versions omit this
     return revisions if synced_sources in ([], sources) else None
 
 
 def _pin_revisions(sources: Sequence[JsonMap], revisions: Sequence[str]) -> list[JsonMap]:
-    """Return the sources at these revisions, except those that are already pinned."""
+    """Set each source's `targetRevision` from `revisions`, unless it's already pinned."""
     pinned = []
     for source, revision in zip(sources, revisions, strict=True):
         already_pinned = is_pinned(str(source.get("targetRevision")))
@@ -378,8 +380,7 @@ DetectType = Callable[[Target, int], Awaitable[str]]
 async def make_proposed_query(target: Target, detect_type: DetectType) -> ManifestQuery | None:
     """Return the query for the desired Application, or None if it is going to be deleted.
 
-    Uses the live Application if possible. Asks the server only for source types that are
-    unknown.
+    Calls `detect_type`, which asks Argo CD, only for sources whose type (such as Helm) is unknown.
     """
     if target.is_removed:
         return None
@@ -405,10 +406,11 @@ def _make_desired_query(
 
 
 def _make_live_query(target: Target, types: Sequence[str]) -> ManifestQuery | None:
-    """Return a query that renders the live Application at the proposed revision.
+    """Return a query that renders the live Application at the proposed revision, or None.
 
-    Return None if more than the revision changes, or if a temporary Application is allowed and
-    renders the same.
+    None means that a temporary Application is used, which is the default. The live one is used only
+    with `withoutTemporary`, or if the render depends on its name (plug-ins, Image Updater). Even
+    then, nothing but the revision may change.
     """
     without_temporary = target.side.config.without_temporary
     if not (without_temporary or PLUGIN in types or _has_image_updater_file(target.live_app)):
@@ -442,7 +444,7 @@ def _has_image_updater_file(live_app: Application | None) -> bool:
 
 
 def describe_proposed(target: Target, query: ManifestQuery | None, revision: str) -> list[str]:
-    """Return notes about the rendered revisions, and about possible gaps in the result.
+    """Return notes about the rendered revisions, and about changes that may not be real.
 
     `revision` is the rendered commit, "" if the server didn't report it.
     """

@@ -154,8 +154,8 @@ class Renderer:
             self._canceled.discard(invocation_id)
 
 
-def list_deleted_objects(live_app: Application, proposed: RenderedApplication | None) -> str:
-    """Return empty manifests for the objects in an Application's status that `proposed` lacks."""
+def make_deleted_object_stubs(live_app: Application, proposed: RenderedApplication | None) -> str:
+    """Return stub manifests for the objects in an Application's status that `proposed` lacks."""
     remaining = set()
     if proposed is not None:
         for manifest in map(json.loads, filter(None, proposed.text.split(_SEPARATOR))):

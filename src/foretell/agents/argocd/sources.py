@@ -24,7 +24,7 @@ _TYPE_BY_FIELD = {
 _REF_ONLY = "Ref"
 _IDENTIFYING_FIELDS = ("targetRevision", "path", "chart", "repoURL")
 
-TARGET_REVISION = "ARGOCD_APP_SOURCE_TARGET_REVISION"
+TARGET_REVISION_VARIABLE = "ARGOCD_APP_SOURCE_TARGET_REVISION"
 # Argo CD replaces variables only here (reposerver/repository, util/kustomize).
 _SUBSTITUTED_PATHS = (
     "helm.parameters.*.value",
@@ -47,7 +47,7 @@ def join_target_revisions(sources: Sequence[JsonMap]) -> str:
 
 
 def find_known_type(source: Mapping[str, Any], index: int, live_app: Application | None) -> str:
-    """Return the type of a source, or "" if only the server can tell.
+    """Return the type of a source, such as Helm, or "" if Argo CD has to detect it.
 
     A source that doesn't declare a type inherits it from the live source in the same folder.
     """
@@ -122,11 +122,11 @@ class BuildEnvironment:
     sources: Sequence[JsonMap]
 
     def substitute(self, source: JsonMap, index: int) -> JsonMap:
-        """Return the source with all variables replaced."""
+        """Return the source with build variables such as `$ARGOCD_APP_NAME` expanded."""
         values = {
             "ARGOCD_APP_NAME": self.app_name,
             "ARGOCD_APP_PROJECT_NAME": self.project_name,
-            TARGET_REVISION: str(self.sources[index].get("targetRevision") or ""),
+            TARGET_REVISION_VARIABLE: str(self.sources[index].get("targetRevision") or ""),
         }
 
         def expand(text: str) -> str:

@@ -71,7 +71,7 @@ class TemporaryApplication:
 
 
 def make_temporary_name(original_name: str, invocation_id: InvocationId, purpose: str) -> str:
-    """Return `<original>-plan-<8 hex digits>`, shortened to the limit. Retries reuse it."""
+    """Return `<original>-plan-<8 hex digits>`, within MAX_NAME_LENGTH. Stable across retries."""
     parts = f"{invocation_id}\0{original_name}\0{purpose}".encode()
     suffix = f"-plan-{hashlib.sha256(parts).hexdigest()[:_HASH_DIGITS]}"
     return original_name[: MAX_NAME_LENGTH - len(suffix)].rstrip("-.") + suffix
@@ -214,13 +214,14 @@ def _make_label_value(name: str) -> str:
 def restore_tracking(
     manifests: Sequence[str], temporary_name: str, original_name: str, namespace: str
 ) -> tuple[list[str], list[str]]:
-    """Put the original's name into Argo CD's tracking labels and annotations.
+    """Replace the temporary Application's name with the original in Argo CD's tracking metadata.
 
-    Return the manifests, and the titles of objects that contain the temporary name elsewhere. Those
-    occurrences don't come from Argo CD, so they can't be replaced safely.
+    Return the manifests, and `KIND/NAME` of objects that contain the temporary name elsewhere.
+    Those occurrences don't come from Argo CD, so they can't be replaced safely.
     """
     restored, objects_with_temporary_name = [], []
     renames = _Renames.make(temporary_name, original_name, namespace)
+    # Search for a prefix, because charts may truncate the name.
     name_prefix = temporary_name[:-_TRUNCATED_DIGITS]
     for manifest in manifests:
         if not any(name in manifest for name in (name_prefix, *renames.labels)):

@@ -109,7 +109,7 @@ class ChartInfo:
 
     content_digest: str
     values: dict[str, Any]
-    is_random: bool
+    uses_random_functions: bool
     dependencies: tuple[Dependency, ...]
     vendored: frozenset[str]
     uses_capabilities: bool = False
@@ -126,7 +126,8 @@ class ChartInfo:
     def _is_vendored(self, dependency: Dependency) -> bool:
         """Return whether `charts/` has the dependency.
 
-        The version only matters if the chart needs several. Helm silently skips a missing one.
+        The version is checked only if the chart depends on several versions of that dependency,
+        because Helm silently skips a missing version.
         """
         name, version = dependency.name, dependency.version
         versions = {other.version for other in self.dependencies if other.name == name}
@@ -235,7 +236,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     return ChartInfo(
         content_digest=digest.hexdigest(),
         values=_parse_yaml_map(metadata.get("values.yaml", b""), "values.yaml"),
-        is_random=_RANDOM_FUNCTION in matched or LOW_ENTROPY_FUNCTION in matched,
+        uses_random_functions=_RANDOM_FUNCTION in matched or LOW_ENTROPY_FUNCTION in matched,
         dependencies=_read_dependencies(metadata),
         vendored=frozenset(vendored),
         uses_capabilities=_CAPABILITIES in matched,
@@ -255,7 +256,7 @@ class _ChartReader:
     def read_files(self, path: Path) -> Iterator[tuple[str, bytes]]:
         """Yield the name and content of each file of a folder or packed chart."""
         if path.is_dir():
-            # Helm follows links to folders. Folders count too, because links can form loops.
+            # Helm follows links to folders. Count folders against the quota to end link loops.
             for folder, folders, files in os.walk(path, followlinks=True):
                 folders.sort()
                 self._consume_quota(0, path.name)
@@ -267,7 +268,7 @@ class _ChartReader:
         yield from self._unpack(path.read_bytes(), path.name)
 
     def expand(self, name: str, data: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
-        """Yield the file, or the files in a packed dependency."""
+        """Yield (name, content) of the file, or of each file in it if it's a `charts/*.tgz`."""
         if _PACKED_DEPENDENCY.search(name):
             if depth > _MAX_DEPTH:
                 raise AgentRejected(f"packed charts are nested more than {_MAX_DEPTH} times")
@@ -291,7 +292,8 @@ class _ChartReader:
                     unpacked = None if is_link else archive.extractfile(member)
                     if unpacked is not None:
                         yield _normalize_archive_path(member), unpacked.read()
-                # Python stops at a header that it can't read, and Helm ignores global headers.
+                # Helm must not see different files: `tarfile` silently stops at an invalid header,
+                # and applies global PAX headers, which Helm ignores.
                 if content[archive.offset :].strip(b"\0") or {*archive.pax_headers} - {"comment"}:
                     raise AgentRejected(f"chart {name} has unusual headers: pack it again")
         except (tarfile.TarError, EOFError, OSError, ValueError, zlib.error) as error:
@@ -367,7 +369,7 @@ def _list_dependencies(metadata: dict[str, bytes], name: str) -> list[dict[str, 
 def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
     """Yield `NAME` and `NAME-VERSION` of the dependency that a file in `charts/` belongs to.
 
-    The name of a packed chart may contain dashes, so every prefix counts.
+    The name of a packed chart may contain dashes, so every prefix up to a dash is yielded.
     """
     folder = path.split("/")[1]
     yield folder
@@ -443,7 +445,7 @@ def _copy_with_dependencies(
 ) -> None:
     """Copy `chart` to `copy`, and add its missing dependencies to `charts/`, recursively."""
     _check_cycle(chart, parents)
-    # Read it first, with one limit for all copies: otherwise they could fill the disk.
+    # Read before copying: `reader` limits the total size, so the copies can't fill the disk.
     missing = read_chart(chart, reader).missing_dependencies
     shutil.copytree(chart, copy, symlinks=False)
     for folder, _, files in os.walk(copy):

@@ -83,7 +83,7 @@ async def get_helm(tools: AgentTools) -> HelmBinary:
 
 
 async def find_helm(configured: Path | None, cache: Path) -> HelmBinary:
-    """Return the configured helm, else the first on PATH, else the one that `demo` unpacked.
+    """Return the configured helm, else the first on PATH, else the one from `foretell demo`.
 
     Raises AgentRejected if there is none, or it is older than 3.17.
     """
@@ -150,10 +150,10 @@ class HelmClient:
             raise AgentRejected(f"{error.message} (helm {arguments[0]})") from error
 
     def with_credentials(self, file: Path, text: str) -> "HelmClient":
-        """Return a client that can read `text` from `file`.
+        """Return a client whose helm process finds the credentials `text` at the path `file`.
 
-        On Linux, the file is a link to standard input, which is in memory. Other systems can't open
-        standard input twice, so there it is a real file.
+        On Linux, `file` is a link to standard input, which keeps the credentials off the disk.
+        Other systems can't open standard input twice, so there it is a real file.
         """
         file.parent.mkdir(parents=True, exist_ok=True)
         if sys.platform == "linux":

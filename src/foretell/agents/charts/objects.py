@@ -141,7 +141,7 @@ class OwnershipChanges:
         if self.deleted:
             yield (
                 f"the upgrade deletes {_join_titles(self.deleted)}, although the chart "
-                "still has it: Helm deletes what becomes a hook or moves to crds/"
+                "still has it: Helm deletes an object that becomes a hook or moves to crds/"
             )
         if crds := [key for key in self.replaced if key.kind == _CRD]:
             yield f"replacing {_join_titles(crds)} deletes all its custom resources"
@@ -157,7 +157,7 @@ class OwnershipChanges:
             )
 
     def apply(self, result: KindResult) -> KindResult:
-        """Correct the diff for objects that Helm deletes or replaces when they become unmanaged."""
+        """Correct the diff for objects that become hooks or move to `crds/`."""
         if not self.deleted and not self.replaced:
             return result
         return replace(result, resources=tuple(map(self._apply_to_change, result.resources)))
@@ -200,7 +200,7 @@ class _HelmObject:
 
     @property
     def is_deleted_before_creation(self) -> bool:
-        """Return whether the hook replaces an existing object. Helm never deletes CRDs for it."""
+        """Return whether Helm deletes an existing object before it creates this hook."""
         policies = self._split_annotation(_DELETE_POLICY) or {"before-hook-creation"}
         return self.key.kind != _CRD and "before-hook-creation" in policies
 
@@ -218,11 +218,11 @@ class _Document:
     namespace: str
 
     @property
-    def may_be_unmanaged(self) -> bool:
+    def may_be_hook_or_in_crds(self) -> bool:
         return self.is_in_crds or _HOOK_ANNOTATION in self.text
 
     def parse(self) -> list[_HelmObject]:
-        """Return the object, or the items of a `List`. The comparison reports invalid YAML."""
+        """Return the object, or the items of a `List`. Return [] for invalid YAML."""
         try:
             (render,) = parse_renders([RawRender(self.text, "the render", self.namespace)])
         except InvalidRequest:
@@ -245,12 +245,13 @@ def find_ownership_changes(
     unmanaged_before, unmanaged_after = _find_changed_unmanaged(before, after)
     # Hooks on both sides are compared with each other, not with a release object of that name.
     shared_keys = {key for key in unmanaged_before.keys() & unmanaged_after if key.kind != _CRD}
+    # The objects that leave and enter the release's manifest.
     leaving = _find_managed_only_in(before, after, unmanaged_after.keys() - shared_keys)
     entering = _find_managed_only_in(after, before, unmanaged_before.keys() - shared_keys).keys()
     hooks = {key: unmanaged_after[key] for key in leaving}
     conflicting = {key for key, hook in hooks.items() if _conflicts_with_hook(leaving[key], hook)}
     remaining = {key for key, hook in hooks.items() if _exists_after_upgrade(hook)}
-    updated = {
+    updated_in_place = {
         key
         for key in conflicting
         if hooks[key].has_keep_policy or hooks[key].upgrade_phases == {"post-upgrade"}
@@ -264,7 +265,7 @@ def find_ownership_changes(
         ),
         replaced=frozenset(
             key
-            for key in remaining - updated
+            for key in remaining - updated_in_place
             if key.kind == _PVC or not (leaving[key].has_keep_policy and hooks[key].has_keep_policy)
         ),
         conflicting=frozenset(conflicting),
@@ -283,11 +284,12 @@ def _conflicts_with_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
 
 
 def _exists_after_upgrade(hook: _HelmObject) -> bool:
-    """Return whether the hook's object exists after the upgrade.
+    """Return whether an object that the chart turns into a hook exists after the upgrade.
 
-    After the `pre-upgrade` hooks, Helm deletes what left the release, unless the object in the
-    cluster has a keep annotation (`update` in Helm's pkg/kube/client.go). At that point, the hook
-    has already replaced the object.
+    After the `pre-upgrade` hooks, Helm deletes objects that are no longer in the release's
+    manifest, unless the live object has `resource-policy: keep` (`update` in Helm's
+    pkg/kube/client.go). By then the hook has replaced the live object, so the hook's annotation
+    decides.
     """
     if not hook.upgrade_phases or hook.is_deleted_on_success:
         return False
@@ -295,7 +297,7 @@ def _exists_after_upgrade(hook: _HelmObject) -> bool:
 
 
 def _split_documents(text: str, namespace: str) -> list[_Document]:
-    """Split helm's output. Only the first document of a file in `crds/` names that file."""
+    """Split helm's output. In a `crds/` file, only the first document has a `# Source:` line."""
     documents, is_in_crds = [], False
     for chunk in _DOCUMENT_START.split(text):
         if chunk.startswith(f"---\n{_SOURCE_COMMENT}"):
@@ -319,7 +321,7 @@ def _find_changed_unmanaged(
         objects: list[_HelmObject] = []
         for document in documents:
             is_affected = document in changed or (document.is_in_crds and has_crd_template)
-            if is_affected and document.may_be_unmanaged:
+            if is_affected and document.may_be_hook_or_in_crds:
                 objects += (item for item in document.parse() if not item.is_managed)
         # Of several hooks with one name, the last to run decides what remains.
         objects.sort(
@@ -346,7 +348,7 @@ def _find_managed(
 def _find_managed_only_in(
     side: list[_Document], other_side: list[_Document], keys: Collection[ObjectKey]
 ) -> dict[ObjectKey, _HelmObject]:
-    """Return the objects with these keys that are in the release on one side only."""
+    """Return the objects with these keys that Helm tracks in `side`, but not in `other_side`."""
     return _find_managed(side, set(keys).difference(_find_managed(other_side, keys)))
 
 
@@ -355,10 +357,10 @@ def remove_unmanaged(text: str, keys: Collection[ObjectKey], namespace: str) -> 
     names = {name for _, _, name in keys}
     chunks = []
     for document in _split_documents(text, namespace):
-        may_match = document.may_be_unmanaged and any(name in document.text for name in names)
+        may_match = document.may_be_hook_or_in_crds and any(name in document.text for name in names)
         objects = document.parse() if may_match else []
         if objects and all(not item.is_managed and item.key in keys for item in objects):
-            # Keep the name of the file, which may have more documents.
+            # Keep the `# Source:` line: it also applies to the file's later documents.
             header = _HEADER.match(document.text)
             chunks.append((header[0] if header else "") + _REMOVED_COMMENT)
         else:

@@ -146,7 +146,7 @@ class HelmRenderer:
     async def render_cached(
         self, tools: AgentTools, inputs: HelmInputs, compare: CompareSettings
     ) -> HelmOutput:
-        """Render equal inputs once. Raises RendererError, with the secrets of the values masked."""
+        """Render a chart, cached by its inputs. Raises RendererError, with secrets masked."""
         binary = await get_helm(tools)
         try:
             return await tools.cache.get_or_create(
@@ -159,16 +159,20 @@ class HelmRenderer:
             raise RendererError(message, reason=error.reason) from None
 
     async def render(self, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
-        """Render a chart. Raises AgentRejected with helm's message."""
+        """Render a chart. Raises AgentRejected with helm's message.
+
+        If the chart may generate random values, render it again to find out which values vary.
+        """
         text = await self._run_template(binary, inputs)
         # With `tpl`, a chart can also render templates in its values.
         values = json.dumps(inputs.values).encode()
-        if not inputs.chart.info.is_random and b"{{" not in values:
+        if not inputs.chart.info.uses_random_functions and b"{{" not in values:
             return HelmOutput(text)
         if inputs.chart.info.reads_clock or CLOCK_FUNCTION.search(values):
-            # Charts often write the time in seconds, so render in another second.
+            # Wait, so that timestamps in whole seconds differ between the renders.
             await asyncio.sleep(1)
         has_low_entropy = inputs.chart.info.has_low_entropy or LOW_ENTROPY_FUNCTION.search(values)
+        # A function such as `randInt` can repeat a result by chance, so it needs more renders.
         render_count = _LOW_ENTROPY_RENDERS if has_low_entropy else 2
         others = await asyncio.gather(
             *(self._run_template(binary, inputs) for _ in range(render_count - 1))
@@ -194,7 +198,7 @@ class HelmRenderer:
 
 
 async def _run_template(helm: HelmClient, inputs: HelmInputs) -> CompletedProcess:
-    """Run helm. The values have secrets, so they're never on the disk."""
+    """Run `helm template`. Pass the values on standard input, to keep secrets off the disk."""
     return await helm.run(
         "template",
         inputs.release_name,

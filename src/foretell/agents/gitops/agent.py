@@ -37,6 +37,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import Kind, KindResult
+from foretell.formats.kubernetes.comparison import SCHEME
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.urls import Url, parse_url_or_path
 from foretell.inventory.ignore import get_name_patterns
@@ -84,7 +85,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         self._shared = SharedRenderState()
 
     async def render(self, side: ConfiguredSide[FolderConfig]) -> Manifests:
-        """Render the path, once for all targets of a plan with the same config."""
+        """Render `config.path`, once for all targets of a plan with the same config."""
         config, source, plan_id = side.config, side.raw.source, side.context.plan_id
         # With a repoURL, both sides share the checkout even if their paths differ.
         origin = config.repo_url or (config.path, repr(source))
@@ -156,7 +157,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
                 f"both versions are rendered from {checkout.name} as it is now: to see "
                 "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
             )
-        names = {item.file for item in tree.objects if any(item.owners)}
+        gitops_deployed_files = {item.file for item in tree.objects if any(item.owners)}
         return TreeRender(
             text="",
             name=checkout.name,
@@ -164,7 +165,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             tree=tree,
             is_from_pull_request=_is_from_pull_request(side),
             source_ignore_digest=await self.tools.isolation.run(
-                _hash_source_ignore, checkout.root, names
+                _hash_source_ignore, checkout.root, gitops_deployed_files
             ),
             notes=tuple(sorted(renderer.notes)),
         )
@@ -199,7 +200,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         context: DispatchContext,
         placeholders: frozenset[str],
     ) -> TargetDiff:
-        """Compare the objects of each cluster. Report those that couldn't be rendered."""
+        """Compare the objects of each cluster, and report sources that couldn't be rendered."""
         assert isinstance(current, TreeRender | None)
         assert isinstance(proposed, TreeRender | None)
         if current and proposed:
@@ -208,19 +209,20 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         scope = select_scope([side.tree for side in sides], context.parts, context.part)
         gaps = [gap for gap in _list_gaps(sides) if gap.owner in scope.titles]
         if scope.is_application:
-            # The row names the application. Without the owner, reports merge equal notes.
+            # The report's row already names the application. Omit it, so identical notes merge.
             unrendered = {gap for side in sides for gap in side.tree.gaps if not gap.is_error}
             gaps = [replace(gap, owner="") if gap in unrendered else gap for gap in gaps]
         mask = Secrets(get_name_patterns(context.compare), placeholders).mask_text
         results = []
         warnings = list(proposed.notes if proposed else ())
+        # "" is the target's own cluster.
         for cluster in sorted({"", *(cluster for cluster, *_ in scope.keys)}):
             before = _select_comparable(current, proposed, scope, cluster)
             after = _select_comparable(proposed, current, scope, cluster)
             diff = await super().compare_sides(before, after, context, placeholders)
             result = _attach_source_files(diff.results[0], proposed, cluster)
             results.append(_tag_cluster(result, mask(cluster)))
-            # "Renders no objects" would be wrong for a part of the objects.
+            # Drop the warning "<subject> renders no objects" if only some objects were compared.
             is_partial = cluster or gaps or context.parts
             warnings += (
                 warning
@@ -233,7 +235,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
     async def _align_sides(
         self, current: TreeRender, proposed: TreeRender
     ) -> tuple[TreeRender, TreeRender]:
-        """Remove the differences that only exist because one side is less complete."""
+        """Remove the differences that exist only because one side couldn't be fully rendered."""
         current, proposed = await await_both_sides(
             _align_variables(current, proposed), _align_variables(proposed, current)
         )
@@ -283,7 +285,7 @@ async def _align_variables(side: TreeRender, other: TreeRender) -> TreeRender:
     if is_aligned or side.render_with_unresolved is None:
         return side
     aligned = await side.render_with_unresolved(unresolved_variables)
-    values = [*side.tree.values, *aligned.tree.values]  # their secrets stay masked
+    values = [*side.tree.values, *aligned.tree.values]  # mask the secrets of both renders
     return replace(aligned, tree=replace(aligned.tree, values=values))
 
 
@@ -298,11 +300,11 @@ def _select_comparable(
     def is_compared(item: RenderedObject) -> bool:
         return item.cluster == cluster and item.key in scope.keys and item not in incomparable
 
-    def join(objects: Sequence[RenderedObject]) -> str:
+    def join_compared(objects: Sequence[RenderedObject]) -> str:
         unique = {item.text: item for item in objects if is_compared(item)}
         return join_documents(unique.values())
 
-    text, second_render = join(side.tree.objects), join(side.tree.second_render)
+    text, second_render = join_compared(side.tree.objects), join_compared(side.tree.second_render)
     related = join_documents(
         item
         for item in side.tree.objects
@@ -343,12 +345,14 @@ def _report_gaps(
     unchanged_digests = (
         find_unchanged_digests(current.tree, proposed.tree) if current and proposed else set()
     )
-    is_independent = all(side and side.config.independent_remotes for side in (current, proposed))
+    has_independent_remotes = all(
+        side and side.config.independent_remotes for side in (current, proposed)
+    )
     errors, unchanged, unknown = [], [], []
     for gap in gaps:
         if gap.is_error and proposed and gap in proposed.tree.gaps:
             errors.append(gap)
-        elif is_independent and gap.input_digest in unchanged_digests:
+        elif has_independent_remotes and gap.input_digest in unchanged_digests:
             unchanged.append(gap)
         else:
             unknown.append(gap)
@@ -397,7 +401,7 @@ def _merge_clusters(results: Sequence[KindResult]) -> KindResult:
         current="---\n".join(result.current for result in results if result.current),
         proposed="---\n".join(result.proposed for result in results if result.proposed),
         has_changes=next(state for state in (True, None, False) if state in states),
-        content_hash=digest("k1", hashes) if all(hashes) else "",
+        content_hash=digest(SCHEME, hashes) if all(hashes) else "",
         diff="".join(result.diff or "" for result in results),
         additions=sum(result.additions for result in results),
         deletions=sum(result.deletions for result in results),

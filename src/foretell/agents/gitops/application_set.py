@@ -63,7 +63,7 @@ class _ParameterGenerator:
             return self._generate_from_git(fields)
         if kind == "matrix":
             return self._generate_matrix(fields.get_maps("generators"))
-        raise NotRenderable(f"only Argo CD knows what its generator {kind} finds")
+        raise NotRenderable(f"only Argo CD can evaluate its generator {kind}")
 
     def _generate_matrix(self, generators: Sequence[Fields]) -> Iterator[Parameters]:
         if len(generators) != 2 or any("matrix" in generator for generator in generators):
@@ -143,7 +143,7 @@ def _flatten(value: Any, prefix: str = "") -> Iterator[tuple[str, str]]:
 
 
 def make_template_values(spec: Fields, parameters: Sequence[Parameters]) -> dict[str, str]:
-    """Return the values for the built-in chart that renders an ApplicationSet's Go templates."""
+    """Return the values for Foretell's helper chart, which makes Helm evaluate Go templates."""
     templates: list[str] = []
     _map_templates(spec.pick("template", "templatePatch"), templates.append)
     return {"input": json.dumps({"templates": templates, "parameters": parameters})}

@@ -22,10 +22,11 @@ class TargetScope:
     is_application: bool
 
     def masks_secrets_of(self, title: str) -> bool:
-        """Return whether secrets of the object `title` must be masked in this target.
+        """Return whether this target must mask the secrets of the object `KIND/NAMESPACE/NAME`.
 
-        An application's target masks the secrets of its objects and their owners. The root target
-        has all the owners, which can hold any application's values, so it masks every secret.
+        A target for one application masks the secrets of its objects, and of the Flux or Argo CD
+        objects that deploy them. The cluster's target masks all secrets, because its Flux and Argo
+        CD objects can hold any application's values.
         """
         return title in self.titles or not self.is_application
 
@@ -33,10 +34,11 @@ class TargetScope:
 def select_scope(
     trees: Sequence[ObjectTree], applications: Collection[str], name: str
 ) -> TargetScope:
-    """Return the objects of the application `name`.
+    """Select the objects of the Argo CD Application or Flux Kustomization `name`.
 
-    If `name` is empty, return the objects that belong to none of the `applications`. An object
-    that moves is assigned to its application in the last tree, so it doesn't show as deleted.
+    If `name` is empty, select the objects that belong to none of the `applications`. `trees` has
+    one tree per side. An object that moves between applications is assigned to its new one, so it
+    doesn't show as deleted.
     """
     objects = [item for tree in trees for item in (*tree.second_render, *tree.objects)]
     application_by_key = {}
@@ -46,7 +48,7 @@ def select_scope(
     keys = {key for key, application in application_by_key.items() if application == name}
     titles = {title for item in objects if item.key in keys for title in (*item.owners, item.title)}
     if name and not keys:
-        # Any of the missing sources may define the application.
+        # Any source that couldn't be rendered may define the application.
         titles = {gap.owner for tree in trees for gap in tree.gaps}
     return TargetScope(keys, {"", *titles}, is_application=bool(name))
 
@@ -59,7 +61,7 @@ def list_leaf_applications(tree: ObjectTree) -> list[str]:
 
 
 def _list_applications(item: RenderedObject) -> list[str]:
-    """Return the names of the applications that the object belongs to, the innermost first."""
+    """Return the names of the object's Applications and Flux Kustomizations, innermost first."""
     return [
         title.rpartition("/")[2]
         for title in (item.title, *reversed(item.owners))

@@ -73,7 +73,7 @@ def _read_source(source: Fields, release: Release) -> SourceSpec:
         _read_git_path(source),
         overrides=_read_kustomize_options(source.get_map("kustomize")),
         needs_chart=bool(source.pick("helm")),
-        is_directory=bool(directory.pick("recurse", "include", "exclude")),
+        has_directory_options=bool(directory.pick("recurse", "include", "exclude")),
         recurse=directory.get_bool("recurse"),
         include=_expand_braces(directory.get_str("include")),
         exclude=_expand_braces(directory.get_str("exclude")),

@@ -43,6 +43,7 @@ class _ReferenceResolver:
             if (candidate.kind, candidate.namespace, candidate.name) == (kind, namespace, name):
                 return candidate.parse()
         if (kind, name) == ("GitRepository", _BOOTSTRAP_REPOSITORY):
+            # `flux bootstrap` creates this source. Without a URL, it means the planned repository.
             return Fields({})
         reason = (
             "Secrets aren't read" if kind == "Secret" else "none of the planned files defines it"
@@ -50,6 +51,7 @@ class _ReferenceResolver:
         raise NotRenderable(f"it needs {kind}/{namespace}/{name}, and {reason}")
 
     def resolve_path(self, reference: Fields, path: str) -> GitPath:
+        """Return the repository, revision and path for a `path` in a Flux `sourceRef`."""
         kind, path = reference.get_str("kind"), posixpath.normpath(path.lstrip("/"))
         if kind == "ExternalArtifact":
             return self._resolve_artifact_path(reference, path)
@@ -80,9 +82,9 @@ class _ReferenceResolver:
 
 
 def _find_copied_folder(artifact: Fields, path: str) -> str:
-    """Return the `@alias/folder/` from which an ArtifactGenerator copies `path`.
+    """Return the source `@alias/folder/` from which a Flux ArtifactGenerator copies `path`.
 
-    Return "" unless all copy operations take whole subfolders from it, and keep their paths.
+    Return "" unless every `copy` entry has the form `@alias/folder/SUB/**` to `@artifact/SUB/`.
     """
     folders, has_path = set(), False
     for copy in artifact.get_maps("copy"):
@@ -146,6 +148,7 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
     default_name = f"{target_namespace}-{owner.name}" if target_namespace else owner.name
     name = spec.get_str("releaseName") or default_name
     if len(name) > _MAX_RELEASE_NAME:
+        # Shorten the name as Flux's helm-controller does.
         name = f"{name[:40]}-{sha256(name.encode()).hexdigest()[:12]}"
     chart_spec = spec.get_map("chart").get_map("spec")
     release = Release(

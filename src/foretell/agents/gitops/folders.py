@@ -69,8 +69,8 @@ class RepositoryReader:
             )
         for path in paths:
             name = subfolder / path.name
-            # Argo CD's patterns match only files, so they must cover everything in a folder.
-            match_path = name / "*" if folder.is_directory and path.is_dir() else name
+            # Argo CD's patterns match only files, so skip a folder only if `FOLDER/*` is excluded.
+            match_path = name / "*" if folder.has_directory_options and path.is_dir() else name
             if path.name.startswith(".git") or _matches_any(match_path, folder.exclude):
                 continue
             if not self.resolve(path.parent, path.name).is_dir():
@@ -82,7 +82,7 @@ class RepositoryReader:
 
     def _list_subfolder(self, base: Path, folder: Folder, name: Path) -> Iterator[Path]:
         path = base / name
-        if not folder.is_directory and find_kustomization(path):
+        if not folder.has_directory_options and find_kustomization(path):
             yield path
         elif path.is_symlink() or is_chart(path):
             self.record_gap(f"{self.relative_path(path)} is a chart or a link: plan it separately")
@@ -95,6 +95,7 @@ class RepositoryReader:
         if path.suffix not in (".yaml", ".yml", ".json"):
             return False
         content = self.read(path)
+        # Only Argo CD sources have `release` set.
         if folder.release and b"+argocd:skip-file-rendering" in content:
             return False
         return any(

@@ -123,7 +123,7 @@ def _rank_completeness(deploy_spec: DeploySpec | RenderGap) -> int:
 
 def _make_gap(owner: RenderedObject, error: ForetellError) -> RenderGap:
     """Record why the sources of a Flux or Argo CD object couldn't be rendered."""
-    # With a variable that only the cluster knows, the object may be valid there.
+    # An object with an unresolved `${variable}` may be valid once Flux substitutes it.
     is_error = not isinstance(error, NotRenderable) and "${" not in owner.text
     return RenderGap(str(error), owner.title, is_error=is_error)
 
@@ -151,14 +151,14 @@ async def _render_deployed_objects(
 async def _render_spec(
     renderer: SourceRenderer, deploy_spec: DeploySpec, owner: RenderedObject | None
 ) -> ObjectTree:
-    """Render the sources of one spec. `owner` is the object that has it, None for the root."""
+    """Render the sources of the Flux or Argo CD object `owner`, or the configured path if None."""
     owners = (*owner.owners, owner.title) if owner else ("",)
     title, config = owners[-1], renderer.config
     cluster, file = (deploy_spec.cluster or owner.cluster, owner.file) if owner else ("", "")
     if len(owners) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
 
-    async def read(
+    async def read_owned_objects(
         documents: Sequence[YamlDocument], affixes: tuple[str, ...]
     ) -> list[RenderedObject]:
         return [
@@ -177,9 +177,9 @@ async def _render_spec(
             output = await renderer.render(source)
         except NotRenderable as error:
             output = RenderResult(gaps=(RenderGap(error.message),))
-        objects = second_render = await read(output.documents, output.name_affixes)
+        objects = second_render = await read_owned_objects(output.documents, output.name_affixes)
         if output.second_render is not None:
-            second_render = await read(output.second_render, output.name_affixes)
+            second_render = await read_owned_objects(output.second_render, output.name_affixes)
         source_gaps = extend_input_digests(
             output.gaps,
             title,

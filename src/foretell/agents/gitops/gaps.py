@@ -16,7 +16,7 @@ _MAX_LISTED_GAPS = 10
 
 
 def find_incomparable(tree: ObjectTree, other: ObjectTree) -> set[RenderedObject]:
-    """Return the objects of `tree` that may differ only because one side is less complete."""
+    """Return the objects of `tree` that may differ only because a side wasn't fully rendered."""
     new_gaps = Counter(other.gaps) - Counter(tree.gaps)
     incomplete = {gap.owner for gap in new_gaps if gap.lacks_objects}
     generators = _find_replaced_generators(tree, other) | _find_replaced_generators(other, tree)
@@ -37,10 +37,10 @@ def find_incomparable(tree: ObjectTree, other: ObjectTree) -> set[RenderedObject
 
 
 def _find_replaced_generators(tree: ObjectTree, other: ObjectTree) -> set[tuple[str, str]]:
-    """Find Kustomize generators that may have moved into a plug-in, such as ksops.
+    """Find ConfigMap and Secret generators that a plug-in such as ksops may replace in `other`.
 
-    Return (owner, name) of each one that `other` lacks, if its owner has a new or edited plug-in
-    there.
+    Return (owner, generator name) pairs, where the owner is the deploying Flux or Argo CD object. A
+    generator qualifies if `other` lacks it, and has a new or edited plug-in with the same owner.
     """
     plugins = {(gap.owner, gap.plugin_digest) for gap in tree.gaps}
     owners = {
@@ -55,15 +55,16 @@ def _find_replaced_generators(tree: ObjectTree, other: ObjectTree) -> set[tuple[
 def align_references(
     current: ObjectTree, proposed: ObjectTree, incomparable: Collection[RenderedObject]
 ) -> ObjectTree:
-    """Return `proposed` without the name changes that kustomize made on one side only.
+    """Return `proposed` with references to `incomparable` objects named as in `current`.
 
-    Kustomize adds a prefix, a suffix or a hash to a reference only if it has built the referenced
-    object. The author could have made the same edit, so affected objects are reported as unknown.
+    Kustomize adds a prefix, suffix or hash to a reference only if it built the referenced object.
+    If only one side could build it, the references differ. That could also be a real edit, so each
+    object with a reverted reference is reported as unknown.
     """
     current_objects = {item.key: item for item in current.objects}
     gaps = list(proposed.gaps)
 
-    def align(item: RenderedObject) -> RenderedObject:
+    def revert_references(item: RenderedObject) -> RenderedObject:
         before = current_objects.get(item.key, item)
         if before.text == item.text:
             return item
@@ -74,8 +75,8 @@ def align_references(
             gaps.append(RenderGap(reason, item.title, lacks_objects=False))
         return replace(item, text=text)
 
-    objects = [align(item) for item in proposed.objects]
-    second_render = [align(item) for item in proposed.second_render]
+    objects = [revert_references(item) for item in proposed.objects]
+    second_render = [revert_references(item) for item in proposed.second_render]
     return replace(proposed, objects=objects, second_render=second_render, gaps=gaps)
 
 

@@ -88,9 +88,9 @@ def prepare_folder(
     """
     reader = RepositoryReader(root.resolve())
     path = reader.resolve(reader.root, folder.location.path)
-    if folder.release:
+    if folder.release:  # only Argo CD sources have it
         reject_parameter_overrides(path)
-    auto_detect = not (folder.needs_chart or folder.is_directory)
+    auto_detect = not (folder.needs_chart or folder.has_directory_options)
     if folder.needs_kustomization or (auto_detect and find_kustomization(path)):
         kustomization = _read_kustomization(reader, path)
     elif folder.needs_chart or is_chart(path):
@@ -117,10 +117,10 @@ def prepare_folder(
 
 
 def _track_origins(kustomization: Fields, reader: RepositoryReader) -> Fields:
-    """Make kustomize annotate each object with its file.
+    """Make kustomize annotate each object with its source file.
 
-    If the kustomization asks for such annotations itself, their values count as unknown, because
-    they would contain the paths of temporary copies.
+    Record a gap if the kustomization's own `buildMetadata` asks for annotations: they would contain
+    the paths of Foretell's temporary copies, so their real values are unknown.
     """
     options = ["originAnnotations"]
     for option in kustomization.get_strs("buildMetadata"):
@@ -132,7 +132,7 @@ def _track_origins(kustomization: Fields, reader: RepositoryReader) -> Fields:
 
 
 def prepare_post_renderer(release: Release) -> KustomizeBuild:
-    """Return the build that applies the last post-renderer to the rest of the release."""
+    """Return the build that applies a HelmRelease's last post-renderer after the earlier ones."""
     *earlier, last = release.post_renderers
     fields = Fields(last)
     kustomization = {
@@ -210,6 +210,7 @@ class _KustomizationCopier:
         self._fetched = fetched
         self._is_remote = not include_stack[0].is_relative_to(reader.root)
         self._path = reader.relative_path(self._folder)
+        # Each kustomization is copied into its own folder: k0, k1 and so on.
         self._destination = f"k{len(build.folders)}"
 
     def copy(self, kustomization: Fields) -> str:
@@ -343,7 +344,7 @@ class _KustomizationCopier:
                 case {"apiVersion": "builtin", "kind": str(kind)} if _BUILTIN_KIND.fullmatch(kind):
                     plugins.append(dump(self._rewrite(Fields(document.value, f"{kind}: "))))
                 case _:
-                    raise NotRenderable(f"{self._path} needs a plug-in, and plug-ins don't run")
+                    raise NotRenderable(f"{self._path} needs a plug-in, which Foretell doesn't run")
         return self._add_inline_file("---\n".join(plugins))
 
     def _add_charts(self, kustomization: Fields) -> Iterator[str]:
@@ -368,7 +369,9 @@ class _KustomizationCopier:
         if entry.get_str("valuesFile") and not (inline and mode == "replace"):
             values.append(self._to_git_path(entry.get_str("valuesFile")))
         elif inline and mode == "merge":
-            raise NotRenderable(f"{entry.prefix}valuesMerge: merge needs a valuesFile here")
+            raise NotRenderable(
+                f"{entry.prefix}valuesMerge: merge isn't supported without valuesFile"
+            )
         # Later values win. With "merge", the file overrides the inline values.
         values.insert(0 if mode == "merge" else len(values), inline)
         return Release(

@@ -72,7 +72,7 @@ def _write_files(folder: Path, build: KustomizeBuild) -> None:
 
 def _parse_output(output: bytes, copied_paths: list[str]) -> tuple[YamlDocument, ...]:
     """Parse kustomize's output, and take each object's file from its origin annotation."""
-    # A patch can write any path into the annotation.
+    # Accept only files of this build, because a patch can forge the annotation.
     files = {copy.partition("/files/")[2] for copy in copied_paths}
     documents = []
     for value in parse_objects(output.decode("utf-8", "replace"), "the output of kustomize"):
@@ -87,7 +87,10 @@ def _parse_output(output: bytes, copied_paths: list[str]) -> tuple[YamlDocument,
 
 
 def _format_error(output: bytes, folder: Path, build: KustomizeBuild) -> str:
-    """Return the message with the paths of the repository, and without the content of files."""
+    """Return kustomize's error without secrets and quoted file content.
+
+    The temporary folders `k0`, `k1` and so on are replaced with their paths in the repository.
+    """
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", output.decode("utf-8", "replace")))
     for number, original in reversed(list(enumerate(build.folders))):
         for copy in (f"{folder}/k{number}", f"../k{number}"):

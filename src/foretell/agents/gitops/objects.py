@@ -131,7 +131,7 @@ def _substitute(value: dict[str, Any], variables: Variables) -> str:
         if name not in variables.values and not variables.is_complete:
             return match[0]
         if name is None:
-            return "$"
+            return "$"  # the match is the escape `$$`
         if match["argument"] and (not match["operator"] or "${" in match["argument"]):
             raise NotRenderable(
                 "only the variable forms ${name} and ${name:=default} are supported"

@@ -67,7 +67,10 @@ def _find_folder_in_url(path: str) -> str:
 
 
 def is_immutable(source: Remote | RemoteChart) -> bool:
-    """Return whether the source can't follow a branch. In git, `v1.2.3` may be a branch."""
+    """Return whether the source is pinned for certain.
+
+    A git revision such as `v1.2.3` doesn't count, because it could be a branch.
+    """
     match source:
         case RemoteFile():
             return bool(_IMMUTABLE_URL.fullmatch(source.url))
@@ -95,8 +98,9 @@ def authorize_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> 
 def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool) -> str | None:
     """Return the URL to check out, or None if `location` is in the revision being planned.
 
-    Raises NotRenderable unless the config allows the repository. If `trusted`, any pinned revision
-    is allowed. A branch isn't, because it may be the planned branch under another URL.
+    Raises NotRenderable unless the config allows the repository. If `trusted` (a local plan),
+    commits and tags of unlisted repositories are allowed too. Their branches aren't, because the
+    URL may be an alias of the planned repository.
     """
     if not location.url:
         return None
@@ -123,11 +127,11 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
 
 
 def is_same_repository(url: Url, other_url: str) -> bool:
-    """Return whether both name one repository, over any protocol."""
+    """Return whether both URLs point to the same repository, over any protocol."""
     other = parse_url_or_path(other_url)
     if not isinstance(other, Url) or url.repository != other.repository:
         return False
-    # Another port is another server, but SSH and HTTPS never share one.
+    # Compare ports only within one protocol: a server has different ports for SSH and HTTPS.
     is_same_protocol = (url.scheme in HTTP_SCHEMES) == (other.scheme in HTTP_SCHEMES)
     return url.server == other.server if is_same_protocol else url.host == other.host
 
@@ -145,7 +149,7 @@ def authorize_chart(
 ) -> ChartReference:
     """Return the chart with the URL and credentials from `allowedSources`.
 
-    Raises NotRenderable if it isn't there, unless the files are `trusted`.
+    Raises NotRenderable if its repository isn't listed there, unless `trusted` (a local plan).
     """
     url, name = chart.url, chart.chart
     if url.scheme == "oci" and re.fullmatch(f"(/{_NAME})+", url.path):

@@ -122,7 +122,10 @@ class SourceRenderer:
         )
 
     def is_in_planned_revision(self, origin: GitPath | RemoteChart) -> bool:
-        """Return whether the origin is in the planned revision. Raises NotRenderable if unknown."""
+        """Return whether `origin` is in the repository and revision being planned.
+
+        Raises NotRenderable if the config doesn't allow its repository or branch.
+        """
         return isinstance(origin, GitPath) and self._choose_repository(origin) is None
 
     def _choose_repository(self, location: GitPath) -> str | None:
@@ -195,7 +198,7 @@ class SourceRenderer:
         except RendererError:
             if not gaps:
                 raise
-            # A patch fails if its object is among the missing ones.
+            # The cause may be a patch for an object that couldn't be rendered.
             reason = f"{gaps[0].reason}. The kustomization doesn't build without it"
             return RenderResult(gaps=(replace(gaps[0], reason=reason), *gaps[1:]))
         values = tuple(values for chart in charts.values() for values in chart.values)
@@ -217,8 +220,8 @@ class SourceRenderer:
 
         async def run() -> tuple[YamlDocument, ...]:
             async with self.shared.kustomize_semaphore:
-                complete = replace(build, files=files)
-                return await run_kustomize(self.tools, complete, self.config.timeout)
+                build_with_charts = replace(build, files=files)
+                return await run_kustomize(self.tools, build_with_charts, self.config.timeout)
 
         return await self.tools.cache.get_or_create(
             digest("kustomize", [*files], *files.values()), run
@@ -299,6 +302,7 @@ class SourceRenderer:
         )
         if not spec.get_bool("goTemplate"):
             return await run_isolated(application_set.render_plain_templates, spec, parameters)
+        # Python can't evaluate Go templates, so Helm does it with a helper chart.
         chart = await self._open_chart("goTemplate", application_set.GO_TEMPLATE_CHART)
         values = await run_isolated(application_set.make_template_values, spec, parameters)
         inputs = HelmInputs(
@@ -348,9 +352,10 @@ class SourceRenderer:
     async def fetch_once(
         self, name: str, key: Sequence[str], fetch: Callable[[], Awaitable[T]]
     ) -> T:
-        """Fetch once per plan, so that both sides get the same, even if a branch moves.
+        """Call `fetch` once per plan and `key`, so both sides get the same commit of a branch.
 
-        Raises NotRenderable if that fails: the cluster may have access that Foretell lacks.
+        A failure raises NotRenderable, which makes the result unknown instead of errored: the
+        cluster may have access that Foretell lacks.
         """
 
         async def try_fetch() -> T | str:
@@ -358,10 +363,10 @@ class SourceRenderer:
                 return await fetch()
             except AgentError as error:
                 if isinstance(error, AgentUnavailable) and not self.tools.settings.trusted:
-                    raise  # a server retries
+                    raise  # a Foretell server retries the invocation later
                 message = error.message.partition("\n")[0]
                 if isinstance(error, AgentUnavailable):
-                    # The same for all charts of a server, so that they share one note.
+                    # Keep only the cause, so that reports merge the failures of one host.
                     return f"cannot fetch {name}: {message.rpartition(': ')[2]}"
                 return message
 

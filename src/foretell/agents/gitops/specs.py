@@ -38,7 +38,7 @@ def extend_input_digests(gaps: Sequence[RenderGap], *data: object) -> tuple[Rend
         return tuple(gaps)
     text = repr(data)
     if any(key in text for key in ("repoURL", "sourceRef", "chartRef")):
-        # Through a Flux or Argo CD source, any file may be an input.
+        # A Flux or Argo CD source can refer to any file, so no digest can cover all inputs.
         return tuple(replace(gap, input_digest="") for gap in gaps)
     data_digest = digest("inputs", text)
     return tuple(
@@ -100,14 +100,14 @@ class Folder:
 
     `overrides` are fields to set in the kustomization. `include` and `exclude` are patterns for
     plain manifests. `release` is rendered instead if the folder turns out to be a chart.
-    `is_directory`: an Argo CD source with `directory` options, which has only plain manifests.
+    `has_directory_options`: an Argo CD source sets `directory`, so it has only plain manifests.
     """
 
     location: GitPath
     overrides: Mapping[str, Any] = field(default_factory=dict, repr=False)
     needs_kustomization: bool = False
     needs_chart: bool = False
-    is_directory: bool = False
+    has_directory_options: bool = False
     recurse: bool = True
     include: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()

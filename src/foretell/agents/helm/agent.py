@@ -43,6 +43,7 @@ from foretell.domain.diff import diff_texts
 from foretell.domain.digest import Key, derive_key_with_id, digest, digest_with_key
 from foretell.domain.result import Kind, KindResult
 from foretell.formats.kubernetes import collect_secrets
+from foretell.formats.kubernetes.comparison import SCHEME
 from foretell.formats.secrets.change_notes import annotate_changes
 from foretell.formats.secrets.masking import MASK, Secrets
 from foretell.formats.secrets.names import SecretNames
@@ -106,8 +107,12 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         """Render the chart, once for all targets with equal inputs."""
         config, source = side.config, side.raw.source
         # One chart for both sides and all targets of a plan, even if a branch moves meanwhile.
-        reads_source = config.repo_url is None or make_chart_reference(config) is not None
-        origin = (source.repository, source.revision) if source and reads_source else None
+        uses_planned_repository = (
+            config.repo_url is None or make_chart_reference(config) is not None
+        )
+        origin = (
+            (source.repository, source.revision) if source and uses_planned_repository else None
+        )
         plan_id = side.context.plan_id
         chart_key = digest(
             "helm-chart", plan_id, config.chart, config.repo_url, config.revision, origin
@@ -173,7 +178,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         context: DispatchContext,
         placeholders: frozenset[str],
     ) -> TargetDiff:
-        """Add the kind `values`, the template of each object, and notes about the chart."""
+        """Compare the manifests, then add a values diff, template paths and chart warnings."""
         assert isinstance(current, ChartRender | None)
         assert isinstance(proposed, ChartRender | None)
         is_live = current is not None and current.inputs is None
@@ -207,10 +212,11 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     async def _render_with_alternate_placeholders(
         self, live: ChartRender, proposed: ChartRender
     ) -> str | None:
-        """Return a second render that shows what the chart computes from secrets.
+        """Render again with different secret placeholders, to find values derived from secrets.
 
-        Such values, for example checksums, can't be compared with those of a live release. They
-        aren't a change if the release has the same secrets.
+        A derived value, such as a checksum, differs from the live one because the render had only a
+        placeholder. It also differs between the two renders, so the diff ignores it as random. If
+        the live release has different secrets, return the existing second render instead.
         """
         inputs, placeholders = proposed.inputs, proposed.placeholders
         assert inputs is not None, "the proposed side is rendered"
@@ -380,8 +386,8 @@ def compare_values(
 ) -> KindResult:
     """Compare the values of both sides as canonical YAML.
 
-    A mask in place of a secret shows only whether it changed. The content hash covers the real
-    values, so it is keyed.
+    Secrets are masked, so the diff shows only whether they changed. The content hash is an HMAC,
+    because it covers the unmasked values.
     """
     for side in (current, proposed):
         secrets.collect(side)
@@ -398,7 +404,7 @@ def compare_values(
         current=before,
         proposed=after,
         has_changes=_dump_values(current) != _dump_values(proposed),
-        content_hash=digest_with_key("k1", hmac_key.secret, proposed),
+        content_hash=digest_with_key(SCHEME, hmac_key.secret, proposed),
         plan_key_id=hmac_key.id,
         diff=diff.text,
         additions=diff.additions,

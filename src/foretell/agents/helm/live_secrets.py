@@ -14,20 +14,21 @@ from foretell.ports import MaskedSecret
 
 
 def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, MaskedSecret]) -> str:
-    """Return the objects of a live release without secrets that the render doesn't have.
+    """Return the objects of a live release with secrets replaced, to compare with `rendered`.
 
-    `placeholders` maps those in the render to their secrets. Raises InvalidRequest if `live` isn't
-    valid YAML.
+    `placeholders` maps each placeholder in `rendered` to its secret. Raises InvalidRequest if
+    `live` isn't valid YAML.
     """
     try:
         proposed = {_get_kind_and_name(value): value for value in _parse_objects(rendered)}
     except InvalidRequest:
-        proposed = {}  # the comparison reports the error
+        proposed = {}  # invalid YAML is reported later, when the sides are compared
     objects = [
         mask_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), placeholders)
         for value in _parse_objects(live)
     ]
-    # Replace the live values that differ. Masking them in the render would confirm a guess.
+    # Replace differing Secret values on the live side only. If they were also masked in the render,
+    # the chart's author could test guesses by checking what gets masked.
     changed = dict.fromkeys(
         text
         for value in objects
@@ -47,7 +48,10 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
 
 
 def has_same_secrets(live: Any, values: Any, placeholders: Mapping[str, MaskedSecret]) -> bool:
-    """Return whether `values` has placeholders, and `live` has the secret for each of them."""
+    """Return whether `live` has the matching secret wherever `values` has a placeholder.
+
+    Return False if `values` has no placeholders.
+    """
     proposed = _find_placeholders(values, (), placeholders)
     masked_live = mask_deployed_secrets(live, values, placeholders)
     deployed = _find_placeholders(masked_live, (), placeholders)
@@ -72,7 +76,7 @@ def _find_placeholders(
 def swap_placeholders(
     values: dict[str, Any], placeholders: Mapping[str, MaskedSecret]
 ) -> dict[str, Any]:
-    """Return the values with each placeholder replaced by its alternate."""
+    """Return the values with each secret's placeholder replaced by a different placeholder."""
     text = json.dumps(values)
     for placeholder, secret in placeholders.items():
         text = text.replace(placeholder, secret.other_placeholder)
@@ -85,7 +89,7 @@ def restore_placeholders(rendered: str, placeholders: Mapping[str, MaskedSecret]
     try:
         text = "\n---\n".join(map(dump, _parse_objects(remove_crds_folder(rendered))))
     except InvalidRequest:
-        return rendered  # the comparison reports the error
+        return rendered  # invalid YAML is reported later, when the sides are compared
     for placeholder, secret in placeholders.items():
         text = text.replace(secret.other_placeholder, placeholder)
     return text

@@ -120,7 +120,7 @@ class TerraformAgent(Agent):
         return CONFIG.find_errors(config, partial=partial)
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        """Plan in one call. Another worker couldn't continue an unfinished plan."""
+        """Run the whole plan. Never returns Pending, because no other worker could resume it."""
         try:
             return await self._plans.run(context.invocation_id, self._check_out_and_plan(context))
         except AgentUnavailable as error:
@@ -148,7 +148,7 @@ class TerraformAgent(Agent):
         return Done((plan_result.result,), join_notes(plan_result.notes), phases.list_phases())
 
     async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
-        """Return the secrets of the config and the environment. Other states may have copies."""
+        """Return the config's and environment's secrets, which other targets' plans may contain."""
         return (await self._prepare(context, context.side)).secrets
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
@@ -177,7 +177,7 @@ class TerraformAgent(Agent):
         return _PreparedSide(config, key, env.variables, resolved.secrets, secrets)
 
     async def _find_cli(self, binary: str | None) -> TerraformCli:
-        """Find the executable. A server runs only the configured one, or one on PATH."""
+        """Find the executable. A Foretell server allows only the configured one or one on PATH."""
         configured = str(self._settings.terraform or "")
         executable = binary or configured
         if not self._trusted and executable not in ("", configured, *EXECUTABLE_NAMES):
@@ -207,7 +207,7 @@ class TerraformAgent(Agent):
             result = await self._tools.isolation.run(_read_plan, output, prepared.key, rules)
             has_no_state = terraform.has_no_state()
         notes = [_NO_STATE_NOTE, *result.notes] if has_no_state else [*result.notes]
-        # Without `planKey`, nobody else has the key, so the hash can't approve anything.
+        # Show the hash only with `planKey`: `foretell apply` needs the same key to verify it.
         if config.plan_key is not None and result.result.has_changes:
             notes.append(f"plan hash: {result.result.content_hash}")
             if self._trusted:

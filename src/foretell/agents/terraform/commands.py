@@ -84,7 +84,7 @@ class Commands:
     started: float = field(default_factory=lambda: asyncio.get_running_loop().time())
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
-        """Run `init`. Pass the backend's config in a file, because all users can see arguments.
+        """Run `init`. Pass the backend's config in a file, because `ps` shows arguments.
 
         Raises AgentRejected if there is no backend block for `backend`, or if the configuration
         plans remotely.
@@ -105,7 +105,7 @@ class Commands:
         self._check_backend(expected=bool(backend))
 
     async def select_workspace(self, workspace: str) -> None:
-        """Select a workspace. Raises AgentRejected if it's missing: creating it writes state."""
+        """Select an existing workspace, or raise AgentRejected. Creating one would write state."""
         completed = await self._run("workspace", "select", "-no-color", workspace)
         if _NO_WORKSPACE in completed.stderr:
             raise AgentRejected(

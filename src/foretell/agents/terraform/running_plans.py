@@ -69,17 +69,17 @@ class PlanSlots:
         if self._running >= self._limit:
             return False
         available = self._available_bytes()
-        # Running plans may not have used their share yet.
+        # Reserve memory for the running plans too: they may not have allocated it yet.
         return available is None or available >= MEMORY_PER_PLAN_BYTES * (self._running + 1)
 
 
 def measure_available_memory() -> int | None:
     """Return the free bytes of the machine or container, whichever is less; None if unknown."""
-    sizes = (_read_machine_memory(), _read_container_memory())
+    sizes = (_read_machine_free_bytes(), _read_container_free_bytes())
     return min((size for size in sizes if size is not None), default=None)
 
 
-def _read_machine_memory() -> int | None:
+def _read_machine_free_bytes() -> int | None:
     try:
         lines = _MEMINFO.read_text().splitlines()
     except OSError:
@@ -88,7 +88,7 @@ def _read_machine_memory() -> int | None:
     return int(kilobytes[0]) * 1024 if kilobytes else None
 
 
-def _read_container_memory() -> int | None:
+def _read_container_free_bytes() -> int | None:
     try:
         limit, used = ((_CGROUP / name).read_text() for name in ("memory.max", "memory.current"))
         return int(limit) - int(used)
@@ -250,7 +250,8 @@ class RunningPlans:
     async def stop(self, invocation_id: InvocationId) -> None:
         """Stop the invocation's plans on this machine, and remove the folders of dead processes.
 
-        Plans of this process have ended when this returns. Other processes check once a second.
+        Waits for the plans of this process to end. Other processes get a stop request, which they
+        poll for once a second.
         """
         await self._cancel_tasks(invocation_id)
         for folder in self._base_dir.glob(f"{_quote_id(invocation_id)}-*"):
@@ -263,7 +264,10 @@ class RunningPlans:
             await asyncio.wait(tasks)
 
     def sweep(self, older_than: timedelta, live: frozenset[InvocationId]) -> int:
-        """Stop plans that aren't `live`. Remove and count the folders of dead processes."""
+        """Stop old plans of invocations that aren't `live`, and remove dead processes' folders.
+
+        Return the number of removed folders.
+        """
         live_names = {_quote_id(invocation_id) for invocation_id in live}
         min_age, now = older_than.total_seconds(), time.time()
         expired_names = {name for name, _ in list_plan_folders(self._base_dir, min_age, now)}

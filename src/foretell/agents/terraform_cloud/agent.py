@@ -139,7 +139,7 @@ class TerraformCloudAgent(Agent):
                 return await step(invocation, progress)
 
     async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
-        """Return the secrets of the config. The states of other workspaces may have copies."""
+        """Return the config's secrets, which other targets' plans may contain."""
         return (await self._resolve_config(context, context.side)).secrets
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:

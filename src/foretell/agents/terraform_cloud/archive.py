@@ -56,12 +56,12 @@ class _Rule:
     def _match_parts(self, parts: Sequence[str]) -> bool:
         """Match the path in one pass, without backtracking."""
         last = len(self.segments)
-        positions = self._skip_wildcards({0})
+        positions = self._skip_globstars({0})
         for depth, part in enumerate(parts, 1):
             advanced: set[int] = set()
             for position in positions:
                 advanced.update(self._advance(position, part))
-            positions = self._skip_wildcards(advanced)
+            positions = self._skip_globstars(advanced)
             if last in positions and (depth < len(parts) or not self.directory_only):
                 return True
         return False
@@ -75,8 +75,8 @@ class _Rule:
             return (position,)
         return (position + 1,) if segment.match(part) else ()
 
-    def _skip_wildcards(self, positions: set[int]) -> set[int]:
-        """Add the positions after each `**` that matches no folder."""
+    def _skip_globstars(self, positions: set[int]) -> set[int]:
+        """Add the next pattern position for each one at a `**`, which can match zero folders."""
         for position in range(len(self.segments)):
             if position in positions and self.segments[position] is None:
                 positions.add(position + 1)
@@ -96,7 +96,7 @@ class IgnoreRules:
         if len(patterns) > _MAX_RULES or any(len(line) > _MAX_RULE_LENGTH for line in patterns):
             raise AgentRejected(
                 f".terraformignore: at most {_MAX_RULES} rules of {_MAX_RULE_LENGTH} "
-                "characters are read"
+                "characters are supported"
             )
         self._rules = [_parse_rule(line) for line in (*DEFAULT_RULES, *patterns)]
         self._always_excluded = [_parse_rule(line) for line in ALWAYS_EXCLUDED]

@@ -39,7 +39,7 @@ def make_run_variables(values: Mapping[str, Any]) -> list[dict[str, str]]:
         if not _NAME.fullmatch(key):
             raise AgentRejected(
                 f"variable {key[:80]!r} can't be a Terraform variable: expected letters, digits, _ "
-                "and -, a letter or _ first"
+                "and -, starting with a letter or _"
             )
     return [
         {"key": key, "value": format_literal(values[key], f"variable {key}")}
@@ -105,7 +105,7 @@ async def create_run(invocation: Invocation, progress: Progress) -> Pending:
         return _schedule_poll(invocation, progress, reason)
     workspace = await find_workspace(invocation)
     if invocation.context.attempt == 0:
-        # The number of calls is unknown, so an earlier one may have created a run.
+        # 0 means that the attempt number is unknown, so an earlier attempt may have created a run.
         run = await _find_run(invocation, workspace.id, "")
         if run is not None:
             return _record_run(invocation, progress, run)
@@ -116,12 +116,12 @@ async def create_run(invocation: Invocation, progress: Progress) -> Pending:
 async def find_lost_run(invocation: Invocation, progress: Progress) -> str:
     """Return the id of a run that was created but not stored, or "".
 
-    Lists of runs are limited to 30 per minute, so the server is asked only if such a run can exist.
+    The API allows only 30 requests per minute to list runs, so search only if such a run can exist.
     """
     created = invocation.created_runs
     if not progress.configuration_version or created.get_run_id(invocation.id):
         return created.get_run_id(invocation.id)
-    is_state_current = progress.is_next_attempt(invocation.context.attempt)
+    is_state_current = progress.is_up_to_date(invocation.context.attempt)
     if is_state_current and not created.was_attempted(invocation.id):
         return ""
     run = await _find_run(invocation, progress.workspace, progress.configuration_version)
@@ -131,7 +131,7 @@ async def find_lost_run(invocation: Invocation, progress: Progress) -> str:
 async def _create_run_from_upload(invocation: Invocation, progress: Progress) -> Pending:
     """Create the run once its configuration is ready, unless an earlier attempt created it."""
     version_id = progress.configuration_version
-    if not progress.is_next_attempt(invocation.context.attempt):
+    if not progress.is_up_to_date(invocation.context.attempt):
         lost_run = await _find_run(invocation, progress.workspace, version_id)
         if lost_run is not None:
             return _record_run(invocation, progress, lost_run)
@@ -171,7 +171,7 @@ def _schedule_poll(invocation: Invocation, progress: Progress, reason: str) -> P
 
 
 def _retry_later(invocation: Invocation, progress: Progress, error: AgentUnavailable) -> Pending:
-    """Return Pending instead of raising, to record that no run was created."""
+    """Return Pending, which saves the progress, so the retry knows that no run was created."""
     return invocation.make_pending(progress, error.retry_after or _LOOKUP_DELAY, error.message)
 
 
@@ -180,8 +180,8 @@ async def _find_run(
 ) -> Run | None:
     """Return the run that an earlier call created for this invocation, or None.
 
-    Prefers the configuration version to the run's message, which anybody can copy and some servers
-    don't store.
+    Matches by `configuration_version` if given. The fallback, the run's message, is less reliable:
+    anybody can copy it, and some servers don't store it.
     """
     prefix = make_message_prefix(invocation.installation_id, invocation.id)
     search = "" if configuration_version else prefix.removesuffix(":")

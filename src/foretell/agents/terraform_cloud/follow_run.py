@@ -30,7 +30,7 @@ async def cancel_run(client: Client, run_id: str, *, force: bool = False) -> boo
     """Cancel or discard a run. Return whether it has ended or will end.
 
     A deleted run counts as ended. With `force`, a run that ignored the cancellation is
-    force-canceled after the server's cool-off.
+    force-canceled once HCP Terraform allows that.
     """
     for _ in range(_MAX_CANCEL_ATTEMPTS):
         run = await client.get_run(run_id)
@@ -87,7 +87,7 @@ async def _read_run(invocation: Invocation, run_id: str) -> Run:
 
 
 async def _load_plan(invocation: Invocation, run: Run) -> Run:
-    """Return the run with its plan, which some servers don't include."""
+    """Return the run with its plan. Fetch the plan if the run's response didn't include it."""
     if run.plan is None or run.plan.status:
         return run
     return replace(run, plan=await invocation.client.get_plan(run.plan.id))
@@ -113,7 +113,10 @@ async def _schedule_poll(invocation: Invocation, progress: Progress, run: Run) -
 
 
 async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Run) -> Outcome:
-    """Wait for a person to decide on the run. On timeout, read any finished plan and cancel."""
+    """Wait for a person to resume a paused run, for example by overriding a policy check.
+
+    On timeout, cancel the run, and return its plan if that has finished.
+    """
     now = invocation.clock.now()
     progress = replace(progress, undecided_at=progress.undecided_at or now.isoformat())
     if compute_time_since(progress.undecided_at, now) < DECISION_TIMEOUT:

@@ -70,7 +70,7 @@ class RunQueue:
     async def reserve_slot(
         self, client: Client, organization: str, invocation_id: InvocationId
     ) -> int:
-        """Return 0 if a run may be created now, otherwise the number of runs ahead."""
+        """Reserve a place in the run queue and return 0. If it's full, return the runs ahead."""
         queue = f"{client.name}:{organization}"
         capacity = await self._read_capacity(client, organization, queue)
         slots = self._list_slots(queue)
@@ -82,7 +82,7 @@ class RunQueue:
         return 0
 
     def mark_created(self, invocation_id: InvocationId) -> None:
-        """Record that the slot's run was created, so the server's pending count includes it."""
+        """Record that the invocation's run exists, so HCP Terraform now counts it as pending."""
         if slot := self._slots.get(invocation_id):
             slot.has_run = True
 
@@ -101,14 +101,14 @@ class RunQueue:
         return self._last_capacity[queue]
 
     def _list_slots(self, queue: str) -> list[_Slot]:
-        """Remove expired reservations, and return those of one organization's queue."""
+        """Drop expired slots, and return the slots reserved in one organization's run queue."""
         cutoff = self._clock.now() - _SLOT_TTL
         self._slots = {key: slot for key, slot in self._slots.items() if slot.reserved_at >= cutoff}
         return [slot for slot in self._slots.values() if slot.queue == queue]
 
 
 async def _read_capacity(client: Client, organization: str) -> _Capacity:
-    """Return the counts of pending and running runs. If unavailable, the queue is never full."""
+    """Return the counts of pending and running runs. Unknown counts are treated as "not full"."""
     try:
         capacity = await client.read_capacity(organization)
     except AgentError:
@@ -177,10 +177,10 @@ class Progress:
     undecided_at: str = ""
     ended_at: str = ""
 
-    def is_next_attempt(self, attempt: int) -> bool:
-        """Return whether `attempt` directly follows the saved one, so no run can be unrecorded.
+    def is_up_to_date(self, attempt: int) -> bool:
+        """Return whether the previous call saved this state, and left no created run unrecorded.
 
-        The engine increments the attempt number before each call. 0 means that it's unknown.
+        `attempt` is the number of the current call to the agent, or 0 if that is unknown.
         """
         return not self.is_run_lost and attempt == self.attempt + 1
 
@@ -189,7 +189,7 @@ class Progress:
 
 
 def read_progress(state: JsonObject | None) -> Progress:
-    """Read a stored state. Unknown fields are ignored."""
+    """Parse the state that the previous call to the agent saved. Unknown fields are ignored."""
     return msgspec.convert(state or {}, Progress)
 
 

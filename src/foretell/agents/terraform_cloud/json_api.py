@@ -156,7 +156,7 @@ def _describe_html_response(response: Response) -> str:
 
 
 def make_upload_error(response: Response, operation: str) -> AgentError:
-    """Return the error for a failed upload. No token is sent there, so it can't be the cause."""
+    """Return the error for a failed upload to a signed URL, which doesn't use the API token."""
     if response.status >= 500 or response.status in _TRANSIENT_STATUSES:
         return AgentUnavailable(f"{operation}: {read_error(response)} ({response.status})")
     return AgentRejected(

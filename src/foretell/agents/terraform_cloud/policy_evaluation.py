@@ -42,7 +42,7 @@ _Parser = Callable[[Resource, Document], Iterator[Evaluation]]
 
 
 async def read_evaluations(client: Client, run: Run) -> tuple[Evaluation, ...]:
-    """Return all finished evaluations, in the API's order.
+    """Return the run's finished policy checks, run tasks and cost estimate, in the API's order.
 
     Unreadable ones have the status "unreadable".
     """

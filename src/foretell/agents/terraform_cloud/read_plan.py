@@ -37,13 +37,14 @@ from foretell.formats.tfplan.verdict import UNKNOWN_RUN, RunOutcome
 from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.http import Response
 from foretell.kit.output import tail
+from foretell.kit.terraform.cli import EXIT_CODE_CHANGES
 from foretell.kit.terraform.diagnostics import read_diagnostics
 from foretell.kit.terraform.hcl import format_literal
 
 _CHUNK_BYTES: Final = 65536
 _MAX_LOG_BYTES: Final = 4 * 1024**2
-_STX: Final = b"\x02"
-_ETX: Final = b"\x03"
+_LOG_START_MARKER: Final = b"\x02"
+_LOG_END_MARKER: Final = b"\x03"
 _MAX_MESSAGE_LENGTH: Final = 2000
 _MAX_CHARS: Final = 65_536
 _MAX_DIAGNOSTICS: Final = 5
@@ -112,7 +113,7 @@ async def read_plan_log(client: SignedUrlClient, url: str, *, require_https: boo
         return PlanLog()
     content = b""
     try:
-        while len(content) < _MAX_LOG_BYTES and not content.endswith(_ETX):
+        while len(content) < _MAX_LOG_BYTES and not content.endswith(_LOG_END_MARKER):
             params = {"limit": str(_CHUNK_BYTES), "offset": str(len(content))}
             response = await client.get(
                 url, "the plan's log", require_https=require_https, params=params
@@ -127,7 +128,7 @@ async def read_plan_log(client: SignedUrlClient, url: str, *, require_https: boo
 
 def parse_plan_log(content: bytes) -> PlanLog:
     """Parse JSON lines, or return the end of a plain-text log."""
-    text = content.replace(_STX, b"").replace(_ETX, b"")
+    text = content.replace(_LOG_START_MARKER, b"").replace(_LOG_END_MARKER, b"")
     events = list(_read_events(text))
     if not events:
         return PlanLog(excerpt=_extract_error(text.decode("utf-8", "replace")))
@@ -315,7 +316,7 @@ async def _download_plan_json(
 
 
 async def _request_plan(client: Client, plan_id: str, endpoint: str) -> Response:
-    """Request the plan and follow the redirect. Retries get a new URL: each lasts a minute."""
+    """Download the plan. Each retry gets a new signed URL, because they expire after a minute."""
     for _ in range(_MAX_DOWNLOAD_ATTEMPTS):
         response = await client.request("GET", f"plans/{plan_id}/{endpoint}")
         if response.status not in REDIRECTS:
@@ -404,7 +405,7 @@ async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan
         return make_log_result(await _read_log(invocation, plan), plan, invocation.secrets)
     run = UNKNOWN_RUN
     if not output.is_full and plan.has_changes is not None:
-        run = RunOutcome(exit_code=2 if plan.has_changes else 0)
+        run = RunOutcome(exit_code=EXIT_CODE_CHANGES if plan.has_changes else 0)
     secrets = invocation.secrets
     rules = MaskingRules(get_name_patterns(invocation.context.compare), secrets.values)
     return await invocation.isolation.run(_make_result, output.document, secrets.key, rules, run)

@@ -159,7 +159,7 @@ def parse_run(run: Resource, included: Mapping[Identifier, Resource]) -> Run:
 
 
 def parse_plan(plan_id: str, plan: Resource) -> RunPlan:
-    """Read the plan of a run. An empty resource gives only the id."""
+    """Parse the plan of a run. If `plan` is empty, only the id is set."""
     counts = ((action, plan.attributes.get_int(name)) for action, name in _COUNT_ATTRIBUTES.items())
     return RunPlan(
         id=plan_id,
